@@ -139,6 +139,8 @@ fn wants_json(matches: &clap::ArgMatches) -> bool {
 }
 
 fn run(command: Command) -> CliResult {
+    // Nearly every command sees a key, a share or a PIN.
+    service::process::forbid_core_dumps().map_err(|error| CliError::new(Exit::Failed, error))?;
     match command {
         Command::Hsm(args) => match args.command {
             None => run_hsm(&args.config),
@@ -167,6 +169,9 @@ fn run_hsm(config: &Path) -> CliResult {
         CliError::new(Exit::Hsm, error).with_remedy(remedy)
     })
 }
+
+#[cfg(test)]
+hsm::enable_test_server!();
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]

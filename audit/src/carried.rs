@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::generation::LastChange;
-use crate::{Checkpoint, DestroyedKey, Entry, Event, GoneKey, Hash, HsmEvent};
+use crate::generation::{LastChange, LoggedRegistry};
+use crate::{Checkpoint, DestroyedKey, Entry, Event, GoneKey, Hash, HsmEvent, Timestamp, Weight};
 
 /// The outcome of a drill that counts.
 const GOOD: &str = "good";
@@ -12,6 +12,8 @@ const GOOD: &str = "good";
 /// What the entries so far say.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Carried {
+    /// When this log took the place of a lost one.
+    pub(crate) begun_anew: Option<Timestamp>,
     pub(crate) changes: LastChange,
     /// The directories where checkpoints were kept.
     pub(crate) anchors: Vec<String>,
@@ -39,10 +41,14 @@ const NOTED: [&str; 10] = [
 ];
 
 impl Carried {
-    /// Takes note of the next entry.
-    pub(crate) fn note(&mut self, entry: &Entry<'_>) {
-        self.changes.note(entry);
-        if !NOTED.contains(&entry.event) {
+    /// Takes note of the next entry. One that is unsigned gives and forgives nothing.
+    pub(crate) fn note(&mut self, entry: &Entry<'_>, weight: Weight) {
+        self.changes.note(entry, weight);
+        if entry.index == 0 && entry.event == "restored" && entry.registry().is_some() {
+            self.begun_anew = Some(entry.time);
+        }
+        let stricter = entry.event == "anchor-added";
+        if !NOTED.contains(&entry.event) || !(weight.is_signed() || stricter) {
             return;
         }
         match entry.event() {
@@ -81,8 +87,10 @@ impl Carried {
                 gone,
                 log_key_check,
                 transcript,
+                begun_anew,
                 ..
             }) => {
+                self.begun_anew = begun_anew;
                 self.log_key_check = log_key_check;
                 self.transcript = transcript;
                 self.anchors = anchors;
@@ -104,11 +112,23 @@ impl Carried {
         let destroyed = destroyed.map(|((hsm, key), reason)| DestroyedKey { hsm, key, reason });
         let gone = self.gone.into_iter();
         let gone = gone.map(|(hsm, key)| GoneKey { hsm, key });
+        let begun = self.changes.begun();
+        let LoggedRegistry {
+            generation,
+            root: registry,
+            session,
+            manifest,
+            ..
+        } = self.changes.known();
         Event::ShardOpened {
             checkpoint: checkpoint.note().to_owned(),
             anchors,
-            generation: self.changes.whole(),
-            begun: self.changes.begun(),
+            generation,
+            begun,
+            registry,
+            session,
+            manifest,
+            begun_anew: self.begun_anew,
             drills: self.drills,
             destroyed: destroyed.collect(),
             gone: gone.collect(),

@@ -7,7 +7,8 @@ use crate::reader::Step;
 use crate::shards::{self, LogReader, Shard};
 use crate::tile_reader::TileReader;
 use crate::tree::Tree;
-use crate::{Entry, Log, OpenError, TileError, Timestamp, TreeHead};
+use crate::weight::Outline;
+use crate::{Entry, Log, OpenError, TileError, Timestamp, TreeHead, Weight};
 
 impl Log {
     /// Shows every entry that is here to `visit`, oldest first, through all shards. They are compared with what was found when the
@@ -15,13 +16,16 @@ impl Log {
     ///
     /// # Errors
     /// As [`Log::open`], of the shards.
-    pub fn read_back(&self, mut visit: impl FnMut(&Entry<'_>)) -> Result<(), OpenError> {
+    pub fn read_back(&self, mut visit: impl FnMut(&Entry<'_>, Weight)) -> Result<(), OpenError> {
         visit_earlier(&self.directory, None, &mut visit)?;
-        let journal = Shard::open(&self.directory).map_err(OpenError::at)?;
+        let journal = || Shard::open(&self.directory).map_err(OpenError::at);
+        let outline = journal()?.outline().map_err(OpenError::at)?;
+        let weights = outline.weights(self.signed_at_start);
+        let journal = journal()?;
         let path = journal.path();
         let mut reader = journal.read().map_err(OpenError::at)?;
         while let Step::Entry(entry) = reader.step().map_err(OpenError::read(&path))? {
-            visit(&entry);
+            visit(&entry, weights.of(entry.index));
         }
         Ok(())
     }
@@ -32,7 +36,7 @@ impl Log {
 pub(crate) fn visit_earlier(
     directory: &Path,
     since: Option<Timestamp>,
-    mut visit: impl FnMut(&Entry<'_>),
+    mut visit: impl FnMut(&Entry<'_>, Weight),
 ) -> Result<(), OpenError> {
     let mut shards = shards::find(directory, &[]).map_err(OpenError::at)?;
     let open = shards.len() - 1;
@@ -65,10 +69,16 @@ pub(crate) fn visit_earlier(
     shards.truncate(open);
     shards.drain(..from);
     let mut tree = shards[0].before.clone();
+    let again = shards.iter().map(|shard| Shard::open(&shard.directory));
+    let again = again.collect::<Result<_, _>>().map_err(OpenError::at)?;
+    let mut outline = LogReader::of(again).map_err(OpenError::at)?;
+    let outline = Outline::read(|block| outline.fill(block)).map_err(OpenError::at)?;
+    // Each was closed with a checkpoint over its last entry.
+    let weights = outline.weights(before.size());
     let mut reader = LogReader::of(shards).map_err(OpenError::at)?;
     while let Step::Entry(entry) = reader.step().map_err(OpenError::at)? {
         tree.push(entry.bytes);
-        visit(&entry);
+        visit(&entry, weights.of(entry.index));
     }
     if tree.size() != before.size() {
         return Err(missing);

@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 
 use crate::canonical::{self, NotCanonical, NotRepresentable};
 use crate::shape::Shapes;
-use crate::{BurntNonce, Event, Timestamp};
+use crate::{BurntNonce, Event, Hash, Timestamp};
 
 /// The longest entry, in bytes: tiles store the length in 16 bits.
 pub const MAX_ENTRY_BYTES: usize = 65_535;
@@ -43,6 +43,11 @@ impl Entry<'_> {
     /// The registry's generation, on entries that have one.
     pub fn generation(&self) -> Option<u64> {
         self.envelope.get(Field::Generation)?.parse().ok()
+    }
+
+    /// The registry's root, on entries that name it: after a change, or as it was found.
+    pub fn registry(&self) -> Option<Hash> {
+        serde_json::from_str(self.envelope.get(Field::Registry)?).ok()
     }
 
     /// The nonce that the entry's request burnt, on entries of signed requests. A ticket that was refused gave nothing, perhaps to
@@ -222,6 +227,7 @@ pub(crate) enum Field {
     Time,
     Event,
     Generation,
+    Registry,
     KeyId,
     Nonce,
     Expires,
@@ -237,6 +243,7 @@ impl Field {
             "time" => Self::Time,
             "event" => Self::Event,
             "generation" => Self::Generation,
+            "registry" => Self::Registry,
             "keyid" => Self::KeyId,
             "nonce" => Self::Nonce,
             "expires" => Self::Expires,
@@ -248,7 +255,7 @@ impl Field {
 
 /// The raw JSON text of these fields.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Envelope<'a>([Option<&'a str>; 9]);
+pub(crate) struct Envelope<'a>([Option<&'a str>; 10]);
 
 impl<'a> Envelope<'a> {
     pub(crate) fn get(&self, field: Field) -> Option<&'a str> {

@@ -119,6 +119,12 @@ pub enum CheckpointError {
         /// The file.
         path: PathBuf,
     },
+    /// The log was opened with entries that no checkpoint covered, and does not take the entry that names them.
+    #[error("the audit log's unsigned entries cannot be marked")]
+    Unnamed(#[source] AppendError),
+    /// Another checkpoint is still waiting for its signature.
+    #[error("the HSM has not signed the audit checkpoint in time")]
+    Busy,
     /// The copy in the anchor directory is not the one that was put there last.
     #[error("the checkpoint {} was changed by somebody else", path.display())]
     AnchorChanged {
@@ -133,6 +139,8 @@ impl CheckpointError {
         match self {
             Self::Signer(_) => Some("look at the HSM with `dta status`"),
             Self::Signature(_) => Some("check that the token is this authority's own"),
+            Self::Unnamed(error) => error.remedy(),
+            Self::Busy => Some("look at the HSM with `dta status`"),
             Self::Write { .. } => Some("check that the directory exists, is mounted and has space"),
             Self::AnchorMissing { .. } => Some("mount the disk of `anchor_dir`"),
             Self::AnchorChanged { .. } => {
@@ -209,6 +217,9 @@ pub enum OpenError {
     /// An entry was changed or damaged.
     #[error("the audit log was changed or damaged: {0}")]
     BadEntry(#[source] BadEntry),
+    /// An entry after the last checkpoint stands where no authority writes it.
+    #[error("somebody wrote into the audit log after its last checkpoint")]
+    OutOfPlace(#[source] BadEntry),
     /// A checkpoint is not this log's, or was changed.
     #[error("the checkpoint {} is refused", path.display())]
     Checkpoint {
@@ -340,6 +351,9 @@ impl OpenError {
                  the log",
             ),
             Self::Checkpoint { .. } => Some("check that directory and node key belong together"),
+            Self::OutOfPlace(_) => Some(
+                "keep a copy of the journal and find out who could write it; then cut it at that byte (`truncate -s BYTE FILE`), which loses nothing that was signed",
+            ),
             Self::UnsignedRestore { .. } | Self::UnsignedShard { .. } => Some(
                 "somebody wrote into the log: find out who, and run `dta ceremony restore` with the newest copy of the log",
             ),

@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 pub use crate::event_parts::{
-    CustomerChange, DestroyedKey, GoneKey, HsmEvent, Participant, RefusedRequest, Request, Set,
-    SignedRequest,
+    CustomerChange, DestroyedKey, GoneKey, HsmEvent, Participant, RefusedRequest, Request, Roots,
+    Set, SignedRequest,
 };
 use crate::{Hash, Hex, IdentityTag, Timestamp};
 
@@ -70,6 +70,15 @@ pub enum Event {
         config: Hash,
         /// The registry's generation found on the disk.
         generation: u64,
+        /// The first entry before this one that no checkpoint covered then, if there was any: it and those after it may be made
+        /// up, and never count for more.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        unsigned: Option<u64>,
+    },
+    /// A ceremony opened the log and found entries that no checkpoint covered, as [`Event::Start`] says.
+    UnsignedFound {
+        /// The first of them.
+        first: u64,
     },
     /// The authority was started and refused to go on.
     StartRefused {
@@ -124,6 +133,9 @@ pub enum Event {
         holders: Vec<Participant>,
         /// The registry's generation that was found and checked.
         generation: u64,
+        /// Its root.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        registry: Option<Hash>,
         /// The check value of the log key: every tag from here on is under that key.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         log_key_check: Option<Hash>,
@@ -212,6 +224,9 @@ pub enum Event {
         /// The registry's generation after it; absent when the identity was revoked from then on already.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         generation: Option<u64>,
+        /// Its roots.
+        #[serde(flatten)]
+        roots: Roots,
     },
     /// A customer lifted a revocation.
     RevocationLifted {
@@ -222,6 +237,9 @@ pub enum Event {
         identities: Vec<IdentityTag>,
         /// The registry's generation after it.
         generation: u64,
+        /// Its roots.
+        #[serde(flatten)]
+        roots: Roots,
     },
     /// A customer's master secret was made and sealed.
     MasterKeyCreated {
@@ -304,6 +322,12 @@ pub enum Event {
         set: Set,
         /// The registry's generation in the backup.
         generation: u64,
+        /// Its root.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        registry: Option<Hash>,
+        /// How many entries this log had when the backup was made: what was revoked since stands behind them.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        since: Option<u64>,
         /// The generation that the log knew, when it is a later one: the changes in between are lost.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         lost: Option<u64>,
@@ -318,6 +342,9 @@ pub enum Event {
         change: String,
         /// The generation after it.
         generation: u64,
+        /// The registry's roots.
+        #[serde(flatten)]
+        roots: Roots,
     },
     /// A reshare was opened: new holders are proposed, and a seal key is made for them.
     ReshareOpened {
@@ -391,6 +418,9 @@ pub enum Event {
         transcript: Option<Hash>,
         /// The registry's generation after it.
         generation: u64,
+        /// Its roots.
+        #[serde(flatten)]
+        roots: Roots,
     },
     /// A change of the HSMs was opened: a manifest is proposed to the holders, and for an HSM that comes its keys are made.
     HsmChangeOpened {
@@ -567,6 +597,18 @@ pub enum Event {
         /// The generation of a new customer whose further entries are still to come.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         begun: Option<u64>,
+        /// The registry's root after the last change that has all its entries.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        registry: Option<Hash>,
+        /// The session of the last unlock.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        session: Option<String>,
+        /// The manifest that the last reshare or change of HSMs put in force.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        manifest: Option<Hash>,
+        /// When this log took the place of a lost one.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        begun_anew: Option<Timestamp>,
         /// When each set last proved that it opens a backup: set id to unix seconds.
         drills: BTreeMap<String, u64>,
         /// The seal keys that were destroyed.
@@ -624,6 +666,7 @@ impl Event {
                 Class::Issuing
             }
             Self::Start { .. }
+            | Self::UnsignedFound { .. }
             | Self::StartRefused { .. }
             | Self::Stop { .. }
             | Self::SessionOpened { .. }

@@ -9,6 +9,7 @@ impl Event {
             Self::CeremonyInit { .. } => "ceremony-init",
             Self::CeremonyRecover { .. } => "ceremony-recover",
             Self::Start { .. } => "start",
+            Self::UnsignedFound { .. } => "unsigned-found",
             Self::StartRefused { .. } => "start-refused",
             Self::Stop { .. } => "stop",
             Self::SessionOpened { .. } => "session-opened",
@@ -63,10 +64,11 @@ impl Event {
     }
 
     /// The names of all events, in the order of their definition.
-    pub const NAMES: [&str; 53] = [
+    pub const NAMES: [&str; 54] = [
         "ceremony-init",
         "ceremony-recover",
         "start",
+        "unsigned-found",
         "start-refused",
         "stop",
         "session-opened",

@@ -4,6 +4,18 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Hash, Hex};
 
+/// The roots of the registry before and after a change: MACs over all of it, as `state.db` has them. So log and registry are one
+/// chain. Entries of versions before this one name none.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Roots {
+    /// The root after the change.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub registry: Option<Hash>,
+    /// The root before it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub registry_before: Option<Hash>,
+}
+
 /// An HSM that was added or removed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HsmEvent {
@@ -22,6 +34,9 @@ pub struct HsmEvent {
     pub transcript: Option<Hash>,
     /// The registry's generation after it.
     pub generation: u64,
+    /// Its roots.
+    #[serde(flatten)]
+    pub roots: Roots,
     /// The numeric user id that asked for it.
     pub operator: u32,
 }
@@ -75,6 +90,9 @@ pub struct CustomerChange {
     pub customer: String,
     /// The registry's generation after the change.
     pub generation: u64,
+    /// Its roots.
+    #[serde(flatten)]
+    pub roots: Roots,
     /// The numeric user id that asked for it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub operator: Option<u32>,

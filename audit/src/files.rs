@@ -143,13 +143,17 @@ pub(crate) fn is_beginning(part: File, whole: &Path) -> io::Result<bool> {
 pub(crate) fn fill_reserve(path: &Path, bytes: u64) -> io::Result<()> {
     let is_whole =
         |found: Metadata| found.is_file() && found.len() == bytes && 512 * found.blocks() >= bytes;
-    if fs::metadata(path).is_ok_and(is_whole) {
+    if fs::symlink_metadata(path).is_ok_and(is_whole) {
         return Ok(());
+    }
+    // Anew, and not through a link that somebody put there.
+    match fs::remove_file(path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+        _ => {}
     }
     let mut file = OpenOptions::new()
         .write(true)
-        .create(true)
-        .truncate(true)
+        .create_new(true)
         .mode(0o600)
         .open(path)?;
     io::copy(&mut io::Read::take(io::repeat(0), bytes), &mut file)?;

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use crate::files::{self, CHECKPOINT, CheckpointFiles};
 use crate::open::Found;
+use crate::weight::Outline;
 use crate::{Checkpoint, OpenError, Options, TreeHead, VerifierKey};
 
 /// The checkpoints that are kept for this log.
@@ -64,9 +65,9 @@ impl Kept {
 
     /// Takes the anchor directory's copy for none when it is the last checkpoint of the log that was lost before this one was
     /// begun, as its first entry says; [`Kept::compare`] demands that a checkpoint covers that entry.
-    pub(crate) fn forget_lost(&mut self, found: &Found) {
+    pub(crate) fn forget_lost(&mut self, outline: &Outline) {
         if let Some(anchor) = &mut self.anchor {
-            let lost = |checkpoint: &mut Checkpoint| Some(checkpoint.head()) == found.before;
+            let lost = |checkpoint: &mut Checkpoint| Some(checkpoint.head()) == outline.lost;
             anchor.checkpoint.take_if(lost);
         }
     }

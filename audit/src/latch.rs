@@ -21,6 +21,9 @@ const BLOCKED: &str = "blocked";
 /// How long clearing it waits for the log's tiles; the next start goes on with those that are still missing.
 const TILES_WAIT: Duration = Duration::from_secs(60);
 
+/// No operating system says more, in characters.
+const MOST_TEXT: usize = 1_000;
+
 /// What failed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -89,6 +92,16 @@ impl Latch {
                 error: "unknown".to_owned(),
                 failed: Timestamp::from_unix_millis(0),
             });
+            // Shown on a terminal, and logged when it is cleared.
+            let plain = |text: &str| {
+                let text = text.chars().take(MOST_TEXT);
+                text.map(|c| if c.is_control() { ' ' } else { c }).collect()
+            };
+            let latch = Self {
+                operation: plain(&latch.operation),
+                error: plain(&latch.error),
+                ..latch
+            };
             return Ok(Some((path.clone(), latch)));
         }
         Ok(None)

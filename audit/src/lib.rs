@@ -31,6 +31,7 @@ mod frame;
 mod generation;
 mod handover;
 mod hexbytes;
+mod keepsake;
 mod kept;
 mod latch;
 mod lock;
@@ -50,6 +51,7 @@ mod rotate;
 mod shape;
 mod shards;
 mod show;
+mod story;
 mod tag;
 mod tile;
 mod tile_check;
@@ -61,6 +63,7 @@ mod verified;
 mod verify;
 mod verify_error;
 mod vkey;
+mod weight;
 mod witness;
 mod writer;
 
@@ -74,11 +77,12 @@ pub use entry::{Entry, EntryFault, MAX_ENTRY_BYTES};
 pub use error::{AppendError, CheckpointError, OpenError};
 pub use event::{
     CustomerChange, DestroyedKey, Event, GoneKey, HsmEvent, Participant, RefusedRequest, Request,
-    Set, SignedRequest,
+    Roots, Set, SignedRequest,
 };
 pub use files::read_regular;
 pub use filter::{Filter, Outcome, UnknownOutcome, holders};
 pub use frame::{FrameFault, HeaderFault};
+pub use generation::LoggedRegistry;
 pub use hexbytes::{Hash, Hex, HexError};
 pub use latch::Latch;
 pub use log::{Handed, Log, LogState, Options, Receipt, Statistics};
@@ -99,4 +103,5 @@ pub use tree::TreeHead;
 pub use verify::{Outdated, Progress, VerifyOptions, VerifyReport, verify};
 pub use verify_error::VerifyError;
 pub use vkey::{VerifierKey, VerifierKeyError};
+pub use weight::Weight;
 pub use witness::{CosignatureError, WitnessError, WitnessKey, WitnessSecret};

@@ -2,10 +2,10 @@
 
 use std::fs::{File, OpenOptions};
 use std::io;
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::Path;
 
-use rustix::fs::FlockOperation;
+use rustix::fs::{FlockOperation, OFlags};
 
 use crate::OpenError;
 
@@ -35,7 +35,12 @@ impl Drop for Locked {
 
 /// Locks the journal at `path`, which must be there.
 pub(crate) fn lock_journal(path: &Path) -> Result<Locked, OpenError> {
-    let journal = match OpenOptions::new().read(true).write(true).open(path) {
+    let mut options = OpenOptions::new();
+    let options = options.read(true).write(true);
+    let journal = match options
+        .custom_flags(OFlags::NOFOLLOW.bits() as i32)
+        .open(path)
+    {
         Ok(journal) => journal,
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             return Err(OpenError::Missing {

@@ -4,7 +4,7 @@ use std::error::Error;
 use std::fmt;
 use std::future::Future;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, mpsc};
+use std::sync::{Arc, Mutex, TryLockError, mpsc};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -21,6 +21,8 @@ use crate::{
 
 /// How long a checkpoint waits for its tiles.
 const TILES_WAIT: Duration = Duration::from_millis(500);
+/// How often a caller looks whether another caller's checkpoint is done.
+const LOOK_AGAIN: Duration = Duration::from_millis(2);
 
 /// How a log behaves. [`Options::default`] is what production uses, with an `anchor_dir` added.
 #[derive(Clone)]
@@ -52,6 +54,7 @@ impl Default for Options {
             checkpoint_every: Duration::from_secs(1),
             reserve_bytes: 1 << 20,
             shards: ShardPolicy::default(),
+
             look_back: Duration::from_secs(3_600),
             clock: Arc::new(SystemClock),
         }
@@ -143,6 +146,12 @@ pub struct Log {
     pub(crate) key: VerifierKey,
     pub(crate) max_wait: Duration,
     pub(crate) checkpoint_every: Duration,
+    /// How many entries were under a checkpoint when it was opened.
+    pub(crate) signed_at_start: u64,
+    /// The first of the others, until an entry names it. Nothing is signed before that.
+    pub(crate) unnamed: Mutex<Option<u64>>,
+    /// When this log took the place of a lost one.
+    pub(crate) begun_anew: Option<Timestamp>,
 }
 
 /// The latest checkpoint that is kept, and when the last one was tried.
@@ -194,6 +203,45 @@ impl Log {
         Ok(Handed { answer, after })
     }
 
+    /// Logs the start of an authority. `start` gets the first entry that no checkpoint covered when the log was opened.
+    ///
+    /// # Errors
+    /// As [`Log::append`].
+    pub fn append_start(
+        &self,
+        start: impl FnOnce(Option<u64>) -> Event,
+    ) -> Result<(), AppendError> {
+        let mut unnamed = lock(&self.unnamed);
+        self.append_blocking(start(*unnamed))?;
+        *unnamed = None;
+        Ok(())
+    }
+
+    /// Names the entries that no checkpoint covered when the log was opened, unless a start did. A ceremony calls this first, so
+    /// that its own entries do not count among them. Otherwise it happens before the first signature.
+    ///
+    /// # Errors
+    /// As [`Log::append`].
+    pub fn name_unsigned(&self) -> Result<(), AppendError> {
+        let mut unnamed = lock(&self.unnamed);
+        if let Some(first) = *unnamed {
+            self.append_blocking(Event::UnsignedFound { first })?;
+        }
+        *unnamed = None;
+        Ok(())
+    }
+
+    /// Appends the last entry of this process. A thread that comes later gets [`AppendError::Closed`].
+    ///
+    /// # Errors
+    /// As [`Log::append`].
+    pub fn append_last(&self, event: &Event) -> Result<Receipt, AppendError> {
+        let (sender, answer) = mpsc::sync_channel(1);
+        self.shared.push_last(event, Answer::Thread(sender))?;
+        let after = self.max_wait;
+        Handed { answer, after }.wait()
+    }
+
     /// The head of the tree over all durable entries.
     pub fn tree_head(&self) -> TreeHead {
         self.shared.committed().tree.head()
@@ -226,7 +274,49 @@ impl Log {
     where
         E: Into<Box<dyn Error + Send + Sync>>,
     {
-        let mut files = lock(&self.files);
+        self.sign_into(&mut lock(&self.files), sign)
+    }
+
+    /// Makes a checkpoint, unless one covers the first `size` entries already. Callers that come together share one signature. It
+    /// waits for another caller's checkpoint until `deadline`.
+    ///
+    /// # Errors
+    /// As [`Log::checkpoint`], and [`CheckpointError::Busy`].
+    pub fn cover<E>(
+        &self,
+        size: u64,
+        deadline: Instant,
+        sign: impl FnOnce(&[u8]) -> Result<Vec<u8>, E>,
+    ) -> Result<(), CheckpointError>
+    where
+        E: Into<Box<dyn Error + Send + Sync>>,
+    {
+        let is_covered = || lock(&self.latest).checkpoint.head().size >= size;
+        while !is_covered() {
+            match self.files.try_lock() {
+                Ok(_) if is_covered() => return Ok(()),
+                Ok(mut files) => return self.sign_into(&mut files, sign).map(drop),
+                Err(TryLockError::Poisoned(files)) => {
+                    return self.sign_into(&mut files.into_inner(), sign).map(drop);
+                }
+                Err(TryLockError::WouldBlock) if Instant::now() >= deadline => {
+                    return Err(CheckpointError::Busy);
+                }
+                Err(TryLockError::WouldBlock) => std::thread::sleep(LOOK_AGAIN),
+            }
+        }
+        Ok(())
+    }
+
+    fn sign_into<E>(
+        &self,
+        files: &mut CheckpointFiles,
+        sign: impl FnOnce(&[u8]) -> Result<Vec<u8>, E>,
+    ) -> Result<Checkpoint, CheckpointError>
+    where
+        E: Into<Box<dyn Error + Send + Sync>>,
+    {
+        self.name_unsigned().map_err(CheckpointError::Unnamed)?;
         let now = Instant::now();
         lock(&self.latest).tried = Some(now);
         let checkpoint = seal_checkpoint(self.tree_head(), &self.key, sign)?;

@@ -11,7 +11,7 @@ use std::ops::Range;
 use std::os::unix::fs::{DirBuilderExt, FileExt};
 use std::path::Path;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use crate::carried::Carried;
 use crate::clock_watch::ClockWatch;
@@ -24,13 +24,15 @@ use crate::lock::lock_journal;
 use crate::log::{Latest, seal_checkpoint};
 use crate::nonces::RecentNonces;
 use crate::reader::{JournalReader, Step};
-use crate::shards::check_first;
+use crate::shards::{Shard, check_first};
+use crate::story::{Place, Story};
 use crate::tiler::Tiler;
 use crate::tree::Tree;
+use crate::weight::Outline;
 use crate::writer::{Committed, Shared, Trouble, Writer};
 use crate::{
-    BadEntry, BurntNonce, Checkpoint, Entry, Event, Log, LogState, OpenError, Options, Timestamp,
-    TreeHead, VerifierKey, opening,
+    BadEntry, BurntNonce, Entry, Event, Fault, Log, LogState, LoggedRegistry, OpenError, Options,
+    Timestamp, TreeHead, VerifierKey, Weight, opening,
 };
 
 /// What was found in a log that was opened.
@@ -38,9 +40,10 @@ use crate::{
 pub struct Recovered {
     /// How many entries there were.
     pub size: u64,
-    /// The registry's generation after the last change that has all its entries: an older state
-    /// directory is a copy that was put back.
-    pub generation: Option<u64>,
+    /// What the log says of the registry: another one on the disk was put there.
+    pub registry: LoggedRegistry,
+    /// The first entry that no checkpoint covered: it and those after it may be made up.
+    pub unsigned: Option<u64>,
     /// The torn tail that was cut off.
     pub repaired: Option<Repair>,
     nonces: Vec<BurntNonce>,
@@ -115,11 +118,11 @@ impl Log {
         key: &VerifierKey,
         options: Options,
     ) -> Result<(Self, Recovered), OpenError> {
-        Self::open_with(directory, key, options, |_| ())
+        Self::open_with(directory, key, options, |_, _| ())
     }
 
-    /// Opens the log and shows every entry of its shard to `visit`, in order, and before those the closed shards as far back as
-    /// [`Options::look_back`] says. The log is checked against its checkpoints only after the last one.
+    /// Opens the log and shows every entry of its shard to `visit`, in order and with what it is good for, and before those the closed
+    /// shards as far back as [`Options::look_back`] says. The log is checked against its checkpoints only after the last one.
     ///
     /// # Errors
     /// As [`Log::open`].
@@ -127,7 +130,7 @@ impl Log {
         directory: &Path,
         key: &VerifierKey,
         options: Options,
-        visit: impl FnMut(&Entry<'_>),
+        visit: impl FnMut(&Entry<'_>, Weight),
     ) -> Result<(Self, Recovered), OpenError> {
         Latch::refuse(&Latch::paths(directory, key, &options))?;
         Self::open_anyway(directory, key, options, false, visit)
@@ -140,7 +143,7 @@ impl Log {
         key: &VerifierKey,
         options: Options,
     ) -> Result<(Self, Recovered), OpenError> {
-        Self::open_anyway(directory, key, options, true, |_| ())
+        Self::open_anyway(directory, key, options, true, |_, _| ())
     }
 
     fn open_anyway(
@@ -148,7 +151,7 @@ impl Log {
         key: &VerifierKey,
         options: Options,
         is_latched: bool,
-        visit: impl FnMut(&Entry<'_>),
+        visit: impl FnMut(&Entry<'_>, Weight),
     ) -> Result<(Self, Recovered), OpenError> {
         let path = directory.join(JOURNAL);
         let journal = lock_journal(&path)?;
@@ -165,16 +168,13 @@ impl Log {
             .set(&Latch::paths(directory, key, &options));
             return Err(OpenError::io(&path)(error));
         }
-        let found = Found::read(
-            directory,
-            key,
-            &kept,
-            (options.clock.now().wall, options.look_back),
-            visit,
-        )?;
-        kept.forget_lost(&found);
+        let outline = Shard::open(directory)
+            .and_then(Shard::outline)
+            .map_err(OpenError::at)?;
+        kept.forget_lost(&outline);
+        let found = Found::read(directory, key, &kept, &outline, &options, visit)?;
         kept.compare(&found)?;
-        opening::check(directory, key, &kept)?;
+        opening::check(directory, key, kept.signed())?;
         if is_latched {
             write_again(journal.file(), found.synced..found.good).map_err(OpenError::io(&path))?;
         }
@@ -184,7 +184,8 @@ impl Log {
         let new_anchor = kept.new_anchor(&found)?;
         let recovered = Recovered {
             size: found.tree.size(),
-            generation: found.carried.changes.whole(),
+            registry: found.carried.changes.known(),
+            unsigned: found.unsigned(),
             repaired,
             nonces: found.nonces.clone(),
         };
@@ -218,8 +219,8 @@ pub(crate) struct Found {
     pub(crate) carried: Carried,
     /// The last entry that says that the state directory was restored.
     pub(crate) restored: Option<u64>,
-    /// The last checkpoint of a log that was lost before this one was begun.
-    pub(crate) before: Option<TreeHead>,
+    /// How many entries are under a checkpoint, or as good as that.
+    signed: u64,
     nonces: Vec<BurntNonce>,
 }
 
@@ -228,12 +229,14 @@ impl Found {
         directory: &Path,
         key: &VerifierKey,
         kept: &Kept,
-        (now, look_back): (Timestamp, Duration),
-        mut visit: impl FnMut(&Entry<'_>),
+        outline: &Outline,
+        options: &Options,
+        mut visit: impl FnMut(&Entry<'_>, Weight),
     ) -> Result<Self, OpenError> {
         let path = directory.join(JOURNAL);
+        let now = options.clock.now().wall;
         let mut nonces = RecentNonces::new(now);
-        let millis = u64::try_from(look_back.as_millis()).unwrap_or(u64::MAX);
+        let millis = u64::try_from(options.look_back.as_millis()).unwrap_or(u64::MAX);
         let since = Timestamp::from_unix_millis(now.unix_millis().saturating_sub(millis));
         let failed = || OpenError::read(&path);
         let file = File::open(&path).map_err(OpenError::io(&path))?;
@@ -245,9 +248,9 @@ impl Found {
             });
         }
         if reader.before().size() > 0 {
-            visit_earlier(directory, Some(since), |entry| {
+            visit_earlier(directory, Some(since), |entry, weight| {
                 nonces.note(entry);
-                visit(entry);
+                visit(entry, weight);
             })?;
         }
         let sizes: Vec<u64> = kept
@@ -256,38 +259,49 @@ impl Found {
             .collect();
         let mut tree = reader.before().clone();
         let mut heads = earlier_heads(directory, &tree, &sizes)?;
-        let (mut carried, mut first) = (Carried::default(), None);
-        let (mut restored, mut before) = (None, None);
+        let (mut carried, mut first, mut restored) = (Carried::default(), None, None);
+        // With the first entry of a later shard, [`opening::check`] sees to it that it says what the shard before it does.
+        let signed = match tree.size() {
+            0 => kept.signed(),
+            before => kept.signed().max(before + 1),
+        };
+        let weights = outline.weights(signed);
+        let (mut story, shard) = (Story::default(), tree.size());
         let torn = loop {
             if sizes.contains(&tree.size()) {
                 heads.push(tree.head());
             }
             match reader.step().map_err(failed())? {
                 Step::Entry(entry) => {
+                    let bad = |fault| BadEntry {
+                        path: path.clone(),
+                        index: entry.index,
+                        offset: entry.offset,
+                        fault,
+                    };
                     if first.is_none() {
-                        check_first(entry.bytes, &tree).map_err(|fault| {
-                            OpenError::BadEntry(BadEntry {
-                                path: path.clone(),
-                                index: entry.index,
-                                offset: entry.offset,
-                                fault,
-                            })
-                        })?;
+                        check_first(entry.bytes, &tree)
+                            .map_err(bad)
+                            .map_err(OpenError::BadEntry)?;
                         first = Some(entry.time);
                     }
-                    tree.push(entry.bytes);
-                    carried.note(&entry);
-                    nonces.note(&entry);
-                    if let ("restored", Ok(Event::Restored { before: note, .. })) =
-                        (entry.event, entry.event())
-                    {
-                        restored = Some(entry.index);
-                        if let (0, Some(note)) = (entry.index, note) {
-                            let lost = Checkpoint::open(&note, key);
-                            before = lost.ok().map(|checkpoint| checkpoint.head());
+                    let begins = shard > 0 && entry.index == shard;
+                    match story.next(Place::of(entry.event), begins) {
+                        Err(fault) if entry.index >= signed => {
+                            return Err(OpenError::OutOfPlace(bad(fault)));
                         }
+                        // In an earlier release a late thread could write after `stop`. Such a log must still open.
+                        Ok(()) | Err(Fault::AfterStop) => {}
+                        Err(fault) => return Err(OpenError::BadEntry(bad(fault))),
                     }
-                    visit(&entry);
+                    tree.push(entry.bytes);
+                    let weight = weights.of(entry.index);
+                    carried.note(&entry, weight);
+                    nonces.note(&entry);
+                    if entry.event == "restored" {
+                        restored = Some(entry.index);
+                    }
+                    visit(&entry, weight);
                 }
                 Step::Torn(bad) => break Some(bad),
                 Step::End => break None,
@@ -306,9 +320,14 @@ impl Found {
             first,
             carried,
             restored,
-            before,
+            signed,
             nonces: nonces.finish(last),
         })
+    }
+
+    /// The first entry that no checkpoint covers.
+    fn unsigned(&self) -> Option<u64> {
+        (self.signed < self.tree.size()).then_some(self.signed)
     }
 
     /// The torn tail that has to go.
@@ -389,5 +408,8 @@ fn start(
         key: key.clone(),
         max_wait: options.max_wait,
         checkpoint_every: options.checkpoint_every,
+        signed_at_start: found.signed,
+        unnamed: Mutex::new(found.unsigned()),
+        begun_anew: found.carried.begun_anew,
     })
 }

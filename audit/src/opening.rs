@@ -4,17 +4,16 @@
 use std::path::Path;
 
 use crate::carried::Carried;
-use crate::kept::Kept;
 use crate::reader::Step;
-use crate::shards::{self, check_first};
-use crate::{Checkpoint, Event, OpenError, VerifierKey};
+use crate::shards::{self, Shard, check_first};
+use crate::{Checkpoint, Event, OpenError, Timestamp, VerifierKey};
 
-/// Refuses the shard that is being written when no kept checkpoint covers its first entry, and that does not say what the shard
+/// Refuses the shard that is being written when its first entry is none of the `signed` ones, and does not say what the shard
 /// before it, under the checkpoint that closed it, says.
-pub(crate) fn check(directory: &Path, key: &VerifierKey, kept: &Kept) -> Result<(), OpenError> {
+pub(crate) fn check(directory: &Path, key: &VerifierKey, signed: u64) -> Result<(), OpenError> {
     let mut shards = shards::find(directory, &[]).map_err(OpenError::at)?;
     let open = shards.pop().expect("a log has a journal");
-    if open.first == 0 || kept.signed() > open.first {
+    if open.first == 0 || signed > open.first {
         return Ok(());
     }
     let (path, first, before) = (open.path(), open.first, open.before.clone());
@@ -32,19 +31,28 @@ pub(crate) fn check(directory: &Path, key: &VerifierKey, kept: &Kept) -> Result<
     let closed = shards
         .pop()
         .ok_or(OpenError::ShardMissing { path, first })?;
+    // Its time too: a start reads closed shards as far back as that tells it to.
     match carried_on(closed, &closing)? {
-        Some(event) if event == said => Ok(()),
+        Some((event, last)) if event == said && entry.time >= last => Ok(()),
         _ => Err(made_up()),
     }
 }
 
-/// What the next shard begins with after this one; none when it is not the one that the checkpoint closed.
-fn carried_on(closed: shards::Shard, closing: &Checkpoint) -> Result<Option<Event>, OpenError> {
+/// What the next shard begins with after this one, and not before which time; none when it is not the one that the checkpoint closed.
+fn carried_on(
+    closed: Shard,
+    closing: &Checkpoint,
+) -> Result<Option<(Event, Timestamp)>, OpenError> {
     let (path, mut tree, mut carried) = (closed.path(), closed.before.clone(), Carried::default());
+    let weights = Shard::open(&closed.directory)
+        .and_then(Shard::outline)
+        .map_err(OpenError::at)?
+        .weights(closing.head().size);
     let mut reader = closed.read().map_err(OpenError::at)?;
     while let Step::Entry(entry) = reader.step().map_err(OpenError::read(&path))? {
         tree.push(entry.bytes);
-        carried.note(&entry);
+        carried.note(&entry, weights.of(entry.index));
     }
-    Ok((tree.head() == closing.head()).then(|| carried.into_event(closing)))
+    let last = reader.last_time();
+    Ok((tree.head() == closing.head()).then(|| (carried.into_event(closing), last)))
 }

@@ -15,6 +15,7 @@ use crate::frame::{RECORD_HEAD, RecordHead};
 use crate::reader::{Block, Fault, Step, check_entry};
 use crate::shape::Shapes;
 use crate::shards::LogReader;
+use crate::story::Place;
 use crate::tree::{leaf_hash, leaf_hash_behind};
 use crate::{BadEntry, Progress, Timestamp, VerifyError};
 
@@ -32,6 +33,7 @@ pub(crate) struct Leaf<'a> {
     pub(crate) offset: u64,
     pub(crate) journal: &'a Path,
     pub(crate) hash: [u8; 32],
+    pub(crate) place: Place,
     pub(crate) entry: &'a [u8],
 }
 
@@ -87,7 +89,7 @@ fn work(waiting: &Mutex<mpsc::Receiver<Job>>) {
 /// A block whose entries were checked, up to the first bad one.
 struct Checked {
     block: Block,
-    leaves: Vec<([u8; 32], Range<usize>)>,
+    leaves: Vec<([u8; 32], Place, Range<usize>)>,
     times: Option<(Timestamp, Timestamp)>,
     fault: Option<Fault>,
 }
@@ -115,20 +117,21 @@ impl Checked {
             let last = self
                 .times
                 .map_or(Timestamp::from_unix_millis(0), |(_, last)| last);
-            let time = check_entry(entry, index, last, shapes)?.time;
+            let checked = check_entry(entry, index, last, shapes)?;
+            let (time, place) = (checked.time, Place::of(checked.event));
             self.times = Some((self.times.map_or(time, |(first, _)| first), time));
             let entry = at + RECORD_HEAD..at + RECORD_HEAD + head.length;
             // The last byte of the checksum is not needed any more.
             let hash = leaf_hash_behind(&mut records[entry.start - 1..entry.end]);
             at = entry.end;
-            self.leaves.push((hash, entry));
+            self.leaves.push((hash, place, entry));
         }
         Ok(())
     }
 
     /// Where the first bad record would be, which is where the last good one ends.
     fn good(&self) -> (u64, u64) {
-        let end = self.leaves.last().map_or(0, |(_, entry)| entry.end);
+        let end = self.leaves.last().map_or(0, |(_, _, entry)| entry.end);
         let index = self.block.first + self.leaves.len() as u64;
         (index, self.block.offset + end as u64)
     }
@@ -210,12 +213,13 @@ impl<T: FnMut(&Leaf<'_>) -> Result<(), VerifyError>> Collector<'_, T> {
             self.read.first.get_or_insert(time);
             self.last = last;
         }
-        for (index, (hash, entry)) in (*first..).zip(&checked.leaves) {
+        for (index, (hash, place, entry)) in (*first..).zip(&checked.leaves) {
             (self.take)(&Leaf {
                 index,
                 offset: offset + (entry.start - RECORD_HEAD) as u64,
                 journal,
                 hash: *hash,
+                place: *place,
                 entry: &bytes[entry.clone()],
             })?;
         }
@@ -261,6 +265,7 @@ impl<T: FnMut(&Leaf<'_>) -> Result<(), VerifyError>> Collector<'_, T> {
                         offset: entry.offset,
                         journal: &journal,
                         hash: leaf_hash(entry.bytes),
+                        place: Place::of(entry.event),
                         entry: entry.bytes,
                     })?;
                     continue;

@@ -39,6 +39,12 @@ pub enum Fault {
     /// The first entry of a later shard is not the one that continues the log.
     #[error("it is not `shard-opened` with the checkpoint over the entries before it")]
     NotContinued,
+    /// An entry within a shard says that it begins one.
+    #[error("it is `shard-opened`, which only begins a shard")]
+    ShardWithin,
+    /// An entry that only a running authority writes stands after its end.
+    #[error("it stands after `stop`, and only a running authority writes such an entry")]
+    AfterStop,
 }
 
 /// A record that was durable once is not what was written.

@@ -28,6 +28,7 @@ use crate::log::seal_checkpoint;
 use crate::reader::{JournalReader, ReadError, Step};
 use crate::shards::shard_directory;
 use crate::tree::Tree;
+use crate::weight::{Outline, Weights};
 use crate::writer::lock;
 use crate::{Checkpoint, CheckpointError, Log, Timestamp, frame};
 
@@ -163,6 +164,7 @@ impl Log {
         E: Into<Box<dyn Error + Send + Sync>>,
     {
         let mut kept = lock(&self.files);
+        self.name_unsigned().map_err(CheckpointError::Unnamed)?;
         let mut closing = Closing::read(&self.directory)?;
         clear(&self.directory, closing.first())?;
         let (ready, paused) = mpsc::sync_channel(1);
@@ -216,6 +218,7 @@ const DRAFT: &str = "journal.new";
 struct Closing {
     path: PathBuf,
     reader: JournalReader,
+    weights: Weights,
     carried: Carried,
 }
 
@@ -223,12 +226,18 @@ impl Closing {
     /// Reads most of it, while the writer goes on.
     fn read(directory: &Path) -> Result<Self, RotateError> {
         let path = directory.join(JOURNAL);
-        let file = File::open(&path).map_err(RotateError::io(&path))?;
-        let reader = JournalReader::new(path.clone(), file)
-            .map_err(|error| RotateError::Read(error.to_string()))?;
+        let open = || {
+            let file = File::open(&path).map_err(RotateError::io(&path))?;
+            JournalReader::new(path.clone(), file)
+                .map_err(|error| RotateError::Read(error.to_string()))
+        };
+        let mut outline = open()?;
+        let outline = Outline::read(|block| outline.fill(block)).map_err(RotateError::io(&path))?;
         let mut closing = Self {
+            reader: open()?,
             path,
-            reader,
+            // The checkpoint that closes the shard covers the rest.
+            weights: outline.weights(u64::MAX),
             carried: Carried::default(),
         };
         // What is being written just now is read once the writer stands still.
@@ -255,7 +264,8 @@ impl Closing {
 
     fn go_on(&mut self) -> Result<(), ReadError> {
         while let Step::Entry(entry) = self.reader.step()? {
-            self.carried.note(&entry);
+            let weight = self.weights.of(entry.index);
+            self.carried.note(&entry, weight);
         }
         Ok(())
     }

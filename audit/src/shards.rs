@@ -12,6 +12,7 @@ use crate::files::{self, JOURNAL};
 use crate::frame;
 use crate::reader::{Block, JournalReader, ReadError, Step};
 use crate::tree::Tree;
+use crate::weight::Outline;
 use crate::{Event, Fault, Timestamp, VerifyError, entry};
 
 /// The folder of the closed shards in the log's directory.
@@ -76,6 +77,13 @@ impl Shard {
             Step::Entry(entry) => Ok(entry.time),
             Step::Torn(_) | Step::End => Ok(Timestamp::from_unix_millis(0)),
         }
+    }
+
+    /// A first look at all its records.
+    pub(crate) fn outline(self) -> Result<Outline, PathError> {
+        let path = self.path();
+        let mut reader = self.read()?;
+        Outline::read(|block| reader.fill(block)).map_err(|error| (path, error.into()))
     }
 
     pub(crate) fn read(self) -> Result<JournalReader, PathError> {

@@ -11,6 +11,7 @@ use crate::note::MAX_NOTE_BYTES;
 use crate::pipeline::Leaf;
 use crate::reader::BadEntry;
 use crate::shards::{LogReader, Shard, check_first};
+use crate::story::Story;
 use crate::tile_check::{TileCheck, Tiles};
 use crate::tile_reader::TileReader;
 use crate::tree::Tree;
@@ -110,6 +111,7 @@ pub(crate) struct Verified<'a> {
     tiles: Option<TileCheck>,
     tile_fault: Option<TileError>,
     starts: Vec<Start>,
+    story: Story,
 }
 
 impl<'a> Verified<'a> {
@@ -129,6 +131,7 @@ impl<'a> Verified<'a> {
             tiles,
             tile_fault: None,
             starts,
+            story: Story::default(),
         }
     }
 
@@ -212,7 +215,17 @@ impl<'a> Verified<'a> {
             .starts
             .partition_point(|start| start.before.size() < leaf.index);
         let start = self.starts.get(next);
-        if let Some(start) = start.filter(|start| start.before.size() == leaf.index) {
+        let start = start.filter(|start| start.before.size() == leaf.index);
+        let begins = start.is_some() && leaf.index > 0;
+        self.story
+            .next(leaf.place, begins)
+            .map_err(|fault| BadEntry {
+                path: leaf.journal.to_owned(),
+                index: leaf.index,
+                offset: leaf.offset,
+                fault,
+            })?;
+        if let Some(start) = start {
             if start.path != leaf.journal {
                 return Err(VerifyError::CutShard {
                     path: leaf.journal.to_owned(),

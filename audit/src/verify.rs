@@ -15,6 +15,7 @@ use crate::shards::{self, LogReader, SHARDS, Shard};
 use crate::tile::TILES;
 use crate::tile_check::{TileCheck, Tiles};
 use crate::verified::{Start, Verified};
+use crate::weight::Outline;
 use crate::{
     Checkpoint, Hash, TileError, Timestamp, TreeHead, VerifierKey, VerifyError, blame, closing,
 };
@@ -55,6 +56,9 @@ pub struct VerifyReport {
     pub root: Hash,
     /// Well-formed entries after the latest checkpoint, which no signature covers yet.
     pub unsigned_tail: u64,
+    /// Entries that a start found without a checkpoint. A later one covers them, but anybody may have written them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub found_unsigned: Vec<Range<u64>>,
     /// Bytes after the last entry: a record being written, or what a crash left.
     pub torn_bytes: u64,
     /// The first entry that was read: earlier ones are in shards that are not here, or were verified before.
@@ -238,7 +242,11 @@ impl Reading<'_> {
         reader.skip_to(begin).map_err(VerifyError::at)?;
         let call = progress.as_deref_mut();
         let watch = Watch::new(call.map(|call| call as &mut dyn FnMut(Progress)), total);
-        let read = pipeline::run(&mut reader, watch, |leaf| state.push(self.key, leaf))?;
+        let mut outline = Outline::default();
+        let read = pipeline::run(&mut reader, watch, |leaf| {
+            outline.note(leaf.index, leaf.entry);
+            state.push(self.key, leaf)
+        })?;
         let (size, signed) = (state.size(), self.latest().1.head());
         let tiles = state.finish(read.torn, || reader.has_grown());
         let tiles = tiles.map_err(|error| match error {
@@ -272,6 +280,7 @@ impl Reading<'_> {
             signed: signed.size,
             root: signed.root,
             unsigned_tail: size - signed.size,
+            found_unsigned: outline.weights(signed.size).unsigned,
             torn_bytes: reader.journal().length() - reader.journal().offset(),
             begin,
             shards: count,

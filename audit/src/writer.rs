@@ -37,6 +37,8 @@ struct Queue {
     waiting: Vec<Pending>,
     pause: Option<Pause>,
     closed: bool,
+    /// The last event of this process was handed over.
+    ended: bool,
 }
 
 /// What the writer does next.
@@ -110,9 +112,17 @@ impl Shared {
 
     /// Hands an event to the writer.
     pub(crate) fn push(&self, event: &Event, answer: Answer) -> Result<(), AppendError> {
-        let pending = Pending::new(event, answer)?;
+        self.enqueue(Pending::new(event, answer)?, false)
+    }
+
+    /// The same, and no event is taken after it.
+    pub(crate) fn push_last(&self, event: &Event, answer: Answer) -> Result<(), AppendError> {
+        self.enqueue(Pending::new(event, answer)?, true)
+    }
+
+    fn enqueue(&self, pending: Pending, is_last: bool) -> Result<(), AppendError> {
         let mut queue = lock(&self.queue);
-        if queue.closed {
+        if queue.closed || queue.ended {
             return Err(AppendError::Closed);
         }
         if queue.waiting.len() >= self.capacity {
@@ -121,6 +131,7 @@ impl Shared {
             });
         }
         queue.waiting.push(pending);
+        queue.ended = is_last;
         let first = queue.waiting.len() == 1;
         drop(queue);
         // The writer takes all at once, so it sleeps only while there are none.
@@ -342,6 +353,8 @@ impl Writer {
         committed.shard_began.get_or_insert(self.last);
         committed.unsigned_since.get_or_insert_with(Instant::now);
         committed.syncs += 1;
+        // Before the answers leave: a caller that has its receipt must not find the log stalled.
+        committed.writing_since = None;
         drop(committed);
         for (pending, receipt) in batch.staged {
             pending.answer.give(Ok(receipt));

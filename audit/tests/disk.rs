@@ -102,8 +102,6 @@ fn a_disk_that_is_mounted_for_reading_only_opens_no_log_and_loses_nothing() {
     };
     let log = place.create();
     append_up_to(&log, 10);
-    drop(log);
-    let (log, _) = place.open().unwrap();
     place.checkpoint(&log);
     // A file that is open for writing keeps the kernel from it, as it does not when the disk itself fails.
     drop(log);

@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use audit::{Event, Hex, HsmEvent, Participant};
+use audit::{Event, Hex, HsmEvent, Participant, Roots};
 
 fn change(transcript: Option<Hex<32>>) -> HsmEvent {
     HsmEvent {
@@ -23,6 +23,7 @@ fn change(transcript: Option<Hex<32>>) -> HsmEvent {
         ],
         transcript,
         generation: 12,
+        roots: Roots::default(),
         operator: 1000,
     }
 }

@@ -3,12 +3,13 @@
 
 use std::path::Path;
 
-use audit::{CustomerChange, Event, Hex, Set};
+use audit::{CustomerChange, Event, Hex, Roots, Set};
 
 fn change(generation: u64) -> CustomerChange {
     CustomerChange {
         customer: "acme".to_owned(),
         generation,
+        roots: Roots::default(),
         operator: Some(1000),
     }
 }
@@ -45,6 +46,8 @@ fn every_event() -> Vec<Event> {
                 n: 5,
             },
             generation: 13,
+            registry: None,
+            since: None,
             lost: Some(15),
             before: Some("dta/07\n26\nroot\n\nsigned\n".to_owned()),
         },

@@ -425,6 +425,7 @@ fn a_change_counts_once_it_has_all_its_entries_and_a_start_proves_none() {
         binary: Hex([0; 32]),
         config: Hex([0; 32]),
         generation: 9,
+        unsigned: None,
     };
     let suspended = Event::CustomerSuspended(customer_change("acme", 6));
     let mut log = log;
@@ -439,7 +440,7 @@ fn a_change_counts_once_it_has_all_its_entries_and_a_start_proves_none() {
         log.append_blocking(event.clone()).unwrap();
         drop(log);
         let (again, recovered) = place.open().unwrap();
-        assert_eq!(recovered.generation, known, "after {}", event.name());
+        assert_eq!(recovered.registry.latest, known, "after {}", event.name());
         log = again;
     }
 }
@@ -464,13 +465,15 @@ fn opening_tells_the_highest_generation_and_the_recent_nonces() {
     drop(log);
 
     let mut seen = 0;
-    let (_log, recovered) =
-        Log::open_with(&place.dir(), &place.node.key, place.options.clone(), |_| {
-            seen += 1
-        })
-        .unwrap();
+    let (_log, recovered) = Log::open_with(
+        &place.dir(),
+        &place.node.key,
+        place.options.clone(),
+        |_, _| seen += 1,
+    )
+    .unwrap();
     assert_eq!((seen, recovered.size), (5, 5));
-    assert_eq!(recovered.generation, Some(8));
+    assert_eq!(recovered.registry.latest, Some(8));
     let nonces: Vec<_> = recovered
         .recent_nonces(0)
         .map(|nonce| nonce.nonce.as_str())

@@ -31,6 +31,7 @@ fn unlocked(log_key_check: Option<Hash>) -> Event {
             holder: "alice".to_owned(),
         }],
         generation: 3,
+        registry: None,
         log_key_check,
     }
 }
@@ -41,6 +42,10 @@ fn shard_opened(log_key_check: Option<Hash>, transcript: Option<Hash>) -> Event 
         anchors: Vec::new(),
         generation: None,
         begun: None,
+        registry: None,
+        session: None,
+        manifest: None,
+        begun_anew: None,
         drills: BTreeMap::new(),
         destroyed: Vec::new(),
         gone: Vec::new(),

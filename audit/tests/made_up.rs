@@ -63,7 +63,7 @@ fn a_shard_that_carries_on_an_older_generation_is_refused() {
     fs::rename(place.root.path().join("away"), &shard).unwrap();
 
     let (log, recovered) = place.open().unwrap();
-    assert_eq!(recovered.generation, Some(5));
+    assert_eq!(recovered.registry.latest, Some(5));
     place.checkpoint(&log);
 }
 

@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use audit::{Event, Hex, Participant, Set};
+use audit::{Event, Hex, Participant, Roots, Set};
 
 fn holder(index: u8, name: &str) -> Participant {
     Participant {
@@ -57,6 +57,7 @@ fn every_event() -> Vec<Event> {
             waived: vec![holder(5, "erin")],
             transcript: None,
             generation: 11,
+            roots: Roots::default(),
         },
         Event::SealKeyDestroyed {
             hsm: "7f3a9b2c".to_owned(),

@@ -6,7 +6,8 @@ mod common;
 use std::fs;
 
 use audit::{
-    CustomerChange, Event, Hex, Log, OpenError, Set, VerifyOptions, anchored_checkpoint, copy_log,
+    CustomerChange, Event, Hex, Log, OpenError, Roots, Set, VerifyOptions, anchored_checkpoint,
+    copy_log,
 };
 use common::Place;
 
@@ -22,6 +23,8 @@ fn restored(generation: u64, before: Option<String>) -> Event {
             n: 3,
         },
         generation,
+        registry: None,
+        since: None,
         lost: None,
         before,
     }
@@ -31,6 +34,7 @@ fn suspended(generation: u64) -> Event {
     Event::CustomerSuspended(CustomerChange {
         customer: "acme".to_owned(),
         generation,
+        roots: Roots::default(),
         operator: None,
     })
 }
@@ -44,10 +48,10 @@ fn after_a_restore_the_generation_is_the_restored_one_and_counts_on_from_there()
     place.checkpoint(&log);
     drop(log);
     let (log, recovered) = place.open().unwrap();
-    assert_eq!(recovered.generation, Some(4));
+    assert_eq!(recovered.registry.latest, Some(4));
     log.append_blocking(suspended(5)).unwrap();
     drop(log);
-    assert_eq!(place.open().unwrap().1.generation, Some(5));
+    assert_eq!(place.open().unwrap().1.registry.latest, Some(5));
 }
 
 #[test]
@@ -105,7 +109,7 @@ fn a_log_begun_anew_takes_over_an_anchor_that_holds_the_lost_one() {
 
     begin(Some(lost.note().to_owned()));
     let (log, recovered) = place.open().unwrap();
-    assert_eq!(recovered.generation, Some(9));
+    assert_eq!(recovered.registry.latest, Some(9));
     place.checkpoint(&log);
     drop(log);
     let now = anchored_checkpoint(&anchor, &place.node.key)

@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use audit::{CustomerChange, Event, Hex, SignedRequest};
+use audit::{CustomerChange, Event, Hex, Roots, SignedRequest};
 use serde_json::json;
 
 fn request() -> SignedRequest {
@@ -21,6 +21,7 @@ fn every_event() -> Vec<Event> {
             change: CustomerChange {
                 customer: "acme".to_owned(),
                 generation: 7,
+                roots: Roots::default(),
                 operator: Some(1000),
             },
             policy: Hex([0x90; 32]),
@@ -33,11 +34,13 @@ fn every_event() -> Vec<Event> {
             from: "2026-11-20".to_owned(),
             effective_from: "2026-11-22".to_owned(),
             generation: Some(8),
+            roots: Roots::default(),
         },
         Event::RevocationLifted {
             request: request(),
             identities: vec![Hex([1; 32]), Hex([2; 32]), Hex([3; 32])],
             generation: 9,
+            roots: Roots::default(),
         },
     ]
 }

@@ -45,7 +45,17 @@ fn fields(cell: &str) -> Fields {
     let mut found = Fields::new();
     for (group, members) in [
         ("*set*", &["set", "epoch", "m", "n"][..]),
-        ("*change*", &["customer", "generation", "operator?"][..]),
+        (
+            "*change*",
+            &[
+                "customer",
+                "generation",
+                "operator?",
+                "registry?",
+                "registry_before?",
+            ][..],
+        ),
+        ("*roots*", &["registry?", "registry_before?"][..]),
         (
             "*signed request*",
             &["customer", "key", "keyid", "nonce", "expires"][..],

@@ -237,7 +237,7 @@ fn anchors_nonces_generation_and_drills_are_known_after_a_rotation() {
     assert_eq!((gone.len(), &*gone[0].hsm), (1, "3c4d"));
     let (log, recovered) = place.open().unwrap();
     assert_eq!(
-        recovered.generation,
+        recovered.registry.latest,
         Some(5),
         "the new customer's entries are not all there"
     );
@@ -317,7 +317,7 @@ fn all_entries_are_read_back_through_the_shards_that_are_left() {
     let read = |place: &Place| {
         let mut indexes = Vec::new();
         let (log, _) = place.open().unwrap();
-        log.read_back(|entry| indexes.push(entry.index)).unwrap();
+        log.read_back(|entry, _| indexes.push(entry.index)).unwrap();
         indexes
     };
     assert!(read(&place).into_iter().eq(0..316));

@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use audit::{
-    Event, Hex, Log, LogKey, Options, Participant, RefusedRequest, Set, Timestamp, VerifierKey,
-    VerifyOptions, verify,
+    Event, Hex, Log, LogKey, Options, Participant, RefusedRequest, Roots, Set, Timestamp,
+    VerifierKey, VerifyOptions, verify,
 };
 use common::*;
 
@@ -46,6 +46,7 @@ fn every_event() -> Vec<Event> {
             binary: Hex([0xb1; 32]),
             config: Hex([0xcf; 32]),
             generation: 3,
+            unsigned: None,
         },
         Event::StartRefused {
             reason: "the state directory is an older copy".to_owned(),
@@ -76,6 +77,7 @@ fn every_event() -> Vec<Event> {
             set: set(),
             holders: vec![holder(1, "alice"), holder(3, "carol")],
             generation: 3,
+            registry: None,
             log_key_check: None,
         },
         Event::CustomerAdded(customer_change("acme", 4)),
@@ -107,6 +109,7 @@ fn every_event() -> Vec<Event> {
         Event::ChangeRecovered {
             change: "customer-suspended".to_owned(),
             generation: 8,
+            roots: Roots::default(),
         },
         client_share(1),
         Event::ServerShare {
@@ -271,6 +274,10 @@ fn the_entry_that_opens_a_shard_and_the_one_that_clears_a_latch_are_the_pinned_o
             anchors: vec!["/anchor".to_owned()],
             generation: Some(5),
             begun: Some(6),
+            registry: None,
+            session: None,
+            manifest: None,
+            begun_anew: None,
             drills: BTreeMap::from([(set, 1_700_000_000)]),
             destroyed: vec![audit::DestroyedKey {
                 hsm: "1a2b".to_owned(),

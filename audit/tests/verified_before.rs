@@ -30,10 +30,8 @@ fn forked(after: u64, size: u64) -> Place {
     let place = Place::new();
     let log = place.create();
     append_up_to(&log, after);
-    log.append_blocking(Event::Stop {
-        reason: "signal".to_owned(),
-    })
-    .unwrap();
+    log.append_blocking(Event::LogKeyExported { operator: 0 })
+        .unwrap();
     append_up_to(&log, size);
     place.checkpoint(&log);
     drop(log);

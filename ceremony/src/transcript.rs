@@ -7,8 +7,8 @@
 use std::fmt;
 
 use quorum::{
-    AuthorityId, Epoch, HolderKey, ManifestHash, Name, NodeKey, Purpose, SetId, SetKind,
-    ShareIndex, Timestamp, Version1,
+    AuthorityId, Epoch, HolderKey, ManifestChain, ManifestHash, Name, NodeKey, Purpose, SetId,
+    SetKind, ShareIndex, Timestamp, Version1,
 };
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -249,23 +249,57 @@ pub struct HeldBy {
     pub plan: HexBytes<32>,
     /// SHA-256 of what the node key signed.
     pub transcript: HexBytes<32>,
+    /// The unlock set that the ceremony made.
+    pub set_id: SetId,
+    /// Whether a node of the ceremony's own manifest signed the transcript.
+    pub is_signed: bool,
 }
 
 impl HeldBy {
-    /// Reads it out of the transcript of a founding, a recovery or a reshare. The signature is not checked: whoever has
-    /// the hash of an authentic transcript needs none.
+    /// Reads it out of the transcript of a founding, a recovery or a reshare. `chain` has the node keys.
     ///
     /// # Errors
     /// [`BadTranscript`].
-    pub fn of_transcript(bytes: &[u8]) -> Result<Self, BadTranscript> {
-        let (plan, transcript) = if CeremonyKind::of_transcript(bytes)? == CeremonyKind::Reshare {
+    pub fn of_transcript(bytes: &[u8], chain: &ManifestChain) -> Result<Self, BadTranscript> {
+        let nodes = |hash: ManifestHash| {
+            let manifests = chain.manifests().iter().map(|signed| &signed.manifest);
+            manifests
+                .filter(move |manifest| manifest.hash() == hash)
+                .flat_map(|manifest| &manifest.node_keys)
+        };
+        if CeremonyKind::of_transcript(bytes)? == CeremonyKind::Reshare {
             let signed = Signed::<ReshareTranscript>::parse(bytes)?;
-            (signed.transcript.plan, signed.hash())
+            let told = &signed.transcript;
+            Ok(Self::of(
+                &signed,
+                told.plan,
+                told.set_id,
+                nodes(told.manifest_hash),
+            ))
         } else {
             let signed = SignedTranscript::parse(bytes)?;
-            (signed.transcript.plan, signed.hash())
-        };
-        Ok(Self { plan, transcript })
+            let told = &signed.transcript;
+            Ok(Self::of(
+                &signed,
+                told.plan,
+                told.set_id,
+                nodes(told.manifest_hash),
+            ))
+        }
+    }
+
+    fn of<'a>(
+        signed: &Signed<impl Account>,
+        plan: HexBytes<32>,
+        set_id: SetId,
+        mut nodes: impl Iterator<Item = &'a NodeKey>,
+    ) -> Self {
+        Self {
+            plan,
+            transcript: signed.hash(),
+            set_id,
+            is_signed: nodes.any(|node| signed.is_signed_by(node)),
+        }
     }
 }
 

@@ -135,7 +135,7 @@ fn the_audit_log_begins_with_the_ceremony_and_is_signed() {
     let directory = machine.path("a-state").join(init::AUDIT_DIR);
     let mut events = Vec::new();
     let (log, recovered) =
-        audit::Log::open_with(&directory, &key, audit::Options::default(), |entry| {
+        audit::Log::open_with(&directory, &key, audit::Options::default(), |entry, _| {
             events.push(entry.fields());
         })
         .unwrap();

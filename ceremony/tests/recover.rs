@@ -53,7 +53,10 @@ fn after_a_recovery_the_new_holders_open_the_same_secrets_with_the_new_token() {
         .unwrap();
     let log = lost.path("b-state/audit");
     let (_, in_log) = audit::Log::open(&log, &verifier, audit::Options::default()).unwrap();
-    assert_eq!(in_log.generation, Some(state.generation().unwrap()));
+    assert_eq!(
+        in_log.registry.generation,
+        Some(state.generation().unwrap())
+    );
     let mut entries = Vec::new();
     audit::show(&log, &audit::Filter::default(), |entry| {
         entries.push(entry.fields().clone());

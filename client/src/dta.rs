@@ -187,8 +187,8 @@ impl Dta {
         })
     }
 
-    /// What the D-TA says about itself and about the caller. Whatever proof of knowledge comes with
-    /// a commitment has been checked.
+    /// What the D-TA says about itself and about the caller. Every commitment comes with a proof
+    /// of knowledge, which has been checked.
     pub(crate) async fn authority(&self, signer: &SigningKey) -> Result<AuthorityInfo, DtaError> {
         let answer = self.call(By::Key(signer), Ask::get(AUTHORITY_PATH)).await?;
         let info = AuthorityInfo::parse(&answer.body)?;
@@ -241,9 +241,8 @@ impl Dta {
 
     /// Whoever published the commitment knows the secret behind it, and made it for this customer.
     fn check_knowledge(&self, customer: &str, key: &MasterKeyInfo) -> Result<(), DtaError> {
-        let Some(proof) = &key.proof else {
-            return Ok(());
-        };
+        // A missing proof is refused like an empty one.
+        let proof = key.proof.as_deref().unwrap_or_default();
         let context = KeyContext {
             authority: self.pins.authority.as_bytes(),
             customer,

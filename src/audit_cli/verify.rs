@@ -134,6 +134,16 @@ pub(super) fn verify(args: VerifyArgs) -> CliResult {
     for Witnessed { name, size, time } in &witnessed {
         say!("witness:  {} by {name} at {time}", entries(*size));
     }
+    for found in &report.found_unsigned {
+        let count = entries(found.end - found.start);
+        say!(
+            "doubtful: {count} from entry {} on had no checkpoint at the next start",
+            found.start
+        );
+    }
+    if !report.found_unsigned.is_empty() {
+        say!("          a crash leaves such entries, and so does a forger; they grant nothing");
+    }
     match report.unsigned_tail {
         0 => {}
         1 => say!("unsigned: the last entry has no checkpoint yet"),

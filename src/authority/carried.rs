@@ -8,13 +8,13 @@
 
 use std::collections::BTreeMap;
 
-use audit::{Entry, Event, IdentityTag, LogKey, SignedRequest};
+use audit::{Entry, Event, IdentityTag, LogKey, SignedRequest, Weight};
 use mpin::IdentityPoint;
 use state::{CustomerId, PointMark, Revocation, Revocations, SealingKey};
 use wire::Problem;
 use wire::api::PermitDate;
 
-use super::customers::problem;
+use super::customers::{problem, roots};
 use super::desk::{Desk, Papers};
 use super::keyring::Keyring;
 use super::revoke::Order;
@@ -29,6 +29,12 @@ pub(super) struct RevocationBook {
     kept: BTreeMap<Whose, Logged>,
     /// Those that it has not, since it was restored from an older backup.
     lost: BTreeMap<Whose, Logged>,
+    /// The first entry that was read.
+    first: Option<u64>,
+    /// How many entries the log had when the backup was made that was restored last.
+    since: Option<u64>,
+    /// The last entry `restored`.
+    restored: Option<u64>,
 }
 
 type Whose = (String, Vec<[u8; 32]>);
@@ -42,19 +48,29 @@ struct Logged {
     effective: PermitDate,
     at: u64,
     generation: u64,
+    /// The last entry `restored` before it.
+    after_restore: Option<u64>,
 }
 
 impl RevocationBook {
-    /// Takes note of the log's next entry.
-    pub(super) fn read(&mut self, entry: &Entry<'_>) {
+    /// Takes note of the log's next entry. One that is unsigned may only revoke, or revoke earlier.
+    pub(super) fn read(&mut self, entry: &Entry<'_>, weight: Weight) {
+        self.first.get_or_insert(entry.index);
         if NOTED.contains(&entry.event)
+            && (weight.is_signed() || entry.event == "identity-revoked")
             && let Ok(event) = entry.event()
         {
-            self.note(event, entry.time.unix_seconds());
+            self.note(event, entry, weight);
         }
     }
 
-    fn note(&mut self, event: Event, at: u64) {
+    /// The first entry that is needed and was not there, if there is one: what was revoked after a backup may stand in it.
+    pub(super) fn lacks(&self) -> Option<u64> {
+        self.since
+            .filter(|since| self.first.is_some_and(|first| first > *since))
+    }
+
+    fn note(&mut self, event: Event, entry: &Entry<'_>, weight: Weight) {
         match event {
             Event::IdentityRevoked {
                 request,
@@ -62,18 +78,26 @@ impl RevocationBook {
                 from,
                 effective_from,
                 generation: Some(generation),
+                ..
             } => {
                 let Ok(effective) = effective_from.parse() else {
                     return;
                 };
                 let whose = whose(&request, &identities);
+                let known = self.kept.get_mut(&whose).or(self.lost.get_mut(&whose));
+                if let Some(known) = known.filter(|_| !weight.is_signed()) {
+                    known.effective = known.effective.min(effective);
+                    known.generation = known.generation.max(generation);
+                    return;
+                }
                 self.lost.remove(&whose);
                 let logged = Logged {
                     request,
                     identities,
                     asked: from,
                     effective,
-                    at,
+                    at: entry.time.unix_seconds(),
+                    after_restore: self.restored,
                     generation,
                 };
                 self.kept.insert(whose, logged);
@@ -87,8 +111,15 @@ impl RevocationBook {
                 self.kept.remove(&whose);
                 self.lost.remove(&whose);
             }
-            Event::Restored { generation, .. } => {
-                let is_lost = |_: &Whose, logged: &mut Logged| logged.generation > generation;
+            Event::Restored {
+                generation, since, ..
+            } => {
+                (self.since, self.restored) = (since, Some(entry.index));
+                // A restore after the backup was made has given its generations out again.
+                let is_lost = |_: &Whose, logged: &mut Logged| {
+                    logged.generation > generation
+                        || (since.is_some() && logged.after_restore >= since)
+                };
                 self.lost.extend(self.kept.extract_if(.., is_lost));
             }
             _ => {}
@@ -172,6 +203,7 @@ impl Desk {
             from: logged.asked.clone(),
             effective_from: logged.effective.to_string(),
             generation: Some(made.generation),
+            roots: roots(made.roots),
         };
         self.log_change(papers, vec![event])
     }

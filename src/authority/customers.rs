@@ -5,12 +5,12 @@
 //! after a suspension or a revocation. If the log does not take it, no further change is made until it has; a restart in between finds
 //! the difference and logs it as recovered.
 
-use audit::{CustomerChange, Event, Hex};
+use audit::{CustomerChange, Event, Hex, Roots};
 use quorum::{Manifest, ManifestChain, Name, Timestamp};
 use serde_json::Value;
 use state::{
-    ChangeError, Customer, CustomerId, CustomerStatus, KeyId, MasterKey, NewCustomer, NewMasterKey,
-    NewSigningKey, Policy, Registry, SigningKey, StateError,
+    Change, ChangeError, Customer, CustomerId, CustomerStatus, KeyId, MasterKey, NewCustomer,
+    NewMasterKey, NewSigningKey, Policy, Registry, SigningKey, StateError,
 };
 use wire::api::{PermitDate, Role, Suite};
 use wire::keys::VerifyingKey;
@@ -31,12 +31,21 @@ pub(super) struct Author {
 }
 
 impl Author {
-    pub(super) fn change(&self, generation: u64) -> CustomerChange {
+    pub(super) fn change<T>(&self, change: &Change<T>) -> CustomerChange {
         CustomerChange {
             customer: self.customer.to_string(),
-            generation,
+            generation: change.generation,
+            roots: roots(change.roots),
             operator: Some(self.operator),
         }
+    }
+}
+
+/// The registry's roots as an entry has them.
+pub(super) fn roots(roots: state::Roots) -> Roots {
+    Roots {
+        registry: Some(Hex(roots.after)),
+        registry_before: Some(Hex(roots.before)),
     }
 }
 
@@ -158,7 +167,7 @@ impl Desk {
             .state
             .add_customer(sealing_key, new)
             .map_err(problem)?;
-        let said = author.change(change.generation);
+        let said = author.change(&change);
         let NewMasterKey {
             secret,
             key: master,
@@ -182,7 +191,7 @@ impl Desk {
             .state
             .set_status(sealing_key, &author.customer, status)
             .map_err(problem)?;
-        let said = author.change(change.generation);
+        let said = author.change(&change);
         match status {
             CustomerStatus::Active => {
                 self.log_change(papers, vec![Event::CustomerResumed(said)])?;
@@ -222,7 +231,7 @@ impl Desk {
             .state
             .revoke_signing_key(sealing_key, &keyid, now()?)
             .map_err(problem)?;
-        let change_said = author.change(change.generation);
+        let change_said = author.change(&change);
         let event = Event::KeyRevoked {
             change: change_said,
             keyid: keyid.to_string(),

@@ -23,11 +23,13 @@ use super::issuer::audit_unavailable;
 use super::keyring::Keyring;
 use super::ledger::Ledger;
 use super::node::ThisNode;
+use super::notary::Notary;
 use super::other_hsms::OtherHsms;
 use super::phase::{Phase, Sealed};
 use super::plan_book::PlanBook;
 use super::reshare::Resharing;
 use super::seen::Seen;
+use super::start::Unlogged;
 use super::status::StatusSource;
 use super::token::Token;
 use super::vault::Vault;
@@ -36,6 +38,7 @@ use crate::service::link::{PublicKeyRow, Snapshot};
 /// What the desk works with.
 pub(super) struct Equipment {
     pub(super) token: Token,
+    pub(super) notary: Arc<Notary>,
     pub(super) other_hsms: OtherHsms,
     pub(super) node: ThisNode,
     pub(super) log: Arc<Log>,
@@ -81,9 +84,9 @@ pub(super) struct Papers {
     pub(super) unlogged: Backlog,
     /// Whether a change of the revocations failed, and what is on the disk could not be read since.
     pub(super) unread: bool,
-    /// The generation of a change that an earlier process made and did not log; it is logged once its
+    /// Changes that an earlier process made and of which no signed entry tells; they are logged once their
     /// MACs are checked.
-    pub(super) recovered: Option<u64>,
+    pub(super) recovered: Option<Unlogged>,
     /// What the log knows of revocations, after a restore: what the registry lacks of it is entered before anything is issued.
     pub(super) revocation_book: RevocationBook,
     /// A reshare that waits for its holders; only while unlocked.
@@ -97,8 +100,8 @@ pub(super) struct Papers {
 }
 
 impl Desk {
-    /// A desk in front of a sealed authority, with the generation of a change that is not logged.
-    pub(super) fn new(equipment: Equipment, state: StateDir, recovered: Option<u64>) -> Self {
+    /// A desk in front of a sealed authority, with the changes that are not logged.
+    pub(super) fn new(equipment: Equipment, state: StateDir, recovered: Option<Unlogged>) -> Self {
         let phase = Phase::Sealed(Sealed);
         Self {
             equipment,
@@ -138,7 +141,15 @@ impl Desk {
                 | Op::KeyAdd { .. }
                 | Op::KeyRevoke { .. }
         );
+        let effect = Effect::of(&op);
         let done = self.perform_now(op, uid)?;
+        let notary = &self.equipment.notary;
+        match effect {
+            Effect::Gives | Effect::Forgives => notary.cover_done()?,
+            Effect::Restricts => notary.after_restriction(),
+            Effect::Locks => notary.after_lock(),
+            Effect::Other => {}
+        }
         if waits {
             // The desk is free meanwhile.
             let number = self.equipment.snapshots.borrow().number;
@@ -153,6 +164,10 @@ impl Desk {
         if matches!(op, Op::Lock {}) {
             // Whoever locks in haste does not wait for an operation that waits for a slow HSM.
             self.equipment.vault.seal();
+        }
+        // Not at the desk, where a suspension would wait behind it for an HSM that hangs.
+        if Effect::of(&op) == Effect::Gives && self.equipment.vault.with(|_| ()).is_ok() {
+            self.equipment.notary.check_ready()?;
         }
         let mut papers = self.papers();
         self.expire(&mut papers);
@@ -206,6 +221,10 @@ impl Desk {
     /// Ends a session whose time is over, and destroys what a reshare left to be destroyed.
     pub(super) fn tick(&self) {
         let mut papers = self.papers();
+        // After its end nothing more is logged.
+        if matches!(papers.phase, Phase::Stopping) {
+            return;
+        }
         self.expire(&mut papers);
         self.look_after_drills(&mut papers);
         let due = |time: &Instant| *time <= Instant::now();
@@ -346,6 +365,37 @@ impl Desk {
                 Err(TryLockError::WouldBlock) if Instant::now() >= deadline => return None,
                 Err(TryLockError::WouldBlock) => std::thread::sleep(LOOK_AGAIN),
             }
+        }
+    }
+}
+
+/// What an operation does to people's rights. That decides whether its answer waits for a checkpoint.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Effect {
+    /// A change of the registry that may give something.
+    Gives,
+    /// It settles something that was owed.
+    Forgives,
+    Restricts,
+    Locks,
+    /// Nothing of these, or a ceremony that waits for its checkpoint itself.
+    Other,
+}
+
+impl Effect {
+    fn of(op: &Op) -> Self {
+        match op {
+            Op::CustomerAdd { .. }
+            | Op::CustomerResume { .. }
+            | Op::CustomerRotate { .. }
+            | Op::PolicySet { .. }
+            | Op::KeyAdd { .. } => Self::Gives,
+            Op::HsmGone { .. } => Self::Forgives,
+            Op::CustomerSuspend { .. } | Op::CustomerRetire { .. } | Op::KeyRevoke { .. } => {
+                Self::Restricts
+            }
+            Op::Lock {} => Self::Locks,
+            _ => Self::Other,
         }
     }
 }

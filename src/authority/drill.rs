@@ -263,6 +263,9 @@ impl Desk {
         self.log(event.clone())?;
         self.equipment.status.note_drill(&event, unix_seconds());
         tracing::info!(good = held.is_ok(), "a drill was held");
+        if held.is_ok() {
+            self.equipment.notary.cover_done()?;
+        }
         held.map_err(|reason| {
             let detail = format!("the drill failed: {reason}; nothing was changed");
             let problem = Problem::new(ProblemType::Conflict, detail);
@@ -348,6 +351,7 @@ impl Desk {
         };
         self.log(event.clone())?;
         self.equipment.status.note_drill(&event, now);
+        self.equipment.notary.cover_done()?;
         Ok(self.equipment.status.report())
     }
 }

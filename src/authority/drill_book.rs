@@ -48,7 +48,8 @@ impl DrillBook {
         self.last.get(set_id).copied()
     }
 
-    /// A line for each set in force that opens backups. A set that never had a drill counts from its making.
+    /// A line for each set in force that opens backups. An unlock set that never had a drill counts from its making. A domain
+    /// set is due at once: only a drill shows its holders that the public key in the manifest is theirs.
     pub(super) fn report(&self, chain: &ManifestChain, now: u64) -> Vec<DrillStatus> {
         let manifest = chain.current();
         let domain = manifest.domain.as_ref().map(|domain| &domain.set);
@@ -60,7 +61,10 @@ impl DrillBook {
             let id = set.set_id().to_string();
             let last = self.last(&id);
             let from = last.unwrap_or_else(|| made(chain, set));
-            let due = (self.days > 0).then(|| from.saturating_add(u64::from(self.days) * DAY));
+            let due = match (kind, last) {
+                (SetKind::Domain, None) => Some(from),
+                _ => (self.days > 0).then(|| from.saturating_add(u64::from(self.days) * DAY)),
+            };
             DrillStatus {
                 kind: kind.as_str().to_owned(),
                 set: id,

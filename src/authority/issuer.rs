@@ -31,7 +31,7 @@ use super::permits::PermitOrder;
 use super::rates::Standing;
 use super::replay::Once;
 use super::reply::Draft;
-use super::revoke::{Order, desk_is_busy};
+use super::revoke::{Order, What, desk_is_busy};
 use super::vault::Vault;
 use crate::service::clock::unix_seconds;
 use crate::service::fair::{Fair, Limits, NoPlace, Place};
@@ -254,13 +254,24 @@ impl Issuer {
         let request = late_refusal::of_change(&order.request);
         let held = desk.hold_back(&order)?;
         let deadline = Instant::now() + CHANGE_PATIENCE;
+        if matches!(order.what, What::Lift) {
+            // Before its turn: no revocation waits behind it for an HSM that hangs.
+            let desk = Arc::clone(&desk);
+            let ready = tokio::task::spawn_blocking(move || desk.equipment.notary.check_ready());
+            let ready = tokio::time::timeout_at(deadline.into(), ready).await;
+            if !matches!(ready, Ok(Ok(Ok(())))) {
+                let detail = "nothing was lifted, as the audit log cannot be signed at present";
+                let problem = Problem::new(ProblemType::AuditUnavailable, detail);
+                return self.refuse_late(arrived, request, problem).await;
+            }
+        }
         let turn = tokio::time::timeout_at(deadline.into(), place.turn());
         let turn = turn.await.map_err(|_| desk_is_busy())?;
         // It is not stopped when nobody waits for it any more, and keeps its turn and its place until it is done.
         let work = tokio::task::spawn_blocking(move || {
             let outcome = desk.carry_out(&order, deadline);
             drop((held, turn));
-            outcome
+            outcome.and_then(|info| desk.cover_order(&order).map(|()| info))
         });
         let outcome = work.await.map_err(|panic| {
             tracing::error!(%panic, "a change failed within");

@@ -61,7 +61,7 @@ impl Desk {
             .add_signing_key(sealing_key, &author.customer, key.clone(), now)
             .map_err(problem)?;
         let event = Event::KeyAdded {
-            change: author.change(change.generation),
+            change: author.change(&change),
             keyid: key.keyid.to_string(),
             alg: key.algorithm.to_string(),
             roles: key.roles.iter().map(|role| role.to_string()).collect(),
@@ -164,7 +164,8 @@ impl Desk {
             let remedy = "have one of the customer's keys sign the order; after the next reshare approvers are known again";
             return Err(refused(detail.to_owned(), remedy));
         };
-        let held = HeldBy::of_transcript(approval.transcript.as_bytes())
+        let chain = self.equipment.status.manifests();
+        let held = HeldBy::of_transcript(approval.transcript.as_bytes(), &chain)
             .map_err(|error| malformed(format!("the transcript: {error}")))?;
         if Hex(held.transcript.0) != latest {
             let detail = format!(
@@ -174,6 +175,21 @@ impl Desk {
             let remedy =
                 "bring the transcript of the last founding, recovery or reshare, and its plan";
             return Err(refused(detail, remedy));
+        }
+        if !held.is_signed {
+            let detail = "the transcript is not signed by a node key of this D-TA".to_owned();
+            return Err(refused(
+                detail,
+                "bring the very file that the ceremony wrote",
+            ));
+        }
+        // A crash may have taken the entry of a later reshare, and its approvers may be others.
+        if held.set_id != chain.current().unlock.set_id() {
+            let detail = "the transcript is from before the last reshare".to_owned();
+            return Err(refused(
+                detail,
+                "have one of the customer's keys sign the order",
+            ));
         }
         let plan = plan::check(&approval.plan).map_err(malformed)?;
         if *plan.hash.as_bytes() != held.plan.0 {

@@ -13,7 +13,7 @@ use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use audit::{Event, IdentityTag};
+use audit::{Event, IdentityTag, Weight};
 use wire::api::{MAX_DAYS, PermitDate};
 
 /// For how many days counts are kept, today among them.
@@ -51,6 +51,8 @@ struct Book {
     unknown_before: u32,
     /// The day up to which `until` was cleared.
     cleared: u32,
+    /// The last day for which an unsigned entry says that a permit was issued, by customer and device. A crash leaves few.
+    rumours: BTreeMap<String, HashMap<Mark, u32>>,
     counts: BTreeMap<String, BTreeMap<u32, Counts>>,
 }
 
@@ -71,6 +73,7 @@ impl Default for Book {
             devices: BTreeMap::new(),
             unknown_before: 0,
             cleared: 0,
+            rumours: BTreeMap::new(),
             counts: BTreeMap::new(),
         }
     }
@@ -118,8 +121,9 @@ impl Counts {
 }
 
 impl Ledger {
-    /// Takes note of an entry of the log, at the start. `now` is in Unix seconds.
-    pub(super) fn read(&self, entry: &audit::Entry<'_>, now: u64) {
+    /// Takes note of an entry of the log, at the start. `now` is in Unix seconds. Permits of which only an unsigned entry tells may have
+    /// left, and may be made up to put off a revocation: they count for what is said of it, and not for what is issued.
+    pub(super) fn read(&self, entry: &audit::Entry<'_>, weight: Weight, now: u64) {
         const READ: [&str; 6] = [
             "client-share",
             "server-share",
@@ -128,7 +132,10 @@ impl Ledger {
             "restored",
             "ceremony-recover",
         ];
-        let written = entry.time.unix_seconds();
+        let written = match weight {
+            Weight::Signed => entry.time.unix_seconds(),
+            Weight::Unsigned => entry.time.unix_seconds().min(now),
+        };
         // What was issued so long ago counts no more, and neither do permits of then.
         let old = written + u64::from(KEPT_DAYS) * DAY < now;
         if old || !READ.contains(&entry.event) {
@@ -142,13 +149,19 @@ impl Ledger {
             Event::CeremonyRecover { .. } => true,
             _ => false,
         };
-        if begun_anew {
+        if begun_anew && weight.is_signed() {
             let last = day(written).saturating_add(u32::from(MAX_DAYS));
             let mut book = self.book();
             book.unknown_before = book.unknown_before.max(last);
         }
-        if let Some(promise) = Promise::of(&event) {
-            self.promise(&promise, now);
+        match Promise::of(&event) {
+            // No policy reaches that far, so no authority wrote it.
+            Some(promise) if promise.last > day(written).saturating_add(u32::from(MAX_DAYS)) => {
+                return;
+            }
+            Some(promise) if weight.is_signed() => self.promise(&promise, now),
+            Some(promise) => self.book().rumour(&promise),
+            None => {}
         }
         self.count(&event, written);
     }
@@ -200,6 +213,15 @@ impl Ledger {
         after.max(book.unknown_before).max(day(now))
     }
 
+    /// The last day for which an unsigned entry says that this device got a permit.
+    pub(super) fn rumoured_until(&self, customer: &str, tags: &[IdentityTag]) -> Option<u32> {
+        let book = self.book();
+        let devices = book.rumours.get(customer)?;
+        tags.iter()
+            .filter_map(|tag| devices.get(&mark(tag)).copied())
+            .max()
+    }
+
     /// Counts what was issued or refused; `at` is in Unix seconds.
     pub(super) fn count(&self, event: &Event, at: u64) {
         let Some((customer, more)) = Counts::of(event) else {
@@ -232,6 +254,15 @@ impl Ledger {
 }
 
 impl Book {
+    /// Takes note of permits of which only an unsigned entry tells.
+    fn rumour(&mut self, promise: &Promise<'_>) {
+        let devices = self.rumours.entry(promise.customer.to_owned()).or_default();
+        for tag in promise.identities {
+            let last = devices.entry(mark(tag)).or_default();
+            *last = promise.last.max(*last);
+        }
+    }
+
     /// Drops what is over, once a day.
     fn clear(&mut self, today: u32) {
         if self.cleared >= today {

@@ -10,7 +10,7 @@
 //! | `drill`, `drill_book` | proof that a set opens a backup, and when it is due |
 //! | `link`, `remote`, `issuer`, `decide`, `credential`, `issue`, `permits`, `bulk`, `reply` | the proxies' sockets, and one request from arrival to reply |
 //! | `replay`, `window` | pure rules |
-//! | `token`, `node`, `other_hsms`, `status`, `upkeep` | the HSM and the further ones, `dta status`, and what happens by the clock |
+//! | `token`, `node`, `other_hsms`, `notary`, `status`, `upkeep` | the HSM and the further ones, checkpoints, `dta status`, and what happens by the clock |
 //!
 //! It speaks to nobody but operators on its own machine and proxies, loads no vendor code, and writes no
 //! secret anywhere but sealed into the state directory.
@@ -37,6 +37,7 @@ mod ledger;
 mod link;
 mod log_key;
 mod node;
+mod notary;
 mod operator;
 mod other_hsms;
 mod owed;
@@ -58,6 +59,8 @@ mod seen;
 mod sessions;
 mod start;
 mod status;
+#[cfg(test)]
+mod tamper_tests;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod testing;
@@ -81,6 +84,7 @@ use self::decide::Names;
 use self::desk::{Desk, Equipment};
 use self::issuer::{Identification, Issuer, Setup};
 use self::link::Proxies;
+use self::notary::Notary;
 use self::operator::OperatorSocket;
 use self::other_hsms::OtherHsms;
 use self::seen::Seen;
@@ -108,9 +112,8 @@ pub(crate) struct AuthorityArgs {
 pub(crate) fn run(args: AuthorityArgs) -> CliResult {
     process::init_logs();
     let config: Config = crate::service::config::load(&args.config)?;
-    process::forbid_core_dumps().map_err(|error| CliError::new(Exit::Failed, error))?;
     let remote = remote::Setup::configured(&config)?;
-    let found = start::open(&config, &args.config)?;
+    let found = start::open(&config, start::digests(&args.config)?)?;
     let runtime = process::runtime().map_err(|error| CliError::new(Exit::Failed, error))?;
     runtime.block_on(serve(config, remote, found))
 }
@@ -186,6 +189,7 @@ fn assemble(config: &Config, found: Found) -> Parts {
         log,
         recovered,
         unlogged,
+        compared,
         node,
         digests,
         ledger,
@@ -197,11 +201,11 @@ fn assemble(config: &Config, found: Found) -> Parts {
     let chain = state.chain().clone();
     let authority_id = chain.authority_id().to_string();
     let token = || Token::new(&config.hsm_socket, &node);
-    let impatient = Token::impatient(&config.hsm_socket, &node);
+    let impatient = || Token::impatient(&config.hsm_socket, &node);
     let vault = Arc::new(Vault::default());
     let status = StatusSource::new(
         chain.clone(),
-        impatient,
+        impatient(),
         Arc::clone(&log),
         config.unsigned_time(),
     );
@@ -233,9 +237,18 @@ fn assemble(config: &Config, found: Found) -> Parts {
     };
     let still_valid = unix_seconds().saturating_sub(wire::signature::SKEW_SECONDS);
     let issuer = Arc::new(Issuer::new(setup, recovered.recent_nonces(still_valid)));
+    let notary = Notary::new(
+        Arc::clone(&log),
+        Arc::clone(&status),
+        token(),
+        impatient(),
+        compared,
+    );
+    let notary = Arc::new(notary);
     let desk = Desk::new(
         Equipment {
             token: token(),
+            notary: Arc::clone(&notary),
             other_hsms: OtherHsms::new(&config.other_hsm_sockets),
             node: node.clone(),
             log: Arc::clone(&log),
@@ -256,7 +269,7 @@ fn assemble(config: &Config, found: Found) -> Parts {
     issuer.bring_changes_to(Arc::clone(&desk));
     let upkeep = Upkeep {
         log,
-        token: token(),
+        notary,
         desk: Arc::clone(&desk),
         issuer: Arc::clone(&issuer),
     };

@@ -27,6 +27,8 @@ pub(super) struct KeyBook {
     destroyed: BTreeMap<KeyOn, String>,
     /// Those on an HSM that was declared gone: nobody waits for them, and nobody saw them destroyed.
     given_up: BTreeSet<KeyOn>,
+    /// Those of which only unsigned entries say that they were destroyed: they are owed, and yet no manifest may have them in force.
+    said: BTreeMap<KeyOn, String>,
     /// Why nothing could be destroyed on an HSM the last time, by serial number; not in the log.
     reasons: BTreeMap<String, String>,
 }
@@ -47,8 +49,11 @@ impl KeyBook {
             Event::HsmAdded(added) => {
                 let on = (added.hsm.clone(), added.key.clone());
                 self.destroyed.remove(&on);
+                self.said.remove(&on);
                 self.given_up.remove(&on);
             }
+            // The key in force opened then, or the backup says which it is.
+            Event::Unlocked { .. } | Event::Restored { .. } => self.said.clear(),
             // What the closed shards say.
             Event::ShardOpened {
                 destroyed, gone, ..
@@ -62,6 +67,13 @@ impl KeyBook {
                 self.given_up = gone.map(|on| (on.hsm.clone(), on.key.clone())).collect();
             }
             _ => {}
+        }
+    }
+
+    /// Takes note of an entry that no checkpoint covered.
+    pub(super) fn note_unsigned(&mut self, event: &Event) {
+        if let Event::SealKeyDestroyed { hsm, key, reason } = event {
+            self.said.insert((hsm.clone(), key.clone()), reason.clone());
         }
     }
 
@@ -84,7 +96,8 @@ impl KeyBook {
         unlogged: bool,
     ) -> Option<&'m HsmKey> {
         manifest.hsm_keys.iter().find(|key| {
-            let reason = self.destroyed.get(&key_on(key));
+            let on = key_on(key);
+            let reason = self.destroyed.get(&on).or_else(|| self.said.get(&on));
             reason.is_some_and(|reason| !unlogged || reason == SUPERSEDED)
         })
     }
@@ -225,6 +238,7 @@ mod tests {
             signed: Vec::new(),
             transcript: None,
             generation: 3,
+            roots: audit::Roots::default(),
             operator: 0,
         }));
         let after = manifest(&["a two", "b two"]);
@@ -297,6 +311,10 @@ mod tests {
             anchors: Vec::new(),
             generation: None,
             begun: None,
+            registry: None,
+            session: None,
+            manifest: None,
+            begun_anew: None,
             drills: BTreeMap::new(),
             destroyed: vec![audit::DestroyedKey {
                 hsm: "a".to_owned(),

@@ -44,7 +44,7 @@ impl Desk {
             .map_err(problem)?;
         let canonical = quorum::canonical_json(&policy).expect("a policy has string keys");
         let event = Event::PolicyChanged {
-            change: author.change(change.generation),
+            change: author.change(&change),
             policy: Hex(Sha256::digest(canonical).into()),
             before: Some(json(&before)),
             after: Some(json(&policy)),

@@ -143,6 +143,8 @@ impl Desk {
         let label = &member.key.key_label;
         token.destroy(label).map_err(|error| error.problem())?;
         self.log(gone(&member.key.hsm, label, "removed"))?;
+        // If a crash leaves the entry unsigned, the key is owed again, and the HSM needs its node key to prove who it is.
+        self.equipment.notary.cover()?;
         destroyed.push(DestroyedKey {
             hsm: member.key.hsm.to_string(),
             key: label.to_string(),

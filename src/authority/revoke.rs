@@ -9,7 +9,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use audit::{Event, IdentityTag, SignedRequest};
+use audit::{Event, Hex, IdentityTag, Roots, SignedRequest};
 use state::{
     ChangeError, CustomerId, CustomerStatus, PointMark, Revocation, RevocationStep, Revocations,
     StateError,
@@ -19,7 +19,7 @@ use wire::signature::SKEW_SECONDS;
 use wire::{Problem, ProblemType};
 
 use super::carried;
-use super::customers::{problem, state_problem};
+use super::customers::{problem, roots, state_problem};
 use super::desk::{Desk, Papers};
 use super::holds::Hold;
 use super::keyring::Keyring;
@@ -36,6 +36,13 @@ pub(super) struct Order {
     pub(super) tags: Vec<IdentityTag>,
     pub(super) request: SignedRequest,
     pub(super) not_enforced_against: Vec<Role>,
+}
+
+/// A change of the registry that is durable, as its entry says it.
+#[derive(Clone, Copy, Debug)]
+struct Made {
+    generation: u64,
+    roots: Roots,
 }
 
 /// What is asked for.
@@ -99,6 +106,21 @@ impl Desk {
         }
     }
 
+    /// Waits for a checkpoint over an order that was carried out.
+    pub(super) fn cover_order(&self, order: &Order) -> Result<(), Problem> {
+        let notary = &self.equipment.notary;
+        if let What::Revoke(_) = order.what {
+            notary.after_restriction();
+            return Ok(());
+        }
+        notary.cover().map_err(|problem| {
+            // The cause names paths of this machine, which are not for customers.
+            tracing::warn!(%problem, "a revocation was lifted");
+            let detail = "the revocation is lifted, but no checkpoint covers the audit log yet";
+            Problem::new(ProblemType::AuditUnavailable, detail)
+        })
+    }
+
     /// It waited for the desk; an operator may have been there before.
     fn still_allowed(&self, order: &Order) -> Result<(), Problem> {
         self.equipment.vault.with(|keyring| {
@@ -150,28 +172,34 @@ impl Desk {
             revocations.apply(&step);
             (Some(step), now)
         })?;
-        let generation = match &step {
+        let made = match &step {
             Some(step) => Some(self.make_durable(papers, step)?),
             None => None,
         };
-        let info = info(order, &now)?;
-        let event = |generation| Event::IdentityRevoked {
+        let mut info = info(order, &now)?;
+        let event = |made: Option<Made>| Event::IdentityRevoked {
             request: order.request.clone(),
             identities: order.tags.clone(),
             from: from.to_string(),
             effective_from: info.effective_from.to_string(),
-            generation,
+            generation: made.map(|made| made.generation),
+            roots: made.map(|made| made.roots).unwrap_or_default(),
         };
-        self.log_change(papers, vec![event(generation)])?;
+        self.log_change(papers, vec![event(made)])?;
         // It has its name again, if it was taken over from the log without one.
         let carried = carried::name_for(order);
-        self.remove(papers, order, carried, |generation| event(Some(generation)))?;
+        self.remove(papers, order, carried, |made| event(Some(made)))?;
+        // The customer may be told a later day than the one that is enforced: an unsigned entry may tell of a permit that has left.
+        let ledger = &self.equipment.ledger;
+        let rumoured = ledger.rumoured_until(order.customer.as_str(), &order.tags);
+        info.effective_from = date(rumoured.map_or(now.from, |last| now.from.max(last + 1)))?;
         Ok(info)
     }
 
-    /// Writes a change, whose generation this is; what is in effect already is taken back if it cannot be written.
-    fn make_durable(&self, papers: &mut Papers, step: &RevocationStep) -> Result<u64, Problem> {
+    /// Writes a change; what is in effect already is taken back if it cannot be written.
+    fn make_durable(&self, papers: &mut Papers, step: &RevocationStep) -> Result<Made, Problem> {
         let key = &papers.phase.unlocked()?.key;
+        let before = papers.state.root().ok();
         let made = papers.state.change_revocation(key, step);
         // If a lock has come in between, the next unlock reads what is on the disk.
         let _ = self.equipment.vault.change(|keyring| match &made {
@@ -179,12 +207,19 @@ impl Desk {
             Err(_) => keyring.revocations.undo(step),
         });
         match made {
-            Ok(made) => Ok(made.generation),
+            Ok(made) => Ok(Made {
+                generation: made.generation,
+                roots: roots(made.roots),
+            }),
             Err(ChangeError::State(
                 error @ (StateError::Database { .. }
                 | StateError::DiskFull { .. }
                 | StateError::Io { .. }),
-            )) => self.look_again(papers, step, error),
+            )) => {
+                let mut made = self.look_again(papers, step, error)?;
+                made.roots.registry_before = before.map(Hex);
+                Ok(made)
+            }
             Err(error) => Err(problem(error)),
         }
     }
@@ -196,10 +231,11 @@ impl Desk {
         papers: &mut Papers,
         step: &RevocationStep,
         error: StateError,
-    ) -> Result<u64, Problem> {
+    ) -> Result<Made, Problem> {
         papers.unread = true;
         let mut found = read(papers)?;
         let generation = papers.state.generation().map_err(state_problem)?;
+        let root = papers.state.root().map_err(state_problem)?;
         let made = step.is_made_in(&found);
         if made && step.lifts() {
             // What it means for permits waits for the log.
@@ -210,7 +246,13 @@ impl Desk {
             return Err(state_problem(error));
         }
         tracing::warn!(%error, generation, "a change was said to have failed, and is on the disk");
-        Ok(generation)
+        Ok(Made {
+            generation,
+            roots: Roots {
+                registry: Some(Hex(root)),
+                registry_before: None,
+            },
+        })
     }
 
     fn serve_revocations(&self, papers: &mut Papers, found: Revocations) {
@@ -220,10 +262,11 @@ impl Desk {
     }
 
     fn lift(&self, papers: &mut Papers, order: &Order) -> Result<RevocationInfo, Problem> {
-        let event = |generation| Event::RevocationLifted {
+        let event = |made: Made| Event::RevocationLifted {
             request: order.request.clone(),
             identities: order.tags.clone(),
-            generation,
+            generation: made.generation,
+            roots: made.roots,
         };
         let named = self.remove(papers, order, *order.identity.as_bytes(), event)?;
         let carried = self.remove(papers, order, carried::name_for(order), event)?;
@@ -238,7 +281,7 @@ impl Desk {
         papers: &mut Papers,
         order: &Order,
         name: [u8; 32],
-        event: impl Fn(u64) -> Event,
+        event: impl Fn(Made) -> Event,
     ) -> Result<Option<Revocation>, Problem> {
         let vault = &self.equipment.vault;
         let found = vault.with(|keyring| {
@@ -249,9 +292,9 @@ impl Desk {
         let Some((step, before)) = found else {
             return Ok(None);
         };
-        let generation = self.make_durable(papers, &step)?;
+        let made = self.make_durable(papers, &step)?;
         // If the log does not take it, the next change at this desk logs it first, and serves it then.
-        self.log_change(papers, vec![event(generation)])?;
+        self.log_change(papers, vec![event(made)])?;
         vault.change(|keyring| keyring.revocations.apply(&step))?;
         Ok(Some(before))
     }

@@ -60,7 +60,7 @@ fn a_change_that_the_disk_took_although_it_said_no_is_made_and_the_next_one_can_
     };
     let generation = on_the_disk(&mut papers, &step);
     let said = desk.look_again(&mut papers, &step, full()).unwrap();
-    assert_eq!(said, generation);
+    assert_eq!(said.generation, generation);
     assert!(revoked(&office, &acme));
 
     // Lifted in the same way: on the disk, and in effect once it is logged.
@@ -68,7 +68,7 @@ fn a_change_that_the_disk_took_although_it_said_no_is_made_and_the_next_one_can_
     let step = office.vault.with(lift).unwrap();
     on_the_disk(&mut papers, &step);
     let said = desk.look_again(&mut papers, &step, full()).unwrap();
-    assert_eq!(said, generation + 1);
+    assert_eq!(said.generation, generation + 1);
     assert!(revoked(&office, &acme));
     let apply = |keyring: &mut Keyring| keyring.revocations.apply(&step);
     office.vault.change(apply).unwrap();
@@ -77,5 +77,5 @@ fn a_change_that_the_disk_took_although_it_said_no_is_made_and_the_next_one_can_
     // The memory knows the disk again.
     let step = applied(&office, &acme);
     let said = desk.make_durable(&mut papers, &step).unwrap();
-    assert_eq!(said, generation + 2);
+    assert_eq!(said.generation, generation + 2);
 }

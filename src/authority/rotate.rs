@@ -32,13 +32,9 @@ impl Desk {
             .state
             .rotate_master_key(sealing_key, &author.customer, suite, now()?)
             .map_err(problem)?;
+        let said = author.change(&change);
         let NewMasterKey { secret, key } = change.made;
-        let event = master_created(
-            papers.state.chain(),
-            author.change(change.generation),
-            &key,
-            Some("rotated"),
-        );
+        let event = master_created(papers.state.chain(), said, &key, Some("rotated"));
         self.log_change(papers, vec![event])?;
         self.serve(change.registry, Some((key, secret)))?;
         self.show(papers, &author.customer)
@@ -58,7 +54,7 @@ impl Desk {
             .retire_master_key(sealing_key, &author.customer, version, now()?)
             .map_err(problem)?;
         let event = Event::MasterKeyRetired {
-            change: author.change(change.generation),
+            change: author.change(&change),
             key: version.to_string(),
             commitment: Hex(change.made.commitment),
         };

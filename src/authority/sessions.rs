@@ -5,14 +5,14 @@
 
 use std::time::{Duration, Instant};
 
-use audit::{Event, Hex, Participant, Set};
+use audit::{Event, Hex, Participant, Roots, Set};
 use ceremony::HexBytes;
 use ceremony::session::{
     Checkpoint, Envelope, OpenError, Opening, Refused, SessionPurpose, UnlockSession,
 };
 use quorum::{Holder, Timestamp, Verdict};
 use serde_json::Value;
-use state::StateDir;
+use state::{StateDir, StateError};
 use wire::operator::{AcceptedShare, SessionReply, ShareReply, StatusReport};
 use wire::{Problem, ProblemType};
 
@@ -20,8 +20,10 @@ use super::config::SessionMinutes;
 use super::customers::state_problem;
 use super::desk::{Desk, Papers, json};
 use super::hsms::hsm_changed_before;
+use super::keyring::Keyring;
 use super::phase::{Phase, Unlocked, Unlocking};
 use super::reshare::reshared_before;
+use super::start::Unlogged;
 use super::token::{TokenError, with_remedy};
 use super::unlock;
 use crate::service::clock::unix_seconds;
@@ -93,6 +95,9 @@ impl Desk {
         let others = &self.equipment.other_hsms;
         others
             .refuse_older(papers.state.chain(), token)
+            .map_err(|error| error.problem())?;
+        token
+            .compare_log(papers.state.chain(), &self.equipment.log)
             .map_err(|error| error.problem())?;
         let opening = self.opening(papers, purpose, lifetime)?;
         let session =
@@ -225,18 +230,19 @@ impl Desk {
                 return Err(still_sealed(error.problem(), &reason));
             }
         };
-        if let Some(generation) = papers.recovered {
-            let recovered = recovered(&papers.state, generation);
-            self.log(recovered)?;
+        if let Some(unlogged) = papers.recovered {
+            for event in recovered(&papers.state, unlogged).map_err(state_problem)? {
+                self.log(event)?;
+            }
             papers.recovered = None;
         }
-        self.take_over_revocations(papers, &key, &mut keyring)?;
-        let generation = papers.state.generation().map_err(state_problem)?;
-        let log_key_check = keyring.log_key.check_value();
-        let unlocking = papers.phase.unlocking()?;
-        if let Err(problem) = self.log(unlocked(unlocking, generation, log_key_check)) {
-            // On a slow disk that entry is still written: the next one says that nothing came of it.
-            let reason = "the audit log did not take the entry in time".to_owned();
+        let logged = self
+            .log_unlock(papers, &keyring)
+            .and_then(|()| self.take_over_revocations(papers, &key, &mut keyring))
+            .and_then(|()| self.equipment.notary.cover());
+        if let Err(problem) = logged {
+            // On a slow disk `unlocked` is still written: the next entry says that nothing came of it.
+            let reason = problem.detail().to_owned();
             let _ = self.log(Event::UnlockFailed { session, reason });
             return Err(problem);
         }
@@ -247,21 +253,51 @@ impl Desk {
         tracing::info!("unlocked");
         Ok(())
     }
+
+    /// Logs the unlock, with a checkpoint over it: changes that are made from here on are known by its session, also when the process
+    /// dies before their own entries are signed.
+    fn log_unlock(&self, papers: &mut Papers, keyring: &Keyring) -> Result<(), Problem> {
+        self.log_rest(papers)?;
+        let generation = papers.state.generation().map_err(state_problem)?;
+        let root = papers.state.root().map_err(state_problem)?;
+        let log_key_check = keyring.log_key.check_value();
+        let unlocking = papers.phase.unlocking()?;
+        let session = *unlocking.session.document().session.session.as_bytes();
+        self.log(unlocked(unlocking, generation, root, log_key_check))?;
+        self.equipment.notary.cover()?;
+        papers.state.work_in(session);
+        Ok(())
+    }
 }
 
-/// The entry that an earlier process could not write any more. Of a reshare, and of a change of HSMs, its transcript was kept and
-/// tells the rest.
-fn recovered(state: &StateDir, generation: u64) -> Event {
-    let kept = state.transcript_of(generation).ok().flatten();
+/// The entries that an earlier process could not write any more, or that no checkpoint covered: they are written again. Of a reshare,
+/// and of a change of HSMs, its transcript was kept and tells the rest.
+fn recovered(state: &StateDir, unlogged: Unlogged) -> Result<Vec<Event>, StateError> {
     let chain = state.chain();
-    kept.and_then(|kept| {
-        reshared_before(&kept, chain, generation)
-            .or_else(|| hsm_changed_before(&kept, chain, generation))
-    })
-    .unwrap_or_else(|| Event::ChangeRecovered {
-        change: "committed just before the process ended".to_owned(),
-        generation,
-    })
+    let roots = Roots {
+        registry: Some(Hex(state.root()?)),
+        registry_before: unlogged.root_before,
+    };
+    let told = |generation| {
+        let kept = state.transcript_of(generation).ok().flatten()?;
+        // The roots in between are gone: the last entry spans all these changes.
+        let roots = if generation == unlogged.last {
+            roots
+        } else {
+            Roots::default()
+        };
+        reshared_before(&kept, chain, generation, roots)
+            .or_else(|| hsm_changed_before(&kept, chain, generation, roots))
+    };
+    let mut events: Vec<Event> = (unlogged.first..=unlogged.last).filter_map(told).collect();
+    if told(unlogged.last).is_none() {
+        events.push(Event::ChangeRecovered {
+            change: "committed just before the process ended".to_owned(),
+            generation: unlogged.last,
+            roots,
+        });
+    }
+    Ok(events)
 }
 
 fn session_opened(session: &UnlockSession) -> Event {
@@ -294,12 +330,18 @@ fn judged(unlocking: &Unlocking, signer: &Participant, verdict: &str) -> Event {
     }
 }
 
-fn unlocked(unlocking: &Unlocking, generation: u64, log_key_check: Hex<32>) -> Event {
+fn unlocked(
+    unlocking: &Unlocking,
+    generation: u64,
+    root: [u8; 32],
+    log_key_check: Hex<32>,
+) -> Event {
     Event::Unlocked {
         session: unlocking.id(),
         set: set_of(&unlocking.session),
         holders: unlocking.participants(),
         generation,
+        registry: Some(Hex(root)),
         log_key_check: Some(log_key_check),
     }
 }

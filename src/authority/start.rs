@@ -8,12 +8,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use audit::{Entry, Event, Hex, Log, Options, Origin, Recovered, VerifierKey};
+use audit::{Entry, Event, Hash, Hex, Log, Options, Origin, Recovered, VerifierKey};
 use ceremony::init::AUDIT_DIR;
 use hsm::HsmError;
 use quorum::{AuthorityId, ManifestChain, Name, NodeAlgorithm, NodeKey};
 use sha2::{Digest, Sha256};
-use state::{GenerationCheck, StateDir, StateError};
+use state::{GenerationCheck, Logged, SessionId, StateDir, StateError};
 use thiserror::Error;
 
 use super::carried::RevocationBook;
@@ -35,8 +35,10 @@ pub(super) struct Found {
     pub(super) state: StateDir,
     pub(super) log: Arc<Log>,
     pub(super) recovered: Recovered,
-    /// The generation of a change that the log does not know.
-    pub(super) unlogged: Option<u64>,
+    /// Changes that no signed entry tells of.
+    pub(super) unlogged: Option<Unlogged>,
+    /// Whether the HSM was there, and agrees.
+    pub(super) compared: bool,
     pub(super) node: ThisNode,
     pub(super) digests: Digests,
     /// What was issued lately.
@@ -51,23 +53,33 @@ pub(super) struct Found {
     pub(super) revocations: RevocationBook,
 }
 
+/// Changes of the registry that were committed, and that no signed entry of the log tells of: their generations.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Unlogged {
+    pub(super) first: u64,
+    pub(super) last: u64,
+    /// The last root that the log knows.
+    pub(super) root_before: Option<Hash>,
+}
+
 /// The entries of which something is remembered while it runs.
-const NOTED: [&str; 6] = [
+const NOTED: [&str; 8] = [
     "drill",
     "drill-overdue",
     "hsm-added",
     "hsm-declared-gone",
+    "restored",
     "seal-key-destroyed",
     "shard-opened",
+    "unlocked",
 ];
 
 /// Opens and compares everything, and logs the start.
-pub(super) fn open(config: &Config, config_path: &Path) -> Result<Found, StartError> {
-    let digests = digests(config_path)?;
+pub(super) fn open(config: &Config, digests: Digests) -> Result<Found, StartError> {
     let state = StateDir::open(&config.state_dir)?;
     let node = ThisNode::of(state.chain());
     let token = Token::impatient(&config.hsm_socket, &node);
-    compare_token(&token, state.chain())?;
+    let compared = is_compared(token.compare(state.chain()).map(drop))?;
     let others = OtherHsms::new(&config.other_hsm_sockets);
     others.refuse_older(state.chain(), &token)?;
     let key = verifier_key(state.chain(), &node);
@@ -82,10 +94,18 @@ pub(super) fn open(config: &Config, config_path: &Path) -> Result<Found, StartEr
     let (ledger, plans, now) = (Ledger::default(), PlanBook::default(), unix_seconds());
     let directory = config.state_dir.join(AUDIT_DIR);
     let (mut is_restored, mut patience) = (false, Patience::default());
-    let (log, recovered) = Log::open_with(&directory, &key, options, |entry| {
+    let (log, recovered) = Log::open_with(&directory, &key, options, |entry, weight| {
         patience.ask(entry);
-        ledger.read(entry, now);
+        ledger.read(entry, weight, now);
         is_restored |= entry.event == "restored";
+        if !weight.is_signed() {
+            if entry.event == "seal-key-destroyed"
+                && let Ok(event) = entry.event()
+            {
+                keys.note_unsigned(&event);
+            }
+            return;
+        }
         if PlanBook::NOTED.contains(&entry.event)
             && let Ok(event) = entry.event()
         {
@@ -98,30 +118,53 @@ pub(super) fn open(config: &Config, config_path: &Path) -> Result<Found, StartEr
             keys.note(&event);
         }
     })?;
+    let compared = compared && is_compared(token.compare_log(state.chain(), &log))?;
+    if compared {
+        tracing::info!("the token agrees with the state directory");
+    }
+    if let Some(first) = recovered.unsigned {
+        tracing::warn!(
+            first,
+            size = recovered.size,
+            "no checkpoint covers the last entries of the audit log: they give nothing"
+        );
+    }
     if let Some(repair) = recovered.repaired {
         tracing::warn!(
             removed = repair.removed,
             "the audit log's torn end was cut off"
         );
     }
-    let revocations = match is_restored {
-        true => read_revocations(&log)?,
+    // Until it was unlocked since, there is something to take over, however long ago the restore was.
+    let was_unlocked = recovered.registry.session.is_some();
+    let revocations = match is_restored || !was_unlocked {
+        true => read_revocations(&log, was_unlocked)?,
         false => RevocationBook::default(),
     };
-    let unlogged = compare_generation(&state, &log, &recovered)?;
-    refuse_destroyed(&keys, state.chain(), &log, unlogged)?;
+    let agreed = compare_registry(&state, &recovered).and_then(|unlogged| {
+        refuse_destroyed(&keys, state.chain(), unlogged)?;
+        refuse_older_manifest(state.chain(), &recovered)?;
+        Ok(unlogged)
+    });
+    if let Err(error) = &agreed {
+        let reason = error.to_string();
+        log.append_blocking(Event::StartRefused { reason })?;
+    }
+    let unlogged = agreed?;
     let generation = state.generation()?;
-    log.append_blocking(Event::Start {
+    log.append_start(|unsigned| Event::Start {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         binary: Hex(digests.binary),
         config: Hex(digests.config),
         generation,
+        unsigned,
     })?;
     Ok(Found {
         state,
         log: Arc::new(log),
         recovered,
         unlogged,
+        compared,
         node,
         digests,
         ledger: Arc::new(ledger),
@@ -133,13 +176,17 @@ pub(super) fn open(config: &Config, config_path: &Path) -> Result<Found, StartEr
 }
 
 /// Reads the whole log, however old: what was revoked after a backup was made may have been revoked long ago.
-fn read_revocations(log: &Log) -> Result<RevocationBook, StartError> {
+fn read_revocations(log: &Log, was_unlocked: bool) -> Result<RevocationBook, StartError> {
     let (mut book, mut patience) = (RevocationBook::default(), Patience::default());
-    log.read_back(|entry| {
+    log.read_back(|entry, weight| {
         patience.ask(entry);
-        book.read(entry);
+        book.read(entry, weight);
     })?;
-    Ok(book)
+    // Archived shards matter only until the first unlock has taken their revocations over.
+    match book.lacks().filter(|_| !was_unlocked) {
+        None => Ok(book),
+        Some(since) => Err(StartError::RevocationsMissing { since }),
+    }
 }
 
 /// A long log takes minutes to read. Whoever waits for the start hears of it now and then.
@@ -168,41 +215,66 @@ impl Default for Patience {
     }
 }
 
-/// An HSM that is away is no reason not to start; one that knows better than the disk is.
-fn compare_token(token: &Token, chain: &ManifestChain) -> Result<(), StartError> {
-    match token.compare(chain) {
-        Ok(_) => tracing::info!("the token agrees with the state directory"),
-        Err(error @ TokenError::Anchor(_)) => return Err(error.into()),
+/// An HSM that is away is no reason not to start; one that knows better than the disk is. Says whether it agrees.
+fn is_compared(outcome: Result<(), TokenError>) -> Result<bool, StartError> {
+    match outcome {
+        Ok(()) => Ok(true),
+        Err(error @ (TokenError::Anchor(_) | TokenError::Log(_))) => Err(error.into()),
         Err(error) => {
-            tracing::warn!(%error, "the HSM is not ready; it is compared again before unlocking");
+            tracing::warn!(%error, "the HSM is not ready; it is compared before it signs anything");
+            Ok(false)
         }
     }
-    Ok(())
 }
 
-/// The generation of a change that the log does not know. Nothing is said of it there yet: the number
-/// stands on the disk for anybody to change, and a log that believed a wrong one would refuse the true
-/// state directory for ever.
-fn compare_generation(
+/// The changes that no signed entry tells of. Nothing is said of them in the log yet: the numbers stand on the disk for anybody to
+/// change, and a log that believed wrong ones would refuse the true state directory for ever.
+fn compare_registry(
     state: &StateDir,
-    log: &Log,
     recovered: &Recovered,
-) -> Result<Option<u64>, StartError> {
-    match state.check_generation(recovered.generation) {
+) -> Result<Option<Unlogged>, StartError> {
+    let known = &recovered.registry;
+    let session = known.session.as_deref().and_then(|id| {
+        let mut session = SessionId::default();
+        hex::decode_to_slice(id, &mut session).ok()?;
+        Some(session)
+    });
+    let logged = Logged {
+        generation: known.generation,
+        root: known.root.map(|Hex(root)| root),
+        session,
+        latest: known.latest,
+    };
+    match state.check_generation(&logged) {
         Ok(GenerationCheck::Same) => Ok(None),
-        Ok(GenerationCheck::OneUnlogged { generation }) => {
+        Ok(GenerationCheck::Unlogged { generation: last }) => {
+            let first = known.generation.unwrap_or(0) + 1;
             tracing::warn!(
-                generation,
-                "a change of the registry was committed but not logged"
+                first,
+                last,
+                "changes of the registry were committed and not logged, or not under a checkpoint"
             );
-            Ok(Some(generation))
+            Ok(Some(Unlogged {
+                first,
+                last,
+                root_before: known.root,
+            }))
         }
-        Err(error) => {
-            log.append_blocking(Event::StartRefused {
-                reason: error.to_string(),
-            })?;
-            Err(error.into())
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// A change of the HSMs keeps the epoch's key, so the registry's MACs also hold beside the manifest before it.
+fn refuse_older_manifest(chain: &ManifestChain, recovered: &Recovered) -> Result<(), StartError> {
+    let mut hashes = chain
+        .manifests()
+        .iter()
+        .map(|signed| Hex(*signed.manifest.hash().as_bytes()));
+    match recovered.registry.manifest {
+        Some(manifest) if !hashes.any(|hash| hash == manifest) => {
+            Err(StartError::ManifestMissing { manifest })
         }
+        _ => Ok(()),
     }
 }
 
@@ -212,20 +284,15 @@ fn compare_generation(
 fn refuse_destroyed(
     keys: &KeyBook,
     chain: &ManifestChain,
-    log: &Log,
-    unlogged: Option<u64>,
+    unlogged: Option<Unlogged>,
 ) -> Result<(), StartError> {
     let Some(key) = keys.destroyed_in_force(chain.current(), unlogged.is_some()) else {
         return Ok(());
     };
-    let error = StartError::Destroyed {
+    Err(StartError::Destroyed {
         hsm: key.hsm.clone(),
         key: key.key_label.clone(),
-    };
-    log.append_blocking(Event::StartRefused {
-        reason: error.to_string(),
-    })?;
-    Err(error)
+    })
 }
 
 /// The key of `node`, which signs the log from here on, and those of the other nodes in force. One that was removed is not
@@ -257,7 +324,8 @@ fn single_key(authority: AuthorityId, node: &NodeKey) -> VerifierKey {
     }
 }
 
-fn digests(config_path: &Path) -> Result<Digests, StartError> {
+/// SHA-256 of this program and of its configuration file.
+pub(super) fn digests(config_path: &Path) -> Result<Digests, StartError> {
     let binary = PathBuf::from("/proc/self/exe");
     let digest = |path: &Path| {
         let bytes = std::fs::read(path);
@@ -290,6 +358,13 @@ pub(super) enum StartError {
          state.db is an older copy"
     )]
     Destroyed { hsm: Name, key: Name },
+    #[error("state.db lacks manifest {manifest}, which the audit log says came into force")]
+    ManifestMissing { manifest: Hash },
+    #[error(
+        "the state directory was restored, and the audit log's entries from {since} on are not all there: identities that were revoked after \
+         the backup would be served again"
+    )]
+    RevocationsMissing { since: u64 },
     #[error("cannot read {}", path.display())]
     Read {
         path: PathBuf,
@@ -317,11 +392,15 @@ impl From<StartError> for CliError {
             }
             StartError::Log(error) => (Exit::Conflict, error.remedy()),
             StartError::Append(error) => (Exit::AuditBlocked, error.remedy()),
-            StartError::Destroyed { .. } => (
+            StartError::Destroyed { .. } | StartError::ManifestMissing { .. } => (
                 Exit::Conflict,
                 Some(
                     "put the newest state.db in its place; if it is lost, `dta ceremony restore` makes it anew from the latest backup",
                 ),
+            ),
+            StartError::RevocationsMissing { .. } => (
+                Exit::Conflict,
+                Some("put the missing shards back into `audit/shards`"),
             ),
             StartError::Read { .. } => (Exit::Failed, None),
         };

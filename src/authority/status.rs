@@ -212,6 +212,11 @@ impl StatusSource {
         *self.chain() = chain;
     }
 
+    /// The manifests as they are now.
+    pub(super) fn manifests(&self) -> ManifestChain {
+        self.chain().clone()
+    }
+
     fn chain(&self) -> MutexGuard<'_, ManifestChain> {
         // It is replaced as a whole, too.
         self.chain.lock().unwrap_or_else(PoisonError::into_inner)

@@ -8,6 +8,7 @@ use std::time::Duration;
 use audit::{Clock, Log, LogKey, Options, Origin, Reading, SystemClock, VerifierKey};
 use getrandom::SysRng;
 use getrandom::rand_core::UnwrapErr;
+use hsm::harness::SoftHsm;
 use hyper::http::request::Parts;
 use mpin::{MasterSecret, Suite};
 use quorum::{
@@ -29,6 +30,7 @@ use super::issuer::{Identification, Issuer, Setup};
 use super::keyring::{Keyring, ResponseKey};
 use super::ledger::Ledger;
 use super::node::ThisNode;
+use super::notary::Notary;
 use super::other_hsms::OtherHsms;
 use super::phase::{Phase, Unlocked};
 use super::plan_book::PlanBook;
@@ -134,7 +136,7 @@ impl World {
         (keyring, self.names, self.customer_key, self._directory)
     }
 
-    /// An unlocked desk without an HSM beside an issuer. Its log waits for a disk that stands still, as one does that a build has
+    /// An unlocked desk beside an issuer; an HSM only signs the log. Its log waits for a disk that stands still, as one does that a build has
     /// just filled.
     pub(super) fn into_office(self) -> Office {
         self.into_office_that_waits(Duration::from_secs(60))
@@ -152,7 +154,8 @@ impl World {
             clock: Arc::<Held>::clone(&clock),
             ..Options::default()
         };
-        let log = new_log(&self._directory.path().join("audit"), options);
+        let hsm = SoftHsm::start();
+        let log = new_log(&self._directory.path().join("audit"), options, &hsm);
         let chain = self.state.chain().clone();
         let node = ThisNode::of(&chain);
         let token = || Token::impatient(&self._directory.path().join("hsm.sock"), &node);
@@ -175,20 +178,30 @@ impl World {
             keys: None,
             number: 0,
         };
+        let status = Arc::new(StatusSource::new(
+            chain,
+            token(),
+            Arc::clone(&log),
+            Duration::from_secs(60),
+        ));
+        let signer = || Token::new(&hsm.socket(), &node);
+        let notary = Notary::new(
+            Arc::clone(&log),
+            Arc::clone(&status),
+            signer(),
+            signer(),
+            true,
+        );
         let equipment = Equipment {
             token: token(),
+            notary: Arc::new(notary),
             other_hsms: OtherHsms::default(),
             node: node.clone(),
             log: Arc::clone(&log),
             vault: Arc::clone(&vault),
             ledger,
             plans: PlanBook::default(),
-            status: Arc::new(StatusSource::new(
-                chain,
-                token(),
-                Arc::clone(&log),
-                Duration::from_secs(60),
-            )),
+            status,
             snapshots: tokio::sync::watch::channel(Arc::new(snapshot)).0,
             seen: Arc::default(),
             public_authority: self.names.public_authority.clone(),
@@ -211,6 +224,7 @@ impl World {
             names: self.names,
             customer_key: self.customer_key,
             directory: self._directory,
+            _hsm: hsm,
         }
     }
 }
@@ -226,6 +240,7 @@ pub(super) struct Office {
     pub(super) names: Names,
     pub(super) customer_key: SigningKey,
     directory: tempfile::TempDir,
+    _hsm: SoftHsm,
 }
 
 impl Office {
@@ -259,11 +274,11 @@ impl Clock for Held {
     }
 }
 
-fn new_log(directory: &Path, options: Options) -> Arc<Log> {
-    let key = SigningKey::generate(Algorithm::Ed25519).unwrap();
-    let public = key.verifying_key().as_bytes().try_into().unwrap();
+fn new_log(directory: &Path, options: Options, hsm: &SoftHsm) -> Arc<Log> {
+    let key = hsm.client().create_node_key("node-1").unwrap();
+    let public = key.public_key.as_slice().try_into().unwrap();
     let verifier = VerifierKey::ed25519(Origin::of_authority(&[7; 32]), public);
-    let sign = |bytes: &[u8]| key.sign(bytes).map(Vec::from);
+    let sign = |bytes: &[u8]| hsm.client().sign("node-1", bytes);
     Arc::new(Log::create(directory, &verifier, options, sign).unwrap())
 }
 

@@ -5,9 +5,10 @@
 use std::path::Path;
 use std::time::Duration;
 
+use audit::Log;
 use hsm::{HsmClient, HsmError, Timeouts, TokenId};
 use quorum::{HsmKey, ManifestChain, Name, NodeKey};
-use state::{AnchorCheck, AnchorError, AnchorObject, OpenKHsmError};
+use state::{AnchorCheck, AnchorError, AnchorObject, OpenKHsmError, checkpoint_label};
 use thiserror::Error;
 use wire::{Problem, ProblemType};
 
@@ -94,6 +95,17 @@ impl Token {
         }
         Ok(key)
     }
+
+    /// Checks that the log is not older than the checkpoint that the token keeps, if it keeps one.
+    pub(super) fn compare_log(&self, chain: &ManifestChain, log: &Log) -> Result<(), TokenError> {
+        match self
+            .client
+            .get_data(&checkpoint_label(&chain.authority_id()))
+        {
+            Err(HsmError::KeyMissing { .. }) => Ok(()),
+            kept => Ok(log.check_keepsake(&kept?).map_err(Box::new)?),
+        }
+    }
 }
 
 /// The HSM cannot be used, or is not the right one.
@@ -105,6 +117,9 @@ pub(super) enum TokenError {
     /// The disk is older than the token, or they belong to different authorities.
     #[error(transparent)]
     Anchor(#[from] AnchorError),
+    /// The audit log lacks what the token has seen.
+    #[error(transparent)]
+    Log(#[from] Box<audit::OpenError>),
     /// Another token.
     #[error("token {0} is none of those that the manifest names")]
     NotListed(TokenId),
@@ -125,6 +140,9 @@ impl TokenError {
         match self {
             Self::Hsm(error) => error.remedy(),
             Self::Anchor(error) => error.remedy(),
+            Self::Log(_) => Some(
+                "put the newest state directory in its place; if it is lost, `dta ceremony restore` makes it anew from the latest backup",
+            ),
             Self::StillThere(_) => Some(
                 "destroy it with the vendor's tool; with it old shares and old backups still open",
             ),
@@ -141,7 +159,7 @@ impl TokenError {
     /// As the operator socket says it.
     pub(super) fn problem(&self) -> Problem {
         let kind = match self {
-            Self::Anchor(_) => ProblemType::Conflict,
+            Self::Anchor(_) | Self::Log(_) => ProblemType::Conflict,
             Self::Hsm(_)
             | Self::NotListed(_)
             | Self::OtherNodeKey(_)

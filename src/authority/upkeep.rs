@@ -4,12 +4,12 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use audit::{CheckpointError, Event, Log};
+use audit::{Event, Log};
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::desk::Desk;
 use super::issuer::Issuer;
-use super::token::Token;
+use super::notary::Notary;
 use crate::service::process::{Shutdown, causes};
 
 /// How often it looks whether a checkpoint is due; the log itself says when one is.
@@ -25,8 +25,7 @@ const REFUSALS_TICK: Duration = Duration::from_secs(60);
 #[derive(Clone)]
 pub(super) struct Upkeep {
     pub(super) log: Arc<Log>,
-    /// A connection of its own: a checkpoint does not wait for an operation at the desk.
-    pub(super) token: Token,
+    pub(super) notary: Arc<Notary>,
     pub(super) desk: Arc<Desk>,
     pub(super) issuer: Arc<Issuer>,
 }
@@ -45,23 +44,20 @@ impl Upkeep {
     /// The end: secrets wiped, the last entries written and, if the HSM answers, signed. Blocks.
     pub(super) fn finish(&self) {
         self.desk.close();
-        for event in self.issuer.last_refusals() {
-            self.log_last(event);
+        let refusals = self.issuer.last_refusals();
+        let mut outcomes: Vec<_> = refusals
+            .map(|event| self.log.append_blocking(event))
+            .collect();
+        let reason = "signal".to_owned();
+        outcomes.push(self.log.append_last(&Event::Stop { reason }));
+        for error in outcomes.into_iter().filter_map(Result::err) {
+            tracing::error!(%error, "the log did not take one of the last entries");
         }
-        self.log_last(Event::Stop {
-            reason: "signal".to_owned(),
-        });
-        if let Err(error) = self.checkpoint() {
+        if let Err(error) = self.notary.after_stop() {
             tracing::warn!(
                 error = causes(&error),
                 "the last entries are not under a checkpoint"
             );
-        }
-    }
-
-    fn log_last(&self, event: Event) {
-        if let Err(error) = self.log.append_blocking(event) {
-            tracing::error!(%error, "the log did not take one of the last entries");
         }
     }
 
@@ -71,17 +67,20 @@ impl Upkeep {
         let (mut failing, mut rotate_from) = (false, Instant::now());
         loop {
             ticks.tick().await;
+            if !failing && self.notary.is_keeping_due() {
+                in_background(self.clone(), |this| this.notary.keep()).await;
+            }
             if self.log.checkpoint_due().is_none() {
                 continue;
             }
-            match in_background(self.clone(), |this| this.checkpoint()).await {
+            match in_background(self.clone(), |this| this.notary.checkpoint()).await {
                 Some(Err(error)) if !failing => {
                     failing = true;
                     let remedy = error.remedy();
                     let error = causes(&error);
                     tracing::warn!(error, remedy, "no checkpoint was made");
                 }
-                Some(Ok(())) if failing => {
+                Some(Ok(_)) if failing => {
                     failing = false;
                     tracing::info!("checkpoints are made again");
                 }
@@ -95,7 +94,7 @@ impl Upkeep {
     }
 
     fn rotate(&self) {
-        match self.log.rotate(|message| self.token.sign(message)) {
+        match self.notary.rotate() {
             Ok(checkpoint) => {
                 let entries = checkpoint.head().size;
                 tracing::info!(entries, "the audit log goes on in a new shard");
@@ -124,12 +123,6 @@ impl Upkeep {
             ticks.tick().await;
             self.issuer.log_refusals().await;
         }
-    }
-
-    fn checkpoint(&self) -> Result<(), CheckpointError> {
-        self.log
-            .checkpoint(|message| self.token.sign(message))
-            .map(drop)
     }
 }
 

@@ -56,7 +56,6 @@ pub(crate) struct WordsArgs {
 
 /// Runs `dta ceremony approve`.
 pub(super) fn run_approve(args: ApproveArgs) -> CliResult {
-    super::guard_memory()?;
     if let Some(plan) = &args.of {
         return approve_order(&args, plan);
     }

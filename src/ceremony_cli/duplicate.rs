@@ -58,7 +58,6 @@ pub(crate) struct DuplicateArgs {
 
 /// Runs `dta holder duplicate`.
 pub(super) fn run_duplicate(args: DuplicateArgs) -> CliResult {
-    super::guard_memory()?;
     let holder = screens::open_key(&args.holder_key, args.passphrase_file.as_deref())?;
     let share = args.source.open(&holder)?;
     let pin = new_pin(&args, &holder)?;

@@ -83,7 +83,6 @@ pub(crate) struct InspectArgs {
 
 /// Runs `dta holder new`.
 pub(super) fn run_new(args: NewArgs) -> CliResult {
-    super::guard_memory()?;
     let passphrase = match &args.passphrase_file {
         Some(file) => Passphrase::chosen_from_file(file, args.name.as_str())?,
         None => screens::choose_passphrase(&args.name)?,
@@ -135,7 +134,6 @@ fn plugin_identity(args: &NewArgs) -> CliResult<Option<PluginIdentity>> {
 
 /// Runs `dta holder inspect`.
 pub(super) fn run_inspect(args: InspectArgs) -> CliResult {
-    super::guard_memory()?;
     let key = || -> CliResult<Option<HolderSecrets>> {
         let Some(key) = &args.holder_key else {
             return Ok(None);

@@ -29,8 +29,7 @@ mod unlock;
 mod verify;
 mod watch;
 
-use crate::service::process;
-use crate::term::{CliError, CliResult, Exit};
+use crate::term::CliResult;
 
 pub(crate) use asking::manifest_chain;
 pub(crate) use hsms::{HsmCommand, run_hsm};
@@ -113,9 +112,4 @@ pub(crate) fn run_holder(command: HolderCommand) -> CliResult {
         HolderCommand::Duplicate(args) => duplicate::run_duplicate(args),
         HolderCommand::ForgetLog(args) => forget_log::run_forget_log(&args),
     }
-}
-
-/// No command that opens a holder's key leaves it in a core file.
-fn guard_memory() -> CliResult {
-    process::forbid_core_dumps().map_err(|error| CliError::new(Exit::Failed, error))
 }

@@ -17,6 +17,10 @@ use crate::term::{CliError, CliResult, Exit};
 pub(super) const BACKUP_NEXT: &str =
     "`dta backup --out FILE` now; no earlier backup can be restored any more.";
 
+/// The next step after a ceremony that made a domain set.
+pub(super) const DRILL_NEXT: &str = "the new domain set opens its first backup in a drill (`dta ceremony drill --domain`). \
+    Only that shows its holders that the escrow key is theirs.";
+
 /// What papers there are.
 #[derive(Clone, Copy)]
 pub(super) enum PaperKind {

@@ -77,7 +77,6 @@ pub(crate) struct RecoverArgs {
 
 /// Runs `dta ceremony recover`.
 pub(super) fn run(args: RecoverArgs) -> CliResult {
-    super::guard_memory()?;
     if args.pins.is_empty() && !args.without_pins {
         return Err(nothing_vouches());
     }

@@ -54,7 +54,6 @@ pub(crate) struct RestoreArgs {
 
 /// Runs `dta ceremony restore`.
 pub(super) fn run(args: RestoreArgs) -> CliResult {
-    super::guard_memory()?;
     let backup = read_backup(&args.backup)?;
     let child = spawn_hsm(&args.hsm_config)?;
     let hsm = child.client();

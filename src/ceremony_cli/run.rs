@@ -60,7 +60,6 @@ pub(crate) struct RunArgs {
 
 /// Runs `dta ceremony run`.
 pub(super) fn run(args: RunArgs) -> CliResult {
-    super::guard_memory()?;
     let plan = read_plan(&args.plan, args.json)?;
     let approved = read_approvals(&args.deal.approvals, &plan)?;
     let mut desk = desk(&args, &plan)?;
@@ -238,6 +237,9 @@ fn announce(report: &Report, json: bool) -> CliResult {
     print_dealt(&report.dealt);
     for path in [&report.manifest, &report.verifier_key, &report.transcript] {
         println!("  {}", path.display());
+    }
+    if report.sets.iter().any(|(set, _)| *set == SetKind::Domain) {
+        screens::print_wrapped("Next: ", super::papers::DRILL_NEXT);
     }
     Ok(())
 }

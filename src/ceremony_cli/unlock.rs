@@ -61,7 +61,6 @@ pub(crate) struct UnlockArgs {
 
 /// Runs `dta unlock`.
 pub(crate) fn run_unlock(args: UnlockArgs) -> CliResult {
-    super::guard_memory()?;
     // What was asked is read first: a mangled request costs nobody a passphrase.
     let remote = args.remote.as_deref().map(super::session::read_request);
     let remote = remote.transpose()?;

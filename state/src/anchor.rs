@@ -73,6 +73,11 @@ impl AnchorObject {
     }
 }
 
+/// The label of the data object in which a token keeps the audit log's last checkpoint: one per authority.
+pub fn checkpoint_label(authority: &AuthorityId) -> String {
+    format!("dta-log-{}", &authority.to_string()[..16])
+}
+
 /// What the token says of the disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum AnchorCheck {

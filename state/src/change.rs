@@ -19,7 +19,9 @@ use crate::dir::StateDir;
 use crate::error::{ChangeError, StateError};
 use crate::escrow::{Escrowed, EscrowedSecret};
 use crate::mac::{Macs, Table};
+use crate::mac_rows::read_root;
 use crate::names::{CustomerId, KeyId, KeyVersion};
+use crate::origin::{Roots, write_session};
 use crate::policy::Policy;
 use crate::registry::Registry;
 use crate::seal::{MasterHeader, SealError, SealingKey};
@@ -29,6 +31,8 @@ use crate::seal::{MasterHeader, SealError, SealingKey};
 pub struct Change<T> {
     /// The registry's generation after it: belongs into the change's audit entry.
     pub generation: u64,
+    /// Its root before and after it: belong there too.
+    pub roots: Roots,
     /// The registry after it.
     pub registry: Registry,
     /// What was made.
@@ -223,6 +227,7 @@ impl StateDir {
             .transaction_with_behavior(TransactionBehavior::Immediate)
             .map_err(failed)?;
         let (before, mut rows) = macs.load_registry(&transaction)?;
+        let root = read_root(&transaction)?.1;
         let mut puts = Puts::default();
         let made = make(&Registry::from_rows(before, &rows)?, &mut puts)?;
 
@@ -239,11 +244,16 @@ impl StateDir {
                 .map_err(failed)?;
             rows.put(table, row_key, row);
         }
-        macs.store(&transaction, generation, &rows)?;
+        let after = macs.store(&transaction, generation, &rows)?;
+        write_session(&transaction, &macs, self.session, &after)?;
         let registry = Registry::from_rows(generation, &rows)?;
         transaction.commit().map_err(failed)?;
         Ok(Change {
             generation,
+            roots: Roots {
+                before: root,
+                after,
+            },
             registry,
             made,
         })

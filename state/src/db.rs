@@ -14,12 +14,12 @@ use rusqlite::{Connection, OpenFlags, TransactionBehavior};
 use crate::error::StateError;
 
 /// The version of the schema below.
-pub(crate) const SCHEMA_VERSION: i64 = 2;
+pub(crate) const SCHEMA_VERSION: i64 = 3;
 /// `DTA1`, in the header of the file.
 const APPLICATION_ID: i64 = 0x4454_4131;
 
 /// How many tables there are.
-pub(crate) const TABLES: usize = SCHEMA_1.len() + ADDED_IN_2.len();
+pub(crate) const TABLES: usize = SCHEMA_1.len() + ADDED.len();
 
 /// The tables of version 1; none has changed since.
 const SCHEMA_1: [&str; 9] = [
@@ -41,17 +41,19 @@ const SCHEMA_1: [&str; 9] = [
      mac BLOB NOT NULL) STRICT",
 ];
 
-/// The tables that version 2 has beside them.
-const ADDED_IN_2: [&str; 5] = [
+/// The tables that later versions have beside them: the last one came with version 3, the others with version 2.
+const ADDED: [&str; 6] = [
     "CREATE TABLE backup_key (id INTEGER PRIMARY KEY CHECK (id = 1), sealed BLOB NOT NULL) STRICT",
     "CREATE TABLE key_escrow (name TEXT PRIMARY KEY, json TEXT NOT NULL) STRICT, WITHOUT ROWID",
     "CREATE TABLE transcript (generation INTEGER PRIMARY KEY, json TEXT NOT NULL) STRICT",
     "CREATE TABLE admin (number INTEGER PRIMARY KEY, json TEXT NOT NULL) STRICT",
     "CREATE TABLE admin_hsm (hsm TEXT PRIMARY KEY, number INTEGER NOT NULL) STRICT, WITHOUT ROWID",
+    "CREATE TABLE registry_session (id INTEGER PRIMARY KEY CHECK (id = 1), session BLOB NOT NULL, \
+     mac BLOB NOT NULL) STRICT",
 ];
 
 fn schema() -> impl Iterator<Item = &'static str> {
-    SCHEMA_1.into_iter().chain(ADDED_IN_2)
+    SCHEMA_1.into_iter().chain(ADDED)
 }
 
 /// Makes an empty database in an empty file. With a rollback journal, so that the file alone is the
@@ -130,14 +132,14 @@ fn check_versions(db: &Connection) -> Result<i64, StateError> {
     }
 }
 
-/// Makes what version 1 did not have, empty, in one transaction.
+/// Makes what earlier versions did not have, empty, in one transaction.
 fn migrate(db: &mut Connection) -> Result<(), StateError> {
     let failed = |e| StateError::database("going over to the new schema", e);
     let transaction = db
         .transaction_with_behavior(TransactionBehavior::Immediate)
         .map_err(failed)?;
     let there = objects(&transaction)?;
-    for sql in ADDED_IN_2 {
+    for sql in ADDED {
         if !there.iter().any(|(_, existing)| existing == sql) {
             transaction.execute_batch(sql).map_err(failed)?;
         }
@@ -167,10 +169,10 @@ fn check_schema(db: &Connection) -> Result<(), StateError> {
     }
 }
 
-/// Type and name, and the SQL, of everything in the schema.
+/// Type and name, and the SQL, of everything in the schema but the indexes that SQLite makes by itself, which have no SQL.
 fn objects(db: &Connection) -> Result<Vec<(String, String)>, StateError> {
     let failed = |e| StateError::database("reading the schema", e);
-    let sql = "SELECT type, name, sql FROM sqlite_schema WHERE name NOT LIKE 'sqlite_autoindex_%'";
+    let sql = "SELECT type, name, sql FROM sqlite_schema WHERE type <> 'index' OR sql IS NOT NULL";
     let mut statement = db.prepare(sql).map_err(failed)?;
     let object = |row: &rusqlite::Row<'_>| {
         let name = format!("{} {}", row.get::<_, String>(0)?, row.get::<_, String>(1)?);

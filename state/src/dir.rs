@@ -20,6 +20,7 @@ use crate::files::{
 };
 use crate::khsm::Wrap;
 use crate::mac::{self, Macs, Rows};
+use crate::origin::{SessionId, check_session};
 use crate::registry::Registry;
 use crate::seal::{SealContext, SealError, SealedKey, SealedSecret, SealingKey};
 
@@ -43,6 +44,10 @@ pub struct StateDir {
     wraps: Vec<Wrap>,
     /// Whether the commit of a reshare or of a change of HSMs failed, so that the next start may find either manifest.
     pub(crate) in_doubt: bool,
+    /// Whether the write-ahead log may hold pages from before a reshare.
+    pub(crate) has_old_pages: bool,
+    /// The unlock session in which changes are made.
+    pub(crate) session: Option<SessionId>,
     // Released last.
     _lock: Lock,
 }
@@ -140,27 +145,6 @@ impl StateDir {
         mac::read_generation(&self.db)
     }
 
-    /// Compares the generation on the disk with the last one in the audit log (none in an empty log).
-    ///
-    /// # Errors
-    /// [`StateError::OlderThanLog`] when an older copy of the database was put back;
-    /// [`StateError::LogIsBehind`] when more than one change is missing from the log.
-    pub fn check_generation(
-        &self,
-        seen_in_log: Option<u64>,
-    ) -> Result<GenerationCheck, StateError> {
-        let (disk, log) = (self.generation()?, seen_in_log.unwrap_or(0));
-        if disk < log {
-            Err(StateError::OlderThanLog { disk, log })
-        } else if disk == log {
-            Ok(GenerationCheck::Same)
-        } else if disk - log == 1 {
-            Ok(GenerationCheck::OneUnlogged { generation: disk })
-        } else {
-            Err(StateError::LogIsBehind { disk, log })
-        }
-    }
-
     /// Checks the MACs of the whole registry and gives its content. A backup key is made where there never was one; one that is
     /// there must open, so that nobody learns at the next backup only that it or its escrow was exchanged.
     ///
@@ -169,7 +153,9 @@ impl StateDir {
     /// by hand; [`StateError::Seal`] of the backup key; [`StateError::OtherSealingKey`].
     pub fn unlock(&self, key: &SealingKey) -> Result<Registry, StateError> {
         self.check_sealing_key(key)?;
-        let (generation, rows) = Macs::new(key).load(&self.db)?;
+        let macs = Macs::new(key);
+        let (generation, rows) = macs.load(&self.db)?;
+        check_session(&self.db, &macs)?;
         let registry = Registry::from_rows(generation, &rows)?;
         self.complete(key)?;
         self.backup_key(key)?;
@@ -268,21 +254,11 @@ impl StateDir {
             chain,
             wraps,
             in_doubt: false,
+            has_old_pages: false,
+            session: None,
             _lock: lock,
         })
     }
-}
-
-/// How the database stands to the audit log.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum GenerationCheck {
-    /// Both know the same changes.
-    Same,
-    /// The last change was committed and the process ended before it was logged: the caller logs it.
-    OneUnlogged {
-        /// The generation after that change.
-        generation: u64,
-    },
 }
 
 fn write_database(
@@ -314,7 +290,7 @@ fn write_genesis(
     let escrow = escrow(domain, chain.authority_id(), (Escrowed::LogKey, &log_key))?;
     insert_sealed(db, "log_key", &key.seal_log_key(&log_key, escrow)?)?;
     insert_sealed(db, "backup_key", &new_backup_key(chain, key)?)?;
-    Macs::new(key).store(db, 0, &Rows::default())
+    Macs::new(key).store(db, 0, &Rows::default()).map(drop)
 }
 
 pub(crate) fn insert_chain(db: &Connection, chain: &ManifestChain) -> Result<(), StateError> {

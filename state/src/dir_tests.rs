@@ -216,7 +216,7 @@ fn a_newer_schema_is_refused_by_number() {
     let error = refused(&path);
     assert_eq!(
         error.to_string(),
-        "state.db has schema version 7, this program knows version 2"
+        "state.db has schema version 7, this program knows version 3"
     );
     assert_eq!(
         error.remedy(),
@@ -225,11 +225,10 @@ fn a_newer_schema_is_refused_by_number() {
 }
 
 /// Makes of a database what version 1 of the schema would have been.
-const BACK_TO_VERSION_1: &str =
-    "DROP TABLE backup_key; DROP TABLE key_escrow; PRAGMA user_version = 1";
+const BACK_TO_VERSION_1: &str = "DROP TABLE backup_key; DROP TABLE key_escrow; DROP TABLE registry_session; PRAGMA user_version = 1";
 
 #[test]
-fn a_database_of_version_1_goes_over_to_version_2_and_gets_a_backup_key() {
+fn a_database_of_version_1_goes_over_to_the_present_one_and_gets_a_backup_key() {
     let (world, _directory, path) = genesis();
     let mut state = StateDir::open(&path).unwrap();
     state.add_customer(&world.key(), customer("bank")).unwrap();
@@ -340,51 +339,6 @@ fn a_changed_manifest_is_refused() {
         cause,
         "manifest 1 does not hold: the signature of mallory does not verify"
     );
-}
-
-#[test]
-fn an_older_copy_of_the_database_is_noticed_against_the_log() {
-    let (world, _directory, path) = populated();
-    let copy = fs::read(path.join(DATABASE)).unwrap();
-    let mut state = StateDir::open(&path).unwrap();
-    let seen = state
-        .add_customer(&world.key(), customer("delta"))
-        .unwrap()
-        .generation;
-    assert_eq!(
-        state.check_generation(Some(seen)).unwrap(),
-        GenerationCheck::Same
-    );
-    drop(state);
-
-    fs::write(path.join(DATABASE), copy).unwrap();
-    let state = StateDir::open(&path).unwrap();
-    let error = state.check_generation(Some(seen)).unwrap_err();
-    assert_eq!(
-        error.to_string(),
-        "state.db is at generation 3 and the audit log has seen generation 4: an older copy was put \
-         back"
-    );
-    assert_eq!(error.exit_code(), 4);
-}
-
-#[test]
-fn one_change_that_was_not_logged_is_reported_and_more_are_refused() {
-    let (_world, _directory, path) = populated();
-    let state = StateDir::open(&path).unwrap();
-    assert_eq!(
-        state.check_generation(Some(2)).unwrap(),
-        GenerationCheck::OneUnlogged { generation: 3 }
-    );
-    for (log, seen) in [(Some(1), 1), (None, 0)] {
-        assert_eq!(
-            state.check_generation(log).unwrap_err().to_string(),
-            format!(
-                "state.db is at generation 3 and the audit log has seen only generation {seen}: \
-                 entries are missing from the log"
-            )
-        );
-    }
 }
 
 #[test]

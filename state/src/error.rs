@@ -135,6 +135,17 @@ pub enum StateError {
         /// The last generation in the log.
         log: u64,
     },
+    /// Not an older copy, and yet not the registry that the log knows, nor one that goes on from it.
+    #[error(
+        "state.db is at generation {disk}, and holds another registry than the one that the audit log knows at generation {log}: a copy \
+         from before a restore was put back, or it was changed by hand"
+    )]
+    OtherThanLog {
+        /// The generation of the database.
+        disk: u64,
+        /// The last generation in the log.
+        log: u64,
+    },
     /// The audit log lacks changes.
     #[error(
         "state.db is at generation {disk} and the audit log has seen only generation {log}: entries are missing from the log"
@@ -178,6 +189,9 @@ impl StateError {
             Self::TamperedRow { .. } | Self::TamperedTable { .. } => {
                 "do not serve from this directory: restore state.db from the latest backup, and look into who could write it"
             }
+            Self::OtherThanLog { .. } => {
+                "put back the state.db that this log belongs to; if it is lost, `dta ceremony restore` makes it anew from the latest backup"
+            }
             Self::OlderThanLog { .. } => {
                 "put back the latest copy of the state directory, not an older one"
             }
@@ -208,6 +222,7 @@ impl StateError {
             | Self::TamperedRow { .. }
             | Self::TamperedTable { .. }
             | Self::OlderThanLog { .. }
+            | Self::OtherThanLog { .. }
             | Self::LogIsBehind { .. }
             | Self::OtherSealingKey
             | Self::Seal(_) => 4,

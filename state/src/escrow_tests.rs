@@ -279,3 +279,41 @@ fn an_escrow_that_was_exchanged_or_removed_shows_at_the_next_unlock() {
     by_hand(write, &[&own]);
     state.unlock(&key).unwrap();
 }
+
+#[test]
+fn no_file_holds_an_escrow_to_a_dismissed_domain_set() {
+    let Escrowing {
+        world,
+        mut state,
+        directory: _directory,
+    } = escrowing();
+    let registry = state.unlock(&world.key()).unwrap();
+    let escrows = registry
+        .master_keys()
+        .map(|key| canonical_json(&key.escrow).unwrap());
+    // In pieces, since a row may be split over two pages.
+    let ciphertext = |json: Vec<u8>| {
+        let longest = json
+            .split(|byte| *byte == b'"')
+            .max_by_key(|text| text.len());
+        longest
+            .unwrap()
+            .chunks_exact(32)
+            .map(Vec::from)
+            .collect::<Vec<_>>()
+    };
+    let pieces: Vec<_> = escrows.flat_map(ciphertext).collect();
+    let is_on_the_disk = |state: &StateDir| {
+        std::fs::read_dir(state.path()).unwrap().any(|file| {
+            let bytes = std::fs::read(file.unwrap().path()).unwrap();
+            bytes
+                .windows(32)
+                .any(|found| pieces.iter().any(|piece| piece == found))
+        })
+    };
+    assert!(is_on_the_disk(&state));
+    world
+        .reshare(&mut state, &world.next_with_new_domain())
+        .unwrap();
+    assert!(!is_on_the_disk(&state));
+}

@@ -5,7 +5,7 @@ use std::io::{self, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 
-use rustix::fs::FlockOperation;
+use rustix::fs::{FlockOperation, OFlags};
 
 use crate::error::StateError;
 
@@ -79,9 +79,10 @@ pub(crate) fn remove_unfinished(path: &Path) -> Result<(), StateError> {
     Ok(())
 }
 
-/// Opens a file that is private from the moment it is made.
+/// Opens a file that is private from the moment it is made. A link is not followed: whatever it leads to would be written over.
 pub(crate) fn private_file(path: &Path, options: &mut OpenOptions) -> Result<File, StateError> {
     let options = options.read(true).write(true).mode(0o600);
+    let options = options.custom_flags(OFlags::NOFOLLOW.bits() as i32);
     options.open(path).map_err(io_error("open", path))
 }
 

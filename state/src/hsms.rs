@@ -11,6 +11,8 @@ use crate::dir::{StateDir, check_sealing_key, check_wraps, insert_manifest, inse
 use crate::error::StateError;
 use crate::khsm::Wrap;
 use crate::mac::Macs;
+use crate::mac_rows::read_root;
+use crate::origin::{Roots, write_session};
 use crate::registry::Registry;
 use crate::reshare::insert_transcript;
 use crate::seal::SealingKey;
@@ -54,8 +56,10 @@ impl StateDir {
             .map_err(failed)?;
         let macs = Macs::new(key);
         let (before, rows) = macs.load(&transaction)?;
+        let root = read_root(&transaction)?.1;
         let generation = before + 1;
-        macs.store(&transaction, generation, &rows)?;
+        let after = macs.store(&transaction, generation, &rows)?;
+        write_session(&transaction, &macs, self.session, &after)?;
         let number = chain.manifests().len();
         insert_manifest(&transaction, number, &chain.manifests()[number - 1])?;
         transaction
@@ -70,6 +74,10 @@ impl StateDir {
         self.go_over(chain, wraps);
         Ok(Change {
             generation,
+            roots: Roots {
+                before: root,
+                after,
+            },
             registry,
             made: (),
         })

@@ -31,6 +31,7 @@ mod locked;
 mod mac;
 mod mac_rows;
 mod names;
+mod origin;
 mod pending;
 mod policy;
 mod recover;
@@ -43,13 +44,13 @@ mod seal;
 mod testing;
 
 pub use admin::{AdminNote, admin_record_label};
-pub use anchor::{AnchorCheck, AnchorError, AnchorObject};
+pub use anchor::{AnchorCheck, AnchorError, AnchorObject, checkpoint_label};
 pub use change::{Change, NewCustomer, NewMasterKey, NewSigningKey};
 pub use customer::{
     Customer, CustomerStatus, KeyAlgorithm, KeyState, KeyValidity, MasterKey, PublicKeyError, Role,
     SigningKey,
 };
-pub use dir::{GenerationCheck, Genesis, StateDir};
+pub use dir::{Genesis, StateDir};
 pub use error::{ChangeError, StateError};
 pub use escrow::{EscrowedSecret, open_escrow};
 pub use hsms::HsmChange;
@@ -58,6 +59,7 @@ pub use locked::LockMemoryError;
 pub use names::{
     CustomerId, CustomerIdError, KeyId, KeyIdError, KeyVersion, KeyVersionError, UnknownName,
 };
+pub use origin::{GenerationCheck, Logged, Roots, SessionId};
 pub use pending::PendingObject;
 pub use policy::{IpRange, Operation, PermitWindow, Policy, PolicyError, Rate, WebOrigin};
 pub use recover::{OpenedBackup, Recovery};

@@ -10,7 +10,8 @@
 //! - table: `dta registry table v1`, table, then for each row in the order of keys its MAC;
 //! - the table of revocations, unless it is empty: `dta registry table v2`, table, be64(number of rows), and the XOR of all
 //!   rows' **elements**: element: `dta registry element v1`, table, key, body;
-//! - root: `dta registry v1`, be64(generation), then the MACs of the tables.
+//! - root: `dta registry v1`, be64(generation), then the MACs of the tables;
+//! - the session in which the registry got its root: `dta registry session v1`, session id, root.
 //!
 //! Elements are written nowhere, neither by themselves nor as the XOR of all. To whoever has not the key they are
 //! independent random numbers that he never sees, so he finds no other set of rows with the same XOR; and a change of one
@@ -121,19 +122,31 @@ impl Macs {
         })
     }
 
-    /// Writes the MACs anew after a change of the revocations.
+    /// The MAC that binds a root to the unlock session in which it was made.
+    pub(crate) fn session(&self, session: &[u8; 16], root: &[u8; 32]) -> [u8; 32] {
+        let fields = [session.as_slice(), root];
+        self.over("dta registry session v1", fields)
+    }
+
+    /// Whether this is that MAC.
+    pub(crate) fn is_session(&self, session: &[u8; 16], root: &[u8; 32], mac: &[u8; 32]) -> bool {
+        same(&self.session(session, root), mac)
+    }
+
+    /// Writes the MACs anew after a change of the revocations; returns the root.
     pub(crate) fn store_carried(
         &self,
         db: &Connection,
         mut carried: Carried,
         generation: u64,
         revocations: &SetHash,
-    ) -> Result<(), StateError> {
+    ) -> Result<[u8; 32], StateError> {
         let count = i64::try_from(revocations.count).expect("rows fit into 63 bits");
         let mac = self.set_mac(Table::Revocation, revocations);
         carried.tables.insert(Table::Revocation, (count, mac));
         let root = self.root_over(generation, &carried.macs());
-        write_table_macs(db, generation, &carried.tables, &root)
+        write_table_macs(db, generation, &carried.tables, &root)?;
+        Ok(root)
     }
 
     /// Checks all MACs of what was read.
@@ -168,21 +181,17 @@ impl Macs {
         }
     }
 
-    /// Writes the MACs of the tables and the root.
+    /// Writes the MACs of the tables and the root, which is returned.
     pub(crate) fn store(
         &self,
         db: &Connection,
         generation: u64,
         rows: &Rows,
-    ) -> Result<(), StateError> {
+    ) -> Result<[u8; 32], StateError> {
         let macs = Table::ALL.map(|table| (table, self.table(table, rows)));
-        write_macs(
-            db,
-            generation,
-            rows,
-            &macs.into(),
-            &self.root(generation, rows),
-        )
+        let root = self.root(generation, rows);
+        write_macs(db, generation, rows, &macs.into(), &root)?;
+        Ok(root)
     }
 
     fn check_table(&self, table: Table, stored: &Stored) -> Result<(), StateError> {

@@ -241,7 +241,8 @@ fn read_table(db: &Connection, table: Table) -> Result<Option<(i64, [u8; 32])>, 
         .map_err(|e| StateError::database("reading the registry", e))
 }
 
-fn read_root(db: &Connection) -> Result<(u64, [u8; 32]), StateError> {
+/// Generation and root, unchecked.
+pub(crate) fn read_root(db: &Connection) -> Result<(u64, [u8; 32]), StateError> {
     use rusqlite::OptionalExtension;
     let sql = "SELECT generation, mac FROM registry WHERE id = 1";
     let row: Option<(i64, [u8; 32])> = db

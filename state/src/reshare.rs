@@ -21,6 +21,8 @@ use crate::escrow::Escrowed;
 use crate::files::DATABASE;
 use crate::khsm::Wrap;
 use crate::mac::{Macs, Row, Rows, Table};
+use crate::mac_rows::read_root;
+use crate::origin::{Roots, write_session};
 use crate::registry::Registry;
 use crate::seal::{SealedKey, SealingKey};
 
@@ -81,6 +83,7 @@ impl StateDir {
             .transaction_with_behavior(TransactionBehavior::Immediate)
             .map_err(failed)?;
         let (before, rows) = Macs::new(from).load(&transaction)?;
+        let root = read_root(&transaction)?.1;
         let macs = Macs::new(to);
         let mut resealed = Rows::default();
         for table in Table::ALL {
@@ -98,7 +101,8 @@ impl StateDir {
             }
         }
         let generation = before + 1;
-        macs.store(&transaction, generation, &resealed)?;
+        let after = macs.store(&transaction, generation, &resealed)?;
+        write_session(&transaction, &macs, self.session, &after)?;
         let sealed = to.seal_log_key(&log_key, log_escrow)?;
         insert_sealed(&transaction, "log_key", &sealed)?;
         let sealed = to.seal_backup_key(&backup_key, backup_escrow)?;
@@ -117,8 +121,16 @@ impl StateDir {
 
         // It is done: only from here on does memory know the new epoch.
         self.go_over(chain, wraps);
+        // Older pages hold every master secret's escrow to the dismissed domain set. An error here would say that nothing was
+        // reshared; the caller's next `settle` tries again and reports it.
+        self.has_old_pages = true;
+        let _ = self.settle();
         Ok(Change {
             generation,
+            roots: Roots {
+                before: root,
+                after,
+            },
             registry,
             made: (),
         })
@@ -127,11 +139,16 @@ impl StateDir {
 
 impl StateDir {
     /// Makes sure that the disk holds the epoch that memory knows. After a commit that failed the next start might find the new
-    /// epoch, so no key of it may be destroyed before this has succeeded.
+    /// epoch, so no key of it may be destroyed before this has succeeded. After one that succeeded,
+    /// it wipes the old epoch from the write-ahead log.
     ///
     /// # Errors
     /// [`StateError::InDoubt`]: only the next start will tell.
     pub fn settle(&mut self) -> Result<(), StateError> {
+        if self.has_old_pages && !self.in_doubt {
+            empty_log(&self.db)?;
+            self.has_old_pages = false;
+        }
         if !self.in_doubt {
             return Ok(());
         }

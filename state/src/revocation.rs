@@ -15,6 +15,7 @@ use crate::dir::StateDir;
 use crate::error::{ChangeError, StateError};
 use crate::mac::{self, Macs, Rows, SetHash, Table};
 use crate::names::CustomerId;
+use crate::origin::{Roots, write_session};
 use crate::registry::Registry;
 use crate::seal::SealingKey;
 
@@ -218,6 +219,8 @@ impl OfCustomer {
 pub struct RevocationChange {
     /// The registry's generation after it: belongs into its audit entry.
     pub generation: u64,
+    /// Its root before and after it: belong there too.
+    pub roots: Roots,
     hash: SetHash,
 }
 
@@ -282,10 +285,15 @@ impl StateDir {
             let sql = "DELETE FROM revocation WHERE key = ?1";
             transaction.execute(sql, [&row_key]).map_err(failed)?;
         }
-        let generation = carried.generation() + 1;
-        macs.store_carried(&transaction, carried, generation, &hash)?;
+        let (generation, before) = (carried.generation() + 1, carried.root);
+        let after = macs.store_carried(&transaction, carried, generation, &hash)?;
+        write_session(&transaction, &macs, self.session, &after)?;
         transaction.commit().map_err(failed)?;
-        Ok(RevocationChange { generation, hash })
+        Ok(RevocationChange {
+            generation,
+            roots: Roots { before, after },
+            hash,
+        })
     }
 }
 

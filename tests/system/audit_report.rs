@@ -155,6 +155,7 @@ fn a_month(directory: &Path) -> String {
                 binary: audit::Hash::from([0xb1; 32]),
                 config,
                 generation: 3,
+                unsigned: None,
             };
             log.append_blocking(start).unwrap();
             let share = |slot, holder: &str, verdict: &str| Event::UnlockShare {
@@ -174,6 +175,7 @@ fn a_month(directory: &Path) -> String {
                 set: set.clone(),
                 holders: vec![participant(1, "alice"), participant(3, "carol")],
                 generation: 3,
+                registry: None,
                 log_key_check: None,
             })
             .unwrap();

@@ -4,6 +4,7 @@ use hsm::harness::SoftHsm;
 
 use crate::common::process::{self, Ran};
 use crate::common::{Dta, seal_keys};
+use crate::forged::{forge, start_twice};
 use crate::reshare::wait_until;
 use crate::reshare_two_hsms::{reaches, started_hsm};
 
@@ -165,4 +166,24 @@ fn an_hsm_that_still_has_the_seal_key_and_not_its_node_key_is_not_declared_gone(
     assert!(said.contains("it answers, and has the seal key"), "{said}");
     assert_eq!(dta.status()["owed"][0]["hsm"], serial.as_str());
     assert_eq!(count(&dta, "hsm-declared-gone"), 0);
+}
+
+#[test]
+fn an_unsigned_entry_forgives_no_seal_key() {
+    let InDebt {
+        mut dta, serial, ..
+    } = in_debt("debtor");
+    let key = dta.status()["owed"][0]["key"].clone();
+    dta.authority.as_mut().unwrap().kill();
+    forge(
+        &dta,
+        serde_json::json!({ "event": "seal-key-destroyed", "hsm": serial, "key": key, "reason": "removed" }),
+    );
+    forge(
+        &dta,
+        serde_json::json!({ "event": "hsm-declared-gone", "hsm": serial, "keys": [key], "tried": [], "operator": 0 }),
+    );
+    start_twice(&mut dta, |dta| {
+        assert_eq!(dta.status()["owed"][0]["key"], key)
+    });
 }

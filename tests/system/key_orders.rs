@@ -249,6 +249,13 @@ fn two_approvers_of_the_plan_give_a_key_its_roles_and_one_of_them_does_not() {
         add(&[&xena, &yves], plan, "other.json"),
         "the audit log names",
     );
+    let mut unsigned: serde_json::Value = serde_json::from_str(&text).unwrap();
+    unsigned["signature"] = "00".repeat(64).into();
+    std::fs::write(dta.path("unsigned.json"), unsigned.to_string()).unwrap();
+    refused(
+        add(&[&xena, &yves], plan, "unsigned.json"),
+        "the transcript is not signed by a node key of this D-TA",
+    );
     // Approvals of an order with other roles.
     let changed = std::fs::read_to_string(&file)
         .unwrap()

@@ -195,7 +195,7 @@ fn old_and_new_keys_are_served_side_by_side_until_the_old_one_is_retired() {
 
 /// A new master key is sealed under what the authority holds, so a rotation needs no HSM; the next unlock does.
 #[test]
-fn a_rotation_while_the_hsm_is_away_is_whole_after_the_next_unlock() {
+fn a_rotation_waits_for_the_hsm_and_is_whole_after_the_next_unlock() {
     let mut dta = Dta::unlocked("rotated-alone");
     let customer = Customer::of(&[&dta], "acme");
     let identity = new_identity();
@@ -205,9 +205,11 @@ fn a_rotation_while_the_hsm_is_away_is_whole_after_the_next_unlock() {
     };
     let before = share("k1");
     dta.hsm.kill();
+    let said = dta.operator(&["customer", "rotate", "acme"]).failed(5);
+    assert!(said.contains("nothing was changed"), "{said}");
+    dta.hsm.start_with(dta_binary()).unwrap();
     dta.operator(&["customer", "rotate", "acme"]).ok();
     dta.authority.as_mut().unwrap().terminate();
-    dta.hsm.start_with(dta_binary()).unwrap();
     dta.start_authority();
     dta.unlock(&[1, 2]);
     customer.pin_again(&[&dta], "");

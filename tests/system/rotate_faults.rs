@@ -177,7 +177,8 @@ fn assert_says_so(ran: &Ran, done: bool, what: &str) {
         ),
     };
     assert_eq!(ran.code, code, "{what}");
-    assert!(said.contains(wanted), "{what}");
+    let is_unsigned = ran.code == 7 && said.contains("it is done, but no checkpoint covers");
+    assert!(said.contains(wanted) || is_unsigned, "{what}");
     assert!(said.contains("try: "), "{what}");
 }
 
@@ -204,8 +205,10 @@ fn a_disk_that_is_full_at_any_write_of_a_rotation_leaves_the_keys_of_before_or_t
             assert_eq!(after.last().unwrap().1, "live", "{what}");
             if ran.code != 0 {
                 assert_says_so(&ran, true, &what);
-                unlogged += 1;
             }
+            let is_signed = was_signed(&cramped, "master-key-created");
+            assert!(is_signed || ran.code != 0, "{what}");
+            unlogged += usize::from(!is_signed);
             done += 1;
         }
         cramped.check(&what);
@@ -243,8 +246,8 @@ fn a_disk_that_is_full_at_any_write_of_a_retirement_leaves_the_key_in_service_or
             assert_eq!(cramped.served(), ["k1"], "{what}");
             if ran.code != 0 {
                 assert_says_so(&ran, true, &what);
-                unlogged += 1;
             }
+            unlogged += usize::from(!was_signed(&cramped, "master-key-retired"));
             done += 1;
             cramped.rotate();
         }
@@ -260,4 +263,13 @@ fn a_disk_that_is_full_at_any_write_of_a_retirement_leaves_the_key_in_service_or
     assert!(not_done > 0);
     assert_eq!(cramped.recovered(), unlogged);
     cramped.solo.dta.audit_verify().ok();
+}
+
+/// Whether the last start found the entry of the last change under a checkpoint.
+fn was_signed(cramped: &Cramped, event: &str) -> bool {
+    let entries = cramped.solo.dta.audit_entries();
+    let last = |event: &str| entries.iter().rfind(|entry| entry["event"] == event);
+    let (start, change) = (last("start").unwrap(), last(event).unwrap());
+    let signed = start["unsigned"].as_u64().unwrap_or(u64::MAX);
+    change["generation"] == start["generation"] && change["index"].as_u64().unwrap() < signed
 }

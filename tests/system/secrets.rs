@@ -256,3 +256,41 @@ pub fn share_value(dta: &Dta, number: u8) -> Vec<u8> {
     let encoded = share.encoded();
     encoded[encoded.len() - 40..encoded.len() - 8].to_vec()
 }
+
+#[test]
+fn no_process_leaves_a_core_file_and_no_unit_swaps() {
+    let dta = Dta::unlocked("cores");
+    let has_no_core = |id: u32| {
+        let limits = std::fs::read_to_string(format!("/proc/{id}/limits")).unwrap();
+        let line = limits
+            .lines()
+            .find_map(|line| line.strip_prefix("Max core file size"));
+        line.unwrap().split_whitespace().eq(["0", "0", "bytes"])
+    };
+    let servers = [&dta.authority, &dta.proxy].map(|server| server.as_ref().unwrap().id());
+    assert!(servers.into_iter().all(has_no_core) && has_no_core(dta.hsm.server().id()));
+    let customer = Customer::of(&[&dta], "acme");
+    let share = customer.arg("server.share");
+    customer.request(&["server-share", "--out", &share]).ok();
+    let mut command = std::process::Command::new(crate::common::process::dta());
+    command.args([
+        "device",
+        "server",
+        "--listen",
+        "127.0.0.1:0",
+        "--server-share",
+        &share,
+    ]);
+    let mut tool = crate::common::process::Server::start(command, &dta.path("device.log"));
+    let id = tool.id();
+    tool.wait_until("no core file", || has_no_core(id));
+    for unit in ["dta-authority@", "dta-hsm@", "dta-proxy"] {
+        let path = format!("{}/systemd/{unit}.service", env!("CARGO_MANIFEST_DIR"));
+        assert!(
+            std::fs::read_to_string(path)
+                .unwrap()
+                .contains("\nMemorySwapMax=0\n"),
+            "{unit}"
+        );
+    }
+}

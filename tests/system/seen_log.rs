@@ -28,6 +28,9 @@ impl Dta {
             let owner_only = std::fs::Permissions::from_mode(0o700);
             std::fs::set_permissions(self.path(part), owner_only).unwrap();
         }
+        // With the HSM's PIN the token's checkpoint goes too, so only others can notice.
+        let label = format!("dta-log-{}", &self.authority_id()[..16]);
+        self.hsm.client().put_data(&label, b"{}").unwrap();
         self.start_authority();
     }
 }

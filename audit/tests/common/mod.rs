@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use audit::{
     Checkpoint, Clock, CustomerChange, Event, Hex, Log, OpenError, Options, Origin, Reading,
-    Recovered, Request, RotateError, Timestamp, VerifierKey,
+    Recovered, Request, Roots, RotateError, Timestamp, VerifierKey,
 };
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
 use tempfile::TempDir;
@@ -199,6 +199,7 @@ pub fn customer_change(customer: &str, generation: u64) -> CustomerChange {
     CustomerChange {
         customer: customer.to_owned(),
         generation,
+        roots: Roots::default(),
         operator: Some(1000),
     }
 }

@@ -139,7 +139,8 @@ impl RestoreError {
             Self::BeforeHsmChange(_) => {
                 "take a backup that was made after the last `dta hsm add` or `dta hsm remove`"
             }
-            Self::LogIsOlder { .. } => {
+            Self::LogIsOlder { .. }
+            | Self::Log(OpenError::Shorter { .. } | OpenError::Differs { .. }) => {
                 "find the newest copy of the log; if it is lost, `--log-is-lost`"
             }
             Self::ShardsArchived { .. } => {

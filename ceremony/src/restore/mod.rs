@@ -18,7 +18,7 @@ use audit::{
 use hsm::{HsmClient, HsmError};
 use quorum::{HsmKey, ManifestChain, Name, NodeKey};
 use state::backup::Backup;
-use state::{AnchorError, AnchorObject, SealContext, StateDir, open_k_hsm};
+use state::{AnchorError, AnchorObject, SealContext, StateDir, checkpoint_label, open_k_hsm};
 
 pub use self::error::{RestoreError, RestoreFailure};
 pub use self::steps::RestoreStep;
@@ -99,6 +99,17 @@ struct Run<'a> {
     report: &'a mut dyn FnMut(u32, &str),
     step: u32,
     leftovers: Leftovers,
+}
+
+/// What the entry `restored` says of the log up to then.
+#[derive(Default)]
+struct Before {
+    /// How many entries it had when the backup was made.
+    since: Option<u64>,
+    /// The generation that it knows, if the backup lacks changes.
+    lost: Option<u64>,
+    /// Its last checkpoint, if it is lost.
+    note: Option<String>,
 }
 
 /// The node of the token that is there.
@@ -241,7 +252,7 @@ impl Run<'_> {
         placed
     }
 
-    /// The surviving log goes on: it must be whole, and contain what the backup and the anchor know of it.
+    /// The surviving log goes on: it must be whole, and contain what backup, anchor and token know of it.
     fn take_over(
         &self,
         from: &Path,
@@ -259,34 +270,48 @@ impl Run<'_> {
             known,
             ..VerifyOptions::default()
         };
-        let backup = options.known[0].1.head().size;
+        let since = options.known[0].1.head().size;
         let report = audit::verify(to, &own.verifier, options)?;
         // What was revoked meanwhile would be served again.
-        if report.begin > backup {
+        if report.begin > since {
             return Err(RestoreError::ShardsArchived {
-                from: backup,
+                from: since,
                 to: report.begin,
             });
         }
         let (log, recovered) = Log::open(to, &own.verifier, Options::default())?;
+        let label = checkpoint_label(&self.restore.backup.chain().authority_id());
+        match self.restore.hsm.get_data(&label) {
+            Err(HsmError::KeyMissing { .. }) => {}
+            kept => log.check_keepsake(&kept?)?,
+        }
+        log.name_unsigned()?;
         let generation = self.restore.backup.generation();
-        let in_log = recovered.generation.unwrap_or(0);
+        let in_log = recovered.registry.latest.unwrap_or(0);
         if in_log < generation {
             return Err(RestoreError::LogIsOlder {
                 backup: generation,
                 log: in_log,
             });
         }
-        let lost = changes_after(to, generation)?;
-        if in_log > generation && self.restore.later_changes == LaterChanges::Keep {
+        let lost = changes_after(to, generation, since)?;
+        // After an earlier restore, one number can stand for two registries.
+        let root = Hex(self.restore.backup.root());
+        let is_other = recovered.registry.root != Some(root) && !lost.is_empty();
+        let loses = in_log > generation || is_other;
+        if loses && self.restore.later_changes == LaterChanges::Keep {
             return Err(RestoreError::BackupIsOlder {
                 backup: generation,
                 log: in_log,
                 lost,
             });
         }
-        let lost_generation = (in_log > generation).then_some(in_log);
-        self.say(own, &log, lost_generation, None)?;
+        let before = Before {
+            since: Some(since),
+            lost: loses.then_some(in_log),
+            note: None,
+        };
+        self.say(own, &log, before)?;
         let restored = Restored {
             generation,
             lost,
@@ -308,7 +333,11 @@ impl Run<'_> {
             .unwrap_or(at_backup);
         let sign = |bytes: &[u8]| self.sign(own, bytes);
         let log = Log::create(directory, &own.verifier, Options::default(), sign)?;
-        self.say(own, &log, None, Some(last.note().to_owned()))?;
+        let before = Before {
+            note: Some(last.note().to_owned()),
+            ..Before::default()
+        };
+        self.say(own, &log, before)?;
         let head = last.head();
         let restored = Restored {
             generation: self.restore.backup.generation(),
@@ -319,13 +348,7 @@ impl Run<'_> {
     }
 
     /// The entry, and a checkpoint over it, without which it does not count.
-    fn say(
-        &self,
-        own: &Signer<'_>,
-        log: &Log,
-        lost: Option<u64>,
-        before: Option<String>,
-    ) -> Result<(), RestoreError> {
+    fn say(&self, own: &Signer<'_>, log: &Log, before: Before) -> Result<(), RestoreError> {
         let backup = self.restore.backup;
         let manifest = backup.chain().current();
         let unlock = &manifest.unlock;
@@ -340,8 +363,10 @@ impl Run<'_> {
                 n: unlock.threshold().n(),
             },
             generation: backup.generation(),
-            lost,
-            before,
+            registry: Some(Hex(backup.root())),
+            since: before.since,
+            lost: before.lost,
+            before: before.note,
         })?;
         log.checkpoint(|bytes| self.sign(own, bytes))?;
         Ok(())
@@ -372,10 +397,11 @@ fn refuse_used(directory: &Path) -> Result<(), RestoreError> {
     }
 }
 
-/// The changes of the registry that the log knows after `generation`, a line each.
-fn changes_after(log: &Path, generation: u64) -> Result<Vec<String>, RestoreError> {
-    let mut changes = Vec::new();
+/// The changes of the registry that a backup lacks, a line each. It has `generation`, and the log had `since` entries then.
+fn changes_after(log: &Path, generation: u64, since: u64) -> Result<Vec<String>, RestoreError> {
+    let (mut changes, mut renumbered) = (Vec::new(), false);
     audit::show(log, &Filter::default(), |entry| {
+        renumbered |= entry.event == "restored" && entry.index >= since;
         let change = ![
             "start",
             "unlocked",
@@ -385,7 +411,7 @@ fn changes_after(log: &Path, generation: u64) -> Result<Vec<String>, RestoreErro
         ]
         .contains(&entry.event);
         match entry.generation() {
-            Some(found) if change && found > generation => {
+            Some(found) if change && (renumbered || found > generation) => {
                 let fields = entry.fields();
                 let customer = fields.get("customer").and_then(|name| name.as_str());
                 let key = fields.get("key").and_then(|key| key.as_str());

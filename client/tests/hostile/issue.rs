@@ -211,7 +211,7 @@ impl State {
                 key: KeyVersion::FIRST,
                 suite: self.suite.as_str().parse().unwrap(),
                 commitment: self.commitment(),
-                proof: Some(self.knowledge()),
+                proof: (self.trick != Trick::NoKnowledge).then(|| self.knowledge()),
             }],
             limits: Limits {
                 permit_days: 2,

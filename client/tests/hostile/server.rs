@@ -65,6 +65,8 @@ pub(crate) enum Trick {
     OtherVersion,
     /// Proves to know the secret of a key made for another customer.
     OtherKnowledge,
+    /// Publishes a commitment without a proof of knowledge.
+    NoKnowledge,
     /// Leaves the proof out.
     NoProof,
     /// Makes the share of another identity, or the permit of another day.

@@ -10,7 +10,7 @@ use super::html::moment;
 use super::uptime::{Gap, GapKind};
 
 /// The rules, each with what it means. The page ends with them, docs/audit.md has them too.
-pub(super) const RULES: [(&str, &str); 11] = [
+pub(super) const RULES: [(&str, &str); 12] = [
     (
         "refused-start",
         "the authority was started and refused to go on",
@@ -18,6 +18,10 @@ pub(super) const RULES: [(&str, &str); 11] = [
     (
         "killed",
         "the authority started without having stopped: it was killed, crashed or lost its power",
+    ),
+    (
+        "unsigned",
+        "a start or a ceremony found entries that no checkpoint covered: a crash left them, or somebody made them up",
     ),
     (
         "other-program",
@@ -92,8 +96,13 @@ impl Watch {
             });
         };
         let said = |name: &str| text(fields, name);
+        let unsigned = |first| format!("the entries from {first} up to this one had no checkpoint");
         match entry.event {
+            "unsigned-found" => say("unsigned", unsigned(said("first"))),
             "start" => {
+                if fields.contains_key("unsigned") {
+                    say("unsigned", unsigned(said("unsigned")));
+                }
                 if let Some(gap) = gap.filter(|gap| gap.kind == GapKind::Killed) {
                     let what = format!(
                         "it started again without a stop, last heard of at {}",

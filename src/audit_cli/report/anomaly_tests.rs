@@ -132,7 +132,14 @@ fn each_rule_of_what_happened_finds_just_what_it_says() {
     let found_later =
         r#"{"event":"change-recovered","change":"customer-suspended","generation":8}"#;
     let overdue = r#"{"event":"drill-overdue","kind":"unlock","due":1}"#;
-    let cases: [Case<'_>; 9] = [
+    let after_crash = one.replace('}', r#","unsigned":0}"#);
+    let found = r#"{"event":"unsigned-found","first":0}"#;
+    let cases: [Case<'_>; 10] = [
+        (
+            "unsigned",
+            &[&[INIT, &after_crash], &[INIT, found]],
+            &[&[&one]],
+        ),
         ("refused-start", &[&[refused]], &[&[&one, STOP]]),
         (
             "killed",

@@ -10,9 +10,13 @@ use super::*;
 fn one_of_each() -> BTreeMap<String, audit::Event> {
     let vectors = Path::new(env!("CARGO_MANIFEST_DIR")).join("audit/tests/vectors");
     let files = std::fs::read_dir(vectors).unwrap();
-    let files = files.map(|file| file.unwrap().path());
+    let files: std::collections::BTreeSet<_> = files.map(|file| file.unwrap().path()).collect();
     let mut events = BTreeMap::new();
-    for file in files.filter(|path| path.extension().is_some_and(|end| end == "ndjson")) {
+    for file in files
+        .iter()
+        .rev()
+        .filter(|path| path.extension().is_some_and(|end| end == "ndjson"))
+    {
         for line in std::fs::read_to_string(file).unwrap().lines() {
             let mut fields: serde_json::Map<_, _> = serde_json::from_str(line).unwrap();
             for own in ["v", "index", "time"] {

@@ -40,9 +40,8 @@ impl Place {
             | "key-added" | "key-revoked" | "master-key-created" | "master-key-retired"
             | "change-recovered" => Self::Changes,
             "start" | "start-refused" | "stop" | "anchor-added" | "log-repaired"
-            | "log-unblocked" | "log-key-exported" | "shard-opened" | "clock-fault" => {
-                Self::Service
-            }
+            | "log-unblocked" | "unsigned-found" | "log-key-exported" | "shard-opened"
+            | "clock-fault" => Self::Service,
             _ => Self::Unknown,
         }
     }

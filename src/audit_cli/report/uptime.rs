@@ -5,7 +5,7 @@ use audit::Timestamp;
 const A_DAY: u64 = 86_400_000;
 
 /// What others write while the authority is not there, or it does itself before it says that it starts.
-const BEFORE_A_START: [&str; 9] = [
+const BEFORE_A_START: [&str; 10] = [
     "admin-pin-used",
     "admin-renewed",
     "anchor-added",
@@ -13,6 +13,7 @@ const BEFORE_A_START: [&str; 9] = [
     "log-unblocked",
     "restored",
     "start-refused",
+    "unsigned-found",
     "user-pin-reset",
     "ceremony-recover",
 ];

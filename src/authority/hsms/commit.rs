@@ -16,6 +16,7 @@ use wire::{Problem, ProblemType};
 use super::prepare::nothing_else_is_open;
 use super::words::{changed, refusal};
 use super::{Changing, hsm, open};
+use crate::authority::customers::roots;
 use crate::authority::desk::{Desk, Papers, json};
 use crate::authority::reshare::now;
 use crate::authority::retire::Retired;
@@ -63,7 +64,8 @@ impl Desk {
         let changing = papers.changing.take().expect("it was open until here");
         let chain = papers.state.chain().clone();
         self.equipment.status.go_over(chain.clone());
-        papers.unlogged = vec![changed(&transcript, change.generation)].into();
+        let event = changed(&transcript, change.generation, roots(change.roots));
+        papers.unlogged = vec![event].into();
         let logged = self.log_rest(papers);
         let vault = &self.equipment.vault;
         if let Ok(changed) = vault.change(|keyring| keyring.replace_registry(change.registry)) {
@@ -71,7 +73,8 @@ impl Desk {
         }
         let anchored = logged.and_then(|()| {
             let compared = self.equipment.token.compare(&chain).map(drop);
-            compared.map_err(|error| error.problem())
+            compared.map_err(|error| error.problem())?;
+            self.equipment.notary.cover()
         });
         let mut retired = Retired::default();
         let unfinished = match anchored {

@@ -1,6 +1,6 @@
 //! What a change of HSMs says: to the operator when something is refused, to the log when something is done.
 
-use audit::{Event, Hex, HsmEvent, Participant};
+use audit::{Event, Hex, HsmEvent, Participant, Roots};
 use ceremony::hsms::{HsmChangeError, HsmTranscript, SignedHsmTranscript};
 use ceremony::reshare::Consenting;
 use ceremony::transcript::CeremonyKind;
@@ -20,7 +20,7 @@ pub(super) fn refusal(error: &HsmChangeError) -> Problem {
 }
 
 /// What the log says once it is done: the transcript tells all of it.
-pub(super) fn changed(signed: &SignedHsmTranscript, generation: u64) -> Event {
+pub(super) fn changed(signed: &SignedHsmTranscript, generation: u64, roots: Roots) -> Event {
     let told: &HsmTranscript = &signed.transcript;
     let participant = |holder: &Consenting| Participant {
         index: holder.index.get(),
@@ -34,6 +34,7 @@ pub(super) fn changed(signed: &SignedHsmTranscript, generation: u64) -> Event {
         signed: told.signed.iter().map(participant).collect(),
         transcript: Some(Hex(signed.hash().0)),
         generation,
+        roots,
         operator: told.operator,
     };
     match told.ceremony {
@@ -48,6 +49,7 @@ pub(in crate::authority) fn hsm_changed_before(
     kept: &str,
     chain: &ManifestChain,
     generation: u64,
+    roots: Roots,
 ) -> Option<Event> {
     let signed = SignedHsmTranscript::parse(kept.as_bytes()).ok()?;
     let [.., before, last] = chain.manifests() else {
@@ -56,5 +58,5 @@ pub(in crate::authority) fn hsm_changed_before(
     let mut nodes = before.manifest.node_keys.iter();
     let true_to_it = signed.transcript.manifest_hash == last.manifest.hash()
         && nodes.any(|node| signed.is_signed_by(node));
-    true_to_it.then(|| changed(&signed, generation))
+    true_to_it.then(|| changed(&signed, generation, roots))
 }

@@ -62,13 +62,7 @@ impl Desk {
         papers.phase = Phase::Unlocked(Unlocked { key: to });
         self.equipment.status.go_over(successor.chain.clone());
         self.note(&papers.phase);
-        papers.unlogged = vec![reshared(
-            &session,
-            &successor,
-            &transcript,
-            change.generation,
-        )]
-        .into();
+        papers.unlogged = vec![reshared(&session, &successor, &transcript, &change)].into();
         let logged = self.log_rest(papers);
         let vault = &self.equipment.vault;
         // If a lock has come in between there is nothing left to change, but an old key to destroy.
@@ -171,7 +165,11 @@ impl Desk {
         }
         // The others are brought up to it as they are compared, each before anything is destroyed on it; that one is away keeps
         // no old key on another.
-        let retired = self.retire_keys(papers);
+        let mut retired = self.retire_keys(papers);
+        let covered = self.equipment.notary.cover();
+        if retired.left.is_empty() {
+            retired.left.extend(covered.err());
+        }
         if retired.left.is_empty() {
             tracing::info!("reshare: done");
         }

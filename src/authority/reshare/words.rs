@@ -1,11 +1,13 @@
 //! What a reshare says: to the operator when something is refused, to the log when something is done.
 
-use audit::{Event, Hex, Participant, Set};
+use audit::{Event, Hex, Participant, Roots, Set};
 use ceremony::reshare::{Consenting, ReshareError, SignedReshareTranscript, Successor};
 use quorum::{Holder, ManifestChain, SetDescription};
+use state::Change;
 use wire::{Problem, ProblemType};
 
 use super::Resharing;
+use crate::authority::customers::roots;
 use crate::authority::sessions::participant;
 use crate::authority::token::with_remedy;
 
@@ -41,7 +43,7 @@ pub(super) fn reshared(
     session: &str,
     successor: &Successor,
     transcript: &SignedReshareTranscript,
-    generation: u64,
+    change: &Change<()>,
 ) -> Event {
     let participants =
         |holders: &[Holder]| -> Vec<Participant> { holders.iter().map(participant).collect() };
@@ -53,7 +55,8 @@ pub(super) fn reshared(
         consented: participants(&successor.consented),
         waived: participants(&successor.waived),
         transcript: Some(Hex(transcript.hash().0)),
-        generation,
+        generation: change.generation,
+        roots: roots(change.roots),
     }
 }
 
@@ -63,6 +66,7 @@ pub(in crate::authority) fn reshared_before(
     kept: &str,
     chain: &ManifestChain,
     generation: u64,
+    roots: Roots,
 ) -> Option<Event> {
     let signed = SignedReshareTranscript::parse(kept.as_bytes()).ok()?;
     let (told, manifest) = (&signed.transcript, chain.current());
@@ -91,6 +95,7 @@ pub(in crate::authority) fn reshared_before(
             .collect(),
         transcript: Some(Hex(signed.hash().0)),
         generation,
+        roots,
     })
 }
 

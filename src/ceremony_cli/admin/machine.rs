@@ -70,8 +70,8 @@ pub(super) fn open_log(machine: &Machine, chain: &ManifestChain) -> CliResult<Op
     let key = verifier_key(chain, node_of(chain));
     let mut pin_in_doubt = false;
     let directory = machine.state_dir.join(AUDIT_DIR);
-    let opened = Log::open_with(&directory, &key, options, |entry| {
-        if entry.event == "unlocked" {
+    let opened = Log::open_with(&directory, &key, options, |entry, weight| {
+        if entry.event == "unlocked" && weight.is_signed() {
             pin_in_doubt = false;
         } else if entry.event == "admin-pin-used"
             && let Ok(Event::AdminPinUsed { purpose, .. }) = entry.event()
@@ -82,6 +82,10 @@ pub(super) fn open_log(machine: &Machine, chain: &ManifestChain) -> CliResult<Op
     let (log, _) = opened.map_err(|error| {
         let remedy = error.remedy();
         CliError::new(Exit::Conflict, error).with_remedy(remedy)
+    })?;
+    log.name_unsigned().map_err(|error| {
+        let remedy = error.remedy();
+        CliError::new(Exit::AuditBlocked, error).with_remedy(remedy)
     })?;
     Ok(OpenLog { log, pin_in_doubt })
 }

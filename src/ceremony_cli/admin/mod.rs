@@ -136,7 +136,6 @@ pub(crate) struct FinishArgs {
 
 /// Runs `dta ceremony admin`.
 pub(super) fn run(command: AdminCommand) -> CliResult {
-    super::guard_memory()?;
     match command {
         AdminCommand::Status(args) => run_status(&args),
         AdminCommand::ResetPin(args) => run_reset(&args),

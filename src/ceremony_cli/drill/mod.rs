@@ -121,7 +121,6 @@ pub(crate) struct DrillArgs {
 
 /// Runs `dta ceremony drill`.
 pub(super) fn run(args: DrillArgs) -> CliResult {
-    super::guard_memory()?;
     if args.domain {
         return domain::run(&args);
     }

@@ -24,7 +24,6 @@ use crate::term::{CliError, CliResult, Exit, print_json};
 
 /// `dta hsm add|remove PLAN --remote REQUEST`
 pub(super) fn run(args: &ChangeArgs, change: PlannedChange, request: &Path) -> CliResult {
-    crate::ceremony_cli::guard_memory()?;
     // What was asked is read first: a mangled request or another plan costs nobody a passphrase.
     let request = ReshareRequest::from_hsm_armour(&read_text(request)?)?;
     let (plan, text) = args.plan(change)?;

@@ -28,7 +28,6 @@ use crate::operator_cli::socket::SocketArgs;
 use crate::term::{CliError, CliResult, Exit, print_json};
 
 pub(super) fn run(args: &ChangeArgs, change: PlannedChange) -> CliResult {
-    crate::ceremony_cli::guard_memory()?;
     let out = args.out()?;
     let (plan, text) = args.plan(change)?;
     let open = find_open(&args.socket)?;

@@ -89,7 +89,6 @@ enum Succeeding {
 
 /// Runs `dta ceremony rehearse`.
 pub(super) fn run_rehearse(args: RehearseArgs) -> CliResult {
-    super::guard_memory()?;
     let plan = read_plan(&args.plan, args.json)?;
     let in_force = args.in_force(&plan)?;
     let papers = copy_args::on_paper(&args.onto, &plan)?;

@@ -29,7 +29,6 @@ use crate::term::{CliError, CliResult, Exit, print_json};
 
 /// `dta ceremony reshare PLAN --remote REQUEST`
 pub(super) fn run(args: &ReshareArgs, request: &Path) -> CliResult {
-    crate::ceremony_cli::guard_memory()?;
     // What was asked is read first: a mangled request or another plan costs nobody a passphrase.
     let request = ReshareRequest::from_armour(&read_text(request)?)?;
     let _quiet = args.asks().then(Quiet::begin);

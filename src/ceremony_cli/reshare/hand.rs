@@ -14,7 +14,7 @@ use serde_json::json;
 use wire::operator::{DestroyedKey, Op, ReshareDone, ReshareProgress};
 
 use crate::ceremony_cli::asking::{from_authority, plain, verify_chain};
-use crate::ceremony_cli::papers::{self, BACKUP_NEXT, PaperKind};
+use crate::ceremony_cli::papers::{self, BACKUP_NEXT, DRILL_NEXT, PaperKind};
 use crate::operator_cli::socket::SocketArgs;
 use crate::term::{CliError, CliResult, Exit, print_json};
 
@@ -215,6 +215,9 @@ impl<'a> Papers<'a> {
             screens::print_wrapped("note: ", &text);
         }
         screens::print_wrapped("Next: ", BACKUP_NEXT);
+        if done.chain.current().domain != self.request.chain.current().domain {
+            screens::print_wrapped("Then: ", DRILL_NEXT);
+        }
         Ok(())
     }
 }

@@ -38,7 +38,6 @@ use crate::term::{CliError, CliResult, Exit, print_json};
 const A_DAY: u16 = 1440;
 
 pub(super) fn run(args: &ReshareArgs) -> CliResult {
-    crate::ceremony_cli::guard_memory()?;
     let _quiet = args.asks().then(Quiet::begin);
     let (path, out) = (args.plan()?, args.out()?);
     let plan = read_plan(path, args.json)?;

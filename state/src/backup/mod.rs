@@ -154,6 +154,11 @@ impl Backup {
         self.stored.generation
     }
 
+    /// The registry's root, for which the same holds.
+    pub fn root(&self) -> [u8; 32] {
+        self.stored.root
+    }
+
     /// The wraps of `k_hsm`, one for each HSM key of the manifest in force.
     pub fn wraps(&self) -> &[Wrap] {
         &self.wraps

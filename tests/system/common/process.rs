@@ -207,8 +207,9 @@ pub fn free_port() -> u16 {
     use std::sync::atomic::{AtomicU32, Ordering};
     static NEXT: AtomicU32 = AtomicU32::new(0);
     loop {
-        let next = std::process::id() * 131 % 20_000 + NEXT.fetch_add(1, Ordering::Relaxed);
-        let port = u16::try_from(10_000 + next % 20_000).unwrap();
+        let next = std::process::id() * 131 % 18_000 + NEXT.fetch_add(1, Ordering::Relaxed);
+        // Below 28443, which the fixtures of `tests/compat` have.
+        let port = u16::try_from(10_000 + next % 18_000).unwrap();
         if std::net::TcpListener::bind(("127.0.0.1", port)).is_ok() {
             return port;
         }

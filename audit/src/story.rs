@@ -1,0 +1,110 @@
+//! Where in a log an entry may stand.
+//!
+//! `shard-opened` is the first entry of a later shard, and of nothing else: it carries on what a start must know of the shards
+//! before. After `stop` nobody is there who could issue, judge a share or change the registry, until the next `start`.
+
+use crate::Fault;
+
+/// Where an event may stand.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Place {
+    /// Only while an authority runs.
+    Running,
+    /// Also between two runs.
+    Anywhere,
+    /// It ends a run.
+    Stop,
+    /// It begins one.
+    Start,
+    /// At the beginning of a later shard.
+    ShardStart,
+}
+
+impl Place {
+    /// The place of the event with this name. An unknown event may stand anywhere: nothing acts on it.
+    pub(crate) fn of(event: &str) -> Self {
+        match event {
+            // Nearly all entries of a log.
+            "client-share" | "time-permits" | "server-share" | "refused" => Self::Running,
+            "start" => Self::Start,
+            "stop" => Self::Stop,
+            "shard-opened" => Self::ShardStart,
+            // The log's own, and those of the ceremonies that work on a stopped D-TA.
+            "start-refused" | "unsigned-found" | "anchor-added" | "log-repaired"
+            | "log-unblocked" | "clock-fault" | "restored" | "admin-pin-used" | "admin-renewed"
+            | "user-pin-reset" => Self::Anywhere,
+            name if crate::Event::NAMES.contains(&name) => Self::Running,
+            _ => Self::Anywhere,
+        }
+    }
+}
+
+/// Follows the entries of a log, in order.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Story {
+    stopped: bool,
+}
+
+impl Story {
+    /// Takes the next entry. `begins` says whether it is the first of a later shard.
+    pub(crate) fn next(&mut self, place: Place, begins: bool) -> Result<(), Fault> {
+        match place {
+            Place::ShardStart if !begins => return Err(Fault::ShardWithin),
+            Place::Running if self.stopped => return Err(Fault::AfterStop),
+            Place::Start => self.stopped = false,
+            Place::Stop => self.stopped = true,
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn told(events: &[&str]) -> Result<(), Fault> {
+        let mut story = Story::default();
+        events
+            .iter()
+            .try_for_each(|event| story.next(Place::of(event), false))
+    }
+
+    #[test]
+    fn after_a_stop_come_only_entries_that_need_no_authority() {
+        let quiet = [
+            "start-refused",
+            "anchor-added",
+            "log-repaired",
+            "restored",
+            "admin-pin-used",
+        ];
+        assert_eq!(
+            told(&[&["start", "client-share", "stop"], &quiet[..]].concat()),
+            Ok(())
+        );
+        assert_eq!(told(&["stop", "start", "client-share"]), Ok(()));
+        for event in [
+            "client-share",
+            "unlocked",
+            "customer-resumed",
+            "seal-key-destroyed",
+            "drill",
+        ] {
+            assert_eq!(
+                told(&["stop", "log-repaired", event]),
+                Err(Fault::AfterStop),
+                "{event}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_shard_opens_nowhere_but_at_its_beginning() {
+        assert_eq!(told(&["start", "shard-opened"]), Err(Fault::ShardWithin));
+        assert_eq!(
+            Story::default().next(Place::of("shard-opened"), true),
+            Ok(())
+        );
+    }
+}

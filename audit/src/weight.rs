@@ -1,0 +1,161 @@
+//! Which entries count, and which were unsigned when the authority that follows them started.
+//!
+//! Behind the last checkpoint anybody can write who can write the disk: a record has no more than a checksum. A start has to go on
+//! from there, and the next checkpoint covers those entries too. So the start says how many it found: its entry names the first
+//! of them, and they never count for more than they did then, whoever reads them later.
+//!
+//! The latest start is true, for everything after it was written by a running authority. An earlier one counts only where no
+//! later start found it unsigned: it may be made up. So they are looked through from the last one backwards, before anything else
+//! in the journal is believed.
+
+use std::ops::Range;
+
+use crate::frame::{RECORD_HEAD, RecordHead};
+use crate::reader::Block;
+use crate::{Event, TreeHead, entry};
+
+/// What an entry is good for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Weight {
+    /// A checkpoint covered it while the authority that wrote it was running, or before the next one started.
+    Signed,
+    /// None did: it may be made up. It is believed where it makes something stricter, and nowhere else.
+    Unsigned,
+}
+
+impl Weight {
+    /// Whether the entry may give or forgive something.
+    pub fn is_signed(self) -> bool {
+        self == Self::Signed
+    }
+}
+
+/// A first look at a journal.
+#[derive(Debug, Default)]
+pub(crate) struct Outline {
+    /// Where the entries stand that name unsigned ones before them, each with the first that it names.
+    starts: Vec<(u64, u64)>,
+    /// The last checkpoint of a log that was lost before this one was begun, as the first entry says.
+    pub(crate) lost: Option<TreeHead>,
+}
+
+impl Outline {
+    /// Reads records as long as `fill` has any. Nothing is checked but their framing.
+    pub(crate) fn read<E>(mut fill: impl FnMut(&mut Block) -> Result<(), E>) -> Result<Self, E> {
+        let (mut outline, mut block) = (Self::default(), Block::default());
+        loop {
+            fill(&mut block)?;
+            if block.end == 0 {
+                return Ok(outline);
+            }
+            outline.take(&block);
+        }
+    }
+
+    fn take(&mut self, block: &Block) {
+        let (mut records, mut index) = (&block.bytes[..block.end], block.first);
+        while let Some((head, rest)) = records.split_first_chunk::<RECORD_HEAD>() {
+            // The lengths were looked at when the block was filled.
+            let Ok(head) = RecordHead::parse(head, u64::MAX) else {
+                break;
+            };
+            let (entry, rest) = rest.split_at(head.length);
+            self.note(index, entry);
+            (records, index) = (rest, index + 1);
+        }
+    }
+
+    /// Canonical JSON has its members in order, so the first one tells most entries from those that matter here.
+    pub(crate) fn note(&mut self, index: u64, bytes: &[u8]) {
+        const MATTERS: [&[u8]; 2] = [br#"{"binary":"#, br#"{"event":"unsigned-found","#];
+        if index > 0 && !MATTERS.iter().any(|begin| bytes.starts_with(begin)) {
+            return;
+        }
+        match entry::event(bytes) {
+            Ok(
+                Event::Start {
+                    unsigned: Some(first),
+                    ..
+                }
+                | Event::UnsignedFound { first },
+            ) => self.starts.push((index, first)),
+
+            Ok(Event::Restored {
+                before: Some(note), ..
+            }) if index == 0 => self.lost = crate::checkpoint::unchecked_head(&note),
+            _ => {}
+        }
+    }
+
+    /// What each entry is good for, where checkpoints cover the first `signed`.
+    pub(crate) fn weights(&self, signed: u64) -> Weights {
+        let (mut end, mut unsigned) = (signed, Vec::new());
+        for (start, first) in self.starts.iter().rev().copied() {
+            if start < end && first < start {
+                unsigned.push(first..start);
+                end = first;
+            }
+        }
+        unsigned.reverse();
+        Weights { signed, unsigned }
+    }
+}
+
+/// Says of each entry what it is good for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Weights {
+    /// How many entries checkpoints cover.
+    signed: u64,
+    /// Those among them that a start found unsigned, in order.
+    pub(crate) unsigned: Vec<Range<u64>>,
+}
+
+impl Weights {
+    pub(crate) fn of(&self, index: u64) -> Weight {
+        let next = self.unsigned.partition_point(|range| range.end <= index);
+        let found = self.unsigned.get(next);
+        match index < self.signed && found.is_none_or(|range| index < range.start) {
+            true => Weight::Signed,
+            false => Weight::Unsigned,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn unsigned(starts: &[(u64, u64)], signed: u64) -> Vec<u64> {
+        let outline = Outline {
+            starts: starts.to_vec(),
+            ..Outline::default()
+        };
+        let weights = outline.weights(signed);
+        (0..20)
+            .filter(|index| !weights.of(*index).is_signed())
+            .collect()
+    }
+
+    #[test]
+    fn entries_that_a_start_found_unsigned_never_count_for_more() {
+        assert_eq!(unsigned(&[], 18), [18, 19]);
+        assert_eq!(unsigned(&[(5, 3)], 20), [3, 4]);
+        assert_eq!(unsigned(&[(5, 3), (12, 9)], 19), [3, 4, 9, 10, 11, 19]);
+    }
+
+    #[test]
+    fn a_start_that_was_itself_unsigned_says_nothing() {
+        // Entry 10 is made up: it would take away what entries 2 to 9 say.
+        assert_eq!(unsigned(&[(5, 3), (10, 2), (12, 9)], 20), [3, 4, 9, 10, 11]);
+        assert_eq!(
+            unsigned(&[(18, 0)], 18),
+            [18, 19],
+            "no checkpoint covers it"
+        );
+        assert_eq!(
+            unsigned(&[(6, 6), (7, 9)], 20),
+            Vec::<u64>::new(),
+            "nonsense"
+        );
+    }
+}

@@ -1,0 +1,267 @@
+//! Has the HSM sign the audit log, and keep its last checkpoint.
+//!
+//! A start believes only what a checkpoint covered. So an operation that gives or forgives something waits here before it is
+//! answered. One that takes something away waits only while the HSM answers. Everything here blocks.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use audit::{Checkpoint, CheckpointError, Log, RotateError};
+use state::checkpoint_label;
+use wire::{Problem, ProblemType};
+
+use super::status::StatusSource;
+use super::token::{Token, TokenError, with_remedy};
+use crate::service::process::causes;
+
+/// How long a change that gives something waits for a checkpoint that is under way.
+const PATIENCE: Duration = Duration::from_secs(20);
+/// The same for a change that takes something away.
+const HASTE: Duration = Duration::from_secs(2);
+/// The log is signed every second. Entries this old wait for an HSM or a disk that is in trouble.
+const OVERDUE: Duration = Duration::from_secs(4);
+
+const MINUTE: Duration = Duration::from_secs(60);
+const DAY: Duration = Duration::from_secs(24 * 3_600);
+
+/// The one way to a checkpoint in a running authority.
+pub(super) struct Notary {
+    log: Arc<Log>,
+    status: Arc<StatusSource>,
+    /// A connection of its own: a checkpoint does not wait for an operation at the desk.
+    patient: Token,
+    hasty: Token,
+    /// The HSM signs nothing until it was compared with the disk, since it may know of a later one.
+    compared: AtomicBool,
+    schedule: Mutex<Schedule>,
+    /// Held while the token is written, so that an older checkpoint never overtakes a newer one.
+    keeping: Mutex<()>,
+}
+
+impl Notary {
+    /// `compared` says whether the start could compare HSM and disk.
+    pub(super) fn new(
+        log: Arc<Log>,
+        status: Arc<StatusSource>,
+        patient: Token,
+        hasty: Token,
+        compared: bool,
+    ) -> Self {
+        Self {
+            schedule: Mutex::new(Schedule::starting_at(log.tree_head().size)),
+            log,
+            status,
+            patient,
+            hasty,
+            compared: AtomicBool::new(compared),
+            keeping: Mutex::default(),
+        }
+    }
+
+    /// Signs the log as it is now.
+    pub(super) fn checkpoint(&self) -> Result<Checkpoint, CheckpointError> {
+        self.log.checkpoint(|head| self.sign(&self.patient, head))
+    }
+
+    /// Closes the log's shard.
+    pub(super) fn rotate(&self) -> Result<Checkpoint, RotateError> {
+        self.log.rotate(|head| self.sign(&self.patient, head))
+    }
+
+    /// Refuses a change before it is made if no checkpoint could cover it.
+    pub(super) fn check_ready(&self) -> Result<(), Problem> {
+        let node = self.patient.node().node.as_str();
+        let ready = match self.patient.client().find_node_key(node) {
+            Err(error) => Err(CheckpointError::Signer(error.into())),
+            Ok(_) if self.log.unsigned_for() >= OVERDUE => self.cover_by(&self.patient, PATIENCE),
+            Ok(_) => Ok(()),
+        };
+        ready.map_err(|error| problem("nothing was changed", &error))
+    }
+
+    /// Returns once a checkpoint covers everything that is in the log now.
+    pub(super) fn cover(&self) -> Result<(), Problem> {
+        self.cover_by(&self.patient, PATIENCE)
+            .map_err(|error| problem("no checkpoint covers the audit log yet", &error))
+    }
+
+    /// The same for something that is done already, and must not be asked for again.
+    pub(super) fn cover_done(&self) -> Result<(), Problem> {
+        self.cover().map_err(|problem| {
+            let detail = format!("it is done, but {}", problem.detail());
+            let remedy = "do not repeat it; `dta status` says what keeps the log from being signed, which then happens by itself";
+            with_remedy(Problem::new(problem.kind(), detail), Some(remedy))
+        })
+    }
+
+    /// After a revocation or a suspension, which an older disk would undo.
+    pub(super) fn after_restriction(&self) {
+        self.schedule().soon = Some(self.log.tree_head().size);
+        self.cover_and_keep_in_haste();
+    }
+
+    /// After `dta lock`.
+    pub(super) fn after_lock(&self) {
+        self.schedule().at_once = Some(self.log.tree_head().size);
+        self.cover_and_keep_in_haste();
+    }
+
+    /// After the last entry of the process.
+    pub(super) fn after_stop(&self) -> Result<(), CheckpointError> {
+        let size = self.checkpoint()?.head().size;
+        *self.schedule() = Schedule::starting_at(size);
+        self.keep();
+        Ok(())
+    }
+
+    /// Whether [`Notary::keep`] has something to do. Does not block.
+    pub(super) fn is_keeping_due(&self) -> bool {
+        let signed = self.log.last_checkpoint().head().size;
+        self.schedule().is_due(signed, Instant::now())
+    }
+
+    /// Writes the last checkpoint to the token, if that is due.
+    pub(super) fn keep(&self) {
+        let _alone = self.keeping.lock().unwrap_or_else(PoisonError::into_inner);
+        if !self.is_keeping_due() {
+            return;
+        }
+        let signed = self.log.last_checkpoint().head().size;
+        let label = checkpoint_label(&self.status.manifests().authority_id());
+        match self.hasty.client().put_data(&label, &self.log.keepsake()) {
+            Ok(()) => self.schedule().note_written(signed, Instant::now()),
+            Err(error) => {
+                if self.schedule().failed.replace(Instant::now()).is_none() {
+                    tracing::warn!(%error, "the HSM does not keep the last checkpoint; only the anchor directory does");
+                }
+            }
+        }
+    }
+
+    fn cover_and_keep_in_haste(&self) {
+        if self.log.unsigned_for() >= OVERDUE {
+            return;
+        }
+        match self.cover_by(&self.hasty, HASTE) {
+            Ok(()) => self.keep(),
+            Err(error) => tracing::warn!(
+                error = causes(&error),
+                "a restriction is in force, and no checkpoint covers it yet"
+            ),
+        }
+    }
+
+    fn cover_by(&self, token: &Token, patience: Duration) -> Result<(), CheckpointError> {
+        let (size, deadline) = (self.log.tree_head().size, Instant::now() + patience);
+        self.log
+            .cover(size, deadline, |head| self.sign(token, head))
+    }
+
+    fn sign(&self, token: &Token, head: &[u8]) -> Result<Vec<u8>, TokenError> {
+        if !self.compared.load(Ordering::Acquire) {
+            let chain = self.status.manifests();
+            token.compare(&chain)?;
+            token.compare_log(&chain, &self.log)?;
+            self.compared.store(true, Ordering::Release);
+        }
+        Ok(token.sign(head)?)
+    }
+
+    fn schedule(&self) -> MutexGuard<'_, Schedule> {
+        // It is valid at every moment, whatever panicked meanwhile.
+        self.schedule.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn problem(what: &str, error: &CheckpointError) -> Problem {
+    let kind = match error {
+        CheckpointError::Signer(_) | CheckpointError::Signature(_) | CheckpointError::Busy => {
+            ProblemType::HsmUnavailable
+        }
+        _ => ProblemType::AuditUnavailable,
+    };
+    with_remedy(
+        Problem::new(kind, format!("{what}: {}", causes(error))),
+        error.remedy(),
+    )
+}
+
+/// When the token gets the last checkpoint. Its flash memory would not survive a write a second.
+#[derive(Debug, Default)]
+struct Schedule {
+    /// As soon as a checkpoint covers so many entries.
+    at_once: Option<u64>,
+    /// The same, but at most once a minute.
+    soon: Option<u64>,
+    written: Option<Instant>,
+    written_for_soon: Option<Instant>,
+    failed: Option<Instant>,
+}
+
+impl Schedule {
+    /// The first write waits for a checkpoint of this process: the one on the disk may be older than the token's.
+    fn starting_at(size: u64) -> Self {
+        Self {
+            at_once: Some(size),
+            ..Self::default()
+        }
+    }
+
+    fn is_due(&self, signed: u64, now: Instant) -> bool {
+        let covered = |size| size <= signed;
+        let ago = |pause| move |then| now.saturating_duration_since(then) >= pause;
+        let wanted = self.at_once.is_some_and(covered)
+            || (self.soon.is_some_and(covered) && self.written_for_soon.is_none_or(ago(MINUTE)))
+            || self.written.is_some_and(ago(DAY));
+        wanted && self.failed.is_none_or(ago(MINUTE))
+    }
+
+    fn note_written(&mut self, signed: u64, now: Instant) {
+        self.at_once.take_if(|size| *size <= signed);
+        if self.soon.take_if(|size| *size <= signed).is_some() {
+            self.written_for_soon = Some(now);
+        }
+        (self.written, self.failed) = (Some(now), None);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    #[test]
+    fn the_token_is_written_once_the_start_is_signed_and_then_daily() {
+        let (mut schedule, now) = (Schedule::starting_at(5), Instant::now());
+        assert!(!schedule.is_due(4, now + DAY) && schedule.is_due(5, now));
+        schedule.note_written(5, now);
+        assert!(!schedule.is_due(9, now + DAY - SECOND) && schedule.is_due(9, now + DAY));
+    }
+
+    #[test]
+    fn restrictions_are_kept_at_most_once_a_minute_and_a_lock_at_once() {
+        let (mut schedule, now) = (Schedule::starting_at(5), Instant::now());
+        schedule.note_written(5, now);
+        schedule.soon = Some(6);
+        assert!(!schedule.is_due(5, now) && schedule.is_due(6, now));
+        schedule.note_written(6, now);
+        schedule.soon = Some(7);
+        assert!(!schedule.is_due(7, now + MINUTE - SECOND) && schedule.is_due(7, now + MINUTE));
+        schedule.at_once = Some(8);
+        assert!(schedule.is_due(8, now));
+        schedule.note_written(7, now);
+        assert!(
+            schedule.is_due(8, now),
+            "a write that was under way does not count"
+        );
+    }
+
+    #[test]
+    fn a_write_that_failed_is_tried_again_after_a_minute() {
+        let (mut schedule, now) = (Schedule::starting_at(5), Instant::now());
+        schedule.failed = Some(now);
+        assert!(!schedule.is_due(5, now + SECOND) && schedule.is_due(5, now + MINUTE));
+    }
+}

@@ -1,0 +1,140 @@
+//! Which registry the audit log knows, and whether the one on the disk goes on from it.
+//!
+//! A number does not tell two registries apart: after a restore from an older backup the same numbers are given again. So each
+//! change names the registry's root, a MAC over all of it, before and after it. A change that was committed and whose entry was lost
+//! in a crash is known by the unlock session in which it was made: `state.db` keeps that beside the root, under a MAC of its own.
+//! Within one session there is one process and one line of changes, so a later generation of that session can only go on from the
+//! last one that the log knows.
+
+use rusqlite::{Connection, OptionalExtension, params};
+
+use crate::dir::StateDir;
+use crate::error::StateError;
+use crate::mac::Macs;
+use crate::mac_rows::read_root;
+
+/// The id of an unlock session.
+pub type SessionId = [u8; 16];
+
+/// The registry's root before and after a change, for the change's audit entry.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Roots {
+    /// Before it.
+    pub before: [u8; 32],
+    /// After it.
+    pub after: [u8; 32],
+}
+
+/// What the audit log says of the registry.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Logged {
+    /// The generation after the last change that has all its entries under a checkpoint.
+    pub generation: Option<u64>,
+    /// The registry's root then. None where only a version before this one wrote.
+    pub root: Option<[u8; 32]>,
+    /// The session of the last unlock.
+    pub session: Option<SessionId>,
+    /// The highest generation that any entry names, under a checkpoint or not.
+    pub latest: Option<u64>,
+}
+
+/// How the registry on the disk stands to the audit log.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum GenerationCheck {
+    /// Both know the same changes.
+    Same,
+    /// Changes were committed, and the process ended before a checkpoint covered their entries: the caller logs them.
+    Unlogged {
+        /// The generation after the last of them.
+        generation: u64,
+    },
+}
+
+impl StateDir {
+    /// Changes are made in this unlock session from here on.
+    pub fn work_in(&mut self, session: SessionId) {
+        self.session = Some(session);
+    }
+
+    /// The registry's root on the disk. Before unlock nobody vouches for it: a forged one shows at unlock.
+    ///
+    /// # Errors
+    /// When the database cannot be read.
+    pub fn root(&self) -> Result<[u8; 32], StateError> {
+        Ok(read_root(&self.db)?.1)
+    }
+
+    /// Compares the registry on the disk with what the audit log says of it.
+    ///
+    /// # Errors
+    /// [`StateError::OlderThanLog`] when an older copy of the database was put back; [`StateError::OtherThanLog`] when it is no
+    /// older one and does not go on from the registry that the log knows; [`StateError::LogIsBehind`] when more than one change
+    /// is missing from a log that names no roots.
+    pub fn check_generation(&self, logged: &Logged) -> Result<GenerationCheck, StateError> {
+        let (disk, root) = read_root(&self.db)?;
+        let latest = logged.latest.unwrap_or(0);
+        if disk < latest {
+            return Err(StateError::OlderThanLog { disk, log: latest });
+        }
+        let log = logged.generation.unwrap_or(0);
+        let Some(known) = logged.root else {
+            return match disk - latest {
+                0 if disk == log => Ok(GenerationCheck::Same),
+                0 | 1 => Ok(GenerationCheck::Unlogged { generation: disk }),
+                _ => Err(StateError::LogIsBehind { disk, log: latest }),
+            };
+        };
+        if root == known {
+            return Ok(GenerationCheck::Same);
+        }
+        let made_in = read_session(&self.db)?.map(|(session, _)| session);
+        match disk > log && made_in.is_some() && made_in == logged.session {
+            true => Ok(GenerationCheck::Unlogged { generation: disk }),
+            false => Err(StateError::OtherThanLog { disk, log }),
+        }
+    }
+}
+
+/// Writes down in which session the registry got this root.
+pub(crate) fn write_session(
+    db: &Connection,
+    macs: &Macs,
+    session: Option<SessionId>,
+    root: &[u8; 32],
+) -> Result<(), StateError> {
+    let written = match session {
+        Some(session) => db.execute(
+            "INSERT OR REPLACE INTO registry_session (id, session, mac) VALUES (1, ?1, ?2)",
+            params![session, macs.session(&session, root)],
+        ),
+        None => db.execute("DELETE FROM registry_session", []),
+    };
+    written
+        .map(drop)
+        .map_err(|e| StateError::database("writing the registry", e))
+}
+
+/// Checks that the registry got its root in the session that the disk names.
+pub(crate) fn check_session(db: &Connection, macs: &Macs) -> Result<(), StateError> {
+    let Some((session, mac)) = read_session(db)? else {
+        return Ok(());
+    };
+    match macs.is_session(&session, &read_root(db)?.1, &mac) {
+        true => Ok(()),
+        false => Err(StateError::TamperedTable {
+            table: "registry_session",
+            detail: "the registry was not last changed in the session that it names".to_owned(),
+        }),
+    }
+}
+
+fn read_session(db: &Connection) -> Result<Option<(SessionId, [u8; 32])>, StateError> {
+    let sql = "SELECT session, mac FROM registry_session WHERE id = 1";
+    db.query_row(sql, [], |row| Ok((row.get(0)?, row.get(1)?)))
+        .optional()
+        .map_err(|e| StateError::database("reading the registry", e))
+}
+
+#[cfg(test)]
+#[path = "origin_tests.rs"]
+mod tests;

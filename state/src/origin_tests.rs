@@ -1,0 +1,197 @@
+//! An older registry, and another one of the same number, are told from the one that the audit log knows.
+#![allow(clippy::unwrap_used)]
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+
+use rusqlite::Connection;
+
+use super::*;
+use crate::files::DATABASE;
+use crate::testing::{World, customer};
+
+const FIRST: SessionId = [1; 16];
+const SECOND: SessionId = [2; 16];
+
+/// A state directory whose changes are made in the session `FIRST`.
+fn begun() -> (World, tempfile::TempDir, StateDir) {
+    let (world, directory) = (World::new(), tempfile::tempdir().unwrap());
+    fs::set_permissions(directory.path(), fs::Permissions::from_mode(0o700)).unwrap();
+    let mut state = world.create(directory.path()).unwrap();
+    state.work_in(FIRST);
+    (world, directory, state)
+}
+
+/// What the log says once the entry of the last change is under a checkpoint.
+fn logged(state: &StateDir, session: SessionId) -> Logged {
+    let generation = Some(state.generation().unwrap());
+    Logged {
+        generation,
+        root: Some(state.root().unwrap()),
+        session: Some(session),
+        latest: generation,
+    }
+}
+
+fn add(world: &World, state: &mut StateDir, name: &str) -> Roots {
+    state
+        .add_customer(&world.key(), customer(name))
+        .unwrap()
+        .roots
+}
+
+/// The database alone, as somebody copies it who puts it back later.
+fn copy(state: &StateDir) -> Vec<u8> {
+    crate::db::empty_log(&state.db).unwrap();
+    fs::read(state.path().join(DATABASE)).unwrap()
+}
+
+fn put_back(path: &Path, copy: &[u8]) -> StateDir {
+    let _ = fs::remove_file(path.join(format!("{DATABASE}-wal")));
+    fs::write(path.join(DATABASE), copy).unwrap();
+    StateDir::open(path).unwrap()
+}
+
+#[test]
+fn each_change_goes_on_from_the_root_that_the_one_before_it_left() {
+    let (world, _directory, mut state) = begun();
+    let first = add(&world, &mut state, "alpha");
+    let second = add(&world, &mut state, "beta");
+    assert_eq!(first.after, second.before);
+    assert_eq!(second.after, state.root().unwrap());
+    assert_ne!(second.after, second.before);
+}
+
+#[test]
+fn an_older_copy_is_refused_by_the_highest_generation_that_any_entry_names() {
+    let (world, directory, mut state) = begun();
+    add(&world, &mut state, "alpha");
+    let (older, before) = (copy(&state), logged(&state, FIRST));
+    add(&world, &mut state, "beta");
+    let after = logged(&state, FIRST);
+    assert_eq!(
+        state.check_generation(&after).unwrap(),
+        GenerationCheck::Same
+    );
+    drop(state);
+
+    let state = put_back(directory.path(), &older);
+    // No checkpoint covers the entry of the last change: it is no less a reason to refuse.
+    let unsigned = Logged {
+        latest: after.latest,
+        ..before
+    };
+    for known in [after, unsigned] {
+        let error = state.check_generation(&known).unwrap_err();
+        assert_eq!(
+            error.to_string(),
+            "state.db is at generation 1 and the audit log has seen generation 2: an older copy was put back"
+        );
+        assert_eq!(error.exit_code(), 4);
+    }
+}
+
+#[test]
+fn changes_whose_entries_were_lost_are_taken_from_the_session_that_the_log_knows_and_from_no_other()
+{
+    let (world, _directory, mut state) = begun();
+    add(&world, &mut state, "alpha");
+    let known = logged(&state, FIRST);
+    add(&world, &mut state, "beta");
+    add(&world, &mut state, "gamma");
+    let unlogged = GenerationCheck::Unlogged { generation: 3 };
+    assert_eq!(state.check_generation(&known).unwrap(), unlogged);
+
+    let since = Logged {
+        session: Some(SECOND),
+        ..known
+    };
+    let message = "state.db is at generation 3, and holds another registry than the one that the audit log knows at generation 1: \
+                   a copy from before a restore was put back, or it was changed by hand";
+    for other in [
+        since,
+        Logged {
+            session: None,
+            ..known
+        },
+    ] {
+        assert_eq!(
+            state.check_generation(&other).unwrap_err().to_string(),
+            message
+        );
+    }
+}
+
+#[test]
+fn another_registry_of_the_same_generation_is_refused() {
+    let (world, directory, mut state) = begun();
+    add(&world, &mut state, "alpha");
+    let backup = copy(&state);
+    add(&world, &mut state, "beta");
+    let lost = copy(&state);
+    drop(state);
+
+    // Restored, and as many changes made as were lost.
+    let mut state = put_back(directory.path(), &backup);
+    state.work_in(SECOND);
+    add(&world, &mut state, "gamma");
+    let known = logged(&state, SECOND);
+    drop(state);
+
+    let state = put_back(directory.path(), &lost);
+    let error = state.check_generation(&known).unwrap_err();
+    assert!(
+        error
+            .to_string()
+            .starts_with("state.db is at generation 2, and holds another registry than the one"),
+        "{error}"
+    );
+}
+
+#[test]
+fn a_session_that_somebody_else_wrote_down_is_noticed_at_unlock() {
+    let (world, directory, mut state) = begun();
+    add(&world, &mut state, "alpha");
+    state.unlock(&world.key()).unwrap();
+    drop(state);
+    let db = Connection::open(directory.path().join(DATABASE)).unwrap();
+    db.execute("UPDATE registry_session SET session = ?1", [SECOND])
+        .unwrap();
+    drop(db);
+    let state = StateDir::open(directory.path()).unwrap();
+    assert_eq!(
+        state.unlock(&world.key()).unwrap_err().to_string(),
+        "table registry_session in state.db was changed by hand: the registry was not last changed in the session that it names"
+    );
+}
+
+#[test]
+fn a_log_that_names_no_roots_goes_by_numbers() {
+    let (world, _directory, mut state) = begun();
+    for name in ["alpha", "beta", "gamma"] {
+        add(&world, &mut state, name);
+    }
+    let seen = |latest| Logged {
+        generation: latest,
+        latest,
+        ..Logged::default()
+    };
+    assert_eq!(
+        state.check_generation(&seen(Some(3))).unwrap(),
+        GenerationCheck::Same
+    );
+    let unlogged = GenerationCheck::Unlogged { generation: 3 };
+    assert_eq!(state.check_generation(&seen(Some(2))).unwrap(), unlogged);
+    for (latest, number) in [(Some(1), 1), (None, 0)] {
+        assert_eq!(
+            state
+                .check_generation(&seen(latest))
+                .unwrap_err()
+                .to_string(),
+            format!(
+                "state.db is at generation 3 and the audit log has seen only generation {number}: entries are missing from the log"
+            )
+        );
+    }
+}
