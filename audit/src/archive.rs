@@ -228,40 +228,23 @@ pub enum ArchiveError {
     /// The log, or the copy of a shard, does not verify or cannot be read.
     #[error(transparent)]
     Verify(#[from] VerifyError),
-    /// A file cannot be copied.
     #[error("a shard cannot be copied")]
     Copy(#[source] Box<crate::OpenError>),
-    /// A file or directory cannot be used.
     #[error("{} cannot be used", path.display())]
     Io {
-        /// The file or directory.
         path: PathBuf,
-        /// What the operating system said.
         #[source]
         source: io::Error,
     },
-    /// Something else has the shard's name in the archive.
     #[error("{} holds something else than the shard", path.display())]
-    Occupied {
-        /// The directory in the archive.
-        path: PathBuf,
-    },
-    /// The archive leads back into the log.
+    Occupied { path: PathBuf },
     #[error("{} is the log's own shard, and no copy of it", path.display())]
-    Itself {
-        /// The directory in the archive.
-        path: PathBuf,
-    },
-    /// The log has no tiles, or not all.
+    Itself { path: PathBuf },
     #[error("the log in {} has not all of its tiles, so what is removed could not be proved any more", path.display())]
-    NoTiles {
-        /// The log's directory.
-        path: PathBuf,
-    },
+    NoTiles { path: PathBuf },
 }
 
 impl ArchiveError {
-    /// What a person can do about it.
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
             Self::Verify(error) => error.remedy(),

@@ -116,10 +116,8 @@ fn parse_body(text: &str) -> Option<TreeHead> {
 /// A file is not read, or holds no checkpoint of this log.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadCheckpointError {
-    /// The file.
     #[error(transparent)]
     Io(#[from] io::Error),
-    /// What it holds.
     #[error(transparent)]
     Fault(#[from] CheckpointFault),
 }
@@ -127,18 +125,14 @@ pub enum ReadCheckpointError {
 /// A checkpoint is refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CheckpointFault {
-    /// There is nothing in it.
     #[error("it is empty")]
     Empty,
-    /// It belongs to another log.
     #[error("it is of the log {found:?}, expected {expected:?}")]
     OtherOrigin {
         /// Its first line.
         found: String,
-        /// The name in the verifier key.
         expected: String,
     },
-    /// The note or its signature.
     #[error(transparent)]
     Note(#[from] NoteError),
     /// The signed text is not a tree head.

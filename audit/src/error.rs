@@ -25,26 +25,16 @@ pub enum AppendError {
         operation: &'static str,
         /// The first entry that could not be made durable.
         index: u64,
-        /// What the operating system said.
         #[source]
         source: Arc<io::Error>,
     },
-    /// The disk did not answer in time.
     #[error("the audit log did not become durable within {} ms", after.as_millis())]
-    TimedOut {
-        /// How long the event waited.
-        after: Duration,
-    },
-    /// Too many events are waiting for the disk.
+    TimedOut { after: Duration },
     #[error("{waiting} events are waiting for the audit log already")]
-    QueueFull {
-        /// How many.
-        waiting: usize,
-    },
+    QueueFull { waiting: usize },
     /// The wall clock is before the last entry; nothing is issued.
     #[error("the clock says {wall}, which is before the last audit entry, {last}")]
     ClockBehind {
-        /// The wall clock.
         wall: Timestamp,
         /// The time of the last entry.
         last: Timestamp,
@@ -52,27 +42,20 @@ pub enum AppendError {
     /// The wall clock left the monotonic clock by five minutes or more; nothing is issued.
     #[error("the clock jumped to {wall}, expected about {expected}")]
     ClockJumped {
-        /// The wall clock.
         wall: Timestamp,
         /// What the monotonic clock says it should be.
         expected: Timestamp,
     },
-    /// The entry would be too long.
     #[error("the entry has {length} bytes, at most 65535 are allowed")]
-    TooLong {
-        /// Its length.
-        length: usize,
-    },
+    TooLong { length: usize },
     /// A number in the event is 2^53 or more.
     #[error("the event holds a number that canonical JSON cannot carry")]
     NotRepresentable,
-    /// The log is being closed, or its writer died.
     #[error("the audit log is closed")]
     Closed,
 }
 
 impl AppendError {
-    /// What a person can do about it.
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
             Self::Blocked {
@@ -98,43 +81,30 @@ impl AppendError {
 /// A checkpoint was not made or not kept.
 #[derive(Debug, thiserror::Error)]
 pub enum CheckpointError {
-    /// The node key did not sign.
     #[error("the audit checkpoint could not be signed")]
     Signer(#[source] Box<dyn Error + Send + Sync>),
     /// The signature does not belong to the node key of this log.
     #[error("the audit checkpoint's signature is not that of this log's node key")]
     Signature(#[source] NoteError),
-    /// The file could not be written.
     #[error("the audit checkpoint cannot be written to {}", path.display())]
     Write {
-        /// The file.
         path: PathBuf,
-        /// What the operating system said.
         #[source]
         source: io::Error,
     },
-    /// The copy in the anchor directory is gone.
     #[error("the checkpoint {} is missing, though it was kept there", path.display())]
-    AnchorMissing {
-        /// The file.
-        path: PathBuf,
-    },
+    AnchorMissing { path: PathBuf },
     /// The log was opened with entries that no checkpoint covered, and does not take the entry that names them.
     #[error("the audit log's unsigned entries cannot be marked")]
     Unnamed(#[source] AppendError),
-    /// Another checkpoint is still waiting for its signature.
     #[error("the HSM has not signed the audit checkpoint in time")]
     Busy,
     /// The copy in the anchor directory is not the one that was put there last.
     #[error("the checkpoint {} was changed by somebody else", path.display())]
-    AnchorChanged {
-        /// The file.
-        path: PathBuf,
-    },
+    AnchorChanged { path: PathBuf },
 }
 
 impl CheckpointError {
-    /// What a person can do about it.
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
             Self::Signer(_) => Some("look at the HSM with `dta status`"),
@@ -153,79 +123,43 @@ impl CheckpointError {
 /// A log was not created or not opened. Nothing was changed.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// There is a log already.
     #[error("there is an audit log in {} already", path.display())]
-    Exists {
-        /// The directory.
-        path: PathBuf,
-    },
+    Exists { path: PathBuf },
     /// There is none.
     #[error("the audit log {} is missing", path.display())]
-    Missing {
-        /// The file that is not there.
-        path: PathBuf,
-    },
-    /// A write failed, and nobody has cleared it yet.
+    Missing { path: PathBuf },
     #[error("the audit log is blocked, {} says: {latch}", path.display())]
-    Latched {
-        /// The latch's file.
-        path: PathBuf,
-        /// What failed.
-        latch: Latch,
-    },
-    /// Another process has it open.
+    Latched { path: PathBuf, latch: Latch },
     #[error("the audit log {} is in use by another process", path.display())]
-    InUse {
-        /// The journal.
-        path: PathBuf,
-    },
-    /// A file cannot be read or written.
+    InUse { path: PathBuf },
     #[error("{} cannot be used", path.display())]
     Io {
-        /// The file or directory.
         path: PathBuf,
-        /// What the operating system said.
         #[source]
         source: io::Error,
     },
-    /// The journal's header.
     #[error("{} is not an audit journal", path.display())]
     Header {
-        /// The journal.
         path: PathBuf,
-        /// What is wrong with it.
         #[source]
         source: HeaderFault,
     },
-    /// The journal belongs to another log.
     #[error("the journal is of the log {found:?}, expected {expected:?}")]
-    OtherOrigin {
-        /// The origin in its header.
-        found: String,
-        /// The origin in the verifier key.
-        expected: String,
-    },
-    /// Shards are missing between two that are there.
+    OtherOrigin { found: String, expected: String },
     #[error("{} does not go on where the log was", path.display())]
     Gap {
-        /// The journal of the shard.
         path: PathBuf,
-        /// Where it begins, and where it should.
         #[source]
         source: ShardGap,
     },
-    /// An entry was changed or damaged.
     #[error("the audit log was changed or damaged: {0}")]
     BadEntry(#[source] BadEntry),
     /// An entry after the last checkpoint stands where no authority writes it.
     #[error("somebody wrote into the audit log after its last checkpoint")]
     OutOfPlace(#[source] BadEntry),
-    /// A checkpoint is not this log's, or was changed.
     #[error("the checkpoint {} is refused", path.display())]
     Checkpoint {
-        /// The file.
         path: PathBuf,
-        /// Why.
         #[source]
         source: CheckpointFault,
     },
@@ -236,11 +170,8 @@ pub enum OpenError {
         path.display()
     )]
     Shorter {
-        /// The checkpoint.
         path: PathBuf,
-        /// How many entries there are.
         found: u64,
-        /// How many were signed.
         signed: u64,
     },
     /// The journal's entries are not those that were signed.
@@ -250,11 +181,8 @@ pub enum OpenError {
         path.display()
     )]
     Differs {
-        /// The checkpoint.
         path: PathBuf,
-        /// How many entries it covers.
         size: u64,
-        /// The root over the journal's entries.
         found: Hash,
         /// The signed root.
         signed: Hash,
@@ -267,16 +195,13 @@ pub enum OpenError {
         /// The first entry of that journal.
         first: u64,
     },
-    /// Entries of closed shards were changed.
     #[error("the closed shards hold other entries than those that {} continues", path.display())]
     NotContinued {
         /// The journal after them.
         path: PathBuf,
     },
-    /// A shard's folder has the name of another one.
     #[error("{} begins with entry {first}, so its folder should be called {first:012}", path.display())]
     Misnamed {
-        /// The shard's journal.
         path: PathBuf,
         /// The shard's first entry.
         first: u64,
@@ -286,32 +211,20 @@ pub enum OpenError {
         "a checkpoint is older than the shard that is being written, and cannot be compared with it"
     )]
     Tiles(#[source] TileError),
-    /// An entry that no checkpoint covers says that the state directory was restored.
     #[error(
         "entry {index} of the audit log says that the state directory was restored, and no checkpoint covers it"
     )]
-    UnsignedRestore {
-        /// The entry.
-        index: u64,
-    },
+    UnsignedRestore { index: u64 },
     /// The first entry of the journal is not what the shard before it leads to.
     #[error(
         "entry {index}, with which the shard that is being written begins, does not carry on what the shard before it says, and no checkpoint covers it"
     )]
-    UnsignedShard {
-        /// The entry.
-        index: u64,
-    },
-    /// The copy in the anchor directory is gone.
+    UnsignedShard { index: u64 },
     #[error("the log's checkpoint {} is missing, though it was kept there", path.display())]
-    AnchorMissing {
-        /// The file.
-        path: PathBuf,
-    },
+    AnchorMissing { path: PathBuf },
     /// The first checkpoint of a new log.
     #[error("the audit log's first checkpoint could not be made")]
     FirstCheckpoint(#[source] CheckpointError),
-    /// What was found on opening could not be logged.
     #[error("the audit log cannot be written")]
     Append(#[source] AppendError),
 }
@@ -320,7 +233,6 @@ pub enum OpenError {
 pub(crate) const MISNAMED_REMEDY: &str = "a shard's folder is called by the index of its first entry, in 12 digits: move any other copy out of `shards`, and compare it with the one there";
 
 impl OpenError {
-    /// What a person can do about it.
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
             Self::Exists { .. } => Some("choose another directory; a log is never overwritten"),

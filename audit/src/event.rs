@@ -77,7 +77,6 @@ pub enum Event {
     },
     /// A ceremony opened the log and found entries that no checkpoint covered, as [`Event::Start`] says.
     UnsignedFound {
-        /// The first of them.
         first: u64,
     },
     /// The authority was started and refused to go on.
@@ -133,7 +132,6 @@ pub enum Event {
         holders: Vec<Participant>,
         /// The registry's generation that was found and checked.
         generation: u64,
-        /// Its root.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         registry: Option<Hash>,
         /// The check value of the log key: every tag from here on is under that key.
@@ -155,7 +153,6 @@ pub enum Event {
         #[serde(skip_serializing_if = "Option::is_none")]
         operator: Option<u32>,
     },
-    /// A customer was added.
     CustomerAdded(CustomerChange),
     /// A customer was suspended: every request of its keys is refused.
     CustomerSuspended(CustomerChange),
@@ -212,7 +209,6 @@ pub enum Event {
     },
     /// A customer revoked an identity: no permits of it are issued any more.
     IdentityRevoked {
-        /// The request.
         #[serde(flatten)]
         request: SignedRequest,
         /// The tags of the points `A` under the suites `RO`, `NU` and `MILAGRO`.
@@ -224,20 +220,17 @@ pub enum Event {
         /// The registry's generation after it; absent when the identity was revoked from then on already.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         generation: Option<u64>,
-        /// Its roots.
         #[serde(flatten)]
         roots: Roots,
     },
     /// A customer lifted a revocation.
     RevocationLifted {
-        /// The request.
         #[serde(flatten)]
         request: SignedRequest,
         /// The tags of the points `A` under the suites `RO`, `NU` and `MILAGRO`.
         identities: Vec<IdentityTag>,
         /// The registry's generation after it.
         generation: u64,
-        /// Its roots.
         #[serde(flatten)]
         roots: Roots,
     },
@@ -284,7 +277,6 @@ pub enum Event {
     Drill {
         /// Which: `unlock` or `domain`.
         kind: String,
-        /// The set.
         #[serde(flatten)]
         set: Set,
         /// SHA-256 of the backup.
@@ -322,7 +314,6 @@ pub enum Event {
         set: Set,
         /// The registry's generation in the backup.
         generation: u64,
-        /// Its root.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         registry: Option<Hash>,
         /// How many entries this log had when the backup was made: what was revoked since stands behind them.
@@ -366,7 +357,6 @@ pub enum Event {
         session: String,
         /// The holder's slot in the old set.
         slot: u8,
-        /// The holder.
         holder: String,
     },
     /// A new holder opened the new share and confirmed it.
@@ -375,7 +365,6 @@ pub enum Event {
         session: String,
         /// The holder's slot in the new set.
         slot: u8,
-        /// The holder.
         holder: String,
         /// `domain` for a share of a new domain set.
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -418,7 +407,6 @@ pub enum Event {
         transcript: Option<Hash>,
         /// The registry's generation after it.
         generation: u64,
-        /// Its roots.
         #[serde(flatten)]
         roots: Roots,
     },
@@ -443,7 +431,6 @@ pub enum Event {
         session: String,
         /// The holder's slot in the set in force.
         slot: u8,
-        /// The holder.
         holder: String,
     },
     /// A change of the HSMs ended without effect.
@@ -523,7 +510,6 @@ pub enum Event {
     },
     /// A client share was issued.
     ClientShare {
-        /// The request.
         #[serde(flatten)]
         request: Request,
         /// The tag of the point `A`.
@@ -531,13 +517,11 @@ pub enum Event {
     },
     /// A server share was issued.
     ServerShare {
-        /// The request.
         #[serde(flatten)]
         request: Request,
     },
     /// One chunk of time permits was issued, at most 256 of them.
     TimePermits {
-        /// The request.
         #[serde(flatten)]
         request: Request,
         /// The tags of the points `A`, in the chunk's order.
@@ -574,7 +558,6 @@ pub enum Event {
     },
     /// The log's last checkpoint is kept in this directory from now on.
     AnchorAdded {
-        /// The directory.
         directory: String,
     },
     /// The journal ended in an incomplete entry, as after a crash; it was cut there.
@@ -631,7 +614,6 @@ pub enum Event {
         entry: u64,
         /// What the operating system said.
         error: String,
-        /// When it failed.
         failed: Timestamp,
         /// The numeric user id that cleared it.
         operator: u32,

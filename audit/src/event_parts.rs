@@ -11,7 +11,6 @@ pub struct Roots {
     /// The root after the change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub registry: Option<Hash>,
-    /// The root before it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub registry_before: Option<Hash>,
 }
@@ -34,7 +33,6 @@ pub struct HsmEvent {
     pub transcript: Option<Hash>,
     /// The registry's generation after it.
     pub generation: u64,
-    /// Its roots.
     #[serde(flatten)]
     pub roots: Roots,
     /// The numeric user id that asked for it.
@@ -66,11 +64,9 @@ pub struct GoneKey {
 pub struct Set {
     /// The set's id, 16 bytes.
     pub set: Hex<16>,
-    /// The set's epoch.
     pub epoch: u32,
     /// How many shares are needed.
     pub m: u8,
-    /// How many there are.
     pub n: u8,
 }
 
@@ -90,7 +86,6 @@ pub struct CustomerChange {
     pub customer: String,
     /// The registry's generation after the change.
     pub generation: u64,
-    /// Its roots.
     #[serde(flatten)]
     pub roots: Roots,
     /// The numeric user id that asked for it.
@@ -125,7 +120,6 @@ pub struct SignedRequest {
     pub customer: String,
     /// The id of the signing key.
     pub keyid: String,
-    /// The request's nonce.
     pub nonce: String,
     /// The request's `expires`, unix seconds.
     pub expires: u64,

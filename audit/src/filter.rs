@@ -19,7 +19,6 @@ pub enum Outcome {
 }
 
 impl Outcome {
-    /// All of them.
     pub const ALL: [Self; 3] = [Self::Good, Self::Refused, Self::Failed];
 
     /// The outcome of an entry with these fields. An event that a newer version wrote counts as good.
@@ -36,7 +35,6 @@ impl Outcome {
         }
     }
 
-    /// Its name.
     pub fn name(self) -> &'static str {
         match self {
             Self::Good => "good",

@@ -106,13 +106,10 @@ pub(crate) const MAX_FILE_HEADER: usize = 18 + MAX_ORIGIN_BYTES + 8 + 64 * 32;
 /// The start of the file is not a journal's header.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum HeaderFault {
-    /// Another kind of file.
     #[error("it does not begin as a journal does")]
     Magic,
-    /// Written by another version.
     #[error("it has format version {0}, this program reads versions 1 and 2")]
     Version(u32),
-    /// Cut off or changed.
     #[error("its header is damaged")]
     Damaged,
 }
@@ -177,13 +174,10 @@ impl RecordHead {
 /// The bytes of a record are not what was written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum FrameFault {
-    /// The file ends inside the record.
     #[error("the file ends inside it")]
     Incomplete,
-    /// No record starts here.
     #[error("no record starts here")]
     Magic,
-    /// The length is out of range.
     #[error("its length is {0}, expected 1 to 65535")]
     Length(usize),
     /// The record claims to be written after itself.

@@ -24,7 +24,6 @@ pub struct HexError {
 }
 
 impl<const N: usize> Hex<N> {
-    /// The bytes.
     pub fn as_bytes(&self) -> &[u8; N] {
         &self.0
     }

@@ -34,7 +34,6 @@ pub struct Latch {
     pub entry: u64,
     /// What the operating system said.
     pub error: String,
-    /// When.
     pub failed: Timestamp,
 }
 

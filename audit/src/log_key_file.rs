@@ -16,9 +16,7 @@ pub const MAX_LOG_KEY_FILE: usize = 1_024;
 /// The key of one log's identity tags, with that log's name.
 #[derive(Debug)]
 pub struct LogKeyFile {
-    /// The log that it is of.
     pub origin: Origin,
-    /// The key.
     pub key: LogKey,
 }
 

@@ -13,7 +13,6 @@ const FIRST_PRUNING: usize = 1024;
 pub struct BurntNonce {
     /// The id of the signing key.
     pub keyid: String,
-    /// The nonce.
     pub nonce: String,
     /// The request's `expires`, unix seconds.
     pub expires: u64,

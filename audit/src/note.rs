@@ -39,7 +39,6 @@ fn parse_signature(line: &str) -> Option<SignatureLine<'_>> {
 /// A signed note is refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NoteError {
-    /// Not a signed note.
     #[error("it is not a C2SP signed note")]
     Form,
     /// Nobody we know signed it.
@@ -48,7 +47,6 @@ pub enum NoteError {
         /// The name of the key that should have signed.
         name: String,
     },
-    /// The known key's signature does not verify.
     #[error("its signature does not verify: it was changed, or another key signed it")]
     WrongSignature,
 }

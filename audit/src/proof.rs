@@ -317,63 +317,31 @@ fn write_end(formatter: &mut fmt::Formatter<'_>, hashes: &[Hash], note: &str) ->
 /// A proof cannot be made.
 #[derive(Debug, thiserror::Error)]
 pub enum ProveError {
-    /// The entry is not under the checkpoint.
     #[error("the checkpoint covers {size} entries, so entry {index} is not among them")]
-    NotCovered {
-        /// The entry.
-        index: u64,
-        /// How many entries the checkpoint covers.
-        size: u64,
-    },
-    /// The later checkpoint is the smaller one.
+    NotCovered { index: u64, size: u64 },
     #[error("a log of {old} entries does not grow into one of {new}")]
-    Backwards {
-        /// The size of the earlier one.
-        old: u64,
-        /// The size of the later one.
-        new: u64,
-    },
-    /// A tile cannot be used.
+    Backwards { old: u64, new: u64 },
     #[error(transparent)]
     Tile(#[from] TileError),
-    /// The shard cannot be read.
     #[error(transparent)]
     Shard(#[from] VerifyError),
-    /// The entry is in another shard.
     #[error("entry {index} is not in the shard {}", path.display())]
-    OtherShard {
-        /// The entry.
-        index: u64,
-        /// The shard's directory.
-        path: PathBuf,
-    },
+    OtherShard { index: u64, path: PathBuf },
     /// The entry that was found is not the one that the checkpoint was signed over.
     #[error("entry {index}, as it was found there, is not the one that was signed")]
-    OtherEntry {
-        /// The entry.
-        index: u64,
-    },
+    OtherEntry { index: u64 },
     /// The tiles are good ones, but of another log than the checkpoint.
     #[error("the tiles are not those of the {size} entries that the checkpoint was signed over")]
-    Unsigned {
-        /// How many entries.
-        size: u64,
-    },
+    Unsigned { size: u64 },
     /// The later log does not begin as the earlier one.
     #[error(
         "the first {old} of the {new} entries are not those that the earlier checkpoint was signed over: there are two \
          logs of one name"
     )]
-    Fork {
-        /// The size of the earlier one.
-        old: u64,
-        /// The size of the later one.
-        new: u64,
-    },
+    Fork { old: u64, new: u64 },
 }
 
 impl ProveError {
-    /// What a person can do about it.
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
             Self::NotCovered { .. } => {
@@ -413,22 +381,16 @@ impl ProveError {
 /// A proof is refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ProofError {
-    /// Not a proof.
     #[error("it is not a proof: expected {0}")]
     Form(&'static str),
-    /// A consistency proof in place of an inclusion proof.
     #[error("it proves that a log grew out of an earlier one, and not that an entry is in it")]
     OfGrowth,
-    /// An inclusion proof in place of a consistency proof.
     #[error("it proves that an entry is in a log, and not that the log grew out of an earlier one")]
     OfEntry,
-    /// The checkpoint in it.
     #[error("its checkpoint is refused: {0}")]
     Checkpoint(#[from] CheckpointFault),
-    /// The hashes lead elsewhere.
     #[error("it does not show that the entry is number {index} of the {size} that were signed")]
     NotIncluded {
-        /// The entry.
         index: u64,
         /// How many entries were signed.
         size: u64,
@@ -438,34 +400,16 @@ pub enum ProofError {
     Entry(#[from] EntryFault),
     /// The entry is signed at another place than it says.
     #[error("the entry says that it is number {said}, and is number {index}")]
-    Index {
-        /// The index in the entry.
-        said: u64,
-        /// Its place in the tree.
-        index: u64,
-    },
-    /// The proof begins at another size.
+    Index { said: u64, index: u64 },
     #[error("it begins at {found} entries, the earlier checkpoint has {expected}")]
-    OtherOld {
-        /// The size in the proof.
-        found: u64,
-        /// The size of the checkpoint.
-        expected: u64,
-    },
-    /// The hashes lead elsewhere.
+    OtherOld { found: u64, expected: u64 },
     #[error(
         "it does not show that the log of {new} entries begins with the {old} of the earlier checkpoint"
     )]
-    Inconsistent {
-        /// The size of the earlier log.
-        old: u64,
-        /// The size of the later one.
-        new: u64,
-    },
+    Inconsistent { old: u64, new: u64 },
 }
 
 impl ProofError {
-    /// What a person can do about it.
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
             Self::Form(_) => Some("give the file that `dta audit prove` wrote"),

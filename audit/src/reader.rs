@@ -16,22 +16,15 @@ use crate::{Entry, MAX_ENTRY_BYTES, Timestamp};
 /// What is wrong with a record.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
-    /// Its framing or its checksum.
     #[error(transparent)]
     Frame(#[from] FrameFault),
-    /// Its content.
     #[error(transparent)]
     Entry(#[from] EntryFault),
-    /// An entry was dropped, duplicated or moved.
     #[error("it says index {found}")]
-    Index {
-        /// The index in the entry.
-        found: u64,
-    },
+    Index { found: u64 },
     /// An entry is older than the one before it.
     #[error("its time {time} is before that of the entry before it, {last}")]
     Time {
-        /// The time in the entry.
         time: Timestamp,
         /// The time of the entry before it.
         last: Timestamp,
@@ -39,7 +32,6 @@ pub enum Fault {
     /// The first entry of a later shard is not the one that continues the log.
     #[error("it is not `shard-opened` with the checkpoint over the entries before it")]
     NotContinued,
-    /// An entry within a shard says that it begins one.
     #[error("it is `shard-opened`, which only begins a shard")]
     ShardWithin,
     /// An entry that only a running authority writes stands after its end.
@@ -57,7 +49,6 @@ pub struct BadEntry {
     pub index: u64,
     /// Where its record starts in the journal, in bytes.
     pub offset: u64,
-    /// What is wrong with it.
     pub fault: Fault,
 }
 

@@ -60,25 +60,20 @@ pub fn restore_tiles(
 /// The tiles were not made.
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreTilesError {
-    /// The log is in use, or not there.
     #[error(transparent)]
     Open(#[from] Box<OpenError>),
-    /// The log does not verify, or cannot be read.
     #[error(transparent)]
     Verify(#[from] VerifyError),
-    /// A shard is not there.
     #[error("the log begins with entry {begin}: the shards before it are needed, too")]
     Incomplete {
         /// The first entry that is there.
         begin: u64,
     },
-    /// A tile cannot be written.
     #[error("a tile cannot be written")]
     Write(#[source] io::Error),
 }
 
 impl RestoreTilesError {
-    /// What a person can do about it.
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
             Self::Open(error) => error.remedy(),

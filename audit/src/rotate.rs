@@ -90,37 +90,26 @@ impl Default for ShardPolicy {
 /// A shard was not closed; the log goes on in it.
 #[derive(Debug, thiserror::Error)]
 pub enum RotateError {
-    /// The checkpoint that would close it.
     #[error("the checkpoint that closes the shard was not made")]
     Checkpoint(#[from] CheckpointError),
-    /// The journal cannot be read back.
     #[error("the journal cannot be read back: {0}")]
     Read(String),
-    /// A file cannot be written.
     #[error("{} cannot be used", path.display())]
     Io {
-        /// The file or directory.
         path: PathBuf,
-        /// What the operating system said.
         #[source]
         source: io::Error,
     },
-    /// The shard's directory holds another journal.
     #[error("{} holds another journal than the one that is to be closed", path.display())]
-    Occupied {
-        /// The directory.
-        path: PathBuf,
-    },
+    Occupied { path: PathBuf },
     /// The log is blocked, closed, or its clock is wrong.
     #[error("the log is not in order")]
     NotNow,
-    /// It took longer than the writer waits.
     #[error("it took longer than {} ms", PAUSE.as_millis())]
     TooSlow,
 }
 
 impl RotateError {
-    /// What a person can do about it.
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
             Self::Checkpoint(error) => error.remedy(),

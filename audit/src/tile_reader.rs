@@ -23,39 +23,23 @@ pub(crate) struct TileReader {
 /// A tile cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum TileError {
-    /// There is no such file.
     #[error("the tile {} is missing", path.display())]
-    Missing {
-        /// The file.
-        path: PathBuf,
-    },
-    /// The file cannot be read.
+    Missing { path: PathBuf },
     #[error("the tile {} cannot be read", path.display())]
     Io {
-        /// The file.
         path: PathBuf,
-        /// What the operating system said.
         #[source]
         source: io::Error,
     },
     /// Its length, or that of an entry in it, is wrong.
     #[error("the tile {} is damaged", path.display())]
-    Damaged {
-        /// The file.
-        path: PathBuf,
-    },
+    Damaged { path: PathBuf },
     /// An entry in a bundle is not the one whose hash is in the tile.
     #[error("entry {index} in {} is not the one whose hash is in the tree", path.display())]
-    Entry {
-        /// The entry.
-        index: u64,
-        /// The bundle.
-        path: PathBuf,
-    },
+    Entry { index: u64, path: PathBuf },
     /// A file is not what the entries of the journal say.
     #[error("the tile {} is not that of the log's entries", path.display())]
     Wrong {
-        /// The file.
         path: PathBuf,
         /// The entries among which is the first one that it has otherwise: one entry, or as many as one hash is over. None when
         /// it is no tile at all.
@@ -63,20 +47,10 @@ pub enum TileError {
     },
     /// A file of a larger log, or of none.
     #[error("{} is no tile of a log of {size} entries", files::shown(path))]
-    Stray {
-        /// The file.
-        path: PathBuf,
-        /// How many entries there are.
-        size: u64,
-    },
+    Stray { path: PathBuf, size: u64 },
     /// They are not those of the tree that is known.
     #[error("the tiles in {} are not those of the first {size} entries", directory.display())]
-    Differ {
-        /// The log's directory.
-        directory: PathBuf,
-        /// How many entries.
-        size: u64,
-    },
+    Differ { directory: PathBuf, size: u64 },
 }
 
 impl TileError {

@@ -14,82 +14,50 @@ use crate::{BadEntry, Hash, HeaderFault, ShardGap, TileError};
 /// A log did not verify, or could not be read.
 #[derive(Debug, thiserror::Error)]
 pub enum VerifyError {
-    /// The journal or a checkpoint is not there.
     #[error("{} is missing", path.display())]
-    Missing {
-        /// The file.
-        path: PathBuf,
-    },
-    /// A file cannot be read.
+    Missing { path: PathBuf },
     #[error("{} cannot be read", path.display())]
     Io {
-        /// The file.
         path: PathBuf,
-        /// What the operating system said.
         #[source]
         source: io::Error,
     },
-    /// The journal's header.
     #[error("{} is not an audit journal", path.display())]
     Header {
-        /// The journal.
         path: PathBuf,
-        /// What is wrong with it.
         #[source]
         source: HeaderFault,
     },
-    /// The journal belongs to another log.
     #[error("the journal is of the log {found:?}, expected {expected:?}")]
-    OtherOrigin {
-        /// The origin in its header.
-        found: String,
-        /// The origin in the verifier key.
-        expected: String,
-    },
-    /// A checkpoint is not this log's, or was changed.
+    OtherOrigin { found: String, expected: String },
     #[error("the checkpoint {} is refused", path.display())]
     Checkpoint {
-        /// The file.
         path: PathBuf,
-        /// Why.
         #[source]
         source: CheckpointFault,
     },
-    /// A shard that was given with the log is not what the log has there.
     #[error("{} is not a shard of this log: {} holds other entries", path.display(), than.display())]
-    OtherShard {
-        /// The journal of the shard.
-        path: PathBuf,
-        /// The journal of the log.
-        than: PathBuf,
-    },
+    OtherShard { path: PathBuf, than: PathBuf },
     /// A folder in `shards` has another name than its journal's first index.
     #[error("{} does not belong there: it begins with entry {first}", path.display())]
     Misnamed {
-        /// The journal.
         path: PathBuf,
         /// The index of its first entry.
         first: u64,
     },
-    /// Shards are missing between two that are there.
     #[error("{} does not go on where the log was", path.display())]
     Gap {
-        /// The journal of the shard.
         path: PathBuf,
-        /// Where it begins, and where it should.
         #[source]
         source: ShardGap,
     },
     /// A closed shard ends elsewhere than its checkpoint says, and the next one goes on where that does.
     #[error("{}", ends_elsewhere(path, *found, checkpoint, *signed))]
     CutShard {
-        /// The journal of the shard.
         path: PathBuf,
         /// The index after its last entry, or after the first one that is too many.
         found: u64,
-        /// The checkpoint that closed it.
         checkpoint: PathBuf,
-        /// How many entries that covers.
         signed: u64,
     },
     /// The first bad entry.
@@ -102,14 +70,10 @@ pub enum VerifyError {
         path.display()
     )]
     Shorter {
-        /// The checkpoint.
         path: PathBuf,
-        /// How many entries there are.
         found: u64,
-        /// How many were signed.
         signed: u64,
     },
-    /// A tile or an entry bundle.
     #[error(transparent)]
     Tile(#[from] TileError),
     /// The same in a log whose older shards were taken out: of their entries only the tiles know.
@@ -117,25 +81,15 @@ pub enum VerifyError {
     ArchivedTile(TileError),
     /// A shard begins with another tree than the one before it ended with.
     #[error("{} does not continue the entries before it", path.display())]
-    NotContinued {
-        /// The journal of the shard.
-        path: PathBuf,
-    },
-    /// The checkpoint of a closed shard.
+    NotContinued { path: PathBuf },
     #[error("{} is not the checkpoint that closed the shard", path.display())]
-    Closing {
-        /// The file.
-        path: PathBuf,
-    },
-    /// A checkpoint is older than all that is here.
+    Closing { path: PathBuf },
     #[error(
         "{} was signed over {size} entries; neither they nor their tiles are here, the log begins with entry {begin}",
         path.display()
     )]
     Unreachable {
-        /// The checkpoint.
         path: PathBuf,
-        /// How many entries it covers.
         size: u64,
         /// The first entry that is here.
         begin: u64,
@@ -148,13 +102,10 @@ pub enum VerifyError {
         tile.display()
     )]
     Rewritten {
-        /// The entry.
         index: u64,
         /// Where its record starts in the journal, in bytes.
         offset: u64,
-        /// The journal.
         path: PathBuf,
-        /// The checkpoint.
         checkpoint: PathBuf,
         /// The tile that holds the hash of the entry that was signed.
         tile: PathBuf,
@@ -170,9 +121,7 @@ pub enum VerifyError {
         entries: Range<u64>,
         /// Where the record of the first starts in the journal, in bytes.
         offset: u64,
-        /// The journal.
         path: PathBuf,
-        /// The tile.
         tile: PathBuf,
         /// How many entries are signed.
         covered: u64,
@@ -185,11 +134,8 @@ pub enum VerifyError {
         path.display()
     )]
     Differs {
-        /// The checkpoint.
         path: PathBuf,
-        /// How many entries it covers.
         size: u64,
-        /// The root over the journal's entries.
         found: Hash,
         /// The signed root.
         signed: Hash,
@@ -197,7 +143,6 @@ pub enum VerifyError {
 }
 
 impl VerifyError {
-    /// What a person can do about it.
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
             Self::Io { .. }

@@ -302,10 +302,8 @@ pub enum VerifierKeyError {
     /// Not the bytes of such a key.
     #[error("the bytes are no public key of that type")]
     KeyBytes,
-    /// Two keys of two logs.
     #[error("the keys are of two logs; all keys of one file are of one log")]
     OtherOrigin,
-    /// The key id does not belong to the key.
     #[error("the key id does not belong to name and key: the line was changed")]
     KeyId,
 }

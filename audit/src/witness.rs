@@ -30,7 +30,6 @@ pub struct WitnessKey {
 }
 
 impl WitnessKey {
-    /// The witness's name.
     pub fn name(&self) -> &Origin {
         &self.name
     }
@@ -140,7 +139,6 @@ impl WitnessSecret {
         Zeroizing::new(format!("{PRIVATE}{}+{id}+{}", self.name, *encoded))
     }
 
-    /// The public key.
     pub fn public(&self) -> WitnessKey {
         let pair = self.pair();
         let public = <[u8; 32]>::try_from(pair.public_key().as_ref());
@@ -259,16 +257,11 @@ fn fields(line: &str) -> Result<(Origin, &str, Zeroizing<[u8; 32]>), VerifierKey
 /// A checkpoint does not have the cosignature that was looked for.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CosignatureError {
-    /// The witness did not sign it.
     #[error("it has no cosignature of the witness {witness}")]
-    None {
-        /// The witness's name.
-        witness: String,
-    },
+    None { witness: String },
     /// Something stands there under its name and key id, and is not its signature.
     #[error("the cosignature of the witness is wrong")]
     Wrong,
-    /// The note.
     #[error(transparent)]
     Note(#[from] NoteError),
 }
@@ -280,57 +273,33 @@ pub enum WitnessError {
     #[error(
         "the checkpoint is of {new} entries, and {last} were cosigned before: it is an older one, or the log was cut"
     )]
-    Smaller {
-        /// The size that was cosigned.
-        last: u64,
-        /// That of the checkpoint.
-        new: u64,
-    },
+    Smaller { last: u64, new: u64 },
     /// One key signed two logs.
     #[error("another log of {size} entries was cosigned before: the log was forked")]
-    Fork {
-        /// The size of both.
-        size: u64,
-    },
+    Fork { size: u64 },
     /// Nobody showed that the log only grew.
     #[error(
         "there is no proof that the log of {new} entries begins with the {last} that were cosigned"
     )]
-    NoProof {
-        /// The size that was cosigned.
-        last: u64,
-        /// That of the checkpoint.
-        new: u64,
-    },
-    /// The proof leads to another checkpoint.
+    NoProof { last: u64, new: u64 },
     #[error("the proof leads to a log of {shown} entries, the checkpoint is of {new}")]
-    OtherProof {
-        /// The size in the proof.
-        shown: u64,
-        /// That of the checkpoint.
-        new: u64,
-    },
-    /// The proof does not hold.
+    OtherProof { shown: u64, new: u64 },
     #[error("the proof is refused")]
     Proof(#[from] ProofError),
-    /// The clock of the witness is wrong, or was.
     #[error("the clock says {now}, but the last checkpoint was cosigned at {last}")]
     ClockBack {
         /// The time of the last cosignature.
         last: Timestamp,
-        /// The present.
         now: Timestamp,
     },
     /// What is kept as the last checkpoint was not cosigned by this witness.
     #[error("the last checkpoint that is kept is none of this witness")]
     Last(#[from] CosignatureError),
-    /// The note has no room or no form.
     #[error(transparent)]
     Note(#[from] NoteError),
 }
 
 impl WitnessError {
-    /// What a person can do about it.
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
             Self::Smaller { .. } => Some(

@@ -28,9 +28,7 @@ pub struct Approval {
     pub plan: HexBytes<32>,
     /// What the D-TA is called, for people who look at the file.
     pub authority: Name,
-    /// The approver's name.
     pub name: Name,
-    /// The approver's key.
     pub sign_key: HolderKey,
     /// When, by the approver's own clock.
     pub time: Timestamp,
@@ -40,7 +38,6 @@ pub struct Approval {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SignedApproval {
-    /// What was signed.
     pub approval: Approval,
     /// Ed25519, 64 bytes.
     pub signature: HolderSignature,
@@ -50,10 +47,8 @@ pub struct SignedApproval {
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CannotApprove {
-    /// The plan has no approvers.
     #[error("this plan names no approvers")]
     NoApprovers,
-    /// The key is not one of theirs.
     #[error("the key of {0} is not that of an approver whom this plan names")]
     NotAnApprover(HolderName),
 }
@@ -81,15 +76,12 @@ pub enum Fault {
     /// Of another plan, or of an earlier version of this one.
     #[error("{name} approved another plan, {plan}")]
     OtherPlan {
-        /// Who.
         name: Name,
         /// The hash that was approved.
         plan: HexBytes<32>,
     },
-    /// By nobody whom the plan names.
     #[error("{0} is not an approver whom the plan names, or signs with another key")]
     Stranger(Name),
-    /// Changed after it was signed.
     #[error("the signature of {0} does not verify: it was changed after it was signed")]
     Signature(Name),
     /// A second one of the same approver.
@@ -102,7 +94,6 @@ pub enum Fault {
 pub struct Bad {
     /// Where it came from: the path of its file.
     pub source: String,
-    /// What is wrong with it.
     pub fault: Fault,
 }
 
@@ -116,7 +107,6 @@ impl fmt::Display for Bad {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the plan needs {needed} approvals of exactly this file and has {}{}", .given.len(), listed(.given, .bad))]
 pub struct NotApproved {
-    /// How many are needed.
     pub needed: u8,
     /// Whose approvals count.
     pub given: Vec<Name>,

@@ -21,7 +21,6 @@ pub(crate) fn sha256(bytes: &[u8]) -> HexBytes<32> {
 pub struct HexBytes<const N: usize>(pub [u8; N]);
 
 impl<const N: usize> HexBytes<N> {
-    /// The bytes.
     #[must_use]
     pub fn as_bytes(&self) -> &[u8; N] {
         &self.0

@@ -72,11 +72,8 @@ pub struct DrillReport {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ProvenKey {
-    /// The customer.
     pub customer: String,
-    /// The version.
     pub key: String,
-    /// The commitment.
     pub commitment: HexBytes<48>,
 }
 
@@ -106,7 +103,6 @@ pub struct DrillSignature {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SignedReport {
-    /// What was signed.
     pub report: DrillReport,
     /// In the order in which the shares were given.
     pub signatures: Vec<DrillSignature>,
@@ -134,7 +130,6 @@ impl<'a> DomainDrill<'a> {
         })
     }
 
-    /// What is asked for.
     #[must_use]
     pub fn asked(&self) -> Asked<'_> {
         Asked {
@@ -263,35 +258,24 @@ pub enum DrillError {
     /// There is none.
     #[error("this D-TA has no domain set")]
     NoDomainSet,
-    /// Too few shares.
     #[error(transparent)]
     Combine(#[from] quorum::CombineError),
-    /// The backup.
     #[error("the backup does not open")]
     Backup(#[from] BackupError),
     /// More than [`LONGEST_REPORT`] bytes.
     #[error("the report has {0} bytes; at most {LONGEST_REPORT} are read")]
     TooLong(usize),
-    /// Not the JSON of a report.
     #[error("not the report of a drill: {0}")]
     NotJson(String),
-    /// Another D-TA.
     #[error("the report is of authority {0}")]
     OtherAuthority(AuthorityId),
-    /// Another domain set.
     #[error("the report is of domain set {0}, which is not the one in force")]
     OtherSet(SetId),
     /// A signature that does not verify, or is there twice.
     #[error("the signature of {0} on the report does not count")]
     Signature(Name),
-    /// Too few signatures.
     #[error("the report has {have} signatures of domain holders; it takes {need}")]
-    TooFew {
-        /// How many there are.
-        have: usize,
-        /// How many it takes.
-        need: u8,
-    },
+    TooFew { have: usize, need: u8 },
 }
 
 impl DrillError {

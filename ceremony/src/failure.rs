@@ -27,7 +27,6 @@ impl<E> Failure<E> {
         }
     }
 
-    /// Why.
     #[must_use]
     pub fn error(&self) -> &E {
         &self.error

@@ -36,33 +36,23 @@ pub enum FileError {
     /// The name is taken; the file there is untouched.
     #[error("{} exists already and is left as it is", .0.display())]
     Exists(PathBuf),
-    /// The operating system refused.
     #[error("cannot {verb} {}", path.display())]
     Io {
         /// `read`, `write` or `make`.
         verb: &'static str,
-        /// The file in question.
         path: PathBuf,
-        /// What the system said.
         #[source]
         source: io::Error,
     },
-    /// Longer than any file of this kind can be.
     #[error("{} has more than {limit} bytes", path.display())]
     TooLong {
-        /// The file in question.
         path: PathBuf,
         /// Largest length in bytes that is read.
         limit: u64,
     },
     /// The file holds a secret and everybody on the machine may read it.
     #[error("{} holds a secret and has mode {mode:03o}: others on this machine can read it", path.display())]
-    Exposed {
-        /// The file in question.
-        path: PathBuf,
-        /// Its permission bits.
-        mode: u32,
-    },
+    Exposed { path: PathBuf, mode: u32 },
 }
 
 impl FileError {

@@ -145,19 +145,14 @@ pub struct Candidate<'a> {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum HsmChangeError {
-    /// It follows another manifest than the one in force.
     #[error("the proposed manifest follows {0}, which is not the one in force")]
     OtherPredecessor(String),
-    /// No node of the D-TA proposed it.
     #[error("the proposed manifest is not signed by a node of this authority")]
     NotSigned,
-    /// It was made for another session.
     #[error("the proposal belongs to another session")]
     OtherSession,
-    /// It does what the plan does not say.
     #[error("the proposal does not do what the plan says: {0} differs")]
     NotThePlan(&'static str),
-    /// The plan is for another moment or another D-TA.
     #[error("the plan succeeds another manifest than the one in force, {0}")]
     OtherMoment(ManifestHash),
     /// Somebody is holder and approver, and the plan does not say so.
@@ -166,10 +161,8 @@ pub enum HsmChangeError {
     /// The plan asks for approvals that the authority was not given.
     #[error(transparent)]
     NotApproved(#[from] NotApproved),
-    /// It changes more.
     #[error("the proposed manifest changes more than one HSM and its node: {0} differs")]
     More(&'static str),
-    /// The key signs for nobody here.
     #[error("the manifest cannot be signed")]
     NotAHolder(#[from] NotAHolder),
 }

@@ -29,19 +29,14 @@ pub enum PassphraseError {
         "the passphrase repeats {0} characters; at least {FEWEST_DIFFERENT} different ones are needed"
     )]
     Monotonous(usize),
-    /// It contains the holder's name, and little else.
     #[error("the passphrase is little more than the holder's name")]
     Name,
-    /// Nothing was entered.
     #[error("the passphrase is empty")]
     Empty,
-    /// The two entries differ.
     #[error("the two entries differ")]
     Differ,
-    /// Not UTF-8.
     #[error("the passphrase is not UTF-8 text")]
     NotText,
-    /// The file that holds it.
     #[error("the passphrase file cannot be used")]
     File(#[from] FileError),
 }

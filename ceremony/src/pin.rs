@@ -50,19 +50,16 @@ pub enum PinError {
     /// Not 4 to 48 digits.
     #[error("the PIN has {0} digits; it may have {FEWEST_DIGITS} to {MOST_DIGITS}")]
     Digits(usize),
-    /// Neither digits nor a good passphrase.
     #[error(transparent)]
     Passphrase(#[from] PassphraseError),
     /// The layer's parameters are not ones that this tool writes or bears.
     #[error("the layer under the PIN asks for {0}")]
     Cost(String),
-    /// The layer is cut or lengthened.
     #[error("the layer under the PIN has {0} bytes, which is not its length")]
     Length(usize),
     /// The public header inside the layer.
     #[error("the layer under the PIN does not begin like a share")]
     Header(#[from] ShareError),
-    /// The system.
     #[error("the system has {0}")]
     System(&'static str),
 }
@@ -264,7 +261,6 @@ impl PinnedShare {
         })
     }
 
-    /// What the share says of itself.
     #[must_use]
     pub fn header(&self) -> &ShareHeader {
         &self.header

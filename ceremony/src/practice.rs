@@ -61,13 +61,11 @@ impl Practice {
         ask_for_passphrase(if typed.is_empty() { &file } else { &typed })
     }
 
-    /// As [`Desk::pin`].
     pub(crate) fn pin(&mut self, seat: Seat<'_>, copy: u8) -> Result<Option<SharePin>, DeskError> {
         note("take a throw-away PIN, not that of the day. The drill asks for it.");
         self.terminal.pin(seat, copy)
     }
 
-    /// As [`Desk::medium`].
     pub(crate) fn medium(&mut self, seat: Seat<'_>, copy: u8) -> Result<Medium, DeskError> {
         self.terminal.medium(seat, copy)
     }

@@ -19,19 +19,15 @@ pub const ON_PAPER: &str = "paper";
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum AskError {
-    /// The share or its PIN.
     #[error(transparent)]
     Share(#[from] ShareFileError),
-    /// The page.
     #[error(transparent)]
     Page(#[from] PaperError),
     /// The PIN file, or a PIN that may not be chosen.
     #[error("the PIN cannot be used")]
     Pin(#[source] PinError),
-    /// The two entries of a new PIN differ.
     #[error("the two entries of the PIN differ")]
     Differ,
-    /// Nobody is there to ask.
     #[error(transparent)]
     Desk(#[from] DeskError),
 }

@@ -44,13 +44,11 @@ pub enum CeremonyKind {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TranscriptToken {
-    /// Its label.
     pub label: String,
     /// Its serial number.
     pub serial: String,
     /// Who made it.
     pub manufacturer: String,
-    /// Its model.
     pub model: String,
     /// Its firmware version.
     pub firmware: String,
@@ -84,15 +82,11 @@ pub struct Attendance {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TranscriptSet {
-    /// What it is for.
     pub set: SetKind,
-    /// Its id.
     pub set_id: SetId,
-    /// Its epoch.
     pub epoch: Epoch,
     /// How many shares open it.
     pub m: u8,
-    /// How many there are.
     pub n: u8,
     /// Who took part, in the order of the roster.
     pub present: Vec<Attendance>,
@@ -154,7 +148,6 @@ pub struct StepRecord {
 pub struct Transcript {
     /// The version of this format.
     pub v: Version1,
-    /// Which ceremony.
     pub ceremony: CeremonyKind,
     /// The program and its version.
     pub tool: String,
@@ -172,13 +165,10 @@ pub struct Transcript {
     pub manifest_hash: ManifestHash,
     /// The set that was dealt.
     pub set_id: SetId,
-    /// Its epoch.
     pub epoch: Epoch,
     /// How many shares open.
     pub m: u8,
-    /// How many there are.
     pub n: u8,
-    /// The token.
     pub token: TranscriptToken,
     /// Who took part, in the order of the roster.
     pub present: Vec<Attendance>,
@@ -209,7 +199,6 @@ pub trait Account: Serialize + DeserializeOwned {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, bound(deserialize = "T: DeserializeOwned"))]
 pub struct Signed<T> {
-    /// What was signed.
     pub transcript: T,
     /// Ed25519, or ECDSA P-256 as `r || s`: 64 bytes.
     pub signature: HexBytes<64>,
@@ -336,7 +325,6 @@ impl<T: Account> Signed<T> {
         canonical::sha256(&self.transcript.signed_bytes())
     }
 
-    /// Whether `node` signed it.
     #[must_use]
     pub fn is_signed_by(&self, node: &NodeKey) -> bool {
         node.node == *self.transcript.node()

@@ -33,7 +33,6 @@ pub struct Papers<'a> {
     pub transcript: &'a SignedTranscript,
     /// `manifest.json`, the genesis.
     pub manifest: &'a SignedManifest,
-    /// The plan.
     pub plan: &'a Plan,
     /// `authority.vkey`, where there is one.
     pub verifier: Option<&'a VerifierKey>,

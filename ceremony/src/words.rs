@@ -17,12 +17,10 @@ pub enum BadWords {
     /// Not as many words as a hash has.
     #[error("{0} words; a hash of 32 bytes has {WORDS}")]
     Count(usize),
-    /// A word that is not on the list.
     #[error("word {number} ({word}) is not on the BIP-39 list")]
     Unknown {
         /// Its place, from 1.
         number: usize,
-        /// The word.
         word: String,
     },
     /// All words are on the list, and they do not belong together.

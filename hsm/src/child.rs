@@ -90,7 +90,6 @@ impl HsmChild {
         self.client.clone()
     }
 
-    /// Its socket.
     pub fn socket(&self) -> &Path {
         &self.socket
     }

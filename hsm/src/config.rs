@@ -27,7 +27,6 @@ const KEYS: [&str; 6] = [
 pub struct Config {
     /// The vendor's PKCS#11 library. A name without a directory is looked up by the loader.
     pub module: PathBuf,
-    /// The token's label.
     pub token_label: String,
     /// Its serial number; needed only where two tokens share the label.
     pub token_serial: Option<String>,
@@ -139,7 +138,10 @@ impl Problem {
     }
 
     fn unknown(key: &str) -> Self {
-        let nearest = KEYS.iter().map(|known| (distance(key, known), known)).min();
+        let nearest = KEYS
+            .iter()
+            .map(|known| (strsim::levenshtein(key, known), known))
+            .min();
         let known = match nearest {
             Some((changes, known)) if changes <= known.len() / 2 => {
                 format!("the nearest known key is `{known}`")
@@ -183,21 +185,6 @@ impl TryFrom<String> for User {
             None => Err(format!("user `{name}` is not in /etc/passwd")),
         }
     }
-}
-
-/// Levenshtein distance: single-character insertions, deletions and replacements.
-fn distance(a: &str, b: &str) -> usize {
-    let mut row: Vec<usize> = (0..=b.chars().count()).collect();
-    for (i, from) in a.chars().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = i + 1;
-        for (j, to) in b.chars().enumerate() {
-            let replace = diagonal + usize::from(from != to);
-            diagonal = row[j + 1];
-            row[j + 1] = replace.min(row[j] + 1).min(diagonal + 1);
-        }
-    }
-    row[b.chars().count()]
 }
 
 #[cfg(test)]

@@ -27,7 +27,6 @@ pub enum HsmError {
     ModuleNotLoadable {
         /// `module` of the configuration.
         path: PathBuf,
-        /// What the loader or the library said.
         problem: String,
     },
     /// The module is there and has no token of that label (and serial).
@@ -35,7 +34,6 @@ pub enum HsmError {
     NoSuchToken {
         /// The label, and serial if configured, that was looked for.
         wanted: String,
-        /// The initialised tokens that are there.
         present: Vec<TokenId>,
     },
     /// Two tokens carry the label and the configuration does not say which.
@@ -48,100 +46,57 @@ pub enum HsmError {
     },
     /// The PIN file is missing, empty or readable by others.
     #[error("the PIN file {path} {problem}", path = path.display())]
-    PinFile {
-        /// The file that was tried.
-        path: PathBuf,
-        /// What is wrong with it.
-        problem: String,
-    },
+    PinFile { path: PathBuf, problem: String },
     /// The token refused the PIN. The same PIN is not offered again.
     #[error("the token {token} refused the PIN ({tries})")]
     WrongPin {
-        /// The token that refused.
         token: TokenId,
         /// What the token says about the tries left.
         tries: PinState,
     },
     /// Too many wrong PINs were offered: the token accepts none any more.
     #[error("the user PIN of token {token} is locked")]
-    PinLocked {
-        /// The token.
-        token: TokenId,
-    },
+    PinLocked { token: TokenId },
     /// The token has no user PIN yet, or wants it changed first.
     #[error("the user PIN of token {token} is not usable: {problem}")]
-    PinUnusable {
-        /// The token.
-        token: TokenId,
-        /// What the token said.
-        problem: String,
-    },
-    /// The token refused the PIN of the security officer.
+    PinUnusable { token: TokenId, problem: String },
     #[error("the token {token} refused the security officer's PIN ({tries})")]
     WrongSoPin {
-        /// The token that refused.
         token: TokenId,
         /// What the token says about the tries left.
         tries: PinState,
     },
     /// The token takes no PIN of the security officer any more.
     #[error("the security officer's PIN of token {token} is locked")]
-    SoPinLocked {
-        /// The token.
-        token: TokenId,
-    },
-    /// One wrong try is left, and was not spent.
+    SoPinLocked { token: TokenId },
     #[error(
         "the security officer's PIN of token {token} was not tried: one try is left (FINAL_TRY)"
     )]
-    SoFinalTry {
-        /// The token.
-        token: TokenId,
-    },
+    SoFinalTry { token: TokenId },
     /// Another login on the token excludes that of the security officer.
     #[error("the security officer cannot log in to token {token} now: {problem}")]
-    OfficerBlocked {
-        /// The token.
-        token: TokenId,
-        /// What the token said.
-        problem: String,
-    },
+    OfficerBlocked { token: TokenId, problem: String },
     /// The token has a PIN pad and takes no PIN from a program.
     #[error("the token {token} takes PINs only on a device of its own")]
-    OfficerUnsupported {
-        /// The token.
-        token: TokenId,
-    },
+    OfficerUnsupported { token: TokenId },
     /// The token does not accept a new PIN; the old one is in force.
     #[error("the token {token} does not take the new {whose} PIN: {problem}")]
     NewPinRefused {
-        /// The token.
         token: TokenId,
         /// `user` or `security officer's`.
         whose: String,
-        /// Why.
         problem: String,
     },
     /// The token said that the security officer's PIN was changed, and then refused it.
     #[error(
         "the token {token} said that the security officer's PIN was changed and does not accept it: {problem}"
     )]
-    SoPinUnsure {
-        /// The token.
-        token: TokenId,
-        /// What it said at the login.
-        problem: String,
-    },
+    SoPinUnsure { token: TokenId, problem: String },
     /// The security officer's process ended before it answered; whether it was done is not known.
     #[error("the security officer's process ended while {doing}: it may have been done or not")]
-    OfficerLost {
-        /// What was being done.
-        doing: String,
-    },
-    /// The token was there and is not any more.
+    OfficerLost { doing: String },
     #[error("the token {token} was removed or does not answer ({problem})")]
     TokenRemoved {
-        /// The token.
         token: TokenId,
         /// The PKCS#11 call that failed, with its code.
         problem: String,
@@ -151,37 +106,28 @@ pub enum HsmError {
     KeyMissing {
         /// `seal key`, `node key` or `data object`.
         what: String,
-        /// The label.
         label: String,
     },
     /// An object of that label exists; nothing is overwritten.
     #[error("the token already holds an object labelled {label:?}")]
-    AlreadyExists {
-        /// The label.
-        label: String,
-    },
+    AlreadyExists { label: String },
     /// More than one object answers to the label.
     #[error("the token holds {count} objects of class {what} labelled {label:?}, expected one")]
     AmbiguousKey {
         /// `seal key`, `node key` or `data object`.
         what: String,
-        /// The label.
         label: String,
-        /// How many there are.
         count: usize,
     },
     /// The key could leave the token or be used for something else.
     #[error("the key {label:?} has unsafe attributes: {problem}")]
     UnsafeKey {
-        /// The label.
         label: String,
         /// The attributes that are not what they must be.
         problem: String,
     },
-    /// The token cannot do what is needed.
     #[error("the token {token} does not support {mechanism}")]
     MechanismUnsupported {
-        /// The token.
         token: TokenId,
         /// The mechanism, by its PKCS#11 name.
         mechanism: String,
@@ -194,61 +140,34 @@ pub enum HsmError {
         /// The label of the seal key.
         label: String,
     },
-    /// Any other refusal by the token.
     #[error("the token failed: {call} returned {code}")]
     Pkcs11 {
         /// The PKCS#11 function.
         call: String,
-        /// The return code by its standard name.
         code: String,
     },
     /// The process `dta hsm` is not there: no socket, or nobody listens on it.
     #[error("no dta hsm process answers on {socket}: {problem}", socket = socket.display())]
-    NotRunning {
-        /// The socket that was tried.
-        socket: PathBuf,
-        /// What the system said.
-        problem: String,
-    },
+    NotRunning { socket: PathBuf, problem: String },
     /// The process went away while it was working on the request.
     #[error("the dta hsm process on {socket} closed the connection before it answered", socket = socket.display())]
-    ConnectionLost {
-        /// The socket.
-        socket: PathBuf,
-    },
-    /// The caller's user may not use this process.
+    ConnectionLost { socket: PathBuf },
     #[error("user id {uid} may not use this dta hsm process")]
     PeerNotAllowed {
         /// The caller's user id as the kernel reports it.
         uid: u32,
     },
-    /// The process has as many connections as it takes.
     #[error("the dta hsm process already serves {limit} connections")]
-    Busy {
-        /// The limit.
-        limit: usize,
-    },
-    /// Nothing came back in time.
+    Busy { limit: usize },
     #[error("the HSM did not answer within {} s while {doing}", *milliseconds as f64 / 1_000.0)]
-    Timeout {
-        /// What was being waited for.
-        doing: String,
-        /// How long was waited.
-        milliseconds: u64,
-    },
+    Timeout { doing: String, milliseconds: u64 },
     /// The caller ended or gave up before its turn. Nothing was done.
     #[error("the caller was gone when its turn came, so nothing was done")]
     CallerGone {},
-    /// The two ends do not speak the same protocol.
     #[error("protocol error between client and dta hsm: {problem}")]
-    Protocol {
-        /// What was wrong with the frame.
-        problem: String,
-    },
-    /// A request or an answer that does not fit.
+    Protocol { problem: String },
     #[error("{what} has {size} bytes, at most {limit} are allowed")]
     TooLarge {
-        /// What is too large.
         what: String,
         /// Its size in bytes.
         size: usize,
@@ -257,21 +176,13 @@ pub enum HsmError {
     },
     /// A label that this room does not use.
     #[error("{label:?} is not a usable label: {problem}")]
-    BadLabel {
-        /// The label.
-        label: String,
-        /// What is wrong with it.
-        problem: String,
-    },
-    /// The configuration file is not right.
+    BadLabel { label: String, problem: String },
     #[error("configuration {path}: {problem}", path = path.display())]
     Config {
-        /// The file.
         path: PathBuf,
         /// What is wrong, with the nearest known name for an unknown key.
         problem: String,
     },
-    /// Another live process listens on the socket.
     #[error("another process already listens on {socket}", socket = socket.display())]
     AlreadyRunning {
         /// `socket` of the configuration.
@@ -280,19 +191,13 @@ pub enum HsmError {
     /// The socket, or a file beside it, cannot be made.
     #[error("{path}: {problem}", path = path.display())]
     Io {
-        /// The file or directory.
         path: PathBuf,
         /// What was tried and what the system said.
         problem: String,
     },
     /// The private child process of a ceremony, or its tools, did not start.
     #[error("cannot start {program}: {problem}", program = program.display())]
-    CannotStart {
-        /// The program.
-        program: PathBuf,
-        /// What happened.
-        problem: String,
-    },
+    CannotStart { program: PathBuf, problem: String },
 }
 
 impl HsmError {

@@ -276,7 +276,6 @@ impl SoftHsm {
         file.read().unwrap_or_else(|e| panic!("{}", explain(&e)))
     }
 
-    /// Where it is.
     pub fn so_pin_path(&self) -> PathBuf {
         self.directory().join("so-pin")
     }

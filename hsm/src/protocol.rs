@@ -60,20 +60,11 @@ pub enum Request {
         label: KeyLabel,
     },
     /// The public half of a signing key.
-    FindNodeKey {
-        /// Its label.
-        label: KeyLabel,
-    },
+    FindNodeKey { label: KeyLabel },
     /// Whether a seal key of that label is there.
-    SealKeyExists {
-        /// Its label.
-        label: KeyLabel,
-    },
+    SealKeyExists { label: KeyLabel },
     /// Seal and open a random value with the real key.
-    CheckSealKey {
-        /// Its label.
-        label: KeyLabel,
-    },
+    CheckSealKey { label: KeyLabel },
     /// AES-256-GCM encrypt; body: the plaintext.
     Seal {
         /// The seal key.
@@ -104,20 +95,11 @@ pub enum Request {
         bytes: usize,
     },
     /// Create or replace a private data object; body: its value.
-    PutData {
-        /// Its label.
-        label: KeyLabel,
-    },
+    PutData { label: KeyLabel },
     /// The value of a private data object.
-    GetData {
-        /// Its label.
-        label: KeyLabel,
-    },
+    GetData { label: KeyLabel },
     /// Destroy the seal key or node key of that label; nothing happens when there is none.
-    DestroyKey {
-        /// Its label.
-        label: KeyLabel,
-    },
+    DestroyKey { label: KeyLabel },
 }
 
 impl Request {
@@ -177,9 +159,7 @@ pub enum Reply {
     },
     /// Done; nothing to return.
     Done {},
-    /// The token.
     Token {
-        /// Its facts.
         info: TokenInfo,
     },
     /// A signing key.
@@ -202,7 +182,6 @@ pub enum Reply {
     Bytes {},
     /// It did not work.
     Failed {
-        /// Why.
         error: HsmError,
     },
 }
@@ -221,12 +200,10 @@ pub struct Frame<Head> {
 pub struct Body(Zeroizing<Vec<u8>>);
 
 impl Body {
-    /// A copy of `bytes`.
     pub fn copy_of(bytes: &[u8]) -> Self {
         Self(Zeroizing::new(bytes.to_vec()))
     }
 
-    /// The bytes.
     pub fn as_bytes(&self) -> &[u8] {
         &self.0
     }

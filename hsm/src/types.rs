@@ -113,7 +113,6 @@ impl fmt::Display for NodeKeyAlg {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NodeKey {
-    /// Its algorithm.
     pub alg: NodeKeyAlg,
     /// 32 bytes for Ed25519; 65 bytes `04 || x || y` for P-256 (lower-case hex in JSON).
     #[serde(with = "hex::serde")]
@@ -165,11 +164,9 @@ impl fmt::Display for PinState {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct OfficerInfo {
-    /// Which token.
     pub token: TokenId,
     /// The state of the security officer's PIN.
     pub so_pin: PinState,
-    /// The state of the user PIN.
     pub user_pin: PinState,
     /// The fewest bytes a PIN may have, when the token tells.
     pub shortest_pin: Option<usize>,
@@ -188,9 +185,7 @@ pub struct TokenInfo {
     pub label: String,
     /// Its serial number.
     pub serial: String,
-    /// Its manufacturer.
     pub manufacturer: String,
-    /// Its model.
     pub model: String,
     /// Its firmware version, `MAJOR.MINOR`.
     pub firmware: String,

@@ -21,6 +21,7 @@
 //!
 //! Every type that holds a point or a scalar takes the backend as a type parameter which is
 //! [`Blst`] unless said otherwise.
+#![warn(missing_docs)]
 
 mod commitment;
 mod curve;

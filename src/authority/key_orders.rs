@@ -123,7 +123,6 @@ impl Desk {
         })
     }
 
-    /// By approvers.
     fn approved(&self, text: &str, approval: &OrderApproval) -> Result<Word, Problem> {
         let order = KeyOrder::parse(text.as_bytes()).map_err(|error| order_problem(&error))?;
         let plan = self.plan_in_force(approval)?;

@@ -113,7 +113,6 @@ impl Keyring {
         }
     }
 
-    /// Adds the secret of a master key.
     pub(super) fn add_master(&mut self, key: &MasterKey, secret: MasterSecret) {
         let info = describe_master(key);
         let master = Master {
@@ -135,7 +134,6 @@ impl Keyring {
             .is_some_and(|of| of.contains_key(&version))
     }
 
-    /// The registry.
     pub(super) fn registry(&self) -> &Registry {
         &self.registry
     }

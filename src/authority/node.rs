@@ -28,7 +28,6 @@ impl ThisNode {
         }
     }
 
-    /// A node of which it is known.
     pub(super) fn known(node: NodeKey) -> Self {
         Self {
             candidates: [node.clone()].into(),

@@ -223,12 +223,10 @@ fn prove(client: &HsmClient, member: &Member) -> Result<bool, HsmError> {
 /// One of the further HSMs cannot be used.
 #[derive(Debug, Error)]
 pub(super) enum OtherHsmError {
-    /// The configuration names no socket at all.
     #[error(
         "HSM {label}, serial {hsm}, is not reached: authority.toml names no `other_hsm_sockets`"
     )]
     NoSocket { label: String, hsm: String },
-    /// No socket leads to it.
     #[error("HSM {label}, serial {hsm}, is not reached ({answers})")]
     Away {
         label: String,
@@ -247,7 +245,6 @@ pub(super) enum OtherHsmError {
 }
 
 impl OtherHsmError {
-    /// What the operator can do about it.
     pub(super) fn remedy(&self) -> &'static str {
         match self {
             Self::NoSocket { .. } => {

@@ -32,7 +32,6 @@ impl PlanBook {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = now;
     }
 
-    /// Its hash.
     pub(super) fn transcript(&self) -> Option<Hash> {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -79,7 +79,6 @@ impl Draft {
         }
     }
 
-    /// Who this authority is.
     pub(super) fn introduction(info: AuthorityInfo) -> Self {
         let body = Zeroizing::new(info.to_json());
         Self {

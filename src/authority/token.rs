@@ -111,31 +111,25 @@ impl Token {
 /// The HSM cannot be used, or is not the right one.
 #[derive(Debug, Error)]
 pub(super) enum TokenError {
-    /// The HSM.
     #[error(transparent)]
     Hsm(#[from] HsmError),
     /// The disk is older than the token, or they belong to different authorities.
     #[error(transparent)]
     Anchor(#[from] AnchorError),
-    /// The audit log lacks what the token has seen.
     #[error(transparent)]
     Log(#[from] Box<audit::OpenError>),
-    /// Another token.
     #[error("token {0} is none of those that the manifest names")]
     NotListed(TokenId),
-    /// The node key is another.
     #[error("the token's key {0} is not the node key of the manifest")]
     OtherNodeKey(Name),
     /// Its note of a seal key in the making names something else.
     #[error("the token says that a seal key {0} is in the making, and that is no seal key's label")]
     NoSealKey(Name),
-    /// A key was destroyed and is still there.
     #[error("seal key {0} was destroyed, and the token still has it")]
     StillThere(Name),
 }
 
 impl TokenError {
-    /// What the operator can do about it.
     pub(super) fn remedy(&self) -> Option<&'static str> {
         match self {
             Self::Hsm(error) => error.remedy(),

@@ -86,22 +86,18 @@ fn make_response_key(state: &StateDir, token: &Token) -> Result<ResponseKey, Unl
 /// Why it is still sealed although M shares are there.
 #[derive(Debug, Error)]
 pub(super) enum UnlockError {
-    /// The HSM is away, or not the right one.
     #[error(transparent)]
     Token(#[from] TokenError),
     /// `k_hsm` does not open.
     #[error(transparent)]
     KHsm(#[from] OpenKHsmError),
-    /// The shares do not combine.
     #[error(transparent)]
     Shares(#[from] CombineError),
-    /// Memory cannot be locked.
     #[error(transparent)]
     Memory(#[from] LockMemoryError),
     /// The state directory is not as this authority left it.
     #[error(transparent)]
     State(#[from] StateError),
-    /// A sealed key does not open.
     #[error(transparent)]
     Seal(#[from] SealError),
     /// A registered key cannot be used, or the response key was not made.

@@ -233,7 +233,6 @@ impl NewCopies {
         papers.any(|copy| !scanned(copy))
     }
 
-    /// The PIN that was given for a copy.
     pub(super) fn pin(&self, copy: &CopyName) -> Option<&SharePin> {
         let wanted = |pin: &&PinAtHand| {
             pin.holder == copy.holder && pin.set == copy.set && pin.copy == copy.number

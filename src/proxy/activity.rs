@@ -11,7 +11,6 @@ pub(super) struct Activity(Mutex<Doing>);
 struct Doing {
     /// Requests in work.
     requests: usize,
-    /// Whether there has been one.
     spoken: bool,
     /// When it opened, or when the last piece of an answer left.
     since: Instant,

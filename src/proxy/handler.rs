@@ -107,7 +107,6 @@ impl Memory {
 /// Who sends the requests of one connection.
 #[derive(Debug)]
 pub(super) struct Visitor {
-    /// From where.
     pub(super) from: IpAddr,
     /// The place of the connection; its turns are for what costs time before anything is proved.
     pub(super) place: Place<Party>,

@@ -121,13 +121,11 @@ impl<const MOST: u32> TryFrom<u32> for UpTo<MOST> {
 /// Why a configuration file is refused.
 #[derive(Debug, Error)]
 pub(crate) enum ConfigError {
-    /// The file cannot be read.
     #[error("cannot read the configuration file {}", path.display())]
     Read {
         path: PathBuf,
         source: std::io::Error,
     },
-    /// A key that no such role has.
     #[error("unknown key `{key}` in {}", path.display())]
     UnknownKey {
         path: PathBuf,
@@ -141,7 +139,6 @@ pub(crate) enum ConfigError {
 }
 
 impl ConfigError {
-    /// What a person can do about it.
     pub(crate) fn remedy(&self) -> String {
         match self {
             Self::Read { .. } => {
@@ -241,24 +238,9 @@ impl<'de> Deserializer<'de> for FieldNames<'_> {
 fn nearest<'a>(typed: &str, known: &[&'a str]) -> Option<&'a str> {
     let near = known
         .iter()
-        .map(|name| (edit_distance(typed, name), *name))
+        .map(|name| (strsim::levenshtein(typed, name), *name))
         .min()?;
     (near.0 <= typed.len().max(near.1.len()) / 2).then_some(near.1)
-}
-
-/// Levenshtein's distance over bytes; configuration keys are ASCII.
-fn edit_distance(left: &str, right: &str) -> usize {
-    let mut row: Vec<usize> = (0..=right.len()).collect();
-    for (i, a) in left.bytes().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = i + 1;
-        for (j, b) in right.bytes().enumerate() {
-            let substituted = diagonal + usize::from(a != b);
-            diagonal = row[j + 1];
-            row[j + 1] = substituted.min(diagonal + 1).min(row[j] + 1);
-        }
-    }
-    row[right.len()]
 }
 
 #[cfg(test)]

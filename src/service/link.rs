@@ -58,7 +58,6 @@ pub(crate) struct PublicKeyRow {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct SeenReport {
-    /// Its number.
     pub(crate) number: u64,
 }
 

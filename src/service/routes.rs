@@ -97,7 +97,6 @@ impl Call {
         }
     }
 
-    /// The path.
     pub(crate) fn path(self) -> &'static str {
         match self {
             Self::ClientShare => CLIENT_SHARES_PATH,
@@ -109,7 +108,6 @@ impl Call {
         }
     }
 
-    /// The method.
     pub(crate) fn method(self) -> Method {
         match self {
             Self::Revocations | Self::Authority => Method::GET,

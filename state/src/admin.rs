@@ -19,7 +19,6 @@ use crate::error::StateError;
 #[serde(deny_unknown_fields)]
 pub struct AdminNote {
     v: Version1,
-    /// The authority.
     pub authority: AuthorityId,
     /// The number of the admin set that holds the SO PIN of this token; 0 while it is about to be given
     /// to the first.

@@ -9,7 +9,6 @@ use serde::{Deserialize, Serialize};
 #[serde(deny_unknown_fields)]
 pub struct AnchorObject {
     v: Version1,
-    /// The authority.
     pub authority: AuthorityId,
     /// The manifest in force when it was written.
     pub manifest: ManifestHash,
@@ -91,31 +90,20 @@ pub enum AnchorCheck {
 /// The token's object does not fit the disk.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum AnchorError {
-    /// Not an anchor.
     #[error("the anchor object on the token cannot be read: {0}")]
     Unreadable(String),
-    /// Another D-TA.
     #[error("the token belongs to authority {token}, the state directory to {disk}")]
     OtherAuthority {
-        /// The authority on the token.
         token: AuthorityId,
-        /// The authority on the disk.
         disk: AuthorityId,
     },
-    /// The disk is older than the token.
     #[error(
         "the state directory is at epoch {disk} and does not know the manifest that the token holds, of epoch {token}: an older copy was put back"
     )]
-    RolledBack {
-        /// The epoch on the token.
-        token: Epoch,
-        /// The epoch on the disk.
-        disk: Epoch,
-    },
+    RolledBack { token: Epoch, disk: Epoch },
 }
 
 impl AnchorError {
-    /// What the operator can do about it.
     pub fn remedy(&self) -> Option<&'static str> {
         Some(match self {
             Self::Unreadable(_) | Self::OtherAuthority { .. } => {

@@ -35,7 +35,6 @@ pub struct Change<T> {
     pub roots: Roots,
     /// The registry after it.
     pub registry: Registry,
-    /// What was made.
     pub made: T,
 }
 
@@ -50,7 +49,6 @@ pub struct NewCustomer {
     pub suite: Suite,
     /// The first signing keys; may be none.
     pub signing_keys: Vec<NewSigningKey>,
-    /// The time now.
     pub now: Timestamp,
 }
 
@@ -59,7 +57,6 @@ pub struct NewCustomer {
 pub struct NewSigningKey {
     /// Its id, never used before by any customer.
     pub keyid: KeyId,
-    /// Its algorithm.
     pub algorithm: KeyAlgorithm,
     /// Its public bytes, see [`KeyAlgorithm::check`].
     pub public_key: Vec<u8>,
@@ -74,7 +71,6 @@ pub struct NewSigningKey {
 /// A master key that was made, with its secret, for the authority to keep.
 #[derive(Debug)]
 pub struct NewMasterKey {
-    /// The secret.
     pub secret: MasterSecret,
     /// What the registry says of it.
     pub key: MasterKey,

@@ -17,7 +17,6 @@ use crate::seal::{MasterHeader, SealedSecret};
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Customer {
-    /// The name.
     pub id: CustomerId,
     /// Whether it is served.
     pub status: CustomerStatus,
@@ -57,11 +56,8 @@ impl fmt::Display for CustomerStatus {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SigningKey {
-    /// Its id.
     pub keyid: KeyId,
-    /// Whose it is.
     pub customer: CustomerId,
-    /// Its algorithm.
     pub algorithm: KeyAlgorithm,
     /// Its public bytes, see [`KeyAlgorithm::check`]; hex in JSON.
     #[serde(with = "hex::serde")]
@@ -105,7 +101,6 @@ pub enum KeyValidity {
     NotYet,
     /// Its time is over.
     Expired,
-    /// It was revoked.
     Revoked,
 }
 
@@ -166,7 +161,6 @@ impl FromStr for KeyAlgorithm {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("these bytes are no {algorithm} public key")]
 pub struct PublicKeyError {
-    /// The algorithm they were given for.
     pub algorithm: KeyAlgorithm,
 }
 
@@ -230,7 +224,6 @@ impl FromStr for Role {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct MasterKey {
-    /// Whose it is.
     pub customer: CustomerId,
     /// Which of the customer's.
     pub version: KeyVersion,
@@ -247,7 +240,6 @@ pub struct MasterKey {
     pub state: KeyState,
     /// When it was made.
     pub created: Timestamp,
-    /// When it was retired.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retired_at: Option<Timestamp>,
     /// The secret; wiped when it is retired.

@@ -15,70 +15,34 @@ use crate::seal::SealError;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StateError {
-    /// Another process has the directory.
     #[error("the state directory {path} is in use{}", by(*pid), path = path.display())]
     InUse {
-        /// The directory.
         path: PathBuf,
         /// The process that wrote its id into the lock file.
         pid: Option<u32>,
     },
-    /// There is no D-TA here yet.
     #[error("there is no state.db in {path}", path = path.display())]
-    Missing {
-        /// The directory.
-        path: PathBuf,
-    },
-    /// There is a D-TA here already.
+    Missing { path: PathBuf },
     #[error("{path} already holds a state.db, and nothing is overwritten", path = path.display())]
-    Exists {
-        /// The directory.
-        path: PathBuf,
-    },
-    /// Others may enter the directory.
+    Exists { path: PathBuf },
     #[error("{path} is open to other users (mode {mode:o})", path = path.display())]
-    NotPrivate {
-        /// The directory or file.
-        path: PathBuf,
-        /// Its permission bits.
-        mode: u32,
-    },
-    /// Written by a newer program.
+    NotPrivate { path: PathBuf, mode: u32 },
     #[error("state.db has schema version {found}, this program knows version {known}")]
-    NewerSchema {
-        /// The version found.
-        found: i64,
-        /// The version known.
-        known: i64,
-    },
+    NewerSchema { found: i64, known: i64 },
     /// Not the database of a state directory, or one with additions.
     #[error("state.db is not as this program made it: {detail}")]
-    NotState {
-        /// What is different.
-        detail: String,
-    },
-    /// A file could not be made, read or written.
+    NotState { detail: String },
     #[error("cannot {doing} {path}", path = path.display())]
     Io {
-        /// What was being done.
         doing: &'static str,
-        /// The file or directory.
         path: PathBuf,
-        /// What the system said.
         source: io::Error,
     },
-    /// The disk is full.
     #[error("the disk is full: {doing} in state.db did not happen")]
-    DiskFull {
-        /// What was being done.
-        doing: &'static str,
-    },
-    /// SQLite failed.
+    DiskFull { doing: &'static str },
     #[error("state.db failed while {doing}")]
     Database {
-        /// What was being done.
         doing: &'static str,
-        /// What SQLite said.
         source: rusqlite::Error,
     },
     /// A commit failed, and what it wrote may or may not be on the disk.
@@ -89,13 +53,8 @@ pub enum StateError {
         /// What failed after it.
         reason: String,
     },
-    /// The content is damaged or makes no sense.
     #[error("state.db is damaged: {detail}")]
-    Corrupt {
-        /// Where.
-        detail: String,
-    },
-    /// The manifest chain does not verify.
+    Corrupt { detail: String },
     #[error("the manifest chain in state.db does not verify")]
     Chain(#[from] ChainError),
     /// The successor of a backup's manifest was not signed by its domain set, or has another.
@@ -106,31 +65,16 @@ pub enum StateError {
     /// A record of an admin set does not follow from those before.
     #[error(transparent)]
     AdminChain(#[from] AdminChainError),
-    /// The token does not fit the disk.
     #[error(transparent)]
     Anchor(#[from] AnchorError),
-    /// A protected row was added or changed by hand.
     #[error("row {key} of table {table} in state.db was added or changed by hand")]
-    TamperedRow {
-        /// The table.
-        table: &'static str,
-        /// The row's key.
-        key: String,
-    },
-    /// A protected table was changed by hand.
+    TamperedRow { table: &'static str, key: String },
     #[error("table {table} in state.db was changed by hand: {detail}")]
-    TamperedTable {
-        /// The table.
-        table: &'static str,
-        /// In which way.
-        detail: String,
-    },
-    /// An older copy of the database.
+    TamperedTable { table: &'static str, detail: String },
     #[error(
         "state.db is at generation {disk} and the audit log has seen generation {log}: an older copy was put back"
     )]
     OlderThanLog {
-        /// The generation of the database.
         disk: u64,
         /// The last generation in the log.
         log: u64,
@@ -141,25 +85,20 @@ pub enum StateError {
          from before a restore was put back, or it was changed by hand"
     )]
     OtherThanLog {
-        /// The generation of the database.
         disk: u64,
         /// The last generation in the log.
         log: u64,
     },
-    /// The audit log lacks changes.
     #[error(
         "state.db is at generation {disk} and the audit log has seen only generation {log}: entries are missing from the log"
     )]
     LogIsBehind {
-        /// The generation of the database.
         disk: u64,
         /// The last generation in the log.
         log: u64,
     },
-    /// The sealing key is of another D-TA or epoch.
     #[error("the sealing key is not the one of this directory's current epoch")]
     OtherSealingKey,
-    /// Something sealed does not open.
     #[error(transparent)]
     Seal(#[from] SealError),
 }
@@ -250,92 +189,37 @@ impl StateError {
 /// Why a change was not made. Nothing was written.
 #[derive(Debug, thiserror::Error)]
 pub enum ChangeError {
-    /// No such customer.
     #[error("there is no customer {id}")]
-    UnknownCustomer {
-        /// The name.
-        id: CustomerId,
-    },
-    /// The name is taken.
+    UnknownCustomer { id: CustomerId },
     #[error("there already is a customer {id}")]
-    CustomerExists {
-        /// The name.
-        id: CustomerId,
-    },
-    /// Nothing to change.
+    CustomerExists { id: CustomerId },
     #[error("customer {id} is {status} already")]
     StatusAlready {
-        /// The name.
         id: CustomerId,
-        /// The status.
         status: CustomerStatus,
     },
-    /// No such key.
     #[error("there is no signing key {keyid}")]
-    UnknownKey {
-        /// The key's id.
-        keyid: KeyId,
-    },
-    /// The key is registered, for this customer or another.
+    UnknownKey { keyid: KeyId },
     #[error("signing key {keyid} is registered already, for customer {customer}")]
-    KeyExists {
-        /// The key's id.
-        keyid: KeyId,
-        /// Whose it is.
-        customer: CustomerId,
-    },
-    /// Revoked before.
+    KeyExists { keyid: KeyId, customer: CustomerId },
     #[error("signing key {keyid} was revoked before")]
-    AlreadyRevoked {
-        /// The key's id.
-        keyid: KeyId,
-    },
-    /// A key that may do nothing.
+    AlreadyRevoked { keyid: KeyId },
     #[error("signing key {keyid} has no role")]
-    NoRole {
-        /// The key's id.
-        keyid: KeyId,
-    },
-    /// A key that is never valid.
+    NoRole { keyid: KeyId },
     #[error("signing key {keyid} ends before it begins")]
-    NeverValid {
-        /// The key's id.
-        keyid: KeyId,
-    },
-    /// No such master key.
+    NeverValid { keyid: KeyId },
     #[error("customer {id} has no master key {version}")]
-    UnknownMasterKey {
-        /// The customer.
-        id: CustomerId,
-        /// The version.
-        version: KeyVersion,
-    },
+    UnknownMasterKey { id: CustomerId, version: KeyVersion },
     /// Retired before.
     #[error("master key {version} of customer {id} is retired already")]
-    AlreadyRetired {
-        /// The customer.
-        id: CustomerId,
-        /// The version.
-        version: KeyVersion,
-    },
-    /// The customer would be left without a key.
+    AlreadyRetired { id: CustomerId, version: KeyVersion },
     #[error("master key {version} is the only one of customer {id} that is served")]
-    LastKey {
-        /// The customer.
-        id: CustomerId,
-        /// The version.
-        version: KeyVersion,
-    },
-    /// There are no more version numbers.
+    LastKey { id: CustomerId, version: KeyVersion },
     #[error("customer {id} has had as many master keys as there are numbers")]
-    NoMoreVersions {
-        /// The customer.
-        id: CustomerId,
-    },
+    NoMoreVersions { id: CustomerId },
     /// Public bytes of a wrong shape.
     #[error(transparent)]
     PublicKey(#[from] PublicKeyError),
-    /// More revocations than a backup holds.
     #[error(
         "there are {} revocations, and no more are kept",
         crate::Revocations::MOST
@@ -343,19 +227,9 @@ pub enum ChangeError {
     TooManyRevocations,
     /// More revocations than one customer may have, so that others have room.
     #[error("customer {id} has {held} revocations, and may have no more as things are")]
-    TooManyOfCustomer {
-        /// The customer.
-        id: CustomerId,
-        /// How many it has.
-        held: usize,
-    },
-    /// The policy does not list the suite.
+    TooManyOfCustomer { id: CustomerId, held: usize },
     #[error("the policy does not allow suite {suite}")]
-    SuiteNotAllowed {
-        /// The suite.
-        suite: Suite,
-    },
-    /// The state directory.
+    SuiteNotAllowed { suite: Suite },
     #[error(transparent)]
     State(#[from] StateError),
 }

@@ -30,7 +30,6 @@ impl KHsm {
         Ok(Self(bytes))
     }
 
-    /// From its 32 bytes.
     pub fn from_bytes(bytes: Zeroizing<[u8; 32]>) -> Self {
         Self(bytes)
     }
@@ -61,7 +60,6 @@ impl fmt::Debug for KHsm {
 pub struct Wrap {
     /// The key, by token and label, as in the manifest.
     pub key: HsmKey,
-    /// The ciphertext.
     pub sealed: Sealed,
 }
 
@@ -114,7 +112,6 @@ pub fn open_k_hsm(
 /// `k_hsm` cannot be had.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum OpenKHsmError {
-    /// The HSM refuses or is away.
     #[error(transparent)]
     Hsm(#[from] HsmError),
     /// The wrap opened to something else than the manifest says.
@@ -123,7 +120,6 @@ pub enum OpenKHsmError {
 }
 
 impl OpenKHsmError {
-    /// What the operator can do about it.
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
             Self::Hsm(error) => error.remedy(),

@@ -35,7 +35,6 @@ impl LockedKey {
         Ok(key)
     }
 
-    /// The key.
     pub(crate) fn bytes(&self) -> &[u8; 32] {
         self.memory[self.offset..]
             .first_chunk()
@@ -55,7 +54,6 @@ impl Drop for LockedKey {
 pub struct LockMemoryError(String);
 
 impl LockMemoryError {
-    /// What the operator can do about it.
     pub fn remedy(&self) -> &'static str {
         "raise the limit of locked memory (LimitMEMLOCK=1M in the systemd unit, ulimit -l in a shell)"
     }

@@ -64,7 +64,6 @@ impl Macs {
         Self(key.registry_mac_key())
     }
 
-    /// A row with its MAC.
     pub(crate) fn row(&self, table: Table, key: &str, body: String) -> Row {
         let fields = [table.name().as_bytes(), key.as_bytes(), body.as_bytes()];
         let mac = self.over("dta registry row v1", fields);
@@ -83,7 +82,6 @@ impl Macs {
         Ok((stored.generation, self.check(&stored)?))
     }
 
-    /// The set hash of a table.
     pub(crate) fn set_hash(&self, table: Table, rows: &Rows) -> SetHash {
         let mut hash = SetHash::default();
         for (key, row) in rows.table(table) {
@@ -128,7 +126,6 @@ impl Macs {
         self.over("dta registry session v1", fields)
     }
 
-    /// Whether this is that MAC.
     pub(crate) fn is_session(&self, session: &[u8; 16], root: &[u8; 32], mac: &[u8; 32]) -> bool {
         same(&self.session(session, root), mac)
     }

@@ -61,7 +61,6 @@ impl Rows {
         self.tables.entry(table).or_default().insert(key, row);
     }
 
-    /// How many rows a table has.
     pub(crate) fn count(&self, table: Table) -> i64 {
         match self.unread(table) {
             Some((count, _)) => count,

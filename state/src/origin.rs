@@ -19,9 +19,7 @@ pub type SessionId = [u8; 16];
 /// The registry's root before and after a change, for the change's audit entry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Roots {
-    /// Before it.
     pub before: [u8; 32],
-    /// After it.
     pub after: [u8; 32],
 }
 

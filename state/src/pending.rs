@@ -12,7 +12,6 @@ use crate::anchor::AnchorError;
 #[serde(deny_unknown_fields)]
 pub struct PendingObject {
     v: Version1,
-    /// The authority.
     pub authority: AuthorityId,
     /// The label of the seal key that is being made; absent when none is.
     #[serde(default, skip_serializing_if = "Option::is_none")]

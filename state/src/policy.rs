@@ -147,16 +147,12 @@ fn listed<'de, D: Deserializer<'de>, T: Deserialize<'de> + Ord>(
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Operation {
-    /// A client share.
     ClientShare,
-    /// A server share.
     ServerShare,
-    /// Time permits.
     TimePermit,
 }
 
 impl Operation {
-    /// All of them.
     pub const ALL: [Self; 3] = [Self::ClientShare, Self::ServerShare, Self::TimePermit];
 
     /// As in policies and in the log: `client-share`, `server-share`, `time-permit`.
@@ -229,53 +225,29 @@ impl From<PermitWindow> for u32 {
 pub enum PolicyError {
     /// Days outside 1..=31.
     #[error("a permit window has 1 to 31 days, not {days}")]
-    PermitWindow {
-        /// As asked.
-        days: u32,
-    },
+    PermitWindow { days: u32 },
     /// Permits outside 1..=31,000.
     #[error("a batch has 1 to {} permits, not {permits}", Policy::MOST_PERMITS)]
-    Batch {
-        /// As asked.
-        permits: u32,
-    },
+    Batch { permits: u32 },
     /// A rate outside 1..=10,000,000.
     #[error("{name} is 1 to {}, not {value}", Rate::MOST)]
     Rate {
         /// `per_minute` or `burst`.
         name: &'static str,
-        /// As asked.
         value: u32,
     },
-    /// Not an address with a prefix.
     #[error("{text:?} is no range of addresses such as 192.0.2.0/24 or 2001:db8::/32")]
-    IpRange {
-        /// As given.
-        text: String,
-    },
+    IpRange { text: String },
     /// An address within a range in place of the range.
     #[error("{text} has bits set after its prefix; the range is {range}")]
-    HostBits {
-        /// As given.
-        text: String,
-        /// The range it lies in.
-        range: String,
-    },
-    /// Not an origin that a browser would send.
+    HostBits { text: String, range: String },
     #[error("{text:?} is no web origin such as https://app.example, lower case and without a path")]
-    Origin {
-        /// As given.
-        text: String,
-    },
-    /// A list that is too long.
+    Origin { text: String },
     #[error(
         "a list in a policy has at most {} elements, not {length}",
         Policy::MOST_LISTED
     )]
-    TooMany {
-        /// How many.
-        length: usize,
-    },
+    TooMany { length: usize },
 }
 
 /// Suites as the list of their names, each once and in the order of [`Suite::ALL`]; `mpin` knows no

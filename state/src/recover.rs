@@ -82,7 +82,6 @@ impl Backup {
 /// What a recovered D-TA goes on with.
 #[derive(Debug)]
 pub struct Recovery<'a> {
-    /// The backup.
     pub backup: &'a Backup,
     /// The same, opened with the domain key.
     pub opened: &'a OpenedBackup,

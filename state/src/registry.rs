@@ -33,7 +33,6 @@ impl Registry {
         self.customers.values()
     }
 
-    /// A customer.
     pub fn customer(&self, id: &CustomerId) -> Option<&Customer> {
         self.customers.get(id)
     }
@@ -70,7 +69,6 @@ impl Registry {
         self.master_keys.values()
     }
 
-    /// A master key.
     pub fn master_key(&self, customer: &CustomerId, version: KeyVersion) -> Option<&MasterKey> {
         self.master_keys.get(&(customer.clone(), version))
     }

@@ -100,12 +100,10 @@ impl Revocations {
         self.customers.get(customer)?.points.get(point).copied()
     }
 
-    /// The revocation of an identity.
     pub fn get(&self, customer: &CustomerId, identity: &[u8; 32]) -> Option<&Revocation> {
         self.customers.get(customer)?.identities.get(identity)
     }
 
-    /// How many a customer has.
     pub fn count_of(&self, customer: &CustomerId) -> usize {
         let of = self.customers.get(customer);
         of.map_or(0, |of| of.identities.len())

@@ -36,11 +36,9 @@ const TAG_BYTES: usize = 16;
 /// Which D-TA, split and epoch a key belongs to. Enters every derivation and every AAD.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 pub struct SealContext {
-    /// The authority.
     pub authority: AuthorityId,
     /// The split of the unlock secret.
     pub set_id: SetId,
-    /// Its epoch.
     pub epoch: Epoch,
 }
 
@@ -212,7 +210,6 @@ impl SealingKey {
         )
     }
 
-    /// Of a key that there is one of.
     fn key_aad(&self, first_line: &str, escrow: Option<&EscrowedSecret>) -> Vec<u8> {
         #[derive(Serialize)]
         struct Whole<'a> {
@@ -297,46 +294,25 @@ impl SealedKey {
 /// Something did not seal or open.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum SealError {
-    /// Key, ciphertext or header differ from what was sealed.
     #[error("{what} does not open: it was changed, or sealed under another key or epoch")]
-    DoesNotOpen {
-        /// What it is.
-        what: String,
-    },
+    DoesNotOpen { what: String },
     /// It opened to another secret than its commitment says.
     #[error("{what} opens to a secret that is not under its commitment")]
-    OtherCommitment {
-        /// What it is.
-        what: String,
-    },
-    /// It is not there any more.
+    OtherCommitment { what: String },
     #[error("{what} is retired, and its secret is wiped")]
-    Wiped {
-        /// What it is.
-        what: String,
-    },
-    /// There is no escrow.
+    Wiped { what: String },
     #[error("{what} is not escrowed to a domain set")]
-    NoEscrow {
-        /// What it is.
-        what: String,
-    },
+    NoEscrow { what: String },
     /// Key, ciphertext or header of an escrow differ from what was sealed.
     #[error("the escrow of {what} does not open: it was changed, or is to another domain set")]
-    EscrowDoesNotOpen {
-        /// What it is.
-        what: String,
-    },
-    /// Nothing can be sealed to it.
+    EscrowDoesNotOpen { what: String },
     #[error("the public key of the domain set is none that anything can be sealed to")]
     DomainKey,
-    /// The system gave no random bytes.
     #[error("the system gave no random bytes")]
     Random,
 }
 
 impl SealError {
-    /// What the operator can do about it.
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
             Self::DoesNotOpen { .. } | Self::OtherCommitment { .. } => Some(

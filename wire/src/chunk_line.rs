@@ -163,7 +163,6 @@ pub enum ChunkError {
         /// The `keyid` that the line names.
         found: String,
     },
-    /// Forged, altered, moved, or made for another request.
     #[error("the chunk's signature does not fit: it was altered, moved or answers another request")]
     BadSignature,
 }

@@ -83,19 +83,15 @@ fn from_jwk(text: &str) -> Result<VerifyingKey, ImportError> {
 /// A file that holds no public key of ours.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ImportError {
-    /// Longer than any key.
     #[error("it has {0} bytes; a public key has at most {LONGEST_KEY}")]
     TooLong(usize),
-    /// A private key.
     #[error("it holds a private key; only the public half belongs here")]
     Private,
-    /// Another JWK.
     #[error("the JWK {0}")]
     Jwk(String),
     /// None of the forms.
     #[error("it is neither PEM nor a JWK, nor 32 or 65 raw bytes or their hex digits")]
     Unknown,
-    /// A form of ours, and no key in it.
     #[error(transparent)]
     Key(#[from] KeyError),
 }

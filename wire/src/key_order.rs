@@ -44,7 +44,6 @@ const CLOCKS_DIFFER: u64 = 300;
 /// What is to be registered, where and for whom.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyOrder {
-    /// The D-TA.
     pub authority: AuthorityIdHex,
     /// Whose key it will be: 1 to 64 of `a-z 0-9 -`, not beginning with a hyphen.
     pub customer: String,
@@ -65,9 +64,7 @@ pub struct KeyOrder {
 /// An order with the signature of one of the customer's keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SignedKeyOrder {
-    /// What was signed.
     pub order: KeyOrder,
-    /// The key that signed.
     pub keyid: String,
     signature: [u8; SIGNATURE_LEN],
 }
@@ -256,16 +253,12 @@ fn time(text: &str, name: &'static str) -> Result<u64, KeyOrderError> {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum KeyOrderError {
-    /// Longer than any.
     #[error("it has {0} bytes; a key order has at most {LONGEST_KEY_ORDER}")]
     TooLong(usize),
-    /// Something else.
     #[error("it is no key order: the first line is not {HEADER:?}")]
     Header,
-    /// One line.
     #[error("the line {0:?} of the key order is missing, or holds something else")]
     Line(&'static str),
-    /// The new key.
     #[error("the line \"key\" of the key order holds no public key: {0}")]
     Key(#[from] KeyError),
     /// Every value can be read, and it is written otherwise than `dta` writes it.
@@ -274,10 +267,8 @@ pub enum KeyOrderError {
     /// `expires` is before `created`, or too long after.
     #[error("the key order is not for between 1 second and 7 days")]
     Life,
-    /// Too late.
     #[error("the key order has expired")]
     Expired,
-    /// By a clock that is ahead.
     #[error("the key order was made in the future, by the clock of this machine")]
     Early,
 }

@@ -39,7 +39,6 @@ impl<'a> Stage<'a> {
         self.done(step.name(), step.line());
     }
 
-    /// A step is done.
     pub(super) fn done(&mut self, step: &str, detail: String) {
         self.number += 1;
         let record = StepRecord {

@@ -13,7 +13,6 @@ use crate::transcript::StepRecord;
 
 /// The people around the machine.
 pub trait AdminDesk {
-    /// The time now.
     fn now(&self) -> Timestamp;
 
     /// A step of `total` is done.

@@ -19,10 +19,8 @@ use crate::sharefile::ShareFileError;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum AdminError {
-    /// The manifest has no admin set.
     #[error("this D-TA has no admin set: nobody split the SO PIN of its HSM")]
     NoAdminSet,
-    /// A change was interrupted, or the disk is an older copy.
     #[error(
         "which SO PIN HSM {hsm} has is not settled: a change of the admin set was interrupted, or state.db is an older copy"
     )]
@@ -30,7 +28,6 @@ pub enum AdminError {
         /// Its serial number.
         hsm: String,
     },
-    /// An HSM of the manifest was not given.
     #[error(
         "HSM {hsm} of this D-TA is not among those given; it would keep the SO PIN of the set that is replaced"
     )]
@@ -44,11 +41,8 @@ pub enum AdminError {
          open both alone; nobody may"
     )]
     OpenBoth {
-        /// How many are in both.
         overlap: usize,
-        /// M of the unlock set in force.
         m_unlock: u8,
-        /// M of the planned set.
         m_admin: u8,
     },
     /// The planned unlock holders could be security officer as well.
@@ -57,82 +51,42 @@ pub enum AdminError {
          M = {m_admin} there they open both alone; nobody may"
     )]
     OpenBothAfterwards {
-        /// How many are in both.
         overlap: usize,
-        /// The admin set's number.
         number: u32,
-        /// M of the planned set.
         m_unlock: u8,
-        /// M of the admin set.
         m_admin: u8,
     },
-    /// Somebody would hold shares of two sets.
     #[error(transparent)]
     HoldsTwo(#[from] HoldsTwo),
-    /// The plan does not say who gets the next set.
     #[error("the plan has no [admin] table, so it does not say who gets the next admin set")]
     NoAdminTable,
-    /// The plan is of another D-TA.
     #[error("the plan is of another D-TA, {0}")]
     OtherAuthority(Name),
-    /// The plan is for another moment of it.
     #[error("the plan does not follow the admin set in force, {0}")]
     OtherMoment(SetId),
-    /// The plan asks for approvals that are not there.
     #[error(transparent)]
     NotApproved(#[from] NotApproved),
-    /// Somebody in force would approve as well.
     #[error("{0} is an approver of this plan and a holder in force")]
     HolderApproves(String),
     /// A holder of the admin set would approve as well.
     #[error("{0} is an approver of this plan and a holder of the admin set in force")]
     OfficerApproves(String),
-    /// A PIN for a share that is not dealt.
     #[error(
         "there is a PIN for copy {copy} of a share for {holder}, and no such copy is to be made"
     )]
-    StrayPin {
-        /// Whose share.
-        holder: Name,
-        /// Which copy of it.
-        copy: u8,
-    },
-    /// There is no set of this number.
+    StrayPin { holder: Name, copy: u8 },
     #[error("there is no admin set of number {number}")]
-    NoSuchSet {
-        /// The number.
-        number: u32,
-    },
-    /// Fewer than M shares came.
+    NoSuchSet { number: u32 },
     #[error("{have} of the {need} shares of admin set {number} are there; no HSM has seen a PIN")]
-    TooFewShares {
-        /// The set's number.
-        number: u32,
-        /// How many are there.
-        have: u8,
-        /// M.
-        need: u8,
-    },
+    TooFewShares { number: u32, have: u8, need: u8 },
     /// The same of the set before, whose PIN the HSM still has.
     #[error(
         "{have} of the {need} shares of admin set {number} are there, whose SO PIN is to be replaced; nothing was changed"
     )]
-    TooFewBefore {
-        /// The set's number.
-        number: u32,
-        /// How many are there.
-        have: u8,
-        /// M.
-        need: u8,
-    },
+    TooFewBefore { number: u32, have: u8, need: u8 },
     /// Fewer than M holders of the new set are here.
     #[error("{have} holders of the new admin set opened their shares, {need} have to")]
-    TooFewPresent {
-        /// How many did.
-        have: u8,
-        /// M of the new set.
-        need: u8,
-    },
+    TooFewPresent { have: u8, need: u8 },
     /// The PIN from before the first set is needed.
     #[error(
         "the first admin set was never put in force, and the SO PIN from before it is not given"
@@ -144,11 +98,9 @@ pub enum AdminError {
          nothing on it was changed"
     )]
     NotRenewed {
-        /// The number of the set in force.
         number: u32,
         /// The serial numbers of the HSMs, joined by commas.
         hsms: String,
-        /// Why not.
         #[source]
         source: Box<AdminError>,
     },
@@ -157,7 +109,6 @@ pub enum AdminError {
         "the new admin set is dealt and its record is kept, but the change of the SO PIN was interrupted"
     )]
     Interrupted {
-        /// By what.
         #[source]
         source: Box<AdminError>,
     },
@@ -166,74 +117,49 @@ pub enum AdminError {
         "the new admin set is dealt, but whether its record was kept is not known; no HSM was changed"
     )]
     RecordUnsure {
-        /// What failed.
         #[source]
         source: Box<StateError>,
     },
-    /// A share was written and does not open again.
     #[error("share {index} was written, but what was read back does not open")]
     ReadBack {
-        /// Which share.
         index: ShareIndex,
-        /// What is wrong with it.
         #[source]
         source: Box<ShareFileError>,
     },
-    /// A share was written and is another one now.
     #[error("share {index} was read back and is not the share that was written")]
-    NotWhatWasDealt {
-        /// Which share.
-        index: ShareIndex,
-    },
+    NotWhatWasDealt { index: ShareIndex },
     /// A holder of the set in force cannot get another share.
     #[error("no new share can be addressed to {holder}: {what}")]
-    Roster {
-        /// Whose.
-        holder: Name,
-        /// What is wrong.
-        what: String,
-    },
+    Roster { holder: Name, what: String },
     /// A serial number that no record can hold.
     #[error("the serial number of the HSM cannot stand in a record")]
     Serial {
-        /// Why not.
         #[source]
         source: NameError,
     },
     /// 2^32 - 1 sets.
     #[error("there can be no further admin set")]
     LastSet,
-    /// The planned set does not hold together.
     #[error("the planned set cannot be described")]
     Set(#[from] SetError),
-    /// The shares do not combine.
     #[error(transparent)]
     Combine(#[from] CombineError),
-    /// The record does not follow.
     #[error(transparent)]
     Chain(#[from] AdminChainError),
-    /// A key that cannot sign.
     #[error("the record cannot be signed")]
     NotAHolder(#[from] NotAHolder),
-    /// The HSM.
     #[error(transparent)]
     Hsm(#[from] HsmError),
-    /// The state directory.
     #[error(transparent)]
     State(#[from] StateError),
-    /// The audit log.
     #[error("it cannot be logged")]
     Log(#[from] AppendError),
-    /// A holder.
     #[error(transparent)]
     Desk(#[from] DeskError),
-    /// A holder's share.
     #[error(transparent)]
     Ask(#[from] AskError),
-    /// A share file.
     #[error("a share cannot be written")]
     Share(#[from] ShareFileError),
-    /// A file.
     #[error(transparent)]
     File(#[from] FileError),
 }

@@ -12,7 +12,6 @@ use crate::reshare::holder_who_approves;
 /// A plan whose `[admin]` says who gets the next set, and the approvals of it.
 #[derive(Clone, Copy, Debug)]
 pub struct PlannedSet<'a> {
-    /// The plan.
     pub plan: &'a Plan,
     /// As many approvals as it asks for.
     pub approved: &'a Approved,

@@ -57,7 +57,6 @@ pub struct Order<'a> {
     pub hsms: &'a mut [AdminHsm],
     /// The serial numbers of HSMs that keep the set they have.
     pub left_behind: &'a [String],
-    /// What for.
     pub action: AdminUse,
     /// Who gets the next set, where a plan says so; without one it goes to the holders of the set in force, M of N as before.
     pub planned: Option<PlannedSet<'a>>,
@@ -74,7 +73,6 @@ pub struct Order<'a> {
 pub struct AdminReport {
     /// The set in force.
     pub set_id: SetId,
-    /// Its number.
     pub number: u32,
     /// The holders whose new shares wait to be confirmed.
     pub waived: Vec<Name>,

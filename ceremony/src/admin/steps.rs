@@ -13,7 +13,6 @@ use crate::script::BLANK;
 pub enum AdminStep<'a> {
     /// Which set holds the SO PIN, and whom the next one is for.
     Standing {
-        /// The set in force.
         set: SetInForce,
         /// The names of the next set's holders, in words.
         next: &'a dyn Display,
@@ -21,15 +20,9 @@ pub enum AdminStep<'a> {
         threshold: Threshold,
     },
     /// The approvers' signatures on the plan of the next set were checked.
-    Approvals {
-        /// Whose.
-        names: &'a dyn Display,
-        /// How many are needed.
-        needed: u8,
-    },
+    Approvals { names: &'a dyn Display, needed: u8 },
     /// M holders gave their shares, and the log says so.
     Shares {
-        /// Their names.
         names: &'a dyn Display,
         /// Of which set.
         number: &'a dyn Display,
@@ -45,32 +38,23 @@ pub enum AdminStep<'a> {
     Deal {
         /// M of N.
         threshold: Threshold,
-        /// The set.
         id: &'a dyn Display,
-        /// Its number.
         number: &'a dyn Display,
     },
     /// A holder has confirmed the new share.
     Share {
-        /// Which.
         index: ShareIndex,
-        /// Of how many.
         n: u8,
-        /// Whose.
         name: &'a dyn Display,
     },
     /// A share is written for a holder who is not here.
     Waived {
-        /// Which.
         index: ShareIndex,
-        /// Of how many.
         n: u8,
-        /// Whose.
         name: &'a dyn Display,
     },
     /// The record of the next set is kept.
     Record {
-        /// Its number.
         number: &'a dyn Display,
         /// Who signed.
         names: &'a dyn Display,
@@ -84,7 +68,6 @@ pub enum AdminStep<'a> {
     },
     /// The next set is in force.
     Done {
-        /// It.
         set: SetInForce,
         /// Those whose shares wait to be confirmed, joined by commas; empty when there are none.
         waived: &'a str,
@@ -105,7 +88,6 @@ pub enum UserPin {
 }
 
 impl AdminStep<'_> {
-    /// Its name.
     #[must_use]
     pub fn name(&self) -> &'static str {
         match self {

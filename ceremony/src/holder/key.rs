@@ -43,35 +43,24 @@ pub struct HolderSecrets {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum HolderSecretsError {
-    /// The file itself.
     #[error("the holder key file cannot be used")]
     File(#[from] FileError),
-    /// Not an age file at all.
     #[error("{} is not a holder key file", .0.display())]
     NotAKeyFile(PathBuf),
     /// An age file sealed to somebody, such as a share.
     #[error("{} is sealed to a key, not to a passphrase: it is not a holder key file (a share, perhaps)", .0.display())]
     SealedToAKey(PathBuf),
-    /// The passphrase does not open it.
     #[error("wrong passphrase for {}", .0.display())]
     WrongPassphrase(PathBuf),
-    /// The passphrase is right and the contents are not.
     #[error("{} is damaged: {reason}", path.display())]
-    Damaged {
-        /// The file in question.
-        path: PathBuf,
-        /// What is wrong with it.
-        reason: &'static str,
-    },
+    Damaged { path: PathBuf, reason: &'static str },
     /// It demands more scrypt than any file made by this tool.
     #[error("{} asks for 2^{required} scrypt iterations; at most 2^{MOST_WORK} are done", path.display())]
     TooMuchWork {
-        /// The file in question.
         path: PathBuf,
         /// log2 of what it asks for.
         required: u8,
     },
-    /// The system's random numbers or the key generation failed.
     #[error("cannot make a key: {0}")]
     Generate(&'static str),
 }
@@ -198,7 +187,6 @@ impl HolderSecrets {
         &self.public
     }
 
-    /// The holder's name.
     #[must_use]
     pub fn name(&self) -> &HolderName {
         &self.public.name

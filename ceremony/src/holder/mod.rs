@@ -86,7 +86,6 @@ impl fmt::Debug for HolderName {
 /// The public half of a holder: the contents of `NAME.holder.pub`, its self-signature checked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HolderPublic {
-    /// The holder's name.
     pub name: HolderName,
     /// Shares for this holder are sealed to this key.
     pub recipient: ShareRecipient,
@@ -102,13 +101,10 @@ pub enum HolderPublicError {
     /// Not the JSON of such a file.
     #[error("not a .holder.pub file")]
     NotJson(#[source] serde_json::Error),
-    /// A later version than this tool knows.
     #[error("version {0} of the .holder.pub file is not known here; version 1 is")]
     Version(u64),
-    /// The name.
     #[error("the name in the .holder.pub file cannot be used")]
     Name(#[from] BadName),
-    /// The recipient.
     #[error("the recipient in the .holder.pub file cannot be used")]
     Recipient(#[from] BadRecipient),
     /// Name, recipient and key were not signed by the key.

@@ -28,10 +28,8 @@ pub struct BadRecipient(&'static str);
 /// Why nothing can be sealed to a recipient.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CannotSeal {
-    /// Its plugin is not here.
     #[error(transparent)]
     Plugin(#[from] MissingPlugin),
-    /// Its plugin failed.
     #[error("age-plugin-{name}: {source}")]
     PluginFailed {
         /// The plugin, without `age-plugin-`.
@@ -39,7 +37,6 @@ pub(crate) enum CannotSeal {
         /// What age said of it.
         source: Box<EncryptError>,
     },
-    /// age refused.
     #[error(transparent)]
     Age(#[from] EncryptError),
 }

@@ -19,7 +19,6 @@ use crate::session::{ArmourError, Armoured, SessionId};
 pub struct HsmAnswer {
     /// The version of this format.
     pub v: Version1,
-    /// The session that it answers.
     pub session: SessionId,
     /// The signature over the proposed manifest.
     pub signature: ManifestSignature,
@@ -29,10 +28,8 @@ pub struct HsmAnswer {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum HsmAnswerFault {
-    /// The armour.
     #[error(transparent)]
     Armour(#[from] ArmourError),
-    /// What is in it.
     #[error("not an answer to a change of HSMs")]
     NotJson(#[from] serde_json::Error),
 }

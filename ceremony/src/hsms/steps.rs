@@ -15,11 +15,7 @@ pub enum HsmStep<'a> {
     /// The plan was read, has no mistakes and succeeds the manifest in force.
     Plan,
     /// The approvers' signatures on the plan were checked.
-    Approvals {
-        /// Whose.
-        names: &'a dyn Display,
-    },
-    /// The HSM is there.
+    Approvals { names: &'a dyn Display },
     Token {
         /// How it describes itself.
         token: &'a TranscriptToken,
@@ -28,26 +24,18 @@ pub enum HsmStep<'a> {
     Keys {
         /// The label of the seal key.
         key: &'a dyn Display,
-        /// The node.
         node: &'a dyn Display,
     },
     /// The successor manifest was written.
     Manifest {
-        /// Its hash.
         hash: &'a dyn Display,
         /// The hash of the manifest in force.
         predecessor: &'a dyn Display,
     },
     /// A holder signed it.
-    Signature {
-        /// Who.
-        name: &'a dyn Display,
-    },
+    Signature { name: &'a dyn Display },
     /// The HSM that comes signed it with the node key that the holders have signed.
-    Proof {
-        /// The node.
-        node: &'a dyn Display,
-    },
+    Proof { node: &'a dyn Display },
     /// The HSM's half of the lock was wrapped once more.
     KHsm,
 }
@@ -68,7 +56,6 @@ impl HsmStep<'_> {
         }
     }
 
-    /// The line of it.
     #[must_use]
     pub fn line(&self, plan: &HsmPlan) -> String {
         match self {

@@ -12,16 +12,12 @@ pub enum HsmTableStep<'a> {
     /// The authority has opened what the plan says.
     Plan,
     /// A holder has signed.
-    Signature {
-        /// Who.
-        name: &'a dyn Display,
-    },
+    Signature { name: &'a dyn Display },
     /// Nobody is missing.
     Commit,
 }
 
 impl HsmTableStep<'_> {
-    /// Its name.
     #[must_use]
     pub fn name(&self) -> &'static str {
         match self {

@@ -68,13 +68,10 @@ pub type SignedHsmTranscript = Signed<HsmTranscript>;
 /// What a transcript is written from.
 #[derive(Clone, Copy, Debug)]
 pub struct HsmRecord<'a> {
-    /// The plan.
     pub plan: &'a HsmPlan,
-    /// Its approvals.
     pub approved: &'a Approved,
     /// The manifests with the one that is about to be in force.
     pub chain: &'a ManifestChain,
-    /// What it changes.
     pub change: HsmChange<'a>,
     /// How the token described itself, if it was reached.
     pub token: Option<&'a TranscriptToken>,

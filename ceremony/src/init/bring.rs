@@ -10,9 +10,7 @@ use crate::sharefile::OpenedShare;
 /// What is asked for.
 #[derive(Clone, Copy, Debug)]
 pub struct Asked<'a> {
-    /// What the set is for.
     pub kind: SetKind,
-    /// The set.
     pub set: &'a SetDescription,
     /// How many of its shares are there.
     pub have: u8,
@@ -21,9 +19,7 @@ pub struct Asked<'a> {
 /// What a holder comes with.
 #[derive(Debug)]
 pub struct Brought {
-    /// The holder's key.
     pub key: HolderSecrets,
-    /// The share that it opened.
     pub share: OpenedShare,
 }
 

@@ -77,13 +77,11 @@ pub trait Desk {
 /// One holder's place in the ceremony.
 #[derive(Clone, Copy, Debug)]
 pub struct Seat<'a> {
-    /// Of which set.
     pub set: SetKind,
     /// The share that this holder gets.
     pub index: ShareIndex,
     /// M of N.
     pub threshold: Threshold,
-    /// Who it is.
     pub holder: &'a PlannedHolder,
 }
 
@@ -112,95 +110,56 @@ pub struct Printed<'a> {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum DeskError {
-    /// Nobody brought this key.
     #[error("the key of {0} is not among those given")]
     Absent(HolderName),
-    /// The key file.
     #[error("the key of {holder} cannot be opened")]
     Key {
-        /// Whose.
         holder: String,
-        /// Why.
         #[source]
         source: HolderSecretsError,
     },
-    /// The passphrase.
     #[error("the passphrase for the key of {holder} cannot be had")]
     Passphrase {
-        /// Whose.
         holder: String,
-        /// Why.
         #[source]
         source: PassphraseError,
     },
-    /// The PIN over a copy.
     #[error("there is no PIN for copy {copy} of {holder}")]
     Pin {
-        /// Whose.
         holder: String,
-        /// Which copy.
         copy: u8,
-        /// Why.
         #[source]
         source: Box<AskError>,
     },
-    /// A page that was not read back.
     #[error("copy {copy} of {holder} on paper is not read back")]
     Page {
-        /// Whose.
         holder: String,
-        /// Which copy.
         copy: u8,
-        /// Why.
         #[source]
         source: Box<AskError>,
     },
-    /// Nobody brought what was read from the print.
     #[error("{} did not come within {minutes} minutes", path.display())]
-    NoScan {
-        /// Where it was to be.
-        path: PathBuf,
-        /// How long it was waited for.
-        minutes: u64,
-    },
-    /// A good key, but not this holder's.
+    NoScan { path: PathBuf, minutes: u64 },
     #[error("this is a key of {have}, but not the key that the plan names for {want}")]
-    OtherKey {
-        /// Whose it is.
-        have: HolderName,
-        /// Whose it should be.
-        want: HolderName,
-    },
+    OtherKey { have: HolderName, want: HolderName },
     /// A good key of somebody who is not waited for.
     #[error("the key of {have} was opened, but {why}")]
-    NotAwaited {
-        /// Whose it is.
-        have: HolderName,
-        /// Why it is not wanted.
-        why: String,
-    },
-    /// Neither file nor paper.
+    NotAwaited { have: HolderName, why: String },
     #[error("{0:?} is nothing that a copy can be made of")]
     NoMedium(String),
-    /// Nobody is there to ask.
     #[error("there is no terminal to ask for {} on", .0.what)]
     NoTerminal(Needed),
-    /// Nobody may be asked.
     #[error("{} is missing, and --non-interactive forbids to ask for it", .0.what)]
     MayNotAsk(Needed),
-    /// The interrupt key.
     #[error("broken off at the keyboard")]
     BrokenOff,
-    /// The terminal is closed.
     #[error("the terminal was closed")]
     HungUp,
-    /// SIGINT, SIGTERM or SIGHUP.
     #[error("ended by a signal")]
     Signalled,
     /// Bytes that are no text.
     #[error("what was typed is not UTF-8 text")]
     NotText,
-    /// The terminal failed.
     #[error("the terminal cannot be read")]
     Terminal(#[from] std::io::Error),
 }
@@ -266,22 +225,17 @@ pub struct KeysAtHand<C> {
 /// The PIN over one copy of one holder's share.
 #[derive(Debug)]
 pub struct PinAtHand {
-    /// Whose share.
     pub holder: HolderName,
-    /// Of which set.
     pub set: SetKind,
     /// Which copy, from 1.
     pub copy: u8,
-    /// The PIN.
     pub pin: SharePin,
 }
 
 /// One copy of one share.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CopyName {
-    /// Whose share.
     pub holder: HolderName,
-    /// Of which set.
     pub set: SetKind,
     /// Which copy, from 1.
     pub number: u8,
@@ -290,7 +244,6 @@ pub struct CopyName {
 /// A copy that is made on paper, and where the scan of its print will be.
 #[derive(Clone, Debug)]
 pub struct PaperAtHand {
-    /// Which copy.
     pub copy: CopyName,
     /// The scan, which appears after the page was written; it is waited for.
     pub scan: PathBuf,

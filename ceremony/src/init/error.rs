@@ -25,82 +25,55 @@ pub type InitFailure = Failure<InitError>;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum InitError {
-    /// There is something already where the ceremony would write.
     #[error("{} exists already, and a ceremony never writes over anything", .0.display())]
     Exists(PathBuf),
-    /// The state directory is that of a D-TA.
     #[error("a D-TA stands in {} already, and a ceremony never writes over anything", .0.display())]
     DtaExists(PathBuf),
     /// One of the two directories is, or holds, the other.
     #[error(
         "{} and {} are one place: shares would lie beside the state that they unlock", state.display(), out.display()
     )]
-    OnePlace {
-        /// Where the state would be.
-        state: PathBuf,
-        /// Where the ceremony's files would be.
-        out: PathBuf,
-    },
-    /// The plan is of a reshare or a recovery.
+    OnePlace { state: PathBuf, out: PathBuf },
     #[error("the plan has `succeeds`: it is for a D-TA that exists")]
     PlanOfAReshare,
-    /// The plan deals a later admin set.
     #[error("the plan has `follows`: it is for the admin set of a D-TA that exists")]
     PlanOfAnAdminSet,
-    /// The token is another one than the plan says.
     #[error("the plan names token {:?} (serial {}), but hsm.toml leads to {found}", wanted.label, wanted.serial)]
-    OtherToken {
-        /// The token of the plan.
-        wanted: TokenChoice,
-        /// The token that is there.
-        found: TokenId,
-    },
+    OtherToken { wanted: TokenChoice, found: TokenId },
     /// The token's label or serial number cannot stand in a manifest.
     #[error("the token's {what} cannot be written into a manifest")]
     TokenName {
         /// `label` or `serial number`.
         what: &'static str,
-        /// Why not.
         #[source]
         source: NameError,
     },
     /// The token's public key has an unexpected shape.
     #[error("the token made a node key that cannot be used")]
     NodeKey(#[source] ManifestError),
-    /// The token's signature does not verify.
     #[error("the token signed with the node key, and the signature does not verify")]
     NodeSignature,
-    /// A share was written and does not open again.
     #[error("share {index} was written, but what was read back does not open")]
     ReadBack {
-        /// Which share.
         index: ShareIndex,
-        /// What is wrong with it.
         #[source]
         source: Box<ShareFileError>,
     },
-    /// A share does not come onto paper and back.
     #[error("share {index} is not on paper")]
     Paper {
-        /// Which share.
         index: ShareIndex,
-        /// Why not.
         #[source]
         source: Box<PaperError>,
     },
-    /// The plan has a holder beyond N.
     #[error("there is no share {0}")]
     NoSuchShare(ShareIndex),
-    /// The plan or the manifest has no such set.
     #[error("there is no {0} set")]
     NoSet(SetKind),
-    /// Whatever stopped the dry pass.
     #[error("the dry pass failed, and nothing real was made")]
     DryPass(#[source] Box<InitError>),
     /// The state directory has no wrapped `k_hsm`.
     #[error("the state directory that was made has no wrap of the HSM's half of the lock")]
     NoWrap,
-    /// A plan with an admin set, and no officer.
     #[error("the plan has an admin set, and the SO PIN that the token has now is not given")]
     NoSoPin,
     /// The D-TA exists, and its last step is not done.
@@ -108,52 +81,37 @@ pub enum InitError {
         "the D-TA exists and all its shares are good, but the SO PIN of the token was not handed over to the admin set"
     )]
     SoPinPending(#[source] Box<InitError>),
-    /// A file or directory.
     #[error("a file of the ceremony cannot be written")]
     File(#[from] FileError),
-    /// A share file.
     #[error("a share cannot be written")]
     Share(#[from] ShareFileError),
-    /// The approvals.
     #[error(transparent)]
     NotApproved(#[from] NotApproved),
-    /// A throw-away key for the dry pass.
     #[error("a throw-away key for the dry pass cannot be made")]
     StandIn(#[from] HolderSecretsError),
-    /// A holder.
     #[error(transparent)]
     Desk(#[from] DeskError),
-    /// The admin set.
     #[error(transparent)]
     Admin(#[from] AdminError),
-    /// The HSM.
     #[error(transparent)]
     Hsm(#[from] HsmError),
-    /// `k_hsm`.
     #[error("the HSM's half of the lock does not open again")]
     KHsm(#[from] OpenKHsmError),
-    /// The manifest, the set or a confirmation.
     #[error(transparent)]
     Genesis(#[from] GenesisError),
-    /// The seal.
     #[error(transparent)]
     Seal(#[from] SealError),
-    /// Memory for the sealing key.
     #[error(transparent)]
     Memory(#[from] LockMemoryError),
-    /// The node key as the audit log's key.
     #[error("the node key cannot sign for the audit log")]
     VerifierKey(#[from] VerifierKeyError),
-    /// The audit log cannot be made.
     #[error("the audit log cannot be made")]
     AuditOpen(#[from] OpenError),
-    /// The first entry cannot be written.
     #[error("the first entry of the audit log cannot be written")]
     AuditAppend(#[from] AppendError),
     /// The first entry cannot be signed for.
     #[error("the first checkpoint of the audit log cannot be made")]
     AuditCheckpoint(#[from] CheckpointError),
-    /// The state directory cannot be made.
     #[error("the state directory cannot be made")]
     State(#[from] StateError),
 }

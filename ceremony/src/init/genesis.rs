@@ -46,7 +46,6 @@ pub struct GenesisFacts {
     pub authority: Name,
     /// The seal key of this epoch.
     pub hsm_key: HsmKey,
-    /// The node's key.
     pub node_key: NodeKey,
     /// Of the `k_hsm` that was made for this set.
     pub check_value: CheckValue,
@@ -106,37 +105,22 @@ pub struct Founded {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum GenesisError {
-    /// The plan's set does not hold together.
     #[error("the planned set cannot be described")]
     Set(#[from] SetError),
-    /// What was read back is not what was dealt.
     #[error("share {0} was read back and is not the share that was written")]
     ReadBack(ShareIndex),
     /// The key that was opened is not the one in the plan.
     #[error("the key of {name} signs with another key than the plan names for holder {index}")]
-    OtherKey {
-        /// Who opened a key.
-        name: String,
-        /// The slot it was opened for.
-        index: ShareIndex,
-    },
-    /// The key signs for nobody.
+    OtherKey { name: String, index: ShareIndex },
     #[error("the manifest cannot be signed")]
     NotAHolder(#[from] NotAHolder),
-    /// Somebody has not confirmed.
     #[error("share {0} was not confirmed by its holder")]
     Unconfirmed(ShareIndex),
-    /// The manifest or its signatures do not verify.
     #[error("the genesis manifest does not verify")]
     Chain(#[from] ChainError),
     /// A share that was read back is not accepted by the set.
     #[error("share {index} does not open the set: {verdict}")]
-    Refused {
-        /// Which share.
-        index: ShareIndex,
-        /// The verdict of the collector.
-        verdict: String,
-    },
+    Refused { index: ShareIndex, verdict: String },
     /// M shares do not give the secret.
     #[error("the shares that were read back do not open the set")]
     Combine(#[from] CombineError),

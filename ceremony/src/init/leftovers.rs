@@ -63,7 +63,6 @@ impl Leftovers {
         });
     }
 
-    /// A file.
     pub(crate) fn file(&mut self, path: &Path) {
         self.made.push(Made::File(path.to_owned()));
     }
@@ -115,7 +114,6 @@ impl Leftovers {
 }
 
 impl Made {
-    /// What it is and where.
     fn what(&self, token: &str) -> String {
         match self {
             Self::Key(label) => format!("key {label} on {token}"),

@@ -107,11 +107,8 @@ impl Ceremony<'_> {
 /// A share that was dealt.
 #[derive(Clone, Debug)]
 pub struct Dealt {
-    /// Of which set.
     pub set: SetKind,
-    /// Which.
     pub index: ShareIndex,
-    /// To whom.
     pub holder: HolderName,
     /// All copies of it.
     pub files: Vec<PathBuf>,

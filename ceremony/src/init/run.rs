@@ -71,7 +71,6 @@ pub struct Report {
     pub manifest_hash: ManifestHash,
     /// The set that opens it.
     pub set_id: SetId,
-    /// Its epoch.
     pub epoch: Epoch,
     /// M of N.
     pub threshold: Threshold,

@@ -18,10 +18,7 @@ pub enum Step<'a> {
     /// The plan was read and has no mistakes.
     Plan,
     /// The approvers' signatures on the plan were checked.
-    Approvals {
-        /// Whose.
-        names: &'a dyn Display,
-    },
+    Approvals { names: &'a dyn Display },
     /// Nothing is in the way.
     Outputs {
         /// The output directory.
@@ -48,25 +45,16 @@ pub enum Step<'a> {
         sha256: &'a dyn Display,
     },
     /// Recovery: M domain holders gave the domain key.
-    DomainKey {
-        /// Who.
-        names: &'a dyn Display,
-    },
+    DomainKey { names: &'a dyn Display },
     /// Recovery: everything in the backup was opened.
     OpenBackup {
         /// How many master keys.
         keys: &'a dyn Display,
     },
     /// Recovery: what was opened was compared with what others know.
-    Compare {
-        /// With what.
-        with: &'a dyn Display,
-    },
+    Compare { with: &'a dyn Display },
     /// Recovery: M domain holders signed the manifest.
-    Authorise {
-        /// Who.
-        names: &'a dyn Display,
-    },
+    Authorise { names: &'a dyn Display },
     /// Dry pass: keys on the token, a throw-away secret dealt.
     DryDeal,
     /// Dry pass: the shares sealed to the holders and, to be opened, to throw-away keys.
@@ -80,7 +68,6 @@ pub enum Step<'a> {
     },
     /// The node key was made.
     NodeKey {
-        /// Algorithm.
         algorithm: &'a dyn Display,
         /// Its label on the token.
         label: &'a dyn Display,
@@ -89,35 +76,19 @@ pub enum Step<'a> {
     },
     /// The secret of a set was dealt.
     Deal {
-        /// What the set is for.
         set: SetKind,
-        /// Its id.
         set_id: &'a dyn Display,
     },
     /// The genesis manifest was written.
-    Manifest {
-        /// Its hash.
-        hash: &'a dyn Display,
-    },
+    Manifest { hash: &'a dyn Display },
     /// The HSM's half of the lock was wrapped.
     KHsm,
     /// A holder has a share and has signed.
-    Share {
-        /// Of which set.
-        set: SetKind,
-        /// Which.
-        index: ShareIndex,
-    },
+    Share { set: SetKind, index: ShareIndex },
     /// A set was opened.
-    OpenSet {
-        /// Which.
-        set: SetKind,
-    },
+    OpenSet { set: SetKind },
     /// The transcript was closed.
-    Transcript {
-        /// Its hash.
-        hash: &'a dyn Display,
-    },
+    Transcript { hash: &'a dyn Display },
     /// The public files were written.
     Files,
     /// The D-TA exists.
@@ -130,10 +101,7 @@ pub enum Step<'a> {
     /// Rehearsal: M holders of the unlock set have opened their shares again.
     DrillShares,
     /// Rehearsal: M holders of a further set have opened it again.
-    DrillSet {
-        /// Which.
-        set: SetKind,
-    },
+    DrillSet { set: SetKind },
     /// Rehearsal: the state directory was opened.
     DrillOpen,
 }

@@ -7,73 +7,36 @@ use crate::sharefile::ShareFileError;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum PaperError {
-    /// A word that is not on the list.
     #[error("line {line}, word {word}: {text:?} is not on the word list")]
     UnknownWord {
-        /// The line.
         line: usize,
-        /// The word in it.
         word: usize,
-        /// What was read.
         text: String,
     },
     /// All words are on the list, and one is not the word that was printed.
     #[error(
         "line {line}, word {word}: this is a word of the list, but not the one that was printed"
     )]
-    WrongWord {
-        /// The line.
-        line: usize,
-        /// The word in it.
-        word: usize,
-    },
-    /// Two or more words of a line are wrong.
+    WrongWord { line: usize, word: usize },
     #[error("line {line}: more than one word is not the one that was printed")]
-    WrongLine {
-        /// The line.
-        line: usize,
-    },
-    /// Too few or too many words.
+    WrongLine { line: usize },
     #[error("line {line}: {have} words; every line has 8")]
-    Count {
-        /// The line.
-        line: usize,
-        /// How many words there are.
-        have: usize,
-    },
-    /// The right line of another place.
+    Count { line: usize, have: usize },
     #[error("line {line}: these are the words of line {is}")]
-    OtherLine {
-        /// The line asked for.
-        line: usize,
-        /// The line given.
-        is: usize,
-    },
-    /// A line is not there.
+    OtherLine { line: usize, is: usize },
     #[error("line {line} is missing")]
-    Missing {
-        /// The line.
-        line: usize,
-    },
-    /// A line is there twice.
+    Missing { line: usize },
     #[error("line {line} is there twice")]
-    Twice {
-        /// The line.
-        line: usize,
-    },
-    /// Every line is right in itself.
+    Twice { line: usize },
     #[error("every line is right, but they are not the lines of one page")]
     OtherPage,
-    /// Neither words nor the text of the QR code.
     #[error("there are no numbered lines of words here, nor the text of a QR code")]
     NotAPage,
-    /// The text of the QR code is not whole.
     #[error("the text of the QR code is damaged")]
     QrText,
     /// A page of a later version, or of a form that this tool does not know.
     #[error("this page has a form that this version of dta does not know: {0}")]
     UnknownForm(u8),
-    /// The page is sealed to somebody else.
     #[error("the page is not sealed to the key of {0}: it is another holder's share")]
     NotForThisHolder(String),
     /// Shares of holders with a hardware key go onto paper under a passphrase alone.
@@ -82,13 +45,10 @@ pub enum PaperError {
     /// Digits do not protect a page that anybody can photograph.
     #[error("digits alone do not protect a page")]
     DigitsAlone,
-    /// The page cannot be drawn or sealed.
     #[error("the page cannot be made: {0}")]
     CannotMake(&'static str),
-    /// The PIN.
     #[error(transparent)]
     Pin(#[from] PinError),
-    /// What is on the page.
     #[error(transparent)]
     Share(#[from] ShareFileError),
 }

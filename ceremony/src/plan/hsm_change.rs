@@ -184,7 +184,6 @@ pub struct HsmTemplate<'a> {
     pub succeeds: &'a ManifestHash,
     /// Whether the HSM comes or goes.
     pub change: PlannedChange,
-    /// The HSM.
     pub token: &'a TokenChoice,
     /// Who approves the plan, two of them at least; empty when nobody need.
     pub approvers: &'a [HolderPublic],

@@ -44,7 +44,6 @@ pub struct Plan {
     pub authority: Name,
     /// The hash-to-curve suites that its customer keys may have.
     pub suites: Vec<Suite>,
-    /// Who unlocks it.
     pub unlock: SetPlan,
     /// Who holds the SO PIN of its HSM; `None` when it is not shared.
     pub admin: Option<SetPlan>,
@@ -178,7 +177,6 @@ impl ApprovalPlan {
 /// Somebody who may approve the plan.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Approver {
-    /// The approver's name.
     pub name: HolderName,
     /// The key that signs for this approver, made by `dta holder new`.
     pub sign_key: HolderKey,
@@ -187,9 +185,7 @@ pub struct Approver {
 /// A holder as planned.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PlannedHolder {
-    /// The holder's name.
     pub name: HolderName,
-    /// The key that signs for this holder.
     pub sign_key: HolderKey,
     /// The key that this holder's share is sealed to.
     pub recipient: ShareRecipient,
@@ -215,7 +211,6 @@ impl fmt::Display for PlanHash {
 }
 
 impl PlannedHolder {
-    /// The holder of `key`.
     #[must_use]
     pub fn of(key: &HolderSecrets) -> Self {
         Self {
@@ -227,7 +222,6 @@ impl PlannedHolder {
 }
 
 impl PlanHash {
-    /// Its 32 bytes.
     #[must_use]
     pub fn as_bytes(&self) -> &[u8; 32] {
         self.0.as_bytes()

@@ -287,26 +287,11 @@ fn nearest<'k>(name: &str, known: &[&'k str]) -> Option<&'k str> {
     }
     let scored = known
         .iter()
-        .map(|candidate| (distance(name, candidate), *candidate));
+        .map(|candidate| (strsim::levenshtein(name, candidate), *candidate));
     scored
         .min()
         .filter(|(edits, near)| *edits <= near.len().max(3) / 3)
         .map(|(_, near)| near)
-}
-
-/// Levenshtein's edit distance, in bytes.
-fn distance(a: &str, b: &str) -> usize {
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, x) in a.bytes().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = i + 1;
-        for (j, y) in b.bytes().enumerate() {
-            let substituted = diagonal + usize::from(x != y);
-            diagonal = row[j + 1];
-            row[j + 1] = substituted.min(row[j] + 1).min(diagonal + 1);
-        }
-    }
-    row[b.len()]
 }
 
 fn shorten(name: &str) -> String {
@@ -322,6 +307,5 @@ mod tests {
         assert_eq!(nearest("sign-key", &["name", "sign_key"]), Some("sign_key"));
         assert_eq!(nearest("holder", &["m", "n", "holders"]), Some("holders"));
         assert_eq!(nearest("pin", &["token_label", "token_serial"]), None);
-        assert_eq!(distance("kitten", "sitting"), 3);
     }
 }

@@ -42,12 +42,9 @@ pub enum TemplateError {
     /// M and the number of public files do not go together.
     #[error("the {kind} set: {source}")]
     Threshold {
-        /// Of which set.
         kind: SetKind,
-        /// Why not.
         source: ThresholdError,
     },
-    /// Nobody approves alone.
     #[error("one approver is named; nobody approves alone")]
     LoneApprover,
 }

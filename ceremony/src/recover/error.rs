@@ -23,32 +23,21 @@ pub type RecoverFailure = Failure<RecoverError>;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RecoverError {
-    /// The plan founds a D-TA.
     #[error("the plan has no `succeeds`: it founds a D-TA, it recovers none")]
     PlanOfAFounding,
     /// The plan is for another state of the D-TA, or for another D-TA.
     #[error("the plan succeeds manifest {plan}, but manifest {backup} is in force in the backup")]
     OtherManifest {
-        /// The hash in the plan.
         plan: ManifestHash,
         /// The hash of the backup's last manifest.
         backup: ManifestHash,
     },
-    /// The plan has another name.
     #[error("the plan is for {plan}, the backup is of {backup}")]
-    OtherAuthority {
-        /// The name in the plan.
-        plan: Name,
-        /// The name in the backup.
-        backup: Name,
-    },
-    /// Somebody in force would approve as well.
+    OtherAuthority { plan: Name, backup: Name },
     #[error("{0} is an approver of this plan and a holder in force by the backup")]
     HolderApproves(String),
-    /// Somebody would hold shares of two sets.
     #[error(transparent)]
     HoldsTwo(#[from] HoldsTwo),
-    /// The token has seen more than the backup.
     #[error(
         "token {serial} belongs to this D-TA: it knows a manifest, of epoch {epoch}, that the backup does not have"
     )]
@@ -58,92 +47,64 @@ pub enum RecoverError {
         /// The epoch of the manifest that it knows.
         epoch: Epoch,
     },
-    /// What the token has where its anchor is kept.
     #[error("token {serial} has an anchor of this D-TA that cannot be used")]
     StrangeAnchor {
         /// Its serial number.
         serial: String,
-        /// What is wrong with it.
         #[source]
         source: AnchorError,
     },
-    /// The plan deals a new domain set.
     #[error("the plan has a [domain] table, but a recovery keeps the domain set")]
     NewDomainSet,
-    /// The planned holders could be security officer as well.
     #[error(transparent)]
     Admin(#[from] AdminError),
-    /// There is no domain set.
     #[error("the D-TA in the backup has no domain set: nobody can recover it without its HSM")]
     NoDomainSet,
-    /// The token is not another one.
     #[error("token {0} is one that the D-TA in the backup lives on")]
     SameToken(String),
     /// There is no epoch after this one.
     #[error("the last epoch is reached")]
     LastEpoch,
-    /// The checkpoint in the backup.
     #[error("the backup's checkpoint is not one of this D-TA's audit log")]
     BackupCheckpoint(#[source] CheckpointFault),
-    /// The checkpoint that was given.
     #[error("the checkpoint given is not one of this D-TA's audit log")]
     Checkpoint(#[source] CheckpointFault),
-    /// Two histories.
     #[error("the backup's checkpoint and the one given are of two different logs of {0} entries")]
     Forked(u64),
-    /// The copy of the log.
     #[error("the copy of the lost log in {} does not fit", path.display())]
     Copy {
-        /// Where it is.
         path: PathBuf,
         /// The first thing that is wrong with it.
         #[source]
         source: VerifyError,
     },
-    /// Nobody else came.
     #[error("{have} of the {need} domain shares needed are there")]
-    TooFewShares {
-        /// Shares accepted.
-        have: u8,
-        /// M.
-        need: u8,
-    },
-    /// The shares do not combine.
+    TooFewShares { have: u8, need: u8 },
     #[error("the domain shares do not combine")]
     Combine(#[from] CombineError),
-    /// They give another key than the manifest says.
     #[error("the domain shares give another key than the backup's manifest says")]
     OtherDomainKey,
     /// A customer has pinned something that the backup does not have.
     #[error("the backup has no master key {} with the commitment {} that a customer has pinned", .0.key, hex::encode(.0.commitment))]
     UnknownPin(Pin),
-    /// Nothing that customers have pinned was opened.
     #[error(
         "the backup has no secret of any key that the customers have pinned: all of these are retired in it"
     )]
     RetiredPins,
-    /// A share or a key was not brought.
     #[error(transparent)]
     Ask(#[from] AskError),
-    /// The backup.
     #[error("the backup does not open")]
     Backup(#[from] BackupError),
-    /// The manifest or a confirmation.
     #[error(transparent)]
     Manifest(#[from] GenesisError),
-    /// The HSM.
     #[error(transparent)]
     Hsm(#[from] HsmError),
-    /// `k_hsm`.
     #[error("the HSM's half of the lock does not open again")]
     KHsm(#[from] OpenKHsmError),
-    /// The seal.
     #[error(transparent)]
     Seal(#[from] SealError),
-    /// Memory for the sealing key.
     #[error(transparent)]
     Memory(#[from] LockMemoryError),
-    /// What a founding does too.
     #[error(transparent)]
     Step(#[from] InitError),
 }

@@ -17,7 +17,6 @@ pub const LONGEST_NOTE: u64 = 64 * 1024;
 
 /// What is known of the lost log.
 pub(super) struct LostLog {
-    /// The last checkpoint.
     pub(super) last: Checkpoint,
     source: Source,
 }

@@ -50,7 +50,6 @@ pub struct Recover<'a> {
     pub plan: &'a Plan,
     /// The proof that the plan may be carried out.
     pub approved: &'a Approved,
-    /// The backup.
     pub backup: &'a Backup,
     /// A later checkpoint of the lost log than the backup's, as a witness has it: a signed note.
     pub checkpoint: Option<&'a str>,
@@ -77,13 +76,11 @@ pub struct Recovered {
     pub manifest_hash: ManifestHash,
     /// The set that opens it.
     pub set_id: SetId,
-    /// Its epoch.
     pub epoch: Epoch,
     /// M of N.
     pub threshold: Threshold,
     /// The new node, whose name is the label of its key on the token.
     pub node: Name,
-    /// How many master keys were recovered.
     pub master_keys: usize,
     /// The domain holders who authorised it.
     pub authorised: Vec<Name>,

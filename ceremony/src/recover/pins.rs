@@ -13,7 +13,6 @@ pub const LONGEST_PINS: u64 = 1024 * 1024;
 /// A commitment that a customer has pinned.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pin {
-    /// Of which version.
     pub key: KeyVersion,
     /// `s * G1`, compressed.
     pub commitment: [u8; 48],
@@ -34,7 +33,6 @@ pub struct Pins(Vec<Pin>);
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum BadPins {
-    /// Not TOML.
     #[error("it is not TOML: {0}")]
     Toml(String),
     /// Something that is not as a customer's configuration has it.
@@ -42,10 +40,8 @@ pub enum BadPins {
     Field {
         /// Where, such as `dta[2].keys.k1.commitment`.
         field: String,
-        /// What is wrong with it.
         problem: &'static str,
     },
-    /// It pins nothing of this D-TA.
     #[error("it pins no key of authority {0}")]
     OfOthers(AuthorityId),
 }
@@ -105,7 +101,6 @@ impl Pins {
         self.0.iter()
     }
 
-    /// How many there are.
     #[must_use]
     pub fn len(&self) -> usize {
         self.0.len()

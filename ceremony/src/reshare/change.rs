@@ -15,7 +15,6 @@ use crate::plan::{Plan, PlannedHolder, SetPlan};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SetChange {
-    /// Which set.
     pub set: SetKind,
     /// M and N until now; absent where there was no such set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -34,7 +33,6 @@ pub struct SetChange {
 pub struct Size {
     /// How many shares open.
     pub m: u8,
-    /// How many there are.
     pub n: u8,
 }
 

@@ -81,7 +81,6 @@ impl<'a> Dealing<'a> {
         self.unlock.set_id
     }
 
-    /// Its epoch.
     #[must_use]
     pub fn epoch(&self) -> Epoch {
         self.epoch

@@ -18,42 +18,29 @@ pub enum ReshareError {
     /// The plan was not approved by enough of those who must.
     #[error(transparent)]
     NotApproved(#[from] NotApproved),
-    /// The planned set does not hold together.
     #[error("the planned set cannot be described")]
     Set(#[from] SetError),
-    /// The session refused the envelope.
     #[error(transparent)]
     Refused(#[from] Refused),
-    /// The old share is not accepted.
     #[error("{0}")]
     Share(Verdict),
     /// The signature over the successor is not that of the holder who sent the share.
     #[error("the consent of {0} is not a signature over the proposed manifest")]
     NotConsent(Name),
-    /// For another proposal.
     #[error("this is for another proposal than the open one")]
     OtherProposal,
     /// Not signed by whom it should be.
     #[error("this is not signed by {0}")]
     NotSigned(Name),
-    /// Index and name are not one holder's.
     #[error("there is no holder {name} with index {index}")]
-    Stranger {
-        /// The index given.
-        index: ShareIndex,
-        /// The name given.
-        name: Name,
-    },
-    /// It is not finished.
+    Stranger { index: ShareIndex, name: Name },
     #[error("{0}")]
     Incomplete(Missing),
-    /// The successor does not verify.
     #[error("the successor manifest does not verify")]
     Chain(#[from] ChainError),
     /// A new share is not accepted by its own set.
     #[error("new share {0} does not open the new set")]
     NewShare(ShareIndex),
-    /// The new shares do not combine.
     #[error("the new shares do not open the new set")]
     Combine(#[from] CombineError),
     /// The plan deals no domain set, so nobody confirms a share of one.
@@ -62,12 +49,9 @@ pub enum ReshareError {
     /// The new domain shares give another key than the manifest says.
     #[error("the new domain shares do not give the domain key of the new manifest")]
     OtherDomainKey,
-    /// A new share could not be sealed.
     #[error("share {index} cannot be sealed to its holder")]
     Seal {
-        /// Which share.
         index: ShareIndex,
-        /// Why not.
         #[source]
         source: Box<CannotSeal>,
     },

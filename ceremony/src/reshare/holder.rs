@@ -37,33 +37,25 @@ pub enum ExamineError {
     /// Not signed by a node of the manifest in force.
     #[error("the proposal is not signed by a node of this authority")]
     NotSigned,
-    /// It was made for another session.
     #[error("the proposal belongs to another session")]
     OtherSession,
     /// The plan asks for approvals that the authority was not given.
     #[error(transparent)]
     NotApproved(#[from] NotApproved),
-    /// It does what the plan does not say.
     #[error("the proposal does not do what the plan says: {0} differs")]
     NotThePlan(&'static str),
-    /// It plans what a reshare cannot do.
     #[error(
         "the plan deals an admin set, which has a chain of its own and is not part of a reshare"
     )]
     AdminSet,
-    /// Somebody in force would approve as well.
     #[error("{0} is an approver of this plan and a holder in force")]
     HolderApproves(String),
-    /// Somebody would hold shares of two sets.
     #[error(transparent)]
     HoldsTwo(#[from] HoldsTwo),
-    /// The plan is for another moment or another D-TA.
     #[error("the plan succeeds another manifest than the one in force, {0}")]
     OtherPredecessor(quorum::ManifestHash),
-    /// It is no successor.
     #[error("the proposed manifest cannot follow the one in force: {0} differs")]
     NoSuccessor(&'static str),
-    /// The key signs for nobody here.
     #[error("the manifest cannot be signed")]
     NotAHolder(#[from] NotAHolder),
 }

@@ -109,7 +109,6 @@ impl Reshare {
         &self.session
     }
 
-    /// What is proposed.
     #[must_use]
     pub fn proposal(&self) -> &SignedProposal {
         &self.proposal

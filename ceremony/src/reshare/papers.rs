@@ -51,14 +51,12 @@ impl Proposal {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SignedProposal {
-    /// What was signed.
     pub proposal: Proposal,
     /// Ed25519, or ECDSA P-256 as `r || s`: 64 bytes.
     pub signature: HexBytes<64>,
 }
 
 impl SignedProposal {
-    /// Whether `node` signed it.
     #[must_use]
     pub fn is_signed_by(&self, node: &NodeKey) -> bool {
         node.verify(&self.proposal.signed_bytes(), self.signature.as_bytes())
@@ -78,12 +76,10 @@ pub struct Confirmation {
     pub index: ShareIndex,
     /// The name in that slot.
     pub holder: Name,
-    /// The holder's signature.
     pub signature: HolderSignature,
 }
 
 impl Confirmation {
-    /// Whether `key` signed it.
     #[must_use]
     pub fn is_signed_by(&self, key: &HolderKey) -> bool {
         let message = slot_of(&self.manifest, self.index);
@@ -105,12 +101,10 @@ pub struct Waiver {
     pub holder: Name,
     /// The old holder who signs, by the slot in the old set.
     pub signer: ShareIndex,
-    /// That holder's signature.
     pub signature: HolderSignature,
 }
 
 impl Waiver {
-    /// Whether `key` signed it.
     #[must_use]
     pub fn is_signed_by(&self, key: &HolderKey) -> bool {
         let message = slot_of(&self.manifest, self.index);

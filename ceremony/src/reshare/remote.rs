@@ -30,13 +30,11 @@ pub const LONGEST_RESHARE_ANSWER: usize = 64 * 1024;
 pub struct ReshareRequest {
     /// The session that asks the old holders.
     pub session: SignedSession,
-    /// What is proposed.
     pub proposal: SignedProposal,
     /// The manifests in force, verified from genesis on.
     pub chain: ManifestChain,
     /// The text of the plan that the authority was given.
     pub plan: String,
-    /// The approvals that it was given with it.
     pub approvals: Vec<SignedApproval>,
     /// The new shares as share files, each sealed to its holder, in the order of their indexes; those of a new domain set after
     /// those of the unlock set.
@@ -59,23 +57,14 @@ struct RequestFields {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RequestFault {
-    /// The armour.
     #[error(transparent)]
     Armour(#[from] ArmourError),
-    /// What is in it.
     #[error("not a request of a reshare or of a change of HSMs")]
     NotJson(#[from] serde_json::Error),
-    /// The manifests do not follow from one another.
     #[error("the request's manifest chain does not hold")]
     Chain(#[from] ChainError),
-    /// Not one share for each new holder.
     #[error("the request has {found} shares for {holders} new holders")]
-    Shares {
-        /// How many there are.
-        found: usize,
-        /// How many there should be.
-        holders: usize,
-    },
+    Shares { found: usize, holders: usize },
 }
 
 impl RequestFault {
@@ -213,7 +202,6 @@ impl ReshareRequest {
 pub struct ReshareAnswer {
     /// The version of this format.
     pub v: Version1,
-    /// The session that it answers.
     pub session: SessionId,
     /// An old holder's share and signature.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -243,16 +231,13 @@ pub struct Consent {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum AnswerFault {
-    /// The armour.
     #[error(transparent)]
     Armour(#[from] ArmourError),
     /// More than [`LONGEST_RESHARE_ANSWER`] bytes.
     #[error("the answer has {0} bytes; at most {LONGEST_RESHARE_ANSWER} are read")]
     TooLong(usize),
-    /// What is in it.
     #[error("not an answer to a reshare")]
     NotJson(#[from] serde_json::Error),
-    /// Nothing is in it.
     #[error("the answer says nothing: no consent, no confirmation, no waiver")]
     Empty,
 }

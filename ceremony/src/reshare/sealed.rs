@@ -17,7 +17,6 @@ pub enum CannotSeal {
     /// Not an X25519 recipient.
     #[error("{0} is served by an age plugin, which the authority does not run")]
     Plugin(String),
-    /// age refused.
     #[error(transparent)]
     Age(#[from] age::EncryptError),
 }

@@ -17,10 +17,7 @@ pub enum ReshareStep<'a> {
     /// The plan was read, has no mistakes and succeeds the manifest in force.
     Plan,
     /// The approvers' signatures on the plan were checked.
-    Approvals {
-        /// Whose.
-        names: &'a dyn Display,
-    },
+    Approvals { names: &'a dyn Display },
     /// A token that the manifest names is there.
     Token {
         /// How it describes itself.
@@ -30,12 +27,10 @@ pub enum ReshareStep<'a> {
     Deal {
         /// The new set.
         set_id: &'a dyn Display,
-        /// Its epoch.
         epoch: &'a dyn Display,
     },
     /// A seal key was made.
     SealKey {
-        /// Its label.
         label: &'a dyn Display,
         /// The serial number of the token that it is on.
         serial: &'a dyn Display,
@@ -44,28 +39,20 @@ pub enum ReshareStep<'a> {
     KHsm,
     /// The successor manifest was written.
     Manifest {
-        /// Its hash.
         hash: &'a dyn Display,
         /// The hash of the manifest in force.
         predecessor: &'a dyn Display,
     },
     /// An old holder consented.
-    Consent {
-        /// Who.
-        name: &'a dyn Display,
-    },
+    Consent { name: &'a dyn Display },
     /// A new holder confirmed.
     Share {
-        /// Which share.
         index: &'a dyn Display,
-        /// Whose.
         name: &'a dyn Display,
     },
     /// A holder of the new domain set confirmed.
     DomainShare {
-        /// Which share.
         index: &'a dyn Display,
-        /// Whose.
         name: &'a dyn Display,
     },
     /// An old holder signed a waiver.
@@ -99,7 +86,6 @@ impl ReshareStep<'_> {
         }
     }
 
-    /// The line of it.
     #[must_use]
     pub fn line(&self, plan: &Plan) -> String {
         let threshold = plan.unlock.threshold;

@@ -16,30 +16,21 @@ pub enum TableStep<'a> {
     Proposal {
         /// The new set.
         set_id: &'a dyn Display,
-        /// Its epoch.
         epoch: &'a dyn Display,
     },
     /// What changes of a set: M of N, who comes and who goes.
     Change(SetChange),
     /// An old holder has consented.
-    Consent {
-        /// Who.
-        name: &'a dyn Display,
-    },
+    Consent { name: &'a dyn Display },
     /// A new holder has taken and confirmed a share.
     Share {
-        /// Of which set.
         set: SetKind,
-        /// Which.
         index: ShareIndex,
-        /// Who.
         name: &'a dyn Display,
     },
     /// A share is written for a holder who need not confirm it.
     Waiver {
-        /// Which.
         index: ShareIndex,
-        /// Whose.
         name: &'a dyn Display,
         /// How many old holders signed for that.
         signers: usize,
@@ -56,7 +47,6 @@ pub enum TableStep<'a> {
 }
 
 impl TableStep<'_> {
-    /// Its name.
     #[must_use]
     pub fn name(&self) -> &'static str {
         match self {

@@ -54,7 +54,6 @@ impl From<&Holder> for Consenting {
 pub struct ReshareTranscript {
     /// The version of this format.
     pub v: Version1,
-    /// `reshare`.
     pub ceremony: CeremonyKind,
     /// The program and its version.
     pub tool: String,
@@ -74,11 +73,9 @@ pub struct ReshareTranscript {
     pub manifest_hash: ManifestHash,
     /// The set that was dealt.
     pub set_id: SetId,
-    /// Its epoch.
     pub epoch: Epoch,
     /// How many shares open.
     pub m: u8,
-    /// How many there are.
     pub n: u8,
     /// What changed of each set that was dealt: M of N, who came and who went.
     pub changes: Vec<SetChange>,
@@ -104,9 +101,7 @@ pub struct ReshareTranscript {
 /// What a transcript is written from.
 #[derive(Clone, Copy, Debug)]
 pub struct ReshareRecord<'a> {
-    /// The plan.
     pub plan: &'a Plan,
-    /// Its approvals.
     pub approved: &'a Approved,
     /// What is about to be committed.
     pub successor: &'a Successor,

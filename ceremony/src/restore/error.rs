@@ -19,78 +19,52 @@ pub type RestoreFailure = Failure<RestoreError>;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RestoreError {
-    /// Something is there.
     #[error("{} is not empty, and nothing is ever restored over anything", .0.display())]
     Used(PathBuf),
-    /// The directory cannot be read.
     #[error("cannot read {}", path.display())]
     Directory {
-        /// The directory.
         path: PathBuf,
-        /// What the system said.
         #[source]
         source: std::io::Error,
     },
-    /// A file or directory.
     #[error("a directory cannot be made")]
     File(#[from] FileError),
-    /// The token of another D-TA.
     #[error("token {0} is none of those that the backup's manifest names")]
     OtherToken(TokenId),
-    /// There was a reshare since.
     #[error(
         "the backup is of epoch {backup}, and the token knows epoch {token}: it was made before a reshare, and its seal key is destroyed"
     )]
-    BeforeReshare {
-        /// The epoch on the token.
-        token: Epoch,
-        /// The epoch of the backup.
-        backup: Epoch,
-    },
-    /// An HSM was added or removed since.
+    BeforeReshare { token: Epoch, backup: Epoch },
     #[error(
         "the backup is of epoch {0}, as the token, which knows a later manifest: the backup was made before an HSM was added or removed"
     )]
     BeforeHsmChange(Epoch),
-    /// The manifest names no node on the token.
     #[error("the backup's manifest names no node key on the token with serial {0}")]
     NoNode(Name),
-    /// The token's anchor.
     #[error(transparent)]
     Anchor(#[from] AnchorError),
-    /// The node key is another.
     #[error("the token's key {0} is not the node key that the backup's manifest names")]
     OtherNodeKey(Name),
-    /// The node key cannot be used.
     #[error("the node key of the backup cannot be used")]
     NodeKey(#[source] Box<InitError>),
-    /// The HSM.
     #[error(transparent)]
     Hsm(#[from] HsmError),
-    /// `k_hsm`.
     #[error("the HSM's half of the lock does not open")]
     KHsm(#[from] OpenKHsmError),
-    /// The checkpoint in the backup.
     #[error("the backup's checkpoint is not one of this D-TA's audit log")]
     BackupCheckpoint(#[source] CheckpointFault),
-    /// The surviving log.
     #[error("the audit log does not verify")]
     Verify(#[from] VerifyError),
-    /// The log cannot be opened or made.
     #[error("the audit log cannot be put in place")]
     Log(#[from] OpenError),
-    /// The entry cannot be written.
     #[error("the entry cannot be written")]
     Append(#[from] AppendError),
-    /// The checkpoint cannot be made.
     #[error("the checkpoint over the entry cannot be made")]
     Checkpoint(#[from] CheckpointError),
-    /// The log given is an old copy.
     #[error(
         "the backup has generation {backup}, and the audit log knows only {log}: it is an older copy of the log"
     )]
     LogIsOlder {
-        /// The generation in the backup.
         backup: u64,
         /// The last one in the log.
         log: u64,
@@ -106,20 +80,16 @@ pub enum RestoreError {
         /// The first entry that is there.
         to: u64,
     },
-    /// Changes were made since.
     #[error(
         "the backup has generation {backup}, and the audit log knows {log}; the changes after the backup would be lost:\n  {}",
         lost.join("\n  ")
     )]
     BackupIsOlder {
-        /// The generation in the backup.
         backup: u64,
         /// The last one in the log.
         log: u64,
-        /// What was changed since, a line each.
         lost: Vec<String>,
     },
-    /// The state directory.
     #[error("the state directory cannot be made")]
     State(#[from] StateRestoreError),
 }

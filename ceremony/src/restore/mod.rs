@@ -28,7 +28,6 @@ use crate::init::{AUDIT_DIR, Leftovers, STATE_FILES, verifier_of_all};
 /// What a restore is run with.
 #[derive(Clone, Copy, Debug)]
 pub struct Restore<'a> {
-    /// The backup.
     pub backup: &'a Backup,
     /// A client of the private `dta hsm` process.
     pub hsm: &'a HsmClient,
@@ -56,7 +55,6 @@ pub enum LogFate<'a> {
 pub enum LaterChanges {
     /// If there are any, nothing is restored.
     Keep,
-    /// They are given up.
     GiveUp,
 }
 

@@ -11,21 +11,15 @@ use crate::script::BLANK;
 pub enum RestoreStep<'a> {
     /// The backup is what its node signed.
     Backup {
-        /// When it was made.
         made: &'a dyn Display,
         /// What the D-TA is called.
         authority: &'a dyn Display,
-        /// The node.
         node: &'a dyn Display,
     },
     /// The state directory is missing or empty.
-    NothingInTheWay {
-        /// The directory.
-        directory: &'a dyn Display,
-    },
+    NothingInTheWay { directory: &'a dyn Display },
     /// The token is the one of the manifest.
     Token {
-        /// Its label.
         label: &'a dyn Display,
         /// Its serial number.
         serial: &'a dyn Display,
@@ -36,10 +30,7 @@ pub enum RestoreStep<'a> {
         key: &'a dyn Display,
     },
     /// The log that survived is taken over.
-    LogGoesOn {
-        /// How many entries it had.
-        entries: &'a dyn Display,
-    },
+    LogGoesOn { entries: &'a dyn Display },
     /// A log is begun in place of the one that is lost.
     LogBegins {
         /// How many entries the lost one had at its last known checkpoint.
@@ -47,7 +38,6 @@ pub enum RestoreStep<'a> {
     },
     /// `state.db` is there.
     Done {
-        /// The directory.
         directory: &'a dyn Display,
         /// The registry's generation.
         generation: &'a dyn Display,
@@ -55,7 +45,6 @@ pub enum RestoreStep<'a> {
 }
 
 impl RestoreStep<'_> {
-    /// How many steps a restore has.
     pub const COUNT: u32 = 6;
 
     /// The line that the screen shows when it is done.

@@ -46,10 +46,8 @@ pub struct Script {
 /// Why there is no script.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NoScript {
-    /// The plan is of another D-TA than the manifest.
     #[error("the plan is of another D-TA than the manifest")]
     OtherAuthority,
-    /// The D-TA does not have such a set.
     #[error("this D-TA has no {0} set")]
     NoSet(SetKind),
     /// The plan does not name the holders of the next admin set.

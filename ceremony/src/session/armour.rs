@@ -35,11 +35,9 @@ pub enum Armoured {
     Answer,
     /// What an authority asks old and new holders in a reshare.
     ReshareRequest,
-    /// What one of them answers.
     ReshareAnswer,
     /// What an authority asks its holders when an HSM comes or goes.
     HsmRequest,
-    /// What one of them answers.
     HsmAnswer,
 }
 
@@ -183,30 +181,23 @@ pub enum ArmourError {
     /// More than [`LONGEST_ARMOUR`] bytes.
     #[error("the text has {0} bytes; at most {LONGEST_ARMOUR} are read")]
     TooLong(usize),
-    /// No armour at all.
     #[error("there is no line `-----BEGIN DTA {0}-----`")]
     NoBegin(&'static str),
-    /// Armour around another document.
     #[error("this is {found}, where {wanted} is expected")]
     OtherKind {
-        /// What it is.
         found: &'static str,
-        /// What it should be.
         wanted: &'static str,
     },
     /// The text ends, or goes on, where the last line of the armour should be.
     #[error("the end of the block is missing: it was cut off")]
     CutOff,
-    /// There is more than one block.
     #[error("there is more than one block")]
     Several,
-    /// The checksum is missing.
     #[error("the checksum line before the end of the block is missing")]
     NoChecksum,
     /// A line that cannot be of armour; its number in the text, from 1.
     #[error("line {0} is damaged: it has a character that does not belong there")]
     Line(usize),
-    /// The document is not the one that was armoured.
     #[error("the block was changed on its way: its checksum does not fit")]
     Mangled,
 }

@@ -54,16 +54,13 @@ pub struct Opening<'a> {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum OpenError<E: std::error::Error + 'static> {
-    /// The node key did not sign.
     #[error("the node key did not sign the session")]
     Sign(#[source] E),
     /// It signed, but not as the manifest says it would.
     #[error("the signature of node {0} does not verify under the manifest in force")]
     NotThisNode(Name),
-    /// The lifetime is out of bounds.
     #[error("a session lives 1 second to 24 hours, not {0:?}")]
     Lifetime(Duration),
-    /// The system has no random numbers.
     #[error("the system's random number generator failed")]
     NoRandomness,
 }
@@ -75,7 +72,6 @@ pub enum Refused {
     /// The session is over; what it held is wiped.
     #[error("the session has expired, and the shares it held are wiped")]
     Expired,
-    /// It answers another session.
     #[error("this answers another session than the open one")]
     OtherSession,
     /// Index, name and signature are not those of one holder of the roster.
@@ -182,7 +178,6 @@ impl UnlockSession {
         &self.document
     }
 
-    /// The session hash.
     #[must_use]
     pub fn hash(&self) -> SessionHash {
         self.hash

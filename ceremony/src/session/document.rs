@@ -28,7 +28,6 @@ impl SessionHash {
         Self(canonical::sha256(signed))
     }
 
-    /// The 32 bytes.
     #[must_use]
     pub fn as_bytes(&self) -> &[u8; 32] {
         self.0.as_bytes()
@@ -122,13 +121,11 @@ pub struct SessionDocument {
     pub v: Version1,
     /// The D-TA: hash of its genesis manifest.
     pub authority_id: AuthorityId,
-    /// This session.
     pub session: SessionId,
     /// What the shares will be used for.
     pub purpose: SessionPurpose,
     /// The set whose shares are wanted.
     pub set_id: SetId,
-    /// Its epoch.
     pub epoch: Epoch,
     /// The current manifest.
     pub manifest_hash: ManifestHash,
@@ -159,7 +156,6 @@ impl SessionDocument {
         SESSION.frame(&canonical::to_bytes(self))
     }
 
-    /// The session hash.
     #[must_use]
     pub fn hash(&self) -> SessionHash {
         SessionHash::of(&self.signed_bytes())
@@ -170,7 +166,6 @@ impl SessionDocument {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SignedSession {
-    /// What was signed.
     pub session: SessionDocument,
     /// Ed25519, or ECDSA P-256 as `r || s`: 64 bytes.
     pub signature: HexBytes<64>,
@@ -183,7 +178,6 @@ pub enum SessionError {
     /// More than [`LONGEST_SESSION`] bytes.
     #[error("the session has {0} bytes; at most {LONGEST_SESSION} are read")]
     TooLong(usize),
-    /// Not the JSON of a session.
     #[error("not an unlock session")]
     NotJson(#[from] serde_json::Error),
 }

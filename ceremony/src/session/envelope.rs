@@ -40,7 +40,6 @@ pub struct Envelope {
     /// HPKE's ciphertext and tag.
     #[serde(with = "hex::serde")]
     pub ciphertext: Vec<u8>,
-    /// The holder's signature.
     pub signature: HolderSignature,
 }
 
@@ -51,7 +50,6 @@ pub enum EnvelopeError {
     /// More than [`LONGEST_ENVELOPE`] bytes.
     #[error("the envelope has {0} bytes; at most {LONGEST_ENVELOPE} are read")]
     TooLong(usize),
-    /// Not the JSON of an envelope.
     #[error("not an unlock envelope")]
     NotJson(#[from] serde_json::Error),
 }

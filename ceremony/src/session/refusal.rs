@@ -12,12 +12,10 @@ pub enum AnswerError {
     /// The share belongs to another D-TA: a foreign share, or a made-up D-TA.
     #[error("this share is for authority {share}, but authority {asked} is asking")]
     OtherAuthority {
-        /// The genesis in the share.
         share: AuthorityId,
         /// The genesis of the chain that was shown.
         asked: AuthorityId,
     },
-    /// Session and manifest chain do not belong together.
     #[error("the session names another {0} than the manifest that came with it")]
     NotOfThisManifest(&'static str),
     /// Not signed by a node of the current manifest.
@@ -26,40 +24,24 @@ pub enum AnswerError {
     /// Signed for something else than the holder came for.
     #[error("the session asks for `{asked}`, not for `{wanted}`")]
     Purpose {
-        /// The purpose in the session.
         asked: SessionPurpose,
-        /// The purpose the holder came for.
         wanted: SessionPurpose,
     },
-    /// It ended.
     #[error(
         "the session ended at {expires} by the authority's clock; this machine's clock says {now}"
     )]
-    Expired {
-        /// When it ended.
-        expires: Timestamp,
-        /// The holder's clock.
-        now: Timestamp,
-    },
-    /// It begins in the holder's future.
+    Expired { expires: Timestamp, now: Timestamp },
     #[error("the session was opened at {created} by the authority's clock; this machine's clock says {now}, {} s earlier", created.unix_seconds() - now.unix_seconds())]
-    FromTheFuture {
-        /// When it was opened.
-        created: Timestamp,
-        /// The holder's clock.
-        now: Timestamp,
-    },
+    FromTheFuture { created: Timestamp, now: Timestamp },
     /// The manifest is older than one that this holder has seen.
     #[error(
         "the authority shows epoch {shown}, but this holder has seen epoch {seen}: an old state was put back"
     )]
     RolledBack {
-        /// The epoch shown.
         shown: Epoch,
         /// The epoch seen before.
         seen: Epoch,
     },
-    /// There are two manifests of one epoch.
     #[error("the authority shows another manifest of epoch {0} than this holder has seen")]
     Forked(Epoch),
     /// The chain of manifests does not lead over the one that this holder has seen.
@@ -68,15 +50,8 @@ pub enum AnswerError {
     /// The audit log is not the one that this holder was shown.
     #[error(transparent)]
     Log(#[from] LogCut),
-    /// The holder's key is not in the roster.
     #[error("the key of {name} is not in the roster of epoch {epoch}")]
-    NotOnRoster {
-        /// The holder.
-        name: String,
-        /// The epoch in force.
-        epoch: Epoch,
-    },
-    /// The share would be refused, for the reason given.
+    NotOnRoster { name: String, epoch: Epoch },
     #[error("{0}")]
     Share(Verdict),
     /// The system has no random numbers, or the session's key is not a good one.

@@ -14,7 +14,6 @@ use crate::canonical;
 /// What an authority asks, with what proves that it may.
 #[derive(Clone, Debug)]
 pub struct SessionRequest {
-    /// The session.
     pub session: SignedSession,
     /// The manifests, verified from genesis on.
     pub chain: ManifestChain,
@@ -32,13 +31,10 @@ struct RequestFields {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RequestError {
-    /// The armour.
     #[error(transparent)]
     Armour(#[from] ArmourError),
-    /// What is in it.
     #[error("not a session request")]
     NotJson(#[from] serde_json::Error),
-    /// The manifests do not follow from one another.
     #[error("the request's manifest chain does not hold")]
     Chain(#[from] ChainError),
 }
@@ -87,10 +83,8 @@ impl SessionRequest {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum AnswerTextError {
-    /// The armour.
     #[error(transparent)]
     Armour(#[from] ArmourError),
-    /// What is in it.
     #[error(transparent)]
     Envelope(#[from] EnvelopeError),
 }

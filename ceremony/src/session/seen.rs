@@ -51,10 +51,8 @@ pub struct SelfReport {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SeenError {
-    /// The file.
     #[error("the file that remembers the epochs seen cannot be used")]
     File(#[from] FileError),
-    /// Its contents.
     #[error("the file that remembers the epochs seen is damaged")]
     Damaged(#[from] serde_json::Error),
 }

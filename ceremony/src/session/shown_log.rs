@@ -21,10 +21,8 @@ pub enum LogCut {
     Shorter {
         /// How many entries there are now.
         shown: u64,
-        /// How many there were.
         seen: u64,
     },
-    /// As many entries, but not the same.
     #[error(
         "the authority shows an audit log of {size} entries with root {shown}, but this holder was shown root {seen}: it was \
          changed"

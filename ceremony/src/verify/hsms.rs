@@ -17,11 +17,9 @@ use crate::transcript::clock_note;
 /// What is compared.
 #[derive(Clone, Copy, Debug)]
 pub struct HsmPapers<'a> {
-    /// The transcript.
     pub transcript: &'a SignedHsmTranscript,
     /// The manifests from genesis to the one that came of it, or further.
     pub chain: &'a ManifestChain,
-    /// The plan.
     pub plan: &'a HsmPlan,
     /// `authority.vkey`, where there is one.
     pub verifier: Option<&'a VerifierKey>,

@@ -9,16 +9,13 @@ use crate::hsms::HsmChangeError;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Misfit {
-    /// The manifest's signatures.
     #[error("the manifest does not verify")]
     Manifest(#[from] ChainError),
-    /// A transcript of a rehearsal.
     #[error("the transcript is of a rehearsal: no D-TA came of it")]
     Rehearsal,
     /// No transcript of a recovery, or a manifest that is none.
     #[error("transcript or manifest are not those of a recovery")]
     NotARecovery,
-    /// The transcript names a node that the manifest does not.
     #[error("the transcript is signed by node {0}, which the manifest does not name")]
     Node(String),
     /// The transcript was changed after it was signed, or is somebody else's.
@@ -29,16 +26,12 @@ pub enum Misfit {
     /// A field says something else than the manifest or the plan.
     #[error("{field}: the transcript says {transcript}, {paper} says {other}")]
     Field {
-        /// Which.
         field: &'static str,
-        /// What the transcript has.
         transcript: String,
         /// `the manifest` or `the plan`.
         paper: &'static str,
-        /// What that has.
         other: String,
     },
-    /// Manifest and plan name different holders.
     #[error("holder {index}: the manifest names {manifest}, the plan names {plan}")]
     Holder {
         /// The holder's place, from 1.
@@ -51,18 +44,15 @@ pub enum Misfit {
     /// Somebody in a further set has not signed.
     #[error("the transcript does not have a good confirmation of every holder of the {0} set")]
     Confirmation(SetKind),
-    /// The approvals in the transcript.
     #[error("the approvals in the transcript are not enough")]
     Approvals(#[from] NotApproved),
     /// The manifest that came of it changes more than one HSM.
     #[error(transparent)]
     HsmChange(#[from] HsmChangeError),
-    /// The steps are not those of a ceremony for this plan.
     #[error("step {number}: the transcript has {found}, a ceremony for this plan has {expected}")]
     Step {
         /// Which, from 1.
         number: usize,
-        /// What is there.
         found: String,
         /// What should be.
         expected: String,
@@ -95,14 +85,12 @@ pub enum Misfit {
         "{name} has not confirmed the new share, and {have} of {need} old holders have waived it"
     )]
     NotConfirmed {
-        /// Who.
         name: String,
         /// How many waivers there are.
         have: usize,
         /// How many are needed.
         need: u8,
     },
-    /// Fewer new holders confirmed than open the set.
     #[error("only {have} new holders have confirmed their shares; it takes {need} in any case")]
     TooFewConfirmed {
         /// How many did.
@@ -110,7 +98,6 @@ pub enum Misfit {
         /// How many are needed.
         need: u8,
     },
-    /// `authority.vkey` is another key.
     #[error("authority.vkey is not the node key of the manifest, or belongs to another D-TA")]
     Verifier,
 }

@@ -19,7 +19,6 @@ pub struct RecoveryPapers<'a> {
     pub transcript: &'a SignedTranscript,
     /// The manifests from genesis to the recovery, or beyond.
     pub chain: &'a ManifestChain,
-    /// The plan.
     pub plan: &'a Plan,
     /// `authority.vkey`, where there is one.
     pub verifier: Option<&'a VerifierKey>,

@@ -17,11 +17,9 @@ use crate::transcript::{CeremonyKind, clock_note};
 /// What is compared.
 #[derive(Clone, Copy, Debug)]
 pub struct ResharePapers<'a> {
-    /// The transcript.
     pub transcript: &'a SignedReshareTranscript,
     /// The manifests from genesis to the one that came of it, or further.
     pub chain: &'a ManifestChain,
-    /// The plan.
     pub plan: &'a Plan,
     /// `authority.vkey`, where there is one.
     pub verifier: Option<&'a VerifierKey>,

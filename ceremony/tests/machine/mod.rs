@@ -91,7 +91,6 @@ impl Machine {
         }
     }
 
-    /// The key of the holder with this name.
     pub fn key(&self, name: &str) -> &HolderSecrets {
         let mut keys = self.holders.iter();
         keys.find(|key| key.name().as_str() == name).unwrap()

@@ -200,26 +200,13 @@ fn check_table(
     match table.keys().find(|key| !known.contains(&key.as_str())) {
         None => Ok(()),
         Some(key) => {
-            let nearest = known.iter().min_by_key(|name| distance(key, name));
+            let nearest = known
+                .iter()
+                .min_by_key(|name| strsim::levenshtein(key, name));
             Err(ConfigError::UnknownKey {
                 key: format!("{place}{key}"),
                 nearest: nearest.expect("every table has known names"),
             })
         }
     }
-}
-
-/// How many letters to insert, delete or replace (Levenshtein).
-fn distance(a: &str, b: &str) -> usize {
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, x) in a.bytes().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = i + 1;
-        for (j, y) in b.bytes().enumerate() {
-            let replaced = diagonal + usize::from(x != y);
-            diagonal = row[j + 1];
-            row[j + 1] = replaced.min(diagonal + 1).min(row[j] + 1);
-        }
-    }
-    row[b.len()]
 }

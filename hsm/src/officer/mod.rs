@@ -113,7 +113,6 @@ impl Officer {
         Ok(officer)
     }
 
-    /// The token.
     pub fn token(&self) -> &TokenId {
         &self.token
     }

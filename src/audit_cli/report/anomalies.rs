@@ -64,7 +64,6 @@ pub(super) struct Anomaly {
     pub(super) rule: &'static str,
     /// The entry's index, or nothing where it is about a day.
     pub(super) index: Option<u64>,
-    /// When.
     pub(super) time: String,
     pub(super) what: String,
 }

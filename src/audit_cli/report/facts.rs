@@ -249,7 +249,6 @@ impl Facts {
         }
     }
 
-    /// How much there is to look at.
     pub(super) fn to_look_at(&self) -> u64 {
         self.anomalies.len() as u64 + self.more_anomalies
     }

@@ -34,13 +34,11 @@ use crate::authority::token::with_remedy;
 pub(super) struct Order<'a> {
     /// The text of the plan.
     pub(super) text: &'a str,
-    /// The approvals of it.
     pub(super) approvals: &'a [Value],
     /// The way to the HSM that comes or goes.
     pub(super) socket: Option<&'a str>,
     /// How long holders may take.
     pub(super) lifetime: Duration,
-    /// Who asks.
     pub(super) operator: u32,
 }
 

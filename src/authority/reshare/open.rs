@@ -29,11 +29,9 @@ use crate::authority::token::{Token, TokenError, with_remedy};
 pub(super) struct Order<'a> {
     /// The text of the plan.
     pub(super) text: &'a str,
-    /// The approvals of it.
     pub(super) approvals: &'a [Value],
     /// How long holders may take.
     pub(super) lifetime: Duration,
-    /// Who asks.
     pub(super) operator: u32,
 }
 

@@ -20,7 +20,6 @@ pub(super) struct Token {
 }
 
 impl Token {
-    /// Makes it in `place/name`.
     pub(super) fn make(place: &Path, name: &str, label: &str) -> CliResult<Self> {
         let directory = place.join(name);
         std::fs::create_dir(&directory).map_err(|error| CliError::new(Exit::Failed, error))?;

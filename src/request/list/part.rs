@@ -85,7 +85,6 @@ pub(super) struct Part {
     path: PathBuf,
     file: File,
     made: Option<Made>,
-    /// What of it is whole.
     whole: Whole,
     /// Identities that were whole when it was opened.
     before: usize,

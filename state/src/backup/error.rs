@@ -10,13 +10,10 @@ use crate::seal::SealError;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum BackupError {
-    /// Longer than any backup.
     #[error("it has {0} bytes; at most {LONGEST_BACKUP} are read")]
     TooLong(usize),
-    /// Something else.
     #[error("it is no backup of a D-TA: expected the line `dta backup v1` and two more")]
     NotABackup,
-    /// Written by a newer program.
     #[error("it is a backup of another version than 1")]
     Newer,
     /// Bytes were changed or lost.
@@ -27,25 +24,18 @@ pub enum BackupError {
     Json {
         /// `document` or `trailer`.
         what: &'static str,
-        /// Where and what.
         detail: String,
     },
-    /// Spelt in another way than it would be written.
     #[error("its {0} is not canonical JSON")]
     NotCanonical(&'static str),
-    /// The manifest chain does not verify.
     #[error("its manifest chain does not verify")]
     Chain(#[from] ChainError),
-    /// An admin record does not follow.
     #[error("its admin records do not verify")]
     AdminChain(#[from] AdminChainError),
-    /// Admin records without the set that they follow.
     #[error("it has admin records, and its manifest has no admin set")]
     NoAdminSet,
-    /// The node key did not sign it.
     #[error("node {0} of its manifest has not signed it")]
     NotSigned(Name),
-    /// Not the tables of a registry.
     #[error("its registry has not the tables customer, signing_key, master_key, revocation")]
     Tables,
     /// Rows out of order, or one twice.
@@ -54,22 +44,16 @@ pub enum BackupError {
     /// A sealed key that is too short to be one.
     #[error("a sealed key in it is cut off")]
     Key,
-    /// The sealing key belongs elsewhere.
     #[error("the sealing key is of another D-TA or epoch than the backup")]
     OtherKey,
-    /// No domain set.
     #[error("the D-TA in it has no domain set: only its HSM and its unlock set open it")]
     NoDomainSet,
-    /// Another domain key.
     #[error("the domain shares give another key than its manifest says")]
     OtherDomainKey,
-    /// The MAC is not that of an unlocked authority.
     #[error("no unlocked authority of this D-TA has made it: its MAC is wrong")]
     Forged,
-    /// Rows, wraps or MACs do not belong together.
     #[error("its content does not belong together")]
     State(#[from] StateError),
-    /// Something sealed does not open.
     #[error("its content does not open")]
     Seal(#[from] SealError),
 }
@@ -92,13 +76,10 @@ impl BackupError {
 /// Why no backup was made.
 #[derive(Debug, thiserror::Error)]
 pub enum MakeBackupError<E: std::error::Error + 'static> {
-    /// The node key did not sign.
     #[error("the node key did not sign the backup")]
     Sign(#[source] E),
-    /// The state directory, or a key in it.
     #[error(transparent)]
     State(#[from] StateError),
-    /// What was made would be refused.
     #[error("the backup that was made would be refused")]
     Refused(#[from] BackupError),
 }

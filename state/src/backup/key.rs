@@ -30,7 +30,6 @@ impl BackupKey {
         Ok(Self(bytes))
     }
 
-    /// From its 32 bytes.
     pub fn from_bytes(bytes: Zeroizing<[u8; 32]>) -> Self {
         Self(bytes)
     }

@@ -19,7 +19,6 @@ pub struct BackupFacts<'a> {
     pub tool: &'a str,
     /// The audit log's last checkpoint, a signed note.
     pub checkpoint: &'a str,
-    /// The time now.
     pub now: Timestamp,
 }
 

@@ -33,10 +33,8 @@ impl StateDir {
 /// Why no state directory was made.
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
-    /// The backup.
     #[error(transparent)]
     Backup(#[from] BackupError),
-    /// The state directory.
     #[error(transparent)]
     State(#[from] StateError),
 }
@@ -50,7 +48,6 @@ impl RestoreError {
         matches!(error, StateError::Exists { .. } | StateError::InUse { .. })
     }
 
-    /// What the operator can do about it.
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
             Self::Backup(error) => error.remedy(),

@@ -105,7 +105,6 @@ impl Connection {
         self.read_answer()
     }
 
-    /// Reads one answer.
     pub fn read_answer(&mut self) -> std::io::Result<Answer> {
         let status = self
             .read_line()?

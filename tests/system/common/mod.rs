@@ -313,7 +313,6 @@ impl Dta {
         shown.lines().map(parse).collect()
     }
 
-    /// `dta audit verify`.
     pub fn audit_verify(&self) -> Ran {
         self.audit_verify_with("out/authority.vkey")
     }

@@ -62,7 +62,6 @@ impl Pki {
         write_private(&self.path(&format!("{file}.key")), &key.serialize_pem());
     }
 
-    /// A file of it.
     pub fn path(&self, file: &str) -> PathBuf {
         self.directory.join(file)
     }

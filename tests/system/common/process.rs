@@ -138,7 +138,6 @@ impl Server {
         Path::new(&format!("/proc/{}", self.child.id())).exists()
     }
 
-    /// Whether it has ended by itself.
     pub fn has_ended(&mut self) -> bool {
         self.child.try_wait().expect("our own child").is_some()
     }

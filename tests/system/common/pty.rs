@@ -113,13 +113,11 @@ impl Pty {
         self.press(format!("{text}\r").as_bytes())
     }
 
-    /// Presses keys.
     pub fn press(&mut self, keys: &[u8]) -> &mut Self {
         self.keyboard.write_all(keys).unwrap();
         self
     }
 
-    /// Answers `prompt` with `answer`.
     #[track_caller]
     pub fn answer(&mut self, prompt: &str, answer: &str) -> &mut Self {
         self.expect(prompt).type_line(answer)

@@ -31,7 +31,6 @@ pub struct DrillReply {
 pub struct DrillProgress {
     /// `accepted`.
     pub verdict: String,
-    /// The share that was accepted.
     pub share: AcceptedShare,
     /// How many shares are there.
     pub have: u8,
@@ -47,7 +46,6 @@ pub struct DrillProgress {
 pub struct DrillOutcome {
     /// How many master keys were opened, each secret compared with its commitment.
     pub keys: u64,
-    /// Of how many customers.
     pub customers: u64,
     /// How many of them the running registry has too, with the same commitment.
     pub compared: u64,
@@ -75,7 +73,6 @@ pub struct DrillStatus {
 pub struct BackupReply {
     /// The document that `state` defines.
     pub document: Value,
-    /// Its trailer.
     pub trailer: Value,
     /// SHA-256 of the file, in hex, as the audit log has it.
     pub sha256: String,

@@ -15,7 +15,6 @@ pub struct CustomerListReply {
 /// What the registry holds of one customer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CustomerReport {
-    /// The name.
     pub name: String,
     /// Active or suspended.
     pub status: CustomerStatus,
@@ -42,9 +41,7 @@ pub struct CustomerReport {
 pub struct DayReport {
     /// The day, in UTC.
     pub day: PermitDate,
-    /// Client shares.
     pub client_shares: u64,
-    /// Server shares.
     pub server_shares: u64,
     /// Time permits, each by itself.
     pub time_permits: u64,
@@ -58,7 +55,6 @@ fn is_zero(number: &u64) -> bool {
 }
 
 impl CustomerReport {
-    /// The master key of this version.
     pub fn key(&self, version: KeyVersion) -> Option<&MasterKeyReport> {
         self.keys.iter().find(|report| report.info.key == version)
     }
@@ -100,13 +96,11 @@ impl MasterKeyState {
 /// What the registry holds of one signing key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SigningKeyReport {
-    /// The `keyid`.
     pub keyid: String,
     /// `ed25519` or `ecdsa-p256-sha256`.
     pub alg: String,
     /// What the key may ask for.
     pub roles: Vec<Role>,
-    /// Whether it has been revoked.
     pub revoked: bool,
     /// Not valid before: seconds since 1970.
     #[serde(default, skip_serializing_if = "Option::is_none")]

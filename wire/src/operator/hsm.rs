@@ -61,7 +61,6 @@ pub struct HsmChangeReply {
 pub struct HsmProgress {
     /// How many holders must still sign.
     pub missing: u8,
-    /// Who has signed.
     pub signed: Vec<AcceptedShare>,
     /// The session that asks.
     pub session: SessionReport,

@@ -228,7 +228,6 @@ pub enum Op {
         name: String,
         /// The text of the order: signed by one of the customer's keys, or, without a signature, approved.
         order: String,
-        /// Who approved it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         approved: Option<OrderApproval>,
     },

@@ -17,7 +17,6 @@ pub struct ReshareReply {
     pub shares: Vec<String>,
     /// The text of the plan.
     pub plan: String,
-    /// The approvals that were given with it.
     pub approvals: Vec<Value>,
     /// Who has spoken, and what is missing.
     pub progress: ReshareProgress,

@@ -27,7 +27,6 @@ pub struct StatusReport {
     /// The drills, a line for each set that opens backups.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub drills: Vec<DrillStatus>,
-    /// The drill that is open.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drilling: Option<OpenDrill>,
     /// The seal keys that are left behind and not destroyed yet. While one exists, its HSM, M shares of its epoch and an old
@@ -69,18 +68,15 @@ pub enum AuthorityState {
 pub struct SetReport {
     /// The set id, 16 bytes in hex.
     pub id: String,
-    /// The epoch.
     pub epoch: u32,
     /// How many shares unlock.
     pub m: u8,
-    /// How many there are.
     pub n: u8,
 }
 
 /// An accepted share.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AcceptedShare {
-    /// Its index.
     pub index: u8,
     /// Its holder's name.
     pub holder: String,
@@ -89,7 +85,6 @@ pub struct AcceptedShare {
 /// An open drill of the unlock set.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OpenDrill {
-    /// Its session.
     pub session: SessionReport,
     /// Whose shares it has accepted, by index.
     pub accepted: Vec<AcceptedShare>,
@@ -98,7 +93,6 @@ pub struct OpenDrill {
 /// An open session: of an unlock, or of a drill.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SessionReport {
-    /// Its id.
     pub id: String,
     /// When it ends: seconds since 1970, by the authority's clock.
     pub expires: u64,
@@ -155,7 +149,6 @@ pub struct SessionReply {
 pub struct ShareReply {
     /// `accepted`.
     pub verdict: String,
-    /// The share that was accepted.
     pub share: AcceptedShare,
     /// The state now: `unlocking` while shares are missing.
     pub status: StatusReport,
