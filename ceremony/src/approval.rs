@@ -6,10 +6,10 @@
 
 use std::fmt;
 
+use base::{Hex, json};
 use quorum::{HolderKey, HolderSignature, Name, Purpose, Timestamp, Version1};
 use serde::{Deserialize, Serialize};
 
-use crate::canonical::{self, HexBytes};
 use crate::holder::{HolderName, HolderSecrets};
 use crate::plan::{Approvable, ApprovalPlan, Approver, Plan, PlanHash};
 
@@ -25,7 +25,7 @@ pub struct Approval {
     /// The version of this format.
     pub v: Version1,
     /// SHA-256 of the plan file.
-    pub plan: HexBytes<32>,
+    pub plan: Hex<32>,
     /// What the D-TA is called, for people who look at the file.
     pub authority: Name,
     pub name: Name,
@@ -78,7 +78,7 @@ pub enum Fault {
     OtherPlan {
         name: Name,
         /// The hash that was approved.
-        plan: HexBytes<32>,
+        plan: Hex<32>,
     },
     #[error("{0} is not an approver whom the plan names, or signs with another key")]
     Stranger(Name),
@@ -154,7 +154,7 @@ impl<'a> Paper<'a> {
     /// The paper with these bytes. They must be of a format that no plan has, so that no hash is one of both.
     #[must_use]
     pub fn new(plan: &'a Plan, bytes: &[u8]) -> Self {
-        let hash = PlanHash(canonical::sha256(bytes));
+        let hash = PlanHash(base::sha256(bytes));
         Self { plan, hash }
     }
 }
@@ -175,7 +175,7 @@ impl Approvable for Paper<'_> {
 
 impl Approval {
     fn signed_bytes(&self) -> Vec<u8> {
-        canonical::to_bytes(self)
+        json::canonical(self)
     }
 }
 
@@ -220,7 +220,7 @@ impl SignedApproval {
     /// One line of canonical JSON.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
-        let mut bytes = canonical::to_bytes(self);
+        let mut bytes = json::canonical(self);
         bytes.push(b'\n');
         bytes
     }

@@ -4,13 +4,13 @@
 //! `dta set confirmation v1\n` and the canonical JSON of `index`, `manifest`, `set` and `v` = 1; their confirmations stand in the
 //! transcript.
 
+use base::json;
 use quorum::{
     HolderSignature, ManifestHash, Name, Purpose, SetDescription, SetKind, ShareIndex,
     SignatureInvalid, Version1,
 };
 use serde::{Deserialize, Serialize};
 
-use crate::canonical;
 use crate::holder::HolderSecrets;
 
 /// What a confirmation's signature is for.
@@ -72,7 +72,7 @@ fn message(manifest: ManifestHash, set: SetKind, index: ShareIndex) -> Vec<u8> {
         set: SetKind,
         v: Version1,
     }
-    canonical::to_bytes(&Confirmed {
+    json::canonical(&Confirmed {
         index,
         manifest,
         set,

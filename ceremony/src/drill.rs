@@ -7,6 +7,7 @@
 
 use std::fmt::Display;
 
+use base::{Hex, json};
 use quorum::{
     AuthorityId, Collector, Holder, HolderSignature, ManifestChain, Name, Purpose, SetId, SetKind,
     ShareIndex, Timestamp, Version1,
@@ -15,7 +16,6 @@ use serde::{Deserialize, Serialize};
 use state::MasterKey;
 use state::backup::{Backup, BackupError};
 
-use crate::canonical::{self, HexBytes};
 use crate::holder::HolderSecrets;
 use crate::init::{Asked, Judgement};
 use crate::sharefile::OpenedShare;
@@ -57,7 +57,7 @@ pub struct DrillReport {
     /// The domain set that opened it.
     pub domain_set: SetId,
     /// SHA-256 of the backup.
-    pub backup: HexBytes<32>,
+    pub backup: Hex<32>,
     /// When the backup was made.
     pub made: Timestamp,
     /// The registry's generation in it.
@@ -74,7 +74,7 @@ pub struct DrillReport {
 pub struct ProvenKey {
     pub customer: String,
     pub key: String,
-    pub commitment: HexBytes<48>,
+    pub commitment: Hex<48>,
 }
 
 impl From<&MasterKey> for ProvenKey {
@@ -82,7 +82,7 @@ impl From<&MasterKey> for ProvenKey {
         Self {
             customer: key.customer.to_string(),
             key: key.version.to_string(),
-            commitment: HexBytes(key.commitment),
+            commitment: Hex(key.commitment),
         }
     }
 }
@@ -166,14 +166,14 @@ impl<'a> DomainDrill<'a> {
             v: Version1,
             authority: backup.chain().authority_id(),
             domain_set: set.set_id(),
-            backup: HexBytes(backup.sha256()),
+            backup: Hex(backup.sha256()),
             made: backup.created(),
             generation: backup.generation(),
             keys: opened.master_keys().map(ProvenKey::from).collect(),
             time,
         };
         drop(opened);
-        let message = canonical::to_bytes(&report);
+        let message = json::canonical(&report);
         let sign = |key: &HolderSecrets| {
             let holder = set.holder_by_key(&key.public().sign_key)?;
             Some(DrillSignature {
@@ -204,7 +204,7 @@ impl SignedReport {
     /// Canonical JSON in one line, with its line end.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
-        let mut bytes = canonical::to_bytes(self);
+        let mut bytes = json::canonical(self);
         bytes.push(b'\n');
         bytes
     }
@@ -223,7 +223,7 @@ impl SignedReport {
         if report.domain_set != set.set_id() {
             return Err(DrillError::OtherSet(report.domain_set));
         }
-        let message = canonical::to_bytes(report);
+        let message = json::canonical(report);
         let mut holders: Vec<Holder> = Vec::new();
         for signature in &self.signatures {
             let bad = || DrillError::Signature(signature.name.clone());

@@ -2,10 +2,10 @@
 
 use std::time::Instant;
 
+use base::Hex;
 use quorum::{CheckValue, HolderSignature, NodeAlgorithm, NodeSignature, SignedManifest, Version1};
 
 use super::*;
-use crate::canonical::HexBytes;
 use crate::holder::HolderPublic;
 use crate::plan::{HsmTemplate, check_hsm, hsm_template};
 use crate::reshare::testroom::{now, open_session_for};
@@ -153,14 +153,14 @@ impl Room {
 fn propose(session: &SignedSession, plan: &HsmPlan, manifest: Manifest) -> SignedProposal {
     let proposal = Proposal {
         v: Version1,
-        session: HexBytes(*session.session.hash().as_bytes()),
+        session: Hex(*session.session.hash().as_bytes()),
         plan: plan.hash.0,
         manifest,
     };
     let signature = node_sign(&node_key(), &proposal.signed_bytes());
     SignedProposal {
         proposal,
-        signature: HexBytes(signature.try_into().unwrap()),
+        signature: Hex(signature.try_into().unwrap()),
     }
 }
 
@@ -168,7 +168,7 @@ fn account(transcript: HsmTranscript) -> SignedHsmTranscript {
     let signature = node_sign(&node_key(), &transcript.signed_bytes());
     SignedHsmTranscript {
         transcript,
-        signature: HexBytes(signature.try_into().unwrap()),
+        signature: Hex(signature.try_into().unwrap()),
     }
 }
 
@@ -249,7 +249,7 @@ fn a_manifest_that_changes_anything_else_is_not_signed() {
 #[test]
 fn a_proposal_of_somebody_else_or_for_something_else_is_not_signed() {
     let mut room = Room::new(&[]);
-    room.proposal.signature = HexBytes([1; 64]);
+    room.proposal.signature = Hex([1; 64]);
     assert_eq!(room.refusal(), HsmChangeError::NotSigned);
 
     let mut room = Room::new(&[]);

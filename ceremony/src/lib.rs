@@ -35,7 +35,6 @@
 
 pub mod admin;
 pub mod approval;
-mod canonical;
 pub mod confirmation;
 pub mod console;
 pub mod drill;
@@ -68,5 +67,4 @@ pub mod transcript;
 pub mod verify;
 pub mod words;
 
-pub use canonical::HexBytes;
 pub use passphrase::{Passphrase, PassphraseError};

@@ -4,7 +4,6 @@
 
 use std::io::{self, IsTerminal};
 use std::path::Path;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use quorum::{SetKind, Timestamp};
 use zeroize::Zeroizing;
@@ -24,9 +23,7 @@ const COLUMNS: usize = 80;
 /// The machine's clock, to the second.
 #[must_use]
 pub fn wall_clock() -> Timestamp {
-    let seconds = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .map_or(0, |since| since.as_secs());
+    let seconds = base::time::unix_seconds();
     Timestamp::from_unix_seconds(seconds)
         .expect("a machine's clock does not run beyond the year 9999")
 }

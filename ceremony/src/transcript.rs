@@ -6,6 +6,7 @@
 
 use std::fmt;
 
+use base::{Hex, json};
 use quorum::{
     AuthorityId, Epoch, HolderKey, ManifestChain, ManifestHash, Name, NodeKey, Purpose, SetId,
     SetKind, ShareIndex, Timestamp, Version1,
@@ -14,7 +15,6 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::approval::SignedApproval;
-use crate::canonical::{self, HexBytes};
 use crate::confirmation::SetConfirmation;
 use crate::reshare::ReshareTranscript;
 
@@ -99,7 +99,7 @@ pub struct TranscriptSet {
 #[serde(deny_unknown_fields)]
 pub struct RecoveryRecord {
     /// SHA-256 of the backup.
-    pub backup: HexBytes<32>,
+    pub backup: Hex<32>,
     /// The generation of the registry in it.
     pub generation: u64,
     /// How many master keys were opened from their escrows and found to be under their commitments.
@@ -156,7 +156,7 @@ pub struct Transcript {
     /// The hash of its genesis manifest.
     pub authority_id: AuthorityId,
     /// SHA-256 of the plan file.
-    pub plan: HexBytes<32>,
+    pub plan: Hex<32>,
     /// The approvals that counted, as they were given; empty when the plan names no approvers.
     pub approvals: Vec<SignedApproval>,
     /// The suites that the plan allows.
@@ -201,7 +201,7 @@ pub trait Account: Serialize + DeserializeOwned {
 pub struct Signed<T> {
     pub transcript: T,
     /// Ed25519, or ECDSA P-256 as `r || s`: 64 bytes.
-    pub signature: HexBytes<64>,
+    pub signature: Hex<64>,
 }
 
 /// The transcript of a founding, a rehearsal or a recovery, signed.
@@ -235,9 +235,9 @@ impl CeremonyKind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HeldBy {
     /// SHA-256 of the plan file.
-    pub plan: HexBytes<32>,
+    pub plan: Hex<32>,
     /// SHA-256 of what the node key signed.
-    pub transcript: HexBytes<32>,
+    pub transcript: Hex<32>,
     /// The unlock set that the ceremony made.
     pub set_id: SetId,
     /// Whether a node of the ceremony's own manifest signed the transcript.
@@ -279,7 +279,7 @@ impl HeldBy {
 
     fn of<'a>(
         signed: &Signed<impl Account>,
-        plan: HexBytes<32>,
+        plan: Hex<32>,
         set_id: SetId,
         mut nodes: impl Iterator<Item = &'a NodeKey>,
     ) -> Self {
@@ -294,7 +294,7 @@ impl HeldBy {
 
 impl Account for Transcript {
     fn signed_bytes(&self) -> Vec<u8> {
-        TRANSCRIPT.frame(&canonical::to_bytes(self))
+        TRANSCRIPT.frame(&json::canonical(self))
     }
 
     fn node(&self) -> &Name {
@@ -314,15 +314,15 @@ impl<T: Account> Signed<T> {
     /// One line of canonical JSON.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
-        let mut bytes = canonical::to_bytes(self);
+        let mut bytes = json::canonical(self);
         bytes.push(b'\n');
         bytes
     }
 
     /// SHA-256 of what the node key signed: the transcript's name in the audit log.
     #[must_use]
-    pub fn hash(&self) -> HexBytes<32> {
-        canonical::sha256(&self.transcript.signed_bytes())
+    pub fn hash(&self) -> Hex<32> {
+        base::sha256(&self.transcript.signed_bytes())
     }
 
     #[must_use]

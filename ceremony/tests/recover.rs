@@ -11,7 +11,7 @@ use std::fs;
 use std::process::Command;
 
 use audit::{Checkpoint, VerifierKey};
-use ceremony::HexBytes;
+use base::Hex;
 use ceremony::holder::HolderName;
 use ceremony::hsms::node_name;
 use ceremony::init::Judgement;
@@ -422,7 +422,7 @@ fn the_papers_of_a_recovery_fit_and_what_does_not_is_named() {
         let bytes = changed.transcript.signed_bytes();
         let client = lost.spare.client();
         let signature = client.sign(recovered.node.as_str(), &bytes).unwrap();
-        changed.signature = HexBytes(signature.try_into().unwrap());
+        changed.signature = Hex(signature.try_into().unwrap());
         let misfit = check(&changed).unwrap_err();
         assert!(misfit.remedy().is_some());
         misfit.to_string()

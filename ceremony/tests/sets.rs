@@ -6,7 +6,7 @@ mod machine;
 use std::fs;
 use std::path::PathBuf;
 
-use ceremony::HexBytes;
+use base::Hex;
 use ceremony::init::Report;
 use ceremony::sharefile;
 use ceremony::transcript::{Account, SignedTranscript, Transcript};
@@ -120,7 +120,7 @@ fn the_papers_of_a_ceremony_with_three_sets_fit_and_what_does_not_is_named() {
             .client()
             .sign(report.node.as_str(), &bytes)
             .unwrap();
-        changed.signature = HexBytes(signature.try_into().unwrap());
+        changed.signature = Hex(signature.try_into().unwrap());
         check(&changed).unwrap_err().to_string()
     };
     assert_eq!(

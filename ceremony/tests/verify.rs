@@ -5,7 +5,7 @@ mod machine;
 
 use std::fs;
 
-use ceremony::HexBytes;
+use base::Hex;
 use ceremony::holder::HolderSecrets;
 use ceremony::init::{self, CopyName, Report};
 use ceremony::interrupt::Interrupt;
@@ -57,7 +57,7 @@ impl Held {
         let bytes = changed.transcript.signed_bytes();
         let client = self.machine.hsm.client();
         let signature = client.sign(self.report.node.as_str(), &bytes).unwrap();
-        changed.signature = HexBytes(signature.try_into().unwrap());
+        changed.signature = Hex(signature.try_into().unwrap());
         let misfit = self.verify(&changed, &self.machine.plan).unwrap_err();
         assert!(misfit.remedy().is_some());
         misfit.to_string()
@@ -88,7 +88,7 @@ fn the_papers_of_a_ceremony_fit_and_the_first_thing_that_does_not_is_named() {
             .starts_with("token.serial: the transcript says 00")
     );
     assert!(
-        held.misfit(|t| t.plan = HexBytes([0; 32]))
+        held.misfit(|t| t.plan = Hex([0; 32]))
             .starts_with("plan: the transcript says 0000")
     );
     assert_eq!(
@@ -143,7 +143,7 @@ fn a_clock_that_was_set_back_is_said_and_the_transcript_still_makes_sense() {
     let bytes = changed.transcript.signed_bytes();
     let client = held.machine.hsm.client();
     let signature = client.sign(held.report.node.as_str(), &bytes).unwrap();
-    changed.signature = HexBytes(signature.try_into().unwrap());
+    changed.signature = Hex(signature.try_into().unwrap());
     let proven = held.verify(&changed, &held.machine.plan).unwrap().0;
     assert!(
         proven

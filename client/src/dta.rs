@@ -9,10 +9,14 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::time::unix_seconds;
+use exchange::Ask;
+pub(crate) use exchange::By;
 use mpin::{
     ClientShare, Commitment, Identity, IdentityPoint, KeyContext, KnowledgeProof, ServerShare,
     ShareProof, Statement,
 };
+pub(crate) use permits::{PermitStream, VerifiedChunk};
 use tokio::sync::Mutex;
 use wire::api::{
     AUTHORITY_PATH, AuthorityIdHex, AuthorityInfo, CLIENT_SHARES_PATH, ClientShareReply,
@@ -23,17 +27,12 @@ use wire::keys::{SigningKey, VerifyingKey};
 use wire::signature::Nonce;
 use wire::ticket::{Confirmation, Thumbprint, Ticket};
 
-use crate::clock::unix_seconds;
 use crate::config::{DtaPins, KeyPin};
 use crate::connection::Connection;
 use crate::error::{ClientError, DtaError};
 use crate::retry::Retry;
 use crate::seen::{SeenLog, SeenResponseKey};
 use crate::tickets::TicketOrder;
-use exchange::Ask;
-
-pub(crate) use exchange::By;
-pub(crate) use permits::{PermitStream, VerifiedChunk};
 
 /// One configured D-TA.
 pub(crate) struct Dta {

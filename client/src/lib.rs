@@ -36,7 +36,6 @@
 
 mod call;
 mod chunks;
-mod clock;
 pub mod config;
 mod connection;
 mod dta;

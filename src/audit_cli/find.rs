@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
-use audit::{Entry, Event, Hex, IdentityTag, LogKey, LogKeyFile, MAX_LOG_KEY_FILE};
+use audit::{Entry, Event, IdentityTag, LogKey, LogKeyFile, MAX_LOG_KEY_FILE};
+use base::Hex;
 use ceremony::console::{self, Needed};
 use mpin::{Identity, IdentityPoint, Suite};
 use serde_json::{Value, json};

@@ -2,7 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
-use audit::{Checkpoint, Hash, TreeHead, VerifierKey};
+use audit::{Checkpoint, TreeHead, VerifierKey};
+use base::Hash;
 use ceremony::session::Seen;
 use quorum::AuthorityId;
 

@@ -2,7 +2,8 @@
 //!
 //! The authority writes it nowhere. It is logged before it is handed out.
 
-use audit::{Event, Hex};
+use audit::Event;
+use base::Hex;
 use state::backup::{Backup, BackupFacts, MakeBackupError};
 use wire::operator::BackupReply;
 use wire::{Problem, ProblemType};

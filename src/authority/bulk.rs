@@ -8,6 +8,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::time::unix_seconds;
 use bytes::Bytes;
 use futures_util::stream;
 use http_body_util::{Either, StreamBody};
@@ -31,7 +32,6 @@ use super::ledger::Promise;
 use super::permits::{FEW, PermitOrder};
 use super::rates::Standing;
 use super::reply::{Draft, head_of_lines};
-use crate::service::clock::unix_seconds;
 use crate::service::fair::Place;
 use crate::service::http::{Frames, ReplyBody};
 use crate::service::routes::Call;

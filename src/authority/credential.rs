@@ -1,7 +1,7 @@
 //! By what a request is allowed: a customer's signature over it, or a ticket that a customer signed for a
 //! device of its user.
 
-use audit::Hash;
+use base::Hash;
 use hyper::header::ORIGIN;
 use state::{Policy, Role};
 use wire::api::AuthorityIdHex;

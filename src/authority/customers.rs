@@ -5,7 +5,9 @@
 //! after a suspension or a revocation. If the log does not take it, no further change is made until it has; a restart in between finds
 //! the difference and logs it as recovered.
 
-use audit::{CustomerChange, Event, Hex, Roots};
+use audit::{CustomerChange, Event, Roots};
+use base::Hex;
+use base::time::unix_seconds;
 use quorum::{Manifest, ManifestChain, Name, Timestamp};
 use serde_json::Value;
 use state::{
@@ -22,7 +24,6 @@ use super::keyring::{describe_roles, describe_status, report_master};
 use super::ledger::Counts;
 use super::pins;
 use super::token::with_remedy;
-use crate::service::clock::unix_seconds;
 
 /// Who changed what, for the log.
 pub(super) struct Author {

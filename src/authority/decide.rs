@@ -7,7 +7,8 @@
 use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
-use audit::{Event, Hex, IdentityTag, RefusedRequest, Request as LoggedRequest};
+use audit::{Event, IdentityTag, RefusedRequest, Request as LoggedRequest};
+use base::Hex;
 use hyper::http::request::Parts;
 use mpin::IdentityPoint;
 use state::{CustomerStatus, Operation, Role};

@@ -7,7 +7,9 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use audit::{Event, Hex, Participant, Set};
+use audit::{Event, Participant, Set};
+use base::Hex;
+use base::time::unix_seconds;
 use ceremony::drill::{DrillReport, ProvenKey, SignedReport};
 use ceremony::session::{Envelope, Refused, SessionPurpose, UnlockSession};
 use quorum::{SetDescription, SetKind};
@@ -25,7 +27,6 @@ use super::drill_book::GOOD;
 use super::phase::Phase;
 use super::sessions::{opening_problem, participant, refused_problem, set_of, verdict_problem};
 use super::token::with_remedy;
-use crate::service::clock::unix_seconds;
 use crate::service::process::causes;
 
 /// What was given and not used is forgotten after this.
@@ -464,7 +465,7 @@ fn describe_set(set: &SetDescription) -> Set {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use ceremony::HexBytes;
+    use base::Hex;
     use quorum::{SetId, Timestamp, Version1};
 
     use super::super::testing::{NOW, World};
@@ -479,7 +480,7 @@ mod tests {
             v: Version1,
             authority: world.state.chain().authority_id(),
             domain_set: SetId::from_bytes([7; 16]),
-            backup: HexBytes([7; 32]),
+            backup: Hex([7; 32]),
             made: Timestamp::from_unix_seconds(made).unwrap(),
             generation: 1,
             keys: keys.iter().map(|key| (*key).clone()).collect(),
@@ -493,7 +494,7 @@ mod tests {
             "the report passes over master key k1 of customer acme, which was served when the backup was made"
         );
         let other = ProvenKey {
-            commitment: HexBytes([7; 48]),
+            commitment: Hex([7; 48]),
             ..own.clone()
         };
         assert_eq!(

@@ -112,9 +112,11 @@ fn made(chain: &ManifestChain, set: &SetDescription) -> u64 {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use audit::Set;
+    use base::Hex;
+
     use super::super::testing::World;
     use super::*;
-    use audit::{Hex, Set};
 
     fn drill(chain: &ManifestChain, outcome: &str, held: Option<u64>) -> Event {
         let unlock = &chain.current().unlock;

@@ -7,7 +7,9 @@
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use audit::{AppendError, BurntNonce, Event, Hex, Log, Receipt, Timestamp};
+use audit::{AppendError, BurntNonce, Event, Log, Receipt, Timestamp};
+use base::Hex;
+use base::time::unix_seconds;
 use bytes::Bytes;
 use http_body_util::Either;
 use hyper::Response;
@@ -33,7 +35,6 @@ use super::replay::Once;
 use super::reply::Draft;
 use super::revoke::{Order, What, desk_is_busy};
 use super::vault::Vault;
-use crate::service::clock::unix_seconds;
 use crate::service::fair::{Fair, Limits, NoPlace, Place};
 use crate::service::http::{Reply, ReplyBody, problem_reply, read_body, request_parts};
 use crate::service::link::RefusalReport;

@@ -5,7 +5,8 @@
 //! approvers are those of the plan by which this D-TA was last founded, recovered or reshared: the operator brings plan and
 //! transcript, and the audit log says whether they are the right ones.
 
-use audit::{Event, Hex};
+use audit::Event;
+use base::Hex;
 use ceremony::approval::{Approved, Paper, SignedApproval};
 use ceremony::plan::{self, Plan};
 use ceremony::transcript::HeldBy;
@@ -166,7 +167,7 @@ impl Desk {
         let chain = self.equipment.status.manifests();
         let held = HeldBy::of_transcript(approval.transcript.as_bytes(), &chain)
             .map_err(|error| malformed(format!("the transcript: {error}")))?;
-        if Hex(held.transcript.0) != latest {
+        if held.transcript != latest {
             let detail = format!(
                 "the transcript is {}, and the audit log names {latest} as the latest",
                 held.transcript

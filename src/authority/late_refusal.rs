@@ -5,13 +5,13 @@
 use std::time::Instant;
 
 use audit::{Event, RefusedRequest, Request as LoggedRequest, SignedRequest};
+use base::time::unix_seconds;
 use wire::Problem;
 
 use super::decide::Arrived;
 use super::issuer::{Issuer, audit_unavailable};
 use super::keyring::Keyring;
 use super::reply::Draft;
-use crate::service::clock::unix_seconds;
 use crate::service::http::Reply;
 use crate::service::routes::Call;
 

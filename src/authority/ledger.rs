@@ -328,7 +328,8 @@ fn mark(tag: &IdentityTag) -> Mark {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use audit::{Hex, Request};
+    use audit::Request;
+    use base::Hex;
 
     use super::super::testing::NOW;
     use super::*;

@@ -70,12 +70,12 @@ mod upkeep;
 mod vault;
 mod window;
 
-pub(crate) use start::verifier_key;
-
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use base::time::unix_seconds;
 use quorum::{ManifestChain, NodeKey};
+pub(crate) use start::verifier_key;
 use tokio::sync::watch;
 use wire::api::AuthorityIdHex;
 
@@ -93,7 +93,6 @@ use self::status::StatusSource;
 use self::token::Token;
 use self::upkeep::Upkeep;
 use self::vault::Vault;
-use crate::service::clock::unix_seconds;
 use crate::service::link::Snapshot;
 use crate::service::process::{self, Shutdown};
 use crate::service::unix::{AllowedUsers, BoundSocket};

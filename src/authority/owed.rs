@@ -170,10 +170,12 @@ fn key_on(key: &HsmKey) -> KeyOn {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use audit::HsmEvent;
+    use base::Hex;
+    use quorum::{NodeAlgorithm, NodeKey};
+
     use super::super::testing::World;
     use super::*;
-    use audit::{Hex, HsmEvent};
-    use quorum::{NodeAlgorithm, NodeKey};
 
     /// A manifest with these seal keys, each `HSM key`.
     fn manifest(keys: &[&str]) -> Manifest {

@@ -5,7 +5,8 @@
 
 use std::sync::{Mutex, PoisonError};
 
-use audit::{Event, Hash};
+use audit::Event;
+use base::Hash;
 
 /// The latest transcript that the log names.
 #[derive(Debug, Default)]
@@ -39,7 +40,7 @@ impl PlanBook {
 
 #[cfg(test)]
 mod tests {
-    use audit::Hex;
+    use base::Hex;
 
     use super::*;
 

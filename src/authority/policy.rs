@@ -1,6 +1,7 @@
 //! A customer's policy, replaced whole.
 
-use audit::{Event, Hex};
+use audit::Event;
+use base::Hex;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 use state::{ChangeError, Policy};
@@ -42,7 +43,7 @@ impl Desk {
             .state
             .set_policy(key, &author.customer, policy.clone())
             .map_err(problem)?;
-        let canonical = quorum::canonical_json(&policy).expect("a policy has string keys");
+        let canonical = base::json::canonical(&policy);
         let event = Event::PolicyChanged {
             change: author.change(&change),
             policy: Hex(Sha256::digest(canonical).into()),

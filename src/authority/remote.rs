@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use base::time::unix_seconds;
 use hyper_util::server::graceful::GracefulShutdown;
 use rustls::ServerConfig;
 use sha2::{Digest, Sha256};
@@ -20,7 +21,6 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 
 use super::config::Config;
 use super::link::{Places, Proxies, not_accepted};
-use crate::service::clock::unix_seconds;
 use crate::service::fair::{Fair, Limits};
 use crate::service::seldom::Seldom;
 use crate::service::tls::{self, Identity, PeerError, Pem, TlsError};

@@ -9,7 +9,9 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use audit::{Event, Hex, IdentityTag, Roots, SignedRequest};
+use audit::{Event, IdentityTag, Roots, SignedRequest};
+use base::Hex;
+use base::time::unix_seconds;
 use state::{
     ChangeError, CustomerId, CustomerStatus, PointMark, Revocation, RevocationStep, Revocations,
     StateError,
@@ -23,7 +25,6 @@ use super::customers::{problem, roots, state_problem};
 use super::desk::{Desk, Papers};
 use super::holds::Hold;
 use super::keyring::Keyring;
-use crate::service::clock::unix_seconds;
 
 /// A request that was found good, to be carried out at the desk.
 pub(super) struct Order {

@@ -1,6 +1,7 @@
 //! A customer's master keys: the next one made and served beside the old, and an old one retired.
 
-use audit::{Event, Hex};
+use audit::Event;
+use base::Hex;
 use serde_json::Value;
 use state::NewMasterKey;
 use wire::Problem;

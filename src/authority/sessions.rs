@@ -5,8 +5,9 @@
 
 use std::time::{Duration, Instant};
 
-use audit::{Event, Hex, Participant, Roots, Set};
-use ceremony::HexBytes;
+use audit::{Event, Participant, Roots, Set};
+use base::Hex;
+use base::time::unix_seconds;
 use ceremony::session::{
     Checkpoint, Envelope, OpenError, Opening, Refused, SessionPurpose, UnlockSession,
 };
@@ -26,7 +27,6 @@ use super::reshare::reshared_before;
 use super::start::Unlogged;
 use super::token::{TokenError, with_remedy};
 use super::unlock;
-use crate::service::clock::unix_seconds;
 use crate::service::process::causes;
 
 impl Unlocking {
@@ -144,7 +144,7 @@ impl Desk {
             purpose,
             checkpoint: Some(Checkpoint {
                 size: head.size,
-                root: HexBytes(head.root.0),
+                root: Hex(head.root.0),
             }),
             note: Some(last.note().to_owned()),
             binary: self.equipment.digests.binary,

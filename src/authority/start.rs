@@ -8,7 +8,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use audit::{Entry, Event, Hash, Hex, Log, Options, Origin, Recovered, VerifierKey};
+use audit::{Entry, Event, Log, Options, Origin, Recovered, VerifierKey};
+use base::time::unix_seconds;
+use base::{Hash, Hex};
 use ceremony::init::AUDIT_DIR;
 use hsm::HsmError;
 use quorum::{AuthorityId, ManifestChain, Name, NodeAlgorithm, NodeKey};
@@ -26,7 +28,6 @@ use super::other_hsms::OtherHsms;
 use super::owed::KeyBook;
 use super::plan_book::PlanBook;
 use super::token::{Token, TokenError};
-use crate::service::clock::unix_seconds;
 use crate::service::process;
 use crate::term::{CliError, Exit};
 

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use audit::{Event, Log, LogState};
+use base::time::unix_seconds;
 use ceremony::session::UnlockSession;
 use quorum::ManifestChain;
 use wire::operator::{
@@ -18,7 +19,6 @@ use super::other_hsms::Member;
 use super::owed::KeyBook;
 use super::phase::Phase;
 use super::token::Token;
-use crate::service::clock::unix_seconds;
 
 /// What the desk last wrote down.
 #[derive(Clone, Debug)]

@@ -4,6 +4,7 @@
 //! try can succeed once somebody has seen to the cause.
 
 use audit::LogKey;
+use base::time::unix_seconds;
 use ceremony::session::UnlockSession;
 use quorum::CombineError;
 use state::{
@@ -18,7 +19,6 @@ use wire::{Problem, ProblemType};
 
 use super::keyring::{Keyring, ResponseKey};
 use super::token::{Token, TokenError, with_remedy};
-use crate::service::clock::unix_seconds;
 
 /// Opens everything. Waits for the HSM.
 pub(super) fn open(

@@ -3,12 +3,13 @@
 use std::path::{Path, PathBuf};
 
 use audit::VerifierKey;
+use base::Hex;
 use ceremony::hsms::SignedHsmTranscript;
 use ceremony::plan::{AnyPlan, Approvable, HsmPlan};
 use ceremony::reshare::SignedReshareTranscript;
 use ceremony::transcript::{CeremonyKind, SignedTranscript};
 use ceremony::verify::{self, HsmPapers, Misfit, Papers, Proven, RecoveryPapers, ResharePapers};
-use ceremony::{HexBytes, files, screens, words};
+use ceremony::{files, screens, words};
 use quorum::{AuthorityId, Manifest, ManifestChain, SignedManifest};
 use serde_json::json;
 
@@ -95,7 +96,7 @@ struct Given<'a> {
 struct Verified {
     proven: Proven,
     id: AuthorityId,
-    hash: HexBytes<32>,
+    hash: Hex<32>,
 }
 
 impl Given<'_> {

@@ -3,6 +3,7 @@
 use std::net::{SocketAddr, TcpStream};
 use std::path::PathBuf;
 
+use base::time::unix_seconds;
 use mpin::device::{DatedPermit, Device, DeviceError, Factors};
 use mpin::server::Login;
 use mpin::{Challenge, Day, ScalarError};
@@ -13,7 +14,6 @@ use super::files::DeviceFile;
 use super::messages::{Answer, Hello, LineError, Lines, Reply, VERSION};
 use super::pin;
 use crate::request::KeyChoice;
-use crate::service::clock::unix_seconds;
 use crate::term::{CliError, CliResult, Exit};
 
 /// `dta device login`

@@ -4,13 +4,13 @@ use std::io::Write as _;
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::PathBuf;
 
+use base::time::unix_seconds;
 use mpin::server::{Login, LoginError, PermitPolicy, Verifier};
 use mpin::{Challenge, Claim, Day, DecodeError, Identity, LoginPoint, ServerShare, Suite};
 use thiserror::Error;
 
 use super::messages::{Answer, Hello, LineError, Lines, Reply, VERSION};
 use super::{files, show_mpin_id};
-use crate::service::clock::unix_seconds;
 use crate::term::{CliError, CliResult, Exit};
 
 /// `dta device server`

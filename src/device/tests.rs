@@ -5,6 +5,7 @@ use std::io::Write as _;
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::thread::JoinHandle;
 
+use base::time::unix_seconds;
 use mpin::device::{DatedPermit, Device, Factors};
 use mpin::server::{Login, PermitPolicy};
 use mpin::{
@@ -17,7 +18,6 @@ use super::login::{SessionError, log_in};
 use super::messages::{Lines, Reply};
 use super::pin;
 use super::server::{Refusal, TestServer};
-use crate::service::clock::unix_seconds;
 
 const MPIN_ID: &[u8] = b"{\"id\":\"alice@example.com\"}";
 

@@ -11,11 +11,14 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::time::unix_seconds;
 use bytes::Bytes;
 use http_body_util::{Either, Full};
 use hyper::body::{Body, Incoming};
-use hyper::header::{ALLOW, CONNECTION, CONTENT_LENGTH, HOST, HeaderMap, HeaderName, HeaderValue};
-use hyper::header::{TE, TRAILER, TRANSFER_ENCODING, UPGRADE};
+use hyper::header::{
+    ALLOW, CONNECTION, CONTENT_LENGTH, HOST, HeaderMap, HeaderName, HeaderValue, TE, TRAILER,
+    TRANSFER_ENCODING, UPGRADE,
+};
 use hyper::http::request::Parts;
 use hyper::{Request, Response};
 use tokio::sync::watch;
@@ -29,7 +32,6 @@ use super::party::Party;
 use super::sent::Sent;
 use super::upstream::{Link, Registry, View, internal_uri, unavailable};
 use super::{cors, documents};
-use crate::service::clock::unix_seconds;
 use crate::service::fair::{Fair, Limits, NoPlace, Place};
 use crate::service::http::{discard_body, is_signed, problem_reply, read_body, request_parts};
 use crate::service::refusals::RefusalCounter;

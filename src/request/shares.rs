@@ -1,5 +1,6 @@
 //! `dta request client-share | server-share | time-permit`.
 
+use base::time::unix_seconds;
 use client::{DayRange, Issued, Permit};
 use mpin::{ClientShare, ServerShare};
 use serde::Serialize;
@@ -10,7 +11,6 @@ use super::identity::Who;
 use super::output::{Shown, check, show};
 use super::ticket::ByTicket;
 use super::{Form, KeyChoice, Target, failure, list, wait};
-use crate::service::clock::unix_seconds;
 use crate::term::{CliError, CliResult, Exit};
 
 /// `dta request client-share`

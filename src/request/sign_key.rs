@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use base::time::unix_seconds;
 use client::Config;
 use quorum::Timestamp;
 use wire::api::{AuthorityIdHex, Role};
@@ -11,7 +12,6 @@ use wire::keys::VerifyingKey;
 use super::output::{Access, refuse_existing, write_new};
 use super::{Target, failure};
 use crate::operator_cli::read_public_key;
-use crate::service::clock::unix_seconds;
 use crate::term::{CliError, CliResult, Exit, print_json};
 
 /// What an order for a further key says.

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use base::time::unix_seconds;
 use client::{TicketOrder, Tickets};
 use wire::api::{MAX_DAYS, PermitDate, RecipientHex};
 use wire::sealed::RecipientKey;
@@ -11,7 +12,6 @@ use zeroize::Zeroizing;
 use super::identity::Who;
 use super::output::{Access, refuse_existing, write_new};
 use super::{Target, failure};
-use crate::service::clock::unix_seconds;
 use crate::term::{CliError, CliResult, Exit, print_json};
 
 /// `dta request new-device-key`

@@ -3,7 +3,6 @@
 //!
 //! Nothing here knows a secret, a customer or a share.
 
-pub(crate) mod clock;
 pub(crate) mod config;
 pub(crate) mod fair;
 pub(crate) mod http;

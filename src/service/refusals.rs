@@ -6,9 +6,9 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use base::time::unix_seconds;
 use wire::ProblemType;
 
-use super::clock::unix_seconds;
 use super::link::RefusalReport;
 
 /// How many minutes are kept while they cannot be handed over: a day.

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use quorum::{AdminChain, AuthorityId, SignedAdminRecord, Version1, canonical_json};
+use quorum::{AdminChain, AuthorityId, SignedAdminRecord, Version1};
 use rusqlite::{Connection, TransactionBehavior, params};
 use serde::{Deserialize, Serialize};
 
@@ -42,7 +42,7 @@ impl AdminNote {
 
     /// The bytes of the object.
     pub fn encode(&self) -> Vec<u8> {
-        canonical_json(self).expect("a note has string keys and no floats")
+        base::json::canonical(self)
     }
 
     /// Reads the bytes of the object. Anybody who reaches the token can write it: what is no note of

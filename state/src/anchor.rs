@@ -1,6 +1,6 @@
 //! What is kept on the token to tell a rolled-back disk: authority, manifest hash and epoch.
 
-use quorum::{AuthorityId, Epoch, ManifestChain, ManifestHash, Version1, canonical_json};
+use quorum::{AuthorityId, Epoch, ManifestChain, ManifestHash, Version1};
 use serde::{Deserialize, Serialize};
 
 /// The content of the token's data object (`CKO_DATA`): canonical JSON of `authority`, `epoch`,
@@ -34,7 +34,7 @@ impl AnchorObject {
 
     /// The bytes of the object.
     pub fn encode(&self) -> Vec<u8> {
-        canonical_json(self).expect("an anchor has string keys and no floats")
+        base::json::canonical(self)
     }
 
     /// Reads the bytes of the object.

@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 
 use mpin::{KeyContext, MasterSecret, Suite};
-use quorum::{DomainSet, Timestamp, canonical_json};
+use quorum::{DomainSet, Timestamp};
 use rusqlite::{TransactionBehavior, params};
 use serde::Serialize;
 
@@ -262,7 +262,7 @@ pub(crate) struct Puts(Vec<(Table, String, String)>);
 
 impl Puts {
     pub(crate) fn put<T: Serialize>(&mut self, table: Table, key: String, record: &T) {
-        let body = canonical_json(record).expect("records have string keys and no floats");
+        let body = base::json::canonical(record);
         let body = String::from_utf8(body).expect("JSON is UTF-8");
         self.0.push((table, key, body));
     }

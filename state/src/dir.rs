@@ -6,7 +6,7 @@
 use std::fs::{self, OpenOptions};
 use std::path::{Path, PathBuf};
 
-use quorum::{AuthorityId, DomainSet, ManifestChain, SignedManifest, canonical_json};
+use quorum::{AuthorityId, DomainSet, ManifestChain, SignedManifest};
 use rusqlite::{Connection, OptionalExtension, params};
 use zeroize::Zeroizing;
 
@@ -309,7 +309,7 @@ pub(crate) fn insert_sealed(
     let sql = format!("INSERT OR REPLACE INTO {table} (id, sealed) VALUES (1, ?1)");
     db.execute(&sql, [key.sealed.to_bytes()]).map_err(failed)?;
     if let Some(escrow) = &key.escrow {
-        let json = canonical_json(escrow).expect("an escrow has string keys and no floats");
+        let json = base::json::canonical(escrow);
         let json = String::from_utf8(json).expect("JSON is UTF-8");
         let sql = "INSERT OR REPLACE INTO key_escrow (name, json) VALUES (?1, ?2)";
         db.execute(sql, params![table, json]).map_err(failed)?;

@@ -9,22 +9,15 @@
 //!
 //! An escrow does not depend on K: a reshare keeps it, unless there is a new domain set.
 
-use hpke::aead::ChaCha20Poly1305;
-use hpke::kdf::HkdfSha256;
-use hpke::kem::X25519HkdfSha256;
-use hpke::{Deserializable, Kem, OpModeR, OpModeS, Serializable};
+use base::hpke::{self, PrivateKey};
 use mpin::MasterSecret;
-use quorum::{AuthorityId, DomainSecretKey, DomainSet, SetId, canonical_json};
+use quorum::{AuthorityId, DomainSecretKey, DomainSet, SetId};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use zeroize::Zeroizing;
 
 use crate::customer::MasterKey;
 use crate::seal::{MasterHeader, SealError};
-
-type PrivateKey = <X25519HkdfSha256 as Kem>::PrivateKey;
-type PublicKey = <X25519HkdfSha256 as Kem>::PublicKey;
-type EncappedKey = <X25519HkdfSha256 as Kem>::EncappedKey;
 
 /// 32 bytes that the domain set opens. In JSON `ciphertext`, `domain_set` and `enc`, all as hex.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -56,19 +49,12 @@ impl EscrowedSecret {
     ) -> Result<Self, SealError> {
         let domain_set = domain.set.set_id();
         let public = domain.public_key.as_bytes();
-        let recipient = PublicKey::from_bytes(public).map_err(|_| SealError::DomainKey)?;
-        let (enc, ciphertext) =
-            hpke::single_shot_seal::<ChaCha20Poly1305, HkdfSha256, X25519HkdfSha256>(
-                &OpModeS::Base,
-                &recipient,
-                &of.info(authority, domain_set),
-                secret,
-                &[],
-            )
-            .map_err(|_| SealError::DomainKey)?;
+        let hpke::Sealed { enc, ciphertext } =
+            hpke::seal(public, &of.info(authority, domain_set), secret, &[])
+                .ok_or(SealError::DomainKey)?;
         Ok(Self {
             domain_set,
-            enc: enc.to_bytes().into(),
+            enc,
             ciphertext,
         })
     }
@@ -81,18 +67,10 @@ impl EscrowedSecret {
         of: Escrowed<'_>,
     ) -> Result<Zeroizing<[u8; 32]>, SealError> {
         let does_not_open = || SealError::EscrowDoesNotOpen { what: of.name() };
-        let private = PrivateKey::from_bytes(key.as_bytes()).map_err(|_| does_not_open())?;
-        let enc = EncappedKey::from_bytes(&self.enc).map_err(|_| does_not_open())?;
-        let opened = hpke::single_shot_open::<ChaCha20Poly1305, HkdfSha256, X25519HkdfSha256>(
-            &OpModeR::Base,
-            &private,
-            &enc,
-            &of.info(authority, self.domain_set),
-            &self.ciphertext,
-            &[],
-        )
-        .map(Zeroizing::new)
-        .map_err(|_| does_not_open())?;
+        let info = of.info(authority, self.domain_set);
+        let opened = PrivateKey::from_bytes(key.as_bytes())
+            .open(&self.enc, &info, &self.ciphertext, &[])
+            .ok_or_else(does_not_open)?;
         let bytes: &[u8; 32] = opened.as_slice().try_into().map_err(|_| does_not_open())?;
         Ok(Zeroizing::new(*bytes))
     }
@@ -104,7 +82,7 @@ impl EscrowedSecret {
 
     /// SHA-256 of its canonical JSON.
     pub(crate) fn hash(&self) -> [u8; 32] {
-        let json = canonical_json(self).expect("an escrow has string keys and no floats");
+        let json = base::json::canonical(self);
         Sha256::digest(json).into()
     }
 }
@@ -143,7 +121,7 @@ impl Escrowed<'_> {
             domain_set,
             master,
         };
-        let json = canonical_json(&header).expect("headers have string keys and no floats");
+        let json = base::json::canonical(&header);
         [line.as_bytes(), &json].concat()
     }
 

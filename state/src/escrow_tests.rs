@@ -155,7 +155,7 @@ fn the_escrow_of_the_log_key_cannot_be_exchanged_unnoticed() {
     let domain = state.domain().unwrap();
     let authority = state.chain().authority_id();
     let forged = EscrowedSecret::seal(domain, authority, Escrowed::LogKey, &[7; 32]).unwrap();
-    let json = String::from_utf8(canonical_json(&forged).unwrap()).unwrap();
+    let json = String::from_utf8(base::json::canonical(&forged)).unwrap();
     state
         .db
         .execute(
@@ -256,7 +256,7 @@ fn an_escrow_that_was_exchanged_or_removed_shows_at_the_next_unlock() {
     let domain = state.domain().unwrap().clone();
     let authority = state.chain().authority_id();
     let other = EscrowedSecret::seal(&domain, authority, Escrowed::BackupKey, &[1; 32]).unwrap();
-    let other = String::from_utf8(canonical_json(&other).unwrap()).unwrap();
+    let other = String::from_utf8(base::json::canonical(&other)).unwrap();
     let by_hand = |sql: &str, values: &[&str]| {
         state
             .db
@@ -290,7 +290,7 @@ fn no_file_holds_an_escrow_to_a_dismissed_domain_set() {
     let registry = state.unlock(&world.key()).unwrap();
     let escrows = registry
         .master_keys()
-        .map(|key| canonical_json(&key.escrow).unwrap());
+        .map(|key| base::json::canonical(&key.escrow));
     // In pieces, since a row may be split over two pages.
     let ciphertext = |json: Vec<u8>| {
         let longest = json

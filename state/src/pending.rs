@@ -1,7 +1,7 @@
 //! Which seal key a reshare is making on a token: kept on that token, so that neither an older disk nor whoever writes the
 //! disk decides which keys are destroyed.
 
-use quorum::{AuthorityId, Name, Version1, canonical_json};
+use quorum::{AuthorityId, Name, Version1};
 use serde::{Deserialize, Serialize};
 
 use crate::anchor::AnchorError;
@@ -35,7 +35,7 @@ impl PendingObject {
 
     /// The bytes of the object.
     pub fn encode(&self) -> Vec<u8> {
-        canonical_json(self).expect("the object has string keys and no floats")
+        base::json::canonical(self)
     }
 
     /// Reads the bytes of the object.

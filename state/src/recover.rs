@@ -8,7 +8,7 @@
 use std::path::Path;
 
 use mpin::MasterSecret;
-use quorum::{DomainSecretKey, SetKind, SignedManifest, canonical_json};
+use quorum::{DomainSecretKey, SetKind, SignedManifest};
 use zeroize::Zeroizing;
 
 use crate::admin::insert_admin;
@@ -168,7 +168,7 @@ fn sealed_anew(
     for (master, secret) in &opened.masters {
         let mut master = master.clone();
         master.sealed = Some(key.seal_master(&master.header(), secret)?);
-        let body = canonical_json(&master).expect("records have string keys and no floats");
+        let body = base::json::canonical(&master);
         let body = String::from_utf8(body).expect("JSON is UTF-8");
         let name = format!("{}/{}", master.customer, master.version);
         let row = macs.row(Table::MasterKey, &name, body);

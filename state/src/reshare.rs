@@ -7,7 +7,7 @@
 
 use std::fs::File;
 
-use quorum::{DomainSet, SignedManifest, canonical_json};
+use quorum::{DomainSet, SignedManifest};
 use rusqlite::{Connection, OptionalExtension, TransactionBehavior, params};
 
 use crate::change::Change;
@@ -231,7 +231,7 @@ fn reseal(
             master.escrow = escrow(renewed, to.context().authority, of)?;
         }
     }
-    let body = canonical_json(&master).expect("records have string keys and no floats");
+    let body = base::json::canonical(&master);
     Ok(String::from_utf8(body).expect("JSON is UTF-8"))
 }
 

@@ -7,7 +7,6 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use quorum::canonical_json;
 use rusqlite::{TransactionBehavior, params};
 use serde::{Deserialize, Serialize};
 
@@ -296,13 +295,14 @@ impl StateDir {
 }
 
 fn body(revocation: &Revocation) -> String {
-    let body = canonical_json(revocation).expect("records have string keys and no floats");
+    let body = base::json::canonical(revocation);
     String::from_utf8(body).expect("JSON is UTF-8")
 }
 
 /// The three marks as one text, 96 hex digits.
 mod points {
-    use serde::{Deserialize, Deserializer, Serializer, de::Error};
+    use serde::de::Error;
+    use serde::{Deserialize, Deserializer, Serializer};
 
     use super::PointMark;
 

@@ -18,7 +18,7 @@ use std::fmt;
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use hkdf::Hkdf;
 use mpin::{MasterSecret, Suite};
-use quorum::{AuthorityId, DomainSecretKey, Epoch, Manifest, ManifestChain, SetId, canonical_json};
+use quorum::{AuthorityId, DomainSecretKey, Epoch, Manifest, ManifestChain, SetId};
 use serde::{Deserialize, Serialize};
 use sha2::Sha256;
 use zeroize::Zeroizing;
@@ -331,7 +331,7 @@ impl SealError {
 }
 
 fn framed<T: Serialize>(first_line: &str, header: &T) -> Vec<u8> {
-    let json = canonical_json(header).expect("headers have string keys and no floats");
+    let json = base::json::canonical(header);
     [first_line.as_bytes(), &json].concat()
 }
 

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use ceremony::HexBytes;
+use base::Hex;
 use ceremony::drill::{DRILL, ProvenKey, SignedReport};
 use ceremony::holder::{HolderSecrets, key_path, public_path};
 use ceremony::paper::{Page, Protection};
@@ -452,7 +452,7 @@ fn with_synthetic_keys(world: &WithDomain, report: &str, keys: usize, signers: &
     signed.report.keys.extend((0..keys).map(|number| ProvenKey {
         customer: format!("synthetic-{number}"),
         key: "k1".to_owned(),
-        commitment: HexBytes([0x5a; 48]),
+        commitment: Hex([0x5a; 48]),
     }));
     let passphrase = Passphrase::from_file(&world.dta.path("passphrase")).unwrap();
     let message = quorum::canonical_json(&signed.report).unwrap();

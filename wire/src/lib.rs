@@ -33,19 +33,5 @@ pub mod sealed;
 pub mod signature;
 pub mod ticket;
 
+pub use base::json::try_canonical as canonical_json;
 pub use problem::{Problem, ProblemType};
-
-/// Serialises `value` as canonical JSON: members sorted, no white space. For objects with ASCII
-/// keys that hold only strings, integers below 2^53, booleans, arrays and objects this is RFC 8785.
-///
-/// # Errors
-/// Whatever `Serialize` of the value reports; the types of this crate report nothing.
-pub fn canonical_json<T: serde::Serialize + ?Sized>(
-    value: &T,
-) -> Result<Vec<u8>, serde_json::Error> {
-    let mut value = serde_json::to_value(value)?;
-    // Sorted anyway, unless some crate in the build asks serde_json to keep the order of insertion: a
-    // customer's program may well.
-    value.sort_all_objects();
-    serde_json::to_vec(&value)
-}

@@ -11,10 +11,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use hpke::aead::ChaCha20Poly1305;
-use hpke::kdf::HkdfSha256;
-use hpke::kem::X25519HkdfSha256;
-use hpke::{Deserializable, Kem, OpModeR, OpModeS, Serializable};
+use base::hpke::{self, PrivateKey};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use sha2::{Digest as _, Sha256};
 use zeroize::Zeroizing;
@@ -27,33 +24,28 @@ use crate::ticket::TicketDigest;
 
 const INFO_PREFIX: &[u8] = b"dta reply v1";
 
-type PrivateKey = <X25519HkdfSha256 as Kem>::PrivateKey;
-type PublicKey = <X25519HkdfSha256 as Kem>::PublicKey;
-type EncappedKey = <X25519HkdfSha256 as Kem>::EncappedKey;
-
 /// The private half of a recipient: opens what was sealed to it. Wiped on drop, prints nothing.
 pub struct RecipientKey(PrivateKey);
 
 impl RecipientKey {
     /// From 32 random bytes of the caller: the key pair that RFC 9180 `DeriveKeyPair` makes of them.
     pub fn derive(random: &[u8; 32]) -> RecipientKey {
-        RecipientKey(X25519HkdfSha256::derive_keypair(random).0)
+        RecipientKey(PrivateKey::derive(random))
     }
 
     /// From the 32 bytes of an X25519 private key (RFC 7748). Every 32 bytes are one.
     pub fn from_bytes(bytes: &[u8; 32]) -> RecipientKey {
-        RecipientKey(PrivateKey::from_bytes(bytes).expect("every 32 bytes are an X25519 key"))
+        RecipientKey(PrivateKey::from_bytes(bytes))
     }
 
     /// The 32 bytes of the private key: secret.
     pub fn to_bytes(&self) -> Zeroizing<[u8; 32]> {
-        Zeroizing::new(self.0.to_bytes().into())
+        self.0.to_bytes()
     }
 
     /// The public half, as requests name it.
     pub fn public(&self) -> RecipientHex {
-        let public = X25519HkdfSha256::sk_to_pk(&self.0);
-        RecipientHex::from_bytes(public.to_bytes().into())
+        RecipientHex::from_bytes(self.0.public())
     }
 }
 
@@ -171,15 +163,10 @@ impl SealedReply {
         context: &ReplyContext,
         body: &[u8],
     ) -> Result<SealedReply, CannotSeal> {
-        let recipient = PublicKey::from_bytes(recipient.as_bytes()).map_err(|_| CannotSeal)?;
-        let (enc, ciphertext) = hpke::single_shot_seal::<
-            ChaCha20Poly1305,
-            HkdfSha256,
-            X25519HkdfSha256,
-        >(&OpModeS::Base, &recipient, &context.info(), body, &[])
-        .map_err(|_| CannotSeal)?;
+        let hpke::Sealed { enc, ciphertext } =
+            hpke::seal(recipient.as_bytes(), &context.info(), body, &[]).ok_or(CannotSeal)?;
         Ok(SealedReply {
-            enc: EncapsulatedHex::from_bytes(enc.to_bytes().into()),
+            enc: EncapsulatedHex::from_bytes(enc),
             ciphertext: CiphertextHex(ciphertext),
         })
     }
@@ -207,17 +194,14 @@ impl SealedReply {
         key: &RecipientKey,
         context: &ReplyContext,
     ) -> Result<Zeroizing<Vec<u8>>, DoesNotOpen> {
-        let enc = EncappedKey::from_bytes(self.enc.as_bytes()).map_err(|_| DoesNotOpen)?;
-        hpke::single_shot_open::<ChaCha20Poly1305, HkdfSha256, X25519HkdfSha256>(
-            &OpModeR::Base,
-            &key.0,
-            &enc,
-            &context.info(),
-            &self.ciphertext.0,
-            &[],
-        )
-        .map(Zeroizing::new)
-        .map_err(|_| DoesNotOpen)
+        key.0
+            .open(
+                self.enc.as_bytes(),
+                &context.info(),
+                &self.ciphertext.0,
+                &[],
+            )
+            .ok_or(DoesNotOpen)
     }
 }
 

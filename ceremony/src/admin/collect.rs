@@ -101,7 +101,7 @@ pub(super) fn participant(holder: &Holder) -> Participant {
 /// The set as the audit log names it.
 pub(super) fn audit_set(set: &SetDescription) -> audit::Set {
     audit::Set {
-        set: audit::Hex(*set.set_id().as_bytes()),
+        set: base::Hex(*set.set_id().as_bytes()),
         epoch: set.epoch().number(),
         m: set.threshold().m(),
         n: set.threshold().n(),

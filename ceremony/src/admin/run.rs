@@ -3,7 +3,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use audit::{Event, Hash, Log};
+use audit::{Event, Log};
+use base::Hash;
 use hsm::{LastTry, Pin};
 use quorum::{
     AdminChain, AuthorityId, Holder, Name, QuorumSecret, SetDescription, SetId, SignedAdminRecord,
@@ -230,7 +231,7 @@ impl Run<'_> {
             set: audit_set(chain.current()),
             hsms: self.serials(),
             holders: old.holders.clone(),
-            plan: planned.map(|it| audit::Hex(*it.plan.hash.as_bytes())),
+            plan: planned.map(|it| base::Hex(*it.plan.hash.as_bytes())),
             approved_by: approvals
                 .map(|signed| signed.approval.name.to_string())
                 .collect(),

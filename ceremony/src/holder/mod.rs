@@ -11,15 +11,13 @@ mod recipient;
 use std::fmt;
 use std::str::FromStr;
 
-use serde::{Deserialize, Serialize};
-
+use base::json;
 pub use identity::{MissingPlugin, PluginIdentity};
 pub use key::{HolderSecrets, HolderSecretsError, key_path, public_path, seen_path};
 use quorum::{HolderKey, HolderSignature, Purpose};
 pub(crate) use recipient::CannotSeal;
 pub use recipient::{BadRecipient, ShareRecipient};
-
-use crate::canonical;
+use serde::{Deserialize, Serialize};
 
 /// The message is the canonical JSON of a `.holder.pub` file without its `signature`.
 const SELF_SIGNATURE: Purpose = Purpose::new("dta holder v1");
@@ -171,13 +169,13 @@ impl HolderPublic {
     /// The file's contents: one line of canonical JSON.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
-        let mut bytes = canonical::to_bytes(&self.file(Some(self.signature)));
+        let mut bytes = json::canonical(&self.file(Some(self.signature)));
         bytes.push(b'\n');
         bytes
     }
 
     fn signed_bytes(&self) -> Vec<u8> {
-        canonical::to_bytes(&self.file(None))
+        json::canonical(&self.file(None))
     }
 
     fn file(&self, signature: Option<HolderSignature>) -> PublicFile {

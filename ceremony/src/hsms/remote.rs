@@ -7,10 +7,10 @@
 //! Canonical JSON in [armour](Armoured), and public. The signature is over the hash of the proposed manifest, so it is worth
 //! nothing for another one.
 
+use base::json;
 use quorum::{ManifestSignature, Version1};
 use serde::{Deserialize, Serialize};
 
-use crate::canonical;
 use crate::session::{ArmourError, Armoured, SessionId};
 
 /// One holder's signature.
@@ -49,7 +49,7 @@ impl HsmAnswer {
     /// The answer as text to carry over any channel.
     #[must_use]
     pub fn to_armour(&self) -> String {
-        Armoured::HsmAnswer.write(&canonical::to_bytes(self))
+        Armoured::HsmAnswer.write(&json::canonical(self))
     }
 
     /// Reads an answer out of a text. Its signature is for the authority to check.

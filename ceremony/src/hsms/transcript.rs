@@ -5,6 +5,7 @@
 //! state directory and the log's entry `hsm-added` or `hsm-removed` can carry it. The keys of an HSM that goes are destroyed only
 //! afterwards: the entry `seal-key-destroyed` says when.
 
+use base::{Hex, json};
 use quorum::{
     AuthorityId, Holder, HsmKey, ManifestChain, ManifestHash, Name, NodeKey, Purpose, Version1,
 };
@@ -12,7 +13,6 @@ use serde::{Deserialize, Serialize};
 
 use super::HsmChange;
 use crate::approval::{Approved, SignedApproval};
-use crate::canonical::{self, HexBytes};
 use crate::plan::HsmPlan;
 use crate::reshare::{Consenting, Minutes};
 use crate::session::SessionId;
@@ -38,7 +38,7 @@ pub struct HsmTranscript {
     /// The session that asked.
     pub session: SessionId,
     /// SHA-256 of the plan file.
-    pub plan: HexBytes<32>,
+    pub plan: Hex<32>,
     /// The approvals that counted, as they were given; empty when the plan names no approvers.
     pub approvals: Vec<SignedApproval>,
     /// The manifest that was in force.
@@ -111,7 +111,7 @@ impl HsmTranscript {
             authority: manifest.authority.clone(),
             authority_id: chain.authority_id(),
             session: record.session,
-            plan: HexBytes(*plan.hash.as_bytes()),
+            plan: Hex(*plan.hash.as_bytes()),
             approvals: approved.approvals().to_vec(),
             predecessor: plan.succeeds,
             manifest_hash: manifest.hash(),
@@ -128,7 +128,7 @@ impl HsmTranscript {
 
 impl Account for HsmTranscript {
     fn signed_bytes(&self) -> Vec<u8> {
-        HSM_TRANSCRIPT.frame(&canonical::to_bytes(self))
+        HSM_TRANSCRIPT.frame(&json::canonical(self))
     }
 
     fn node(&self) -> &Name {

@@ -2,14 +2,14 @@
 
 use std::path::{Path, PathBuf};
 
-use audit::{Event, Hash, Hex, Log, OpenError, Options, Origin, Participant, VerifierKey};
+use audit::{Event, Log, OpenError, Options, Origin, Participant, VerifierKey};
+use base::{Hash, Hex};
 use hsm::{HsmClient, HsmError};
 use quorum::{AuthorityId, Holder, ManifestChain, Name, NodeAlgorithm, NodeKey, SetDescription};
 use state::{AnchorObject, StateDir, StateError};
 
 use super::error::InitError;
 use super::leftovers::Leftovers;
-use crate::canonical::HexBytes;
 
 /// Where the audit log stands in the state directory.
 pub const AUDIT_DIR: &str = "audit";
@@ -118,7 +118,7 @@ impl Commit<'_> {
 }
 
 /// The first entry of a D-TA that was founded.
-pub(super) fn init_entry(chain: &ManifestChain, transcript: HexBytes<32>) -> Event {
+pub(super) fn init_entry(chain: &ManifestChain, transcript: Hex<32>) -> Event {
     let set = &chain.current().unlock;
     Event::CeremonyInit {
         authority: Hash::from(*chain.authority_id().as_bytes()),

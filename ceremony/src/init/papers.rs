@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use base::Hex;
 use quorum::{SetKind, ShareIndex};
 
 use super::desk::Seat;
@@ -10,7 +11,6 @@ use super::genesis::Founded;
 use super::prepare::Token;
 use super::run::{Ceremony, Purpose};
 use super::steps::Step;
-use crate::canonical::HexBytes;
 use crate::files::{self, Privacy};
 use crate::holder::HolderName;
 use crate::plan::Plan;
@@ -65,7 +65,7 @@ impl Ceremony<'_> {
             steps: self.steps.clone(),
             node: token.node.node.clone(),
         };
-        let signature = HexBytes(self.sign(&token.node, &transcript.signed_bytes())?);
+        let signature = Hex(self.sign(&token.node, &transcript.signed_bytes())?);
         let signed = SignedTranscript {
             transcript,
             signature,

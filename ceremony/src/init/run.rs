@@ -6,6 +6,7 @@
 
 use std::path::{Path, PathBuf};
 
+use base::Hex;
 use getrandom::SysRng;
 use getrandom::rand_core::UnwrapErr;
 use hsm::HsmClient;
@@ -26,7 +27,6 @@ use super::papers::{Dealt, Present};
 use super::prepare::Token;
 use super::steps::{self, Step};
 use crate::approval::Approved;
-use crate::canonical::HexBytes;
 use crate::plan::Plan;
 use crate::transcript::StepRecord;
 
@@ -79,7 +79,7 @@ pub struct Report {
     /// The node, whose name is the label of its key on the token.
     pub node: Name,
     /// The transcript's hash, as in the first entry of the audit log.
-    pub transcript_hash: HexBytes<32>,
+    pub transcript_hash: Hex<32>,
     /// The share files, in the order of the sets and their rosters.
     pub shares: Vec<PathBuf>,
     /// The same, with whose they are.

@@ -24,18 +24,13 @@ mod page;
 use std::path::Path;
 
 use age::secrecy::ExposeSecret;
-use hpke::aead::ChaCha20Poly1305;
-use hpke::kdf::HkdfSha256;
-use hpke::kem::X25519HkdfSha256;
-use hpke::{Deserializable, Kem, OpModeR, OpModeS, Serializable};
-use quorum::Share;
-use zeroize::Zeroizing;
-
+use base::hpke::{self, PrivateKey};
 pub use error::PaperError;
 pub use file::{PAGE_ENDINGS, PageFiles, copy_of, read};
 pub use page::{html, text};
+use quorum::Share;
+use zeroize::Zeroizing;
 
-use crate::canonical;
 use crate::holder::{HolderSecrets, ShareRecipient};
 use crate::pin::{self, PinCost, SharePin};
 use crate::sharefile::{OpenedShare, UnderPin, Unsealed};
@@ -267,20 +262,10 @@ impl Page {
         let identity = holder.x25519().ok_or_else(refused)?.to_string();
         let (_, scalar) = bech32::decode(identity.expose_secret()).map_err(|_| refused())?;
         let scalar = Zeroizing::new(scalar);
-        let key =
-            <X25519HkdfSha256 as Kem>::PrivateKey::from_bytes(&scalar).map_err(|_| refused())?;
+        let key = PrivateKey::from_bytes(scalar.as_slice().try_into().map_err(|_| refused())?);
         let (enc, sealed) = payload.split_at_checked(ENC_BYTES).ok_or_else(refused)?;
-        let enc = <X25519HkdfSha256 as Kem>::EncappedKey::from_bytes(enc).map_err(|_| refused())?;
-        hpke::single_shot_open::<ChaCha20Poly1305, HkdfSha256, X25519HkdfSha256>(
-            &OpModeR::Base,
-            &key,
-            &enc,
-            INFO,
-            sealed,
-            &self.data[..HEAD_BYTES],
-        )
-        .map(Zeroizing::new)
-        .map_err(|_| refused())
+        key.open(enc, INFO, sealed, &self.data[..HEAD_BYTES])
+            .ok_or_else(refused)
     }
 }
 
@@ -359,23 +344,15 @@ fn seal_to(
     if recipient.plugin().is_some() {
         return Err(PaperError::PluginRecipient);
     }
-    let cannot = |_| PaperError::CannotMake("the recipient is not a good X25519 key");
+    let cannot = PaperError::CannotMake("the recipient is not a good X25519 key");
     let (_, point) = bech32::decode(&recipient.to_string())
         .map_err(|_| PaperError::CannotMake("the recipient is not Bech32"))?;
-    let key = <X25519HkdfSha256 as Kem>::PublicKey::from_bytes(&point).map_err(cannot)?;
-    let (enc, sealed) = hpke::single_shot_seal::<ChaCha20Poly1305, HkdfSha256, X25519HkdfSha256>(
-        &OpModeS::Base,
-        &key,
-        INFO,
-        plaintext,
-        aad,
-    )
-    .map_err(cannot)?;
-    Ok([enc.to_bytes().as_slice(), &sealed].concat())
+    let sealed = hpke::seal(&point, INFO, plaintext, aad).ok_or(cannot)?;
+    Ok([sealed.enc.as_slice(), &sealed.ciphertext].concat())
 }
 
 fn checksum(body: &[u8]) -> [u8; CHECKSUM_BYTES] {
-    let hash = canonical::sha256(&[CHECKSUM_PREFIX, body].concat());
+    let hash = base::sha256(&[CHECKSUM_PREFIX, body].concat());
     *hash
         .as_bytes()
         .first_chunk()

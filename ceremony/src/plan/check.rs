@@ -10,7 +10,6 @@ use toml::de::DeTable;
 use super::reader::{At, Reader, Section};
 use super::sets::Moment;
 use super::{AnyPlan, Plan, PlanHash, TokenChoice, approvers, check_hsm, sets};
-use crate::canonical;
 
 /// One thing that is wrong with a plan.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -167,7 +166,7 @@ fn read(reader: &mut Reader<'_>, root: &Section<'_>, text: &str) -> Option<Plan>
             Some(set) => Some(set?),
             None => None,
         },
-        hash: PlanHash(canonical::sha256(text.as_bytes())),
+        hash: PlanHash(base::sha256(text.as_bytes())),
     })
 }
 

@@ -16,7 +16,6 @@ use super::{
     Approvable, ApprovalPlan, HOLDERS_APPROVE, PlanHash, TemplateError, TokenChoice, approvers,
     notice_of_approvers,
 };
-use crate::canonical;
 use crate::holder::{HolderName, HolderPublic};
 use crate::session::SessionPurpose;
 use crate::transcript::CeremonyKind;
@@ -171,7 +170,7 @@ fn read(reader: &mut Reader<'_>, root: &Section<'_>, text: &str) -> Option<HsmPl
         change: change?,
         token: token?,
         approval: approval?,
-        hash: PlanHash(canonical::sha256(text.as_bytes())),
+        hash: PlanHash(base::sha256(text.as_bytes())),
     })
 }
 

@@ -13,19 +13,18 @@ mod template;
 
 use std::fmt;
 
+use base::Hex;
+pub use check::{Mistake, Mistakes, check, check_any};
+pub use hsm_change::{HsmPlan, HsmTemplate, PlannedChange, check_hsm, hsm_template};
 use mpin::Suite;
 use quorum::{
     Commitments, Epoch, Holder, HolderKey, ManifestHash, Name, SetDescription, SetError, SetId,
     SetKind, Threshold,
 };
-
-pub use check::{Mistake, Mistakes, check, check_any};
-pub use hsm_change::{HsmPlan, HsmTemplate, PlannedChange, check_hsm, hsm_template};
 pub use sets::HoldsTwo;
 pub(crate) use sets::who_open_both;
 pub use template::{TemplateError, TemplateInput, TemplateSet, template};
 
-use crate::canonical::HexBytes;
 use crate::holder::{HolderName, HolderSecrets, ShareRecipient};
 
 /// The words that a plan must contain before one of several holders may open alone (`[unlock] one_alone`).
@@ -202,7 +201,7 @@ pub struct TokenChoice {
 
 /// SHA-256 of a plan file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct PlanHash(pub(crate) HexBytes<32>);
+pub struct PlanHash(pub(crate) Hex<32>);
 
 impl fmt::Display for PlanHash {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -12,7 +12,8 @@ mod pins;
 
 use std::path::{Path, PathBuf};
 
-use audit::{Checkpoint, Event, Hash, Hex, TreeHead};
+use audit::{Checkpoint, Event, TreeHead};
+use base::{Hash, Hex};
 use getrandom::SysRng;
 use getrandom::rand_core::UnwrapErr;
 use hsm::{HsmClient, HsmError};
@@ -32,7 +33,6 @@ use self::lost_log::LostLog;
 pub use self::pins::{BadPins, LONGEST_PINS, Pin, Pins};
 use crate::admin::keep_from_recovered;
 use crate::approval::Approved;
-use crate::canonical::HexBytes;
 use crate::holder::HolderSecrets;
 use crate::hsms::node_labels;
 use crate::init::{
@@ -87,7 +87,7 @@ pub struct Recovered {
     /// The last checkpoint known of the lost log.
     pub before: TreeHead,
     /// The transcript's hash, as in the first entry of the new audit log.
-    pub transcript_hash: HexBytes<32>,
+    pub transcript_hash: Hex<32>,
     /// The share files, in the order of the roster.
     pub shares: Vec<PathBuf>,
     /// The same, with whose they are.
@@ -151,7 +151,7 @@ impl Run<'_> {
         self.ceremony.done(Step::Backup {
             created: &backup.created(),
             generation: &backup.generation(),
-            sha256: &HexBytes(backup.sha256()),
+            sha256: &Hex(backup.sha256()),
         });
         let info = self.ceremony.find_token()?;
         self.refuse_living_token(&info.serial)?;
@@ -393,7 +393,7 @@ impl Run<'_> {
         };
         let confirmations = founded.confirmations.iter();
         RecoveryRecord {
-            backup: HexBytes(backup.sha256()),
+            backup: Hex(backup.sha256()),
             generation: backup.generation(),
             master_keys: count(opened.master_keys().count()),
             pins: count(pins.len()),

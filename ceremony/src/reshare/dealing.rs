@@ -1,6 +1,7 @@
 //! The beginning of a reshare: a fresh split of the unlock set, and of the domain set where the plan has one, and the manifest
 //! that describes them.
 
+use base::Hex;
 use quorum::{
     AuthorityId, CheckValue, Commitments, DomainPublicKey, DomainSet, Epoch, HsmKey, Manifest,
     ManifestChain, NodeSignature, QuorumSecret, SetDescription, SetError, SetId, SetKind, Share,
@@ -12,7 +13,6 @@ use super::error::ReshareError;
 use super::machine::{Beginning, Reshare, Slot};
 use super::papers::{Proposal, SignedProposal};
 use crate::approval::Approved;
-use crate::canonical::HexBytes;
 use crate::plan::{Plan, PlannedHolder, SetPlan};
 use crate::session::UnlockSession;
 
@@ -130,11 +130,11 @@ impl<'a> Dealing<'a> {
             let signature = sign(&manifest.signed_bytes())?;
             let proposal = Proposal {
                 v: Version1,
-                session: HexBytes(*session.hash().as_bytes()),
-                plan: HexBytes(*plan.hash.as_bytes()),
+                session: Hex(*session.hash().as_bytes()),
+                plan: Hex(*plan.hash.as_bytes()),
                 manifest: manifest.clone(),
             };
-            let word = HexBytes(sign(&proposal.signed_bytes())?);
+            let word = Hex(sign(&proposal.signed_bytes())?);
             Ok((
                 signature,
                 SignedProposal {

@@ -10,13 +10,12 @@
 //!               signed by old holder `signer` over "dta reshare waiver v1\n" || manifest hash (32) || index (1)
 //! ```
 
+use base::{Hex, json};
 use quorum::{
     HolderKey, HolderSignature, Manifest, ManifestHash, Name, NodeKey, Purpose, SetDescription,
     SetKind, ShareIndex, Version1,
 };
 use serde::{Deserialize, Serialize};
-
-use crate::canonical::{self, HexBytes};
 
 /// What the node key's signature on a proposal is for.
 pub const PROPOSAL: Purpose = Purpose::new("dta reshare proposal v1");
@@ -32,9 +31,9 @@ pub struct Proposal {
     /// The version of this format.
     pub v: Version1,
     /// The hash of the session that asks.
-    pub session: HexBytes<32>,
+    pub session: Hex<32>,
     /// SHA-256 of the plan file.
-    pub plan: HexBytes<32>,
+    pub plan: Hex<32>,
     /// The manifest that would be in force.
     pub manifest: Manifest,
 }
@@ -43,7 +42,7 @@ impl Proposal {
     /// What the node key signs: the line of [`PROPOSAL`] and the canonical JSON.
     #[must_use]
     pub fn signed_bytes(&self) -> Vec<u8> {
-        PROPOSAL.frame(&canonical::to_bytes(self))
+        PROPOSAL.frame(&json::canonical(self))
     }
 }
 
@@ -53,7 +52,7 @@ impl Proposal {
 pub struct SignedProposal {
     pub proposal: Proposal,
     /// Ed25519, or ECDSA P-256 as `r || s`: 64 bytes.
-    pub signature: HexBytes<64>,
+    pub signature: Hex<64>,
 }
 
 impl SignedProposal {

@@ -10,6 +10,7 @@
 //!           all but `session` and `v` only where there are any
 //! ```
 
+use base::json;
 use quorum::{
     ChainError, Holder, ManifestChain, ManifestSignature, SetKind, SignedManifest, Version1,
 };
@@ -17,7 +18,6 @@ use serde::{Deserialize, Serialize};
 
 use super::papers::{Confirmation, SignedProposal, Waiver, dealt};
 use crate::approval::SignedApproval;
-use crate::canonical;
 use crate::confirmation::SetConfirmation;
 use crate::session::{ArmourError, Armoured, Envelope, SessionId, SignedSession};
 
@@ -124,7 +124,7 @@ impl ReshareRequest {
             approvals: self.approvals.clone(),
             shares: self.shares.clone(),
         };
-        kind.write(&canonical::to_bytes(&fields))
+        kind.write(&json::canonical(&fields))
     }
 
     /// Reads a request out of a text and verifies its chain of manifests.
@@ -281,7 +281,7 @@ impl ReshareAnswer {
     /// The answer as text to carry over any channel.
     #[must_use]
     pub fn to_armour(&self) -> String {
-        Armoured::ReshareAnswer.write(&canonical::to_bytes(self))
+        Armoured::ReshareAnswer.write(&json::canonical(self))
     }
 
     /// Reads an answer out of a text. Its signatures are for the authority to check.

@@ -299,6 +299,6 @@ pub(crate) fn sign(transcript: ReshareTranscript) -> SignedReshareTranscript {
     let signature = node_sign(&node_key(), &transcript.signed_bytes());
     SignedReshareTranscript {
         transcript,
-        signature: crate::HexBytes(signature.try_into().unwrap()),
+        signature: base::Hex(signature.try_into().unwrap()),
     }
 }

@@ -188,7 +188,7 @@ fn a_proposal_that_is_not_the_plan_or_not_of_this_authority_is_not_signed() {
     swapped.proposal.plan = room.reshare.proposal().proposal.plan;
     swapped.proposal.session = room.reshare.proposal().proposal.session;
     let signature = node_sign(&node_key(), &swapped.proposal.signed_bytes());
-    swapped.signature = crate::HexBytes(signature.try_into().unwrap());
+    swapped.signature = base::Hex(signature.try_into().unwrap());
     assert_eq!(
         refused(Candidate {
             proposal: &swapped,
@@ -196,7 +196,7 @@ fn a_proposal_that_is_not_the_plan_or_not_of_this_authority_is_not_signed() {
         }),
         "the proposal does not do what the plan says: M of N differs"
     );
-    swapped.proposal.plan = crate::HexBytes([0; 32]);
+    swapped.proposal.plan = base::Hex([0; 32]);
     assert_eq!(
         refused(Candidate {
             proposal: &swapped,

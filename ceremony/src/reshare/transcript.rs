@@ -5,6 +5,7 @@
 //! state directory and the log's entry `reshared` can carry it. The keys that it says are left behind are destroyed only
 //! afterwards; each such entry `seal-key-destroyed` is in the audit log.
 
+use base::{Hex, json};
 use quorum::{
     AuthorityId, Epoch, Holder, HolderKey, HsmKey, ManifestHash, Name, Purpose, SetId, ShareIndex,
     Version1,
@@ -15,9 +16,7 @@ use super::change::SetChange;
 use super::machine::Successor;
 use super::papers::{Confirmation, Waiver};
 use super::steps::Minutes;
-use crate::approval::Approved;
-use crate::approval::SignedApproval;
-use crate::canonical::{self, HexBytes};
+use crate::approval::{Approved, SignedApproval};
 use crate::confirmation::SetConfirmation;
 use crate::plan::Plan;
 use crate::session::SessionId;
@@ -64,7 +63,7 @@ pub struct ReshareTranscript {
     /// The session that asked.
     pub session: SessionId,
     /// SHA-256 of the plan file.
-    pub plan: HexBytes<32>,
+    pub plan: Hex<32>,
     /// The approvals that counted, as they were given; empty when the plan names no approvers.
     pub approvals: Vec<SignedApproval>,
     /// The manifest that was in force.
@@ -147,7 +146,7 @@ impl ReshareTranscript {
             authority: manifest.authority.clone(),
             authority_id: successor.chain.authority_id(),
             session: record.session,
-            plan: HexBytes(*plan.hash.as_bytes()),
+            plan: Hex(*plan.hash.as_bytes()),
             approvals: approved.approvals().to_vec(),
             predecessor: manifest
                 .predecessor
@@ -172,7 +171,7 @@ impl ReshareTranscript {
 
 impl Account for ReshareTranscript {
     fn signed_bytes(&self) -> Vec<u8> {
-        RESHARE_TRANSCRIPT.frame(&canonical::to_bytes(self))
+        RESHARE_TRANSCRIPT.frame(&json::canonical(self))
     }
 
     fn node(&self) -> &Name {

@@ -12,9 +12,10 @@ use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 
 use audit::{
-    Checkpoint, Event, Filter, Hex, Log, OpenError, Options, TreeHead, VerifierKey, VerifyOptions,
+    Checkpoint, Event, Filter, Log, OpenError, Options, TreeHead, VerifierKey, VerifyOptions,
     anchored_checkpoint, copy_log,
 };
+use base::Hex;
 use hsm::{HsmClient, HsmError};
 use quorum::{HsmKey, ManifestChain, Name, NodeKey};
 use state::backup::Backup;

@@ -51,7 +51,7 @@ fn any_changed_field_of_a_session_is_noticed() {
         "the session names another set than the manifest that came with it"
     );
     let unsigned = "the session is not signed by a node of this authority";
-    assert_eq!(change(|d| d.hpke_key = crate::HexBytes([9; 32])), unsigned);
+    assert_eq!(change(|d| d.hpke_key = base::Hex([9; 32])), unsigned);
     assert_eq!(change(|d| d.node = "node-2".parse().unwrap()), unsigned);
     assert_eq!(change(|d| d.checkpoint = None), unsigned);
     assert_eq!(change(|d| d.expires = wall(10_000)), unsigned);
@@ -371,7 +371,7 @@ fn a_log_that_was_cut_since_the_holder_saw_it_is_not_answered() {
         examine(question).map(|answerable| answerable.recognised().remember().log_of(authority))
     };
     // The room shows three entries with this root.
-    let root = crate::HexBytes([5; 32]);
+    let root = base::Hex([5; 32]);
     let shown = Checkpoint { size: 3, root };
     assert_eq!(
         attempt(Checkpoint { size: 2, root }).unwrap(),
@@ -385,7 +385,7 @@ fn a_log_that_was_cut_since_the_holder_saw_it_is_not_answered() {
          back"
     );
     assert!(error.remedy().unwrap().contains("do not answer"));
-    let other = crate::HexBytes([6; 32]);
+    let other = base::Hex([6; 32]);
     let error = attempt(Checkpoint {
         size: 3,
         root: other,
@@ -426,7 +426,7 @@ fn another_program_or_configuration_than_the_same_node_had_before_is_told_apart(
     assert_eq!(reported.binary, now.session.binary);
 
     let other = SelfReport {
-        config: crate::HexBytes([9; 32]),
+        config: base::Hex([9; 32]),
         ..reported
     };
     let mut changed = seen.clone();

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::{Duration, Instant};
 
+use base::Hex;
 use quorum::{
     Collector, CombineError, Holder, ManifestChain, Name, QuorumSecret, SetDescription, ShareIndex,
     Threshold, Timestamp, Verdict, Version1,
@@ -15,7 +16,6 @@ use quorum::{
 use super::document::{Checkpoint, SessionDocument, SessionHash, SessionPurpose, SignedSession};
 use super::envelope::Envelope;
 use super::sealing::SessionKey;
-use crate::canonical::HexBytes;
 
 /// How long a session lives unless the operator says otherwise.
 pub const DEFAULT_LIFETIME: Duration = Duration::from_secs(600);
@@ -130,7 +130,7 @@ struct Pending {
     key: SessionKey,
     collector: Collector,
     /// The answers that were judged, by the index of their signer. Only what a roster holder signed for this session gets here.
-    judged: BTreeMap<ShareIndex, BTreeSet<HexBytes<32>>>,
+    judged: BTreeMap<ShareIndex, BTreeSet<Hex<32>>>,
 }
 
 impl UnlockSession {
@@ -157,8 +157,7 @@ impl UnlockSession {
             .find(|key| key.node == *opening.node)
             .and_then(|key| key.verify(&bytes, &signature).ok())
             .and_then(|()| signature.try_into().ok());
-        let signature =
-            HexBytes(signature.ok_or_else(|| OpenError::NotThisNode(opening.node.clone()))?);
+        let signature = Hex(signature.ok_or_else(|| OpenError::NotThisNode(opening.node.clone()))?);
         Ok(Self {
             hash: SessionHash::of(&bytes),
             document: SignedSession { session, signature },
@@ -301,7 +300,7 @@ impl fmt::Debug for UnlockSession {
 
 fn describe<E: std::error::Error>(
     opening: &Opening<'_>,
-    hpke_key: HexBytes<32>,
+    hpke_key: Hex<32>,
 ) -> Result<SessionDocument, OpenError<E>> {
     let mut id = [0; 16];
     getrandom::fill(&mut id).map_err(|_| OpenError::NoRandomness)?;
@@ -313,7 +312,7 @@ fn describe<E: std::error::Error>(
     Ok(SessionDocument {
         v: Version1,
         authority_id: opening.chain.authority_id(),
-        session: HexBytes(id),
+        session: Hex(id),
         purpose: opening.purpose,
         set_id: manifest.unlock.set_id(),
         epoch: manifest.unlock.epoch(),
@@ -322,8 +321,8 @@ fn describe<E: std::error::Error>(
         hpke_key,
         checkpoint: opening.checkpoint,
         note: opening.note.clone(),
-        binary: HexBytes(opening.binary),
-        config: HexBytes(opening.config),
+        binary: Hex(opening.binary),
+        config: Hex(opening.config),
         created: opening.created,
         expires: Timestamp::from_unix_seconds(expires)
             .ok_or(OpenError::Lifetime(opening.lifetime))?,

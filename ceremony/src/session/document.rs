@@ -6,10 +6,9 @@
 use std::fmt;
 use std::str::FromStr;
 
+use base::{Hex, json};
 use quorum::{AuthorityId, Epoch, ManifestHash, Name, Purpose, SetId, Timestamp, Version1};
 use serde::{Deserialize, Serialize};
-
-use crate::canonical::{self, HexBytes};
 
 /// What the node key's signature on a session is for.
 pub const SESSION: Purpose = Purpose::new("dta unlock session v1");
@@ -17,15 +16,15 @@ pub const SESSION: Purpose = Purpose::new("dta unlock session v1");
 pub const LONGEST_SESSION: usize = 16 * 1024;
 
 /// Names one session: 16 random bytes.
-pub type SessionId = HexBytes<16>;
+pub type SessionId = Hex<16>;
 
 /// SHA-256 of what the node key signed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SessionHash(HexBytes<32>);
+pub struct SessionHash(Hex<32>);
 
 impl SessionHash {
     pub(super) fn of(signed: &[u8]) -> Self {
-        Self(canonical::sha256(signed))
+        Self(base::sha256(signed))
     }
 
     #[must_use]
@@ -110,7 +109,7 @@ pub struct Checkpoint {
     /// Number of entries.
     pub size: u64,
     /// Root of the RFC 6962 tree over them.
-    pub root: HexBytes<32>,
+    pub root: Hex<32>,
 }
 
 /// What an authority asks for.
@@ -132,7 +131,7 @@ pub struct SessionDocument {
     /// The node that asks, as named in that manifest.
     pub node: Name,
     /// Shares are sealed to this X25519 key, which lives in memory only.
-    pub hpke_key: HexBytes<32>,
+    pub hpke_key: Hex<32>,
     /// The audit log, once it has a checkpoint.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub checkpoint: Option<Checkpoint>,
@@ -140,9 +139,9 @@ pub struct SessionDocument {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub note: Option<String>,
     /// SHA-256 of the running program, as it reports itself.
-    pub binary: HexBytes<32>,
+    pub binary: Hex<32>,
     /// SHA-256 of its configuration, as it reports itself.
-    pub config: HexBytes<32>,
+    pub config: Hex<32>,
     /// When the session was opened, by the authority's clock.
     pub created: Timestamp,
     /// When it ends, by the same clock.
@@ -153,7 +152,7 @@ impl SessionDocument {
     /// What the node key signs: the line of [`SESSION`] and the canonical JSON.
     #[must_use]
     pub fn signed_bytes(&self) -> Vec<u8> {
-        SESSION.frame(&canonical::to_bytes(self))
+        SESSION.frame(&json::canonical(self))
     }
 
     #[must_use]
@@ -168,7 +167,7 @@ impl SessionDocument {
 pub struct SignedSession {
     pub session: SessionDocument,
     /// Ed25519, or ECDSA P-256 as `r || s`: 64 bytes.
-    pub signature: HexBytes<64>,
+    pub signature: Hex<64>,
 }
 
 /// Bytes that are no session document.

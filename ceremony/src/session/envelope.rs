@@ -12,11 +12,11 @@
 //!             "dta unlock envelope v1\n" || session hash (32 bytes) || index (1 byte) || enc (32 bytes) || ciphertext
 //! ```
 
+use base::{Hex, json};
 use quorum::{HolderKey, HolderSignature, Name, Purpose, ShareIndex, Version1};
 use serde::{Deserialize, Serialize};
 
 use super::document::{SessionHash, SessionId};
-use crate::canonical::{self, HexBytes};
 
 /// What a holder's signature on an envelope is for.
 pub const ENVELOPE: Purpose = Purpose::new("dta unlock envelope v1");
@@ -36,7 +36,7 @@ pub struct Envelope {
     /// The name in that slot.
     pub holder: Name,
     /// HPKE's encapsulated key.
-    pub enc: HexBytes<32>,
+    pub enc: Hex<32>,
     /// HPKE's ciphertext and tag.
     #[serde(with = "hex::serde")]
     pub ciphertext: Vec<u8>,
@@ -70,7 +70,7 @@ impl Envelope {
     pub(super) fn signed_message(
         session: &SessionHash,
         index: ShareIndex,
-        enc: &HexBytes<32>,
+        enc: &Hex<32>,
         ciphertext: &[u8],
     ) -> Vec<u8> {
         [
@@ -83,8 +83,8 @@ impl Envelope {
     }
 
     /// SHA-256 over the whole envelope: tells one answer from another.
-    pub(super) fn digest(&self) -> HexBytes<32> {
-        canonical::sha256(&canonical::to_bytes(self))
+    pub(super) fn digest(&self) -> Hex<32> {
+        base::sha256(&json::canonical(self))
     }
 
     /// Whether `key` signed this envelope for the session with this hash.

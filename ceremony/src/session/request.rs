@@ -3,13 +3,13 @@
 //! Canonical JSON `{"v":1,"session":SIGNED SESSION,"chain":[SIGNED MANIFEST, ...]}`, genesis first, in [`Armoured::Request`].
 //! The chain is verified while it is read; whether the holder should answer is for [`super::examine`].
 
+use base::json;
 use quorum::{ChainError, ManifestChain, SignedManifest, Version1};
 use serde::{Deserialize, Serialize};
 
 use super::armour::{ArmourError, Armoured};
 use super::document::SignedSession;
 use super::envelope::{Envelope, EnvelopeError};
-use crate::canonical;
 
 /// What an authority asks, with what proves that it may.
 #[derive(Clone, Debug)]
@@ -62,7 +62,7 @@ impl SessionRequest {
             session: self.session.clone(),
             chain: self.chain.manifests().to_vec(),
         };
-        Armoured::Request.write(&canonical::to_bytes(&fields))
+        Armoured::Request.write(&json::canonical(&fields))
     }
 
     /// Reads a request out of a text and verifies its chain of manifests.
@@ -104,7 +104,7 @@ impl Envelope {
     /// The answer as text to carry over any channel.
     #[must_use]
     pub fn to_armour(&self) -> String {
-        Armoured::Answer.write(&canonical::to_bytes(self))
+        Armoured::Answer.write(&json::canonical(self))
     }
 
     /// Reads an answer out of a text.

@@ -1,30 +1,23 @@
-//! HPKE (RFC 9180) base mode: DHKEM(X25519, HKDF-SHA256), HKDF-SHA256, ChaCha20-Poly1305.
+//! A share on its way into a session, sealed by [`base::hpke`].
 //!
 //! `info` is the line `dta unlock share v1` without a line end and the 32 bytes of the session hash; `aad` is the share
 //! index as one byte. So a sealed share opens in its own session and slot and nowhere else.
 
-use hpke::aead::ChaCha20Poly1305;
-use hpke::kdf::HkdfSha256;
-use hpke::kem::X25519HkdfSha256;
-use hpke::{Deserializable, Kem, OpModeR, OpModeS, Serializable};
+use base::Hex;
+use base::hpke::{self, PrivateKey};
 use quorum::ShareIndex;
 use zeroize::Zeroizing;
 
 use super::document::SessionHash;
-use crate::canonical::HexBytes;
 
 const INFO_PREFIX: &[u8] = b"dta unlock share v1";
-
-type PrivateKey = <X25519HkdfSha256 as Kem>::PrivateKey;
-type PublicKey = <X25519HkdfSha256 as Kem>::PublicKey;
-type EncappedKey = <X25519HkdfSha256 as Kem>::EncappedKey;
 
 /// The authority's key of one session; zeroised on drop, never printed, never stored.
 pub(super) struct SessionKey(PrivateKey);
 
 /// What HPKE made of a share: the encapsulated key and the ciphertext with its 16-byte tag.
 pub(super) struct SealedShare {
-    pub(super) enc: HexBytes<32>,
+    pub(super) enc: Hex<32>,
     pub(super) ciphertext: Vec<u8>,
 }
 
@@ -34,11 +27,12 @@ pub(super) struct CannotSeal;
 
 impl SessionKey {
     /// A fresh key pair.
-    pub(super) fn generate() -> Result<(Self, HexBytes<32>), CannotSeal> {
+    pub(super) fn generate() -> Result<(Self, Hex<32>), CannotSeal> {
         let mut ikm = Zeroizing::new([0; 32]);
         getrandom::fill(ikm.as_mut()).map_err(|_| CannotSeal)?;
-        let (private, public) = X25519HkdfSha256::derive_keypair(ikm.as_ref());
-        Ok((Self(private), HexBytes(public.to_bytes().into())))
+        let private = PrivateKey::derive(&ikm);
+        let public = Hex(private.public());
+        Ok((Self(private), public))
     }
 
     /// Opens what [`seal`] made for this session and slot; `None` when anything differs.
@@ -46,42 +40,25 @@ impl SessionKey {
         &self,
         session: &SessionHash,
         index: ShareIndex,
-        enc: &HexBytes<32>,
+        enc: &Hex<32>,
         ciphertext: &[u8],
     ) -> Option<Zeroizing<Vec<u8>>> {
-        let enc = EncappedKey::from_bytes(enc.as_bytes()).ok()?;
-        hpke::single_shot_open::<ChaCha20Poly1305, HkdfSha256, X25519HkdfSha256>(
-            &OpModeR::Base,
-            &self.0,
-            &enc,
-            &info(session),
-            ciphertext,
-            &[index.get()],
-        )
-        .map(Zeroizing::new)
-        .ok()
+        self.0
+            .open(enc.as_bytes(), &info(session), ciphertext, &[index.get()])
     }
 }
 
 /// Seals an encoded share to the session's key.
 pub(super) fn seal(
-    key: &HexBytes<32>,
+    key: &Hex<32>,
     session: &SessionHash,
     index: ShareIndex,
     share: &[u8],
 ) -> Result<SealedShare, CannotSeal> {
-    let recipient = PublicKey::from_bytes(key.as_bytes()).map_err(|_| CannotSeal)?;
-    let (enc, ciphertext) =
-        hpke::single_shot_seal::<ChaCha20Poly1305, HkdfSha256, X25519HkdfSha256>(
-            &OpModeS::Base,
-            &recipient,
-            &info(session),
-            share,
-            &[index.get()],
-        )
-        .map_err(|_| CannotSeal)?;
+    let hpke::Sealed { enc, ciphertext } =
+        hpke::seal(key.as_bytes(), &info(session), share, &[index.get()]).ok_or(CannotSeal)?;
     Ok(SealedShare {
-        enc: HexBytes(enc.to_bytes().into()),
+        enc: Hex(enc),
         ciphertext,
     })
 }
@@ -118,7 +95,7 @@ mod tests {
         let session = SessionHash::of(b"here");
         assert!(
             seal(
-                &HexBytes([0; 32]),
+                &Hex([0; 32]),
                 &session,
                 ShareIndex::new(1).unwrap(),
                 b"share"

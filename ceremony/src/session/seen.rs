@@ -7,11 +7,11 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use base::{Hex, json};
 use quorum::{AuthorityId, Epoch, ManifestHash, Name, Version1};
 use serde::{Deserialize, Serialize};
 
 use super::document::Checkpoint;
-use crate::canonical::{self, HexBytes};
 use crate::files::{self, FileError, Privacy};
 
 const LONGEST_FILE: u64 = 1024 * 1024;
@@ -42,9 +42,9 @@ struct SeenManifest {
 #[serde(deny_unknown_fields)]
 pub struct SelfReport {
     /// SHA-256 of the running program.
-    pub binary: HexBytes<32>,
+    pub binary: Hex<32>,
     /// SHA-256 of its configuration.
-    pub config: HexBytes<32>,
+    pub config: Hex<32>,
 }
 
 /// Why the memory of an authority cannot be used.
@@ -105,7 +105,7 @@ impl Seen {
     /// # Errors
     /// [`SeenError::File`].
     pub fn save(&self, path: &Path) -> Result<(), SeenError> {
-        files::replace(path, &canonical::to_bytes(self), Privacy::Secret)?;
+        files::replace(path, &json::canonical(self), Privacy::Secret)?;
         Ok(())
     }
 
@@ -250,14 +250,14 @@ mod tests {
         );
         let log = Checkpoint {
             size: 40,
-            root: crate::HexBytes([4; 32]),
+            root: base::Hex([4; 32]),
         };
         seen.remember_log(AuthorityId::from_bytes([1; 32]), log, Some("note".into()));
         let (node, report) = (
             "node-1".parse().unwrap(),
             SelfReport {
-                binary: crate::HexBytes([5; 32]),
-                config: crate::HexBytes([6; 32]),
+                binary: base::Hex([5; 32]),
+                config: base::Hex([6; 32]),
             },
         );
         seen.remember_report(AuthorityId::from_bytes([1; 32]), &node, report);

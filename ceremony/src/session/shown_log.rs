@@ -3,10 +3,10 @@
 //! A log only grows. A shorter one, or another of the same length, was cut or changed, or an old state was put back. That a
 //! longer one begins with all of the shorter is for `dta audit verify --seen`, which reads it.
 
+use base::Hex;
 use quorum::{ManifestChain, ManifestHash};
 
 use super::document::{Checkpoint, SessionDocument};
-use crate::HexBytes;
 use crate::init::verifier_of_all;
 
 /// The log shown contradicts the one that was shown before.
@@ -31,9 +31,9 @@ pub enum LogCut {
         /// How many entries both have.
         size: u64,
         /// The root now.
-        shown: HexBytes<32>,
+        shown: Hex<32>,
         /// The root before.
-        seen: HexBytes<32>,
+        seen: Hex<32>,
     },
 }
 
@@ -92,7 +92,7 @@ mod tests {
     const fn log(size: u64, root: u8) -> Option<Checkpoint> {
         Some(Checkpoint {
             size,
-            root: HexBytes([root; 32]),
+            root: Hex([root; 32]),
         })
     }
 

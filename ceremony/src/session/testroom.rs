@@ -95,7 +95,7 @@ impl Room {
             purpose,
             checkpoint: Some(Checkpoint {
                 size: 3,
-                root: crate::HexBytes([5; 32]),
+                root: base::Hex([5; 32]),
             }),
             note: None,
             binary: [1; 32],

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use base::time::unix_seconds;
 use http::Method;
 use wire::api::{AUTHORITY_PATH, AuthorityInfo, JSON_MEDIA_TYPE, RecipientHex};
 use wire::keys::{SigningKey, VerifyingKey};
@@ -16,7 +17,6 @@ use wire::ticket::TicketDigest;
 use zeroize::Zeroizing;
 
 use super::Dta;
-use crate::clock::unix_seconds;
 use crate::connection::{Message, Reply};
 use crate::error::DtaError;
 use crate::retry::Repeat;

@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use ceremony::HexBytes;
+use base::Hex;
 use ceremony::hsms::{HsmRecord, HsmStep, HsmTranscript, SignedHsmTranscript, compare};
 use ceremony::reshare::Minutes;
 use ceremony::transcript::{Account, CeremonyKind};
@@ -179,7 +179,7 @@ impl Desk {
             tool: concat!("dta ", env!("CARGO_PKG_VERSION")),
             node: &self.equipment.node.node,
         });
-        let signature = HexBytes(self.sign_as_node(&transcript.signed_bytes())?);
+        let signature = Hex(self.sign_as_node(&transcript.signed_bytes())?);
         Ok(SignedHsmTranscript {
             transcript,
             signature,

@@ -27,7 +27,8 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use audit::{Event, Hex};
+use audit::Event;
+use base::Hex;
 use ceremony::approval::Approved;
 use ceremony::hsms::{HsmStep, node_on};
 use ceremony::plan::{HsmPlan, PlannedChange};

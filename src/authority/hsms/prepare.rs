@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use ceremony::HexBytes;
+use base::Hex;
 use ceremony::admin::keep_from_approvers;
 use ceremony::approval::{Approved, SignedApproval};
 use ceremony::hsms::{HsmStep, check_plan, node_name, node_on};
@@ -229,8 +229,8 @@ impl Desk {
         let signature = self.sign_as_node(&manifest.signed_bytes())?;
         let proposal = Proposal {
             v: Version1,
-            session: HexBytes(*session.hash().as_bytes()),
-            plan: HexBytes(*checked.plan.hash.as_bytes()),
+            session: Hex(*session.hash().as_bytes()),
+            plan: Hex(*checked.plan.hash.as_bytes()),
             manifest,
         };
         let word = self.sign_as_node(&proposal.signed_bytes())?;
@@ -241,7 +241,7 @@ impl Desk {
             },
             proposal: SignedProposal {
                 proposal,
-                signature: HexBytes(word),
+                signature: Hex(word),
             },
             session,
             plan: checked.plan,

@@ -1,6 +1,7 @@
 //! What a change of HSMs says: to the operator when something is refused, to the log when something is done.
 
-use audit::{Event, Hex, HsmEvent, Participant, Roots};
+use audit::{Event, HsmEvent, Participant, Roots};
+use base::Hex;
 use ceremony::hsms::{HsmChangeError, HsmTranscript, SignedHsmTranscript};
 use ceremony::reshare::Consenting;
 use ceremony::transcript::CeremonyKind;
@@ -32,7 +33,7 @@ pub(super) fn changed(signed: &SignedHsmTranscript, generation: u64, roots: Root
         node: told.hsm_node.node.to_string(),
         manifest: Hex(*told.manifest_hash.as_bytes()),
         signed: told.signed.iter().map(participant).collect(),
-        transcript: Some(Hex(signed.hash().0)),
+        transcript: Some(signed.hash()),
         generation,
         roots,
         operator: told.operator,

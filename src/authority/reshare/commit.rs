@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use ceremony::HexBytes;
+use base::Hex;
 use ceremony::reshare::{
     ReshareRecord, ReshareStep, ReshareTranscript, SignedReshareTranscript, Successor,
 };
@@ -122,7 +122,7 @@ impl Desk {
             tool: concat!("dta ", env!("CARGO_PKG_VERSION")),
             node: &self.equipment.node.node,
         });
-        let signature = HexBytes(self.sign_as_node(&transcript.signed_bytes())?);
+        let signature = Hex(self.sign_as_node(&transcript.signed_bytes())?);
         Ok(SignedReshareTranscript {
             transcript,
             signature,

@@ -22,6 +22,7 @@ mod words;
 use std::time::Instant;
 
 use audit::Event;
+use base::time::unix_seconds;
 use ceremony::approval::Approved;
 use ceremony::confirmation::SetConfirmation;
 use ceremony::plan::Plan;
@@ -44,7 +45,6 @@ use super::backlog::Backlog;
 use super::desk::{Desk, Papers, json};
 use super::sessions::participant;
 use super::token::with_remedy;
-use crate::service::clock::unix_seconds;
 
 /// An open reshare: what its holders have said so far, and the new `k_hsm` under the new seal key.
 pub(super) struct Resharing {

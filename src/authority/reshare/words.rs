@@ -1,6 +1,7 @@
 //! What a reshare says: to the operator when something is refused, to the log when something is done.
 
-use audit::{Event, Hex, Participant, Roots, Set};
+use audit::{Event, Participant, Roots, Set};
+use base::Hex;
 use ceremony::reshare::{Consenting, ReshareError, SignedReshareTranscript, Successor};
 use quorum::{Holder, ManifestChain, SetDescription};
 use state::Change;
@@ -54,7 +55,7 @@ pub(super) fn reshared(
         set: describe(&manifest.unlock),
         consented: participants(&successor.consented),
         waived: participants(&successor.waived),
-        transcript: Some(Hex(transcript.hash().0)),
+        transcript: Some(transcript.hash()),
         generation: change.generation,
         roots: roots(change.roots),
     }
@@ -93,7 +94,7 @@ pub(in crate::authority) fn reshared_before(
             .filter(|holder| !confirmed(holder))
             .map(participant)
             .collect(),
-        transcript: Some(Hex(signed.hash().0)),
+        transcript: Some(signed.hash()),
         generation,
         roots,
     })

@@ -3,11 +3,11 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use base::time::unix_seconds;
 use rusqlite::Connection;
 use serde_json::{Value, json};
 
 use super::site::{Site, replace, today};
-use crate::service::clock::unix_seconds;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Deed {
@@ -160,7 +160,7 @@ impl<'a> Forger<'a> {
         {
             (entry["generation"], entry["registry"]) = (json!(generation), json!(root));
         }
-        let bytes = quorum::canonical_json(&entry).unwrap();
+        let bytes = base::json::canonical(&entry);
         let (length, synced) = (bytes.len() as u32, journal.len() as u64);
         let head = [&b"DTAE"[..], &length.to_be_bytes(), &synced.to_be_bytes()].concat();
         let checksum = crc32c::crc32c_append(crc32c::crc32c(&head), &bytes);

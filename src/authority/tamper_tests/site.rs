@@ -5,6 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use base::time::unix_seconds;
 use bytes::Bytes;
 use ceremony::approval::Approved;
 use ceremony::holder::HolderSecrets;
@@ -25,7 +26,6 @@ use crate::authority::decide::Names;
 use crate::authority::desk::Digests;
 use crate::authority::testing::signed;
 use crate::authority::{Config, Parts, assemble, start};
-use crate::service::clock::unix_seconds;
 use crate::service::process::causes;
 use crate::service::routes::Call;
 

@@ -1,8 +1,7 @@
 //! The document and the trailer of a backup as JSON: what is read is exactly what would be written.
 
 use quorum::{
-    AdminChain, HsmKey, ManifestChain, Name, SignedAdminRecord, SignedManifest, Timestamp,
-    Version1, canonical_json,
+    AdminChain, HsmKey, ManifestChain, Name, SignedAdminRecord, SignedManifest, Timestamp, Version1,
 };
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -245,7 +244,7 @@ impl Trailer {
 }
 
 fn to_bytes<T: Serialize>(value: &T) -> Vec<u8> {
-    canonical_json(value).expect("a backup has string keys and no floats")
+    base::json::canonical(value)
 }
 
 fn read_canonical<T: Serialize + DeserializeOwned>(

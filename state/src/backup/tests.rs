@@ -69,7 +69,7 @@ fn forged(backup: &Backup, change: impl FnOnce(&mut serde_json::Value)) -> Vec<u
     let lines: Vec<_> = text.lines().collect();
     let mut document = serde_json::from_str(lines[1]).unwrap();
     change(&mut document);
-    let document = quorum::canonical_json(&document).unwrap();
+    let document = base::json::canonical(&document);
     let sha256 = hash(&document);
     let trailer = Trailer {
         sha256,

@@ -44,7 +44,7 @@ impl ResponseStatement {
 
     /// The bytes that the node key signs (Ed25519, or ECDSA P-256 over their SHA-256).
     pub fn message(&self) -> Vec<u8> {
-        let json = crate::canonical_json(self).expect("strings and integers only");
+        let json = base::json::canonical(self);
         [PREFIX, &json].concat()
     }
 

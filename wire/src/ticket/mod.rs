@@ -24,10 +24,6 @@
 
 mod verify;
 
-pub use verify::{
-    VerifiedTicket, carried_ticket, claimed_ticket_keyid, read_audience, verify_ticket,
-};
-
 use std::fmt;
 use std::str::FromStr;
 
@@ -35,6 +31,9 @@ use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use sha2::{Digest as _, Sha256};
+pub use verify::{
+    VerifiedTicket, carried_ticket, claimed_ticket_keyid, read_audience, verify_ticket,
+};
 
 use crate::api::fields::{named, quote, string_serde};
 use crate::api::{AuthorityIdHex, IdentityHex, PermitDate, RecipientHex};
@@ -135,8 +134,8 @@ impl Ticket {
             typ: TYPE,
         };
         let part = |json: Vec<u8>| URL_SAFE_NO_PAD.encode(json);
-        let header = crate::canonical_json(&header).expect("strings only");
-        let claims = crate::canonical_json(self).expect("strings and integers only");
+        let header = base::json::canonical(&header);
+        let claims = base::json::canonical(self);
         let signed = format!("{}.{}", part(header), part(claims));
         let signature = key.sign(signed.as_bytes())?;
         Ok(format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature)))

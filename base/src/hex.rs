@@ -1,10 +1,11 @@
-//! Byte strings of a fixed length that are written as lower-case hex, in entries and on screens.
+//! Byte strings of a fixed length that are written as lower-case hex.
 
 use std::fmt;
 use std::str::FromStr;
 
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use sha2::{Digest, Sha256};
 
 /// `N` public bytes, shown and serialised as `2 * N` lower-case hex digits.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -12,6 +13,10 @@ pub struct Hex<const N: usize>(pub [u8; N]);
 
 /// A SHA-256 digest, an authority id or a manifest hash: 32 bytes.
 pub type Hash = Hex<32>;
+
+pub fn sha256(bytes: &[u8]) -> Hash {
+    Hex(Sha256::digest(bytes).into())
+}
 
 /// A text is not `N` bytes of lower-case hex.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

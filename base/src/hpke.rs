@@ -1,0 +1,100 @@
+//! HPKE (RFC 9180) in base mode, single shot: DHKEM(X25519, HKDF-SHA256), HKDF-SHA256, ChaCha20-Poly1305.
+//!
+//! Each use has an `info` of its own, so that nothing sealed for one opens in another.
+
+use hpke::aead::ChaCha20Poly1305 as Aead;
+use hpke::kdf::HkdfSha256 as Kdf;
+use hpke::kem::X25519HkdfSha256 as X25519;
+use hpke::{Deserializable, Kem, OpModeR, OpModeS, Serializable};
+use zeroize::Zeroizing;
+
+pub struct Sealed {
+    /// The encapsulated key.
+    pub enc: [u8; 32],
+    /// With its tag of 16 bytes.
+    pub ciphertext: Vec<u8>,
+}
+
+/// `None` if `recipient` is no X25519 key, or a point of small order, for which everybody has the key.
+///
+/// # Panics
+/// If the system has no random numbers.
+pub fn seal(recipient: &[u8], info: &[u8], plaintext: &[u8], aad: &[u8]) -> Option<Sealed> {
+    let recipient = Deserializable::from_bytes(recipient).ok()?;
+    let (enc, ciphertext) = hpke::single_shot_seal::<Aead, Kdf, X25519>(
+        &OpModeS::Base,
+        &recipient,
+        info,
+        plaintext,
+        aad,
+    )
+    .ok()?;
+    let enc = enc.to_bytes().into();
+    Some(Sealed { enc, ciphertext })
+}
+
+/// An X25519 private key. It is wiped on drop and cannot be printed.
+pub struct PrivateKey(<X25519 as Kem>::PrivateKey);
+
+impl PrivateKey {
+    /// `DeriveKeyPair` of RFC 9180.
+    pub fn derive(random: &[u8; 32]) -> Self {
+        Self(X25519::derive_keypair(random).0)
+    }
+
+    /// From the scalar of RFC 7748.
+    pub fn from_bytes(bytes: &[u8; 32]) -> Self {
+        Self(Deserializable::from_bytes(bytes).expect("any 32 bytes are an X25519 key"))
+    }
+
+    pub fn to_bytes(&self) -> Zeroizing<[u8; 32]> {
+        Zeroizing::new(self.0.to_bytes().into())
+    }
+
+    pub fn public(&self) -> [u8; 32] {
+        X25519::sk_to_pk(&self.0).to_bytes().into()
+    }
+
+    /// `None` if anything differs from what [`seal`] had and made.
+    pub fn open(
+        &self,
+        enc: &[u8],
+        info: &[u8],
+        ciphertext: &[u8],
+        aad: &[u8],
+    ) -> Option<Zeroizing<Vec<u8>>> {
+        let enc = Deserializable::from_bytes(enc).ok()?;
+        let opened = hpke::single_shot_open::<Aead, Kdf, X25519>(
+            &OpModeR::Base,
+            &self.0,
+            &enc,
+            info,
+            ciphertext,
+            aad,
+        );
+        opened.map(Zeroizing::new).ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn it_opens_with_its_own_key_info_and_aad_only() {
+        let (key, other) = (PrivateKey::derive(&[1; 32]), PrivateKey::derive(&[2; 32]));
+        let sealed = seal(&key.public(), b"i", b"text", b"a").expect("a good key");
+        let open =
+            |key: &PrivateKey, info, aad| key.open(&sealed.enc, info, &sealed.ciphertext, aad);
+        assert_eq!(open(&key, b"i", b"a").as_deref(), Some(&b"text".to_vec()));
+        assert_eq!(
+            [
+                open(&other, b"i", b"a"),
+                open(&key, b"x", b"a"),
+                open(&key, b"i", b"x")
+            ],
+            [None, None, None]
+        );
+        assert!(seal(&[0; 32], b"i", b"text", b"a").is_none());
+    }
+}

@@ -1,0 +1,35 @@
+//! Canonical JSON: the one spelling of a document that is hashed or signed.
+
+use serde::Serialize;
+
+/// Members sorted, no white space. This is RFC 8785 for objects with ASCII keys that hold strings, integers below 2^53, booleans,
+/// arrays and objects.
+///
+/// # Errors
+/// When the document is no JSON at all, such as a map whose keys are no strings.
+pub fn try_canonical<T: Serialize + ?Sized>(document: &T) -> Result<Vec<u8>, serde_json::Error> {
+    let mut value = serde_json::to_value(document)?;
+    // Sorted anyway, unless some crate in the build asks serde_json to keep the order of insertion. A customer's program may.
+    value.sort_all_objects();
+    serde_json::to_vec(&value)
+}
+
+/// [`try_canonical`] for this project's own types, which always serialise.
+pub fn canonical<T: Serialize + ?Sized>(document: &T) -> Vec<u8> {
+    try_canonical(document).expect("our documents have string keys")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_are_sorted_and_nothing_is_spaced() {
+        #[derive(Serialize)]
+        struct Unsorted {
+            b: u8,
+            a: &'static str,
+        }
+        assert_eq!(canonical(&Unsorted { b: 1, a: "x" }), br#"{"a":"x","b":1}"#);
+    }
+}
