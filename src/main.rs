@@ -9,6 +9,7 @@ mod authority;
 mod ceremony_cli;
 mod device;
 mod help;
+mod operator;
 mod operator_cli;
 mod proxy;
 mod request;

@@ -9,11 +9,11 @@ use ceremony::screens;
 use quorum::ManifestChain;
 use serde_json::json;
 use wire::api::AuthorityIdHex;
-use wire::operator::{ManifestChainReply, Op};
 use wire::sealed::{RecipientKey, ReplyContext, SealedReply};
 use zeroize::Zeroizing;
 
 use super::out::{as_text, print_json, say};
+use crate::operator::{ManifestChainReply, Op};
 use crate::operator_cli::socket::SocketArgs;
 use crate::request::output::refuse_existing;
 use crate::term::{CliError, CliResult, Exit};
@@ -88,13 +88,7 @@ fn chain(reply: ManifestChainReply) -> CliResult<ManifestChain> {
             format!("the authority's manifests are refused: {error}"),
         )
     };
-    let signed: Result<Vec<_>, _> = reply
-        .chain
-        .into_iter()
-        .map(serde_json::from_value)
-        .collect();
-    let signed = signed.map_err(|error| failed(error.to_string()))?;
-    ManifestChain::verify(signed).map_err(|error| failed(error.to_string()))
+    ManifestChain::verify(reply.chain).map_err(|error| failed(error.to_string()))
 }
 
 /// The name of the D-TA, typed or on the command line, and no other.

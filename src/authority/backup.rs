@@ -5,12 +5,12 @@
 use audit::Event;
 use base::Hex;
 use state::backup::{Backup, BackupFacts, MakeBackupError};
-use wire::operator::BackupReply;
 use wire::{Problem, ProblemType};
 
-use super::customers::now;
 use super::desk::{Desk, Papers};
 use super::token::{TokenError, with_remedy};
+use crate::authority::desk::now;
+use crate::operator::BackupReply;
 
 /// The program and its version.
 const TOOL: &str = concat!("dta ", env!("CARGO_PKG_VERSION"));

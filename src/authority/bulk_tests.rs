@@ -7,12 +7,12 @@ use state::{PermitWindow, Policy};
 use wire::api::{PermitChunk, TimePermitReply};
 use wire::chunk_line::{ChunkLine, Line};
 use wire::keys::VerifyingKey;
-use wire::operator::Op;
 use wire::sealed::ReplyContext;
 use wire::signature::verify_request;
 
 use super::super::testing::{Office, World, signed};
 use super::*;
+use crate::operator::Op;
 use crate::service::http::request_parts;
 use crate::service::routes::Call;
 

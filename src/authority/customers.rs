@@ -7,23 +7,23 @@
 
 use audit::{CustomerChange, Event, Roots};
 use base::Hex;
-use base::time::unix_seconds;
 use quorum::{Manifest, ManifestChain, Name, Timestamp};
-use serde_json::Value;
 use state::{
     Change, ChangeError, Customer, CustomerId, CustomerStatus, KeyId, MasterKey, NewCustomer,
     NewMasterKey, NewSigningKey, Policy, Registry, SigningKey, StateError,
 };
 use wire::api::{PermitDate, Role, Suite};
 use wire::keys::VerifyingKey;
-use wire::operator::{CustomerListReply, CustomerReport, DayReport, Op, SigningKeyReport};
 use wire::{Problem, ProblemType};
 
-use super::desk::{Desk, Papers, json};
+use super::desk::{Desk, Papers, now};
 use super::keyring::{describe_roles, describe_status, report_master};
 use super::ledger::Counts;
 use super::pins;
 use super::token::with_remedy;
+use crate::operator::{
+    Answer, CustomerListReply, CustomerReport, DayReport, Op, SigningKeyReport, malformed,
+};
 
 /// Who changed what, for the log.
 pub(super) struct Author {
@@ -57,7 +57,7 @@ impl Desk {
         papers: &mut Papers,
         op: Op,
         uid: u32,
-    ) -> Result<Value, Problem> {
+    ) -> Result<Answer, Problem> {
         papers.phase.unlocked()?;
         self.settle(papers)?;
         let author = |name: &str| -> Result<Author, Problem> {
@@ -109,7 +109,7 @@ impl Desk {
         })
     }
 
-    fn list(&self, papers: &Papers) -> Result<Value, Problem> {
+    fn list(&self, papers: &Papers) -> Result<Answer, Problem> {
         let customers = self.equipment.vault.with(|keyring| {
             let registry = keyring.registry();
             let reports = registry
@@ -117,15 +117,15 @@ impl Desk {
                 .map(|customer| self.report(papers, registry, customer));
             reports.collect()
         })?;
-        Ok(json(&CustomerListReply { customers }))
+        Ok(CustomerListReply { customers }.into())
     }
 
-    pub(super) fn show(&self, papers: &Papers, id: &CustomerId) -> Result<Value, Problem> {
+    pub(super) fn show(&self, papers: &Papers, id: &CustomerId) -> Result<Answer, Problem> {
         self.equipment.vault.with(|keyring| {
             let registry = keyring.registry();
             let unknown = || ChangeError::UnknownCustomer { id: id.clone() };
             let customer = registry.customer(id).ok_or_else(|| problem(unknown()))?;
-            let policy = Some(json(&customer.policy));
+            let policy = Some(customer.policy.clone());
             let day = |(day, counts): (PermitDate, Counts)| DayReport {
                 day,
                 client_shares: counts.client_shares,
@@ -140,7 +140,7 @@ impl Desk {
                 issued: issued.into_iter().map(day).collect(),
                 ..self.report(papers, registry, customer)
             };
-            Ok(json(&report))
+            Ok(report.into())
         })?
     }
 
@@ -150,7 +150,7 @@ impl Desk {
         author: &Author,
         suite: Suite,
         keys: Vec<NewSigningKey>,
-    ) -> Result<Value, Problem> {
+    ) -> Result<Answer, Problem> {
         allowed(papers.state.chain().current(), suite)?;
         let suite = mpin_suite(suite);
         let new = NewCustomer {
@@ -186,7 +186,7 @@ impl Desk {
         papers: &mut Papers,
         author: &Author,
         status: CustomerStatus,
-    ) -> Result<Value, Problem> {
+    ) -> Result<Answer, Problem> {
         let sealing_key = &papers.phase.unlocked()?.key;
         let change = papers
             .state
@@ -210,7 +210,7 @@ impl Desk {
         papers: &mut Papers,
         author: &Author,
         keyid: &str,
-    ) -> Result<Value, Problem> {
+    ) -> Result<Answer, Problem> {
         let keyid: KeyId = keyid.parse().map_err(|error| {
             with_remedy(
                 malformed(error),
@@ -456,15 +456,6 @@ pub(super) fn allowed(manifest: &Manifest, suite: Suite) -> Result<(), Problem> 
 
 fn customer_id(name: &str) -> Result<CustomerId, Problem> {
     name.parse().map_err(malformed)
-}
-
-pub(super) fn now() -> Result<Timestamp, Problem> {
-    Timestamp::from_unix_seconds(unix_seconds())
-        .ok_or_else(|| Problem::new(ProblemType::Internal, "the clock is outside the calendar"))
-}
-
-pub(super) fn malformed(error: impl std::fmt::Display) -> Problem {
-    Problem::new(ProblemType::Malformed, error.to_string())
 }
 
 pub(super) fn problem(error: ChangeError) -> Problem {

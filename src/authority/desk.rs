@@ -8,12 +8,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError};
 use std::time::{Duration, Instant};
 
 use audit::{Event, Log};
-use serde::Serialize;
-use serde_json::Value;
+use base::time::unix_seconds;
+use ceremony::approval::SignedApproval;
+use quorum::Timestamp;
 use state::StateDir;
 use tokio::sync::watch;
-use wire::Problem;
-use wire::operator::{ManifestChainReply, Op, StatusReport};
+use wire::{Problem, ProblemType};
 
 use super::backlog::Backlog;
 use super::carried::RevocationBook;
@@ -33,6 +33,7 @@ use super::start::Unlogged;
 use super::status::StatusSource;
 use super::token::Token;
 use super::vault::Vault;
+use crate::operator::{Answer, ManifestChainReply, Op, StatusReport};
 use crate::service::link::{PublicKeyRow, Snapshot};
 
 /// What the desk works with.
@@ -131,7 +132,7 @@ impl Desk {
     ///
     /// # Errors
     /// The problem, as it goes to the operator.
-    pub(super) fn perform(&self, op: Op, uid: u32) -> Result<Value, Problem> {
+    pub(super) fn perform(&self, op: Op, uid: u32) -> Result<Answer, Problem> {
         let waits = matches!(
             op,
             Op::CustomerAdd { .. }
@@ -160,7 +161,7 @@ impl Desk {
         Ok(done)
     }
 
-    fn perform_now(&self, op: Op, uid: u32) -> Result<Value, Problem> {
+    fn perform_now(&self, op: Op, uid: u32) -> Result<Answer, Problem> {
         if matches!(op, Op::Lock {}) {
             // Whoever locks in haste does not wait for an operation that waits for a slow HSM.
             self.equipment.vault.seal();
@@ -172,21 +173,21 @@ impl Desk {
         let mut papers = self.papers();
         self.expire(&mut papers);
         match op {
-            Op::Status {} => Ok(json(&self.equipment.status.report())),
-            Op::ManifestChain {} => Ok(json(&manifest_chain(&papers.state))),
+            Op::Status {} => Ok(self.equipment.status.report().into()),
+            Op::ManifestChain {} => Ok(manifest_chain(&papers.state).into()),
             Op::SessionOpen { purpose, minutes } => self
                 .open_session(&mut papers, &purpose, minutes)
-                .map(|reply| json(&reply)),
-            Op::SessionClose {} => self.close_session(&mut papers).map(|reply| json(&reply)),
-            Op::SessionGet {} => self.get_session(&mut papers).map(|reply| json(&reply)),
+                .map(Answer::from),
+            Op::SessionClose {} => self.close_session(&mut papers).map(Answer::from),
+            Op::SessionGet {} => self.get_session(&mut papers).map(Answer::from),
             Op::ShareSubmit { session, envelope } => self
                 .submit(&mut papers, &session, &envelope)
-                .map(|reply| json(&reply)),
-            Op::Lock {} => Ok(json(&self.lock(&mut papers, uid))),
+                .map(Answer::from),
+            Op::Lock {} => Ok(self.lock(&mut papers, uid).into()),
             Op::ReshareCheck { plan } => self
                 .check_reshare_plan(&papers, &plan)
-                .map(|_| json(&self.equipment.status.report())),
-            Op::ResharePapers {} => self.reshare_papers(&papers).map(|reply| json(&reply)),
+                .map(|_| self.equipment.status.report().into()),
+            Op::ResharePapers {} => self.reshare_papers(&papers).map(Answer::from),
             op @ (Op::ReshareOpen { .. }
             | Op::ReshareGet {}
             | Op::ReshareConsent { .. }
@@ -201,10 +202,10 @@ impl Desk {
             | Op::DrillShare { .. }
             | Op::DrillClose {}
             | Op::DrillRecord { .. }) => self.drill(&mut papers, op),
-            Op::Backup {} => self.backup(&mut papers, uid).map(|reply| json(&reply)),
+            Op::Backup {} => self.backup(&mut papers, uid).map(Answer::from),
             Op::LogKey { recipient } => self
                 .export_log_key(&mut papers, uid, &recipient)
-                .map(|reply| json(&reply)),
+                .map(Answer::from),
             op @ (Op::HsmList {}
             | Op::HsmOpen { .. }
             | Op::HsmGet {}
@@ -400,15 +401,21 @@ impl Effect {
     }
 }
 
-fn manifest_chain(state: &StateDir) -> ManifestChainReply {
-    ManifestChainReply {
-        chain: state.chain().manifests().iter().map(json).collect(),
-    }
+pub(super) fn now() -> Result<Timestamp, Problem> {
+    Timestamp::from_unix_seconds(unix_seconds())
+        .ok_or_else(|| Problem::new(ProblemType::Internal, "the clock is outside the calendar"))
 }
 
-/// The replies on this socket are plain JSON by their types.
-pub(super) fn json<T: Serialize>(value: &T) -> Value {
-    serde_json::to_value(value).expect("replies have string keys and no floats")
+/// Approvals that came over the socket, each under the name by which a refusal calls it.
+pub(super) fn numbered(approvals: &[SignedApproval]) -> Vec<(String, SignedApproval)> {
+    let names = (1..).map(|number| format!("approval {number}"));
+    names.zip(approvals.iter().cloned()).collect()
+}
+
+fn manifest_chain(state: &StateDir) -> ManifestChainReply {
+    ManifestChainReply {
+        chain: state.chain().manifests().to_vec(),
+    }
 }
 
 #[cfg(test)]

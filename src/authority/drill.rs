@@ -11,22 +11,22 @@ use audit::{Event, Participant, Set};
 use base::Hex;
 use base::time::unix_seconds;
 use ceremony::drill::{DrillReport, ProvenKey, SignedReport};
-use ceremony::session::{Envelope, Refused, SessionPurpose, UnlockSession};
+use ceremony::session::{Envelope, Refused, SessionPurpose, SignedSession, UnlockSession};
 use quorum::{SetDescription, SetKind};
-use serde_json::Value;
 use state::backup::{Backup, LONGEST_BACKUP};
 use state::{Registry, SealContext, SealingKey, open_k_hsm};
-use wire::operator::{
-    AcceptedShare, DrillLoaded, DrillOutcome, DrillProgress, DrillReply, Op, PIECE, StatusReport,
-};
 use wire::{Problem, ProblemType};
 
 use super::config::SessionMinutes;
-use super::desk::{Desk, Papers, json};
+use super::desk::{Desk, Papers};
 use super::drill_book::GOOD;
 use super::phase::Phase;
 use super::sessions::{opening_problem, participant, refused_problem, set_of, verdict_problem};
 use super::token::with_remedy;
+use crate::operator::{
+    AcceptedShare, Answer, DrillLoaded, DrillOutcome, DrillProgress, DrillReply, Op, PIECE,
+    StatusReport,
+};
 use crate::service::process::causes;
 
 /// What was given and not used is forgotten after this.
@@ -61,19 +61,19 @@ impl Drilling {
 
 impl Desk {
     /// Performs one of the operations of drills for the user `uid`.
-    pub(super) fn drill(&self, papers: &mut Papers, op: Op) -> Result<Value, Problem> {
+    pub(super) fn drill(&self, papers: &mut Papers, op: Op) -> Result<Answer, Problem> {
         match op {
-            Op::DrillLoad { offset, text } => load(papers, offset, &text).map(|r| json(&r)),
-            Op::DrillOpen { minutes } => self.open_drill(papers, minutes).map(|r| json(&r)),
-            Op::DrillGet {} => open(papers).map(|drilling| json(&describe(drilling))),
+            Op::DrillLoad { offset, text } => load(papers, offset, &text).map(Answer::from),
+            Op::DrillOpen { minutes } => self.open_drill(papers, minutes).map(Answer::from),
+            Op::DrillGet {} => open(papers).map(|drilling| describe(drilling).into()),
             Op::DrillShare { session, envelope } => self
                 .take_share(papers, &session, &envelope)
-                .map(|r| json(&r)),
-            Op::DrillRecord {} => self.record(papers).map(|r| json(&r)),
+                .map(Answer::from),
+            Op::DrillRecord {} => self.record(papers).map(Answer::from),
             _ => {
                 open(papers)?;
                 self.close_drill(papers, "closed");
-                Ok(json(&self.equipment.status.report()))
+                Ok(self.equipment.status.report().into())
             }
         }
     }
@@ -192,23 +192,21 @@ impl Desk {
     fn take_share(
         &self,
         papers: &mut Papers,
-        session: &Value,
-        envelope: &Value,
+        session: &SignedSession,
+        envelope: &Envelope,
     ) -> Result<DrillProgress, Problem> {
         let drilling = open(papers)?;
-        let envelope = Envelope::parse(envelope.to_string().as_bytes())
-            .map_err(|error| Problem::new(ProblemType::Malformed, error.to_string()))?;
-        if *session != json(drilling.session.document()) {
+        if session != drilling.session.document() {
             return Err(refused_problem(&Refused::OtherSession));
         }
-        let again = drilling.session.has_judged(&envelope);
+        let again = drilling.session.has_judged(envelope);
         let judged = |drilling: &Drilling, verdict: &str| Event::UnlockShare {
             session: drilling.id(),
             slot: envelope.index.get(),
             holder: envelope.holder.to_string(),
             verdict: verdict.to_owned(),
         };
-        let verdict = match drilling.session.accept(&envelope, Instant::now()) {
+        let verdict = match drilling.session.accept(envelope, Instant::now()) {
             Ok(verdict) => verdict,
             Err(refused) => {
                 // Only what a holder signed is worth an entry; strangers could fill the disk.
@@ -404,7 +402,7 @@ fn describe(drilling: &Drilling) -> DrillReply {
         holder: holder.name.to_string(),
     });
     DrillReply {
-        session: json(drilling.session.document()),
+        session: drilling.session.document().clone(),
         backup: hex::encode(drilling.backup.sha256()),
         accepted: accepted.collect(),
     }

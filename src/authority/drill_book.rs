@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use audit::Event;
 use quorum::{ManifestChain, SetDescription, SetKind};
-use wire::operator::DrillStatus;
+
+use crate::operator::DrillStatus;
 
 const DAY: u64 = 24 * 60 * 60;
 

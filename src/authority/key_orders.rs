@@ -7,20 +7,20 @@
 
 use audit::Event;
 use base::Hex;
-use ceremony::approval::{Approved, Paper, SignedApproval};
+use ceremony::approval::{Approved, Paper};
 use ceremony::plan::{self, Plan};
 use ceremony::transcript::HeldBy;
 use quorum::{Name, Timestamp};
-use serde_json::Value;
 use state::{KeyValidity, NewSigningKey, Role, SigningKey};
 use wire::key_order::{KeyOrder, KeyOrderError, SignedKeyOrder};
 use wire::keys::VerifyingKey;
-use wire::operator::OrderApproval;
 use wire::{Problem, ProblemType};
 
-use super::customers::{Author, malformed, new_key, now, problem};
-use super::desk::{Desk, Papers};
+use super::customers::{Author, new_key, problem};
+use super::desk::{Desk, Papers, numbered};
 use super::token::with_remedy;
+use crate::authority::desk::now;
+use crate::operator::{Answer, OrderApproval, malformed};
 
 /// What to do when there is no such word.
 const HOW: &str = "the customer signs an order with `dta request sign-key` for --signed-by; or `dta customer key order` \
@@ -41,7 +41,7 @@ impl Desk {
         author: &Author,
         text: &str,
         approved: Option<&OrderApproval>,
-    ) -> Result<Value, Problem> {
+    ) -> Result<Answer, Problem> {
         let now = now()?;
         let word = match approved {
             None => self.signed(author, text, now)?,
@@ -134,14 +134,7 @@ impl Desk {
                 remedy,
             ));
         }
-        let read = |(at, approval): (usize, &Value)| {
-            let signed = SignedApproval::parse(approval.to_string().as_bytes());
-            let signed =
-                signed.map_err(|error| malformed(format!("approval {}: {error}", at + 1)))?;
-            Ok((format!("approval {}", at + 1), signed))
-        };
-        let given = approval.approvals.iter().enumerate().map(read);
-        let given = given.collect::<Result<Vec<_>, Problem>>()?;
+        let given = numbered(&approval.approvals);
         let paper = Paper::new(&plan, text.as_bytes());
         let approved = Approved::check(&paper, given).map_err(|error| {
             let remedy = "approvers run `dta ceremony approve ORDER --of PLAN`; pass each file by --approval";

@@ -17,12 +17,12 @@ use wire::api::{
     CommitmentHex, CustomerInfo, IdentityHex, KeyVersion, Limits, MasterKeyInfo, Role, Suite,
 };
 use wire::keys::{KeyError, SigningKey, VerifyingKey};
-use wire::operator::{MasterKeyReport, MasterKeyState};
 use wire::signature::ResponseCertificate;
 use wire::{Problem, ProblemType};
 
 use super::holds::Holds;
 use super::rates::Meter;
+use crate::operator::{MasterKeyReport, MasterKeyState};
 
 /// What is open.
 pub(super) struct Keyring {

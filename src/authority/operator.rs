@@ -10,11 +10,11 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::sync::Semaphore;
-use wire::operator::{MAX_LINE, Op, Reply, Request};
 use wire::{Problem, ProblemType};
 
 use super::desk::Desk;
 use super::status::StatusSource;
+use crate::operator::{Answer, MAX_LINE, Op, Reply, Request};
 use crate::service::process::Shutdown;
 use crate::service::unix::{AllowedUsers, BoundSocket};
 
@@ -73,7 +73,10 @@ impl OperatorSocket {
         while let Some(line) = next_line(&mut lines).await {
             let reply = match line {
                 Ok(line) => self.answer(&line, uid).await,
-                Err(problem) => Reply::problem(0, problem),
+                Err(problem) => Reply {
+                    id: 0,
+                    result: Err(problem),
+                },
             };
             if send(&mut write, &reply).await.is_err() {
                 return;
@@ -81,14 +84,19 @@ impl OperatorSocket {
         }
     }
 
-    async fn answer(&self, line: &[u8], uid: u32) -> Reply {
+    async fn answer(&self, line: &[u8], uid: u32) -> Reply<Answer> {
         let Request { id, op } = match Request::parse(line) {
             Ok(request) => request,
-            Err(problem) => return Reply::problem(0, problem),
+            Err(problem) => {
+                return Reply {
+                    id: Request::id_of(line),
+                    result: Err(problem),
+                };
+            }
         };
         let (desk, status) = (Arc::clone(&self.desk), Arc::clone(&self.status));
         let work = tokio::task::spawn_blocking(move || match op {
-            Op::Status {} => Ok(serde_json::to_value(status.report()).expect("plain JSON")),
+            Op::Status {} => Ok(status.report().into()),
             op => desk.perform(op, uid),
         });
         let result = work.await.unwrap_or_else(|panic| {
@@ -118,6 +126,6 @@ async fn next_line(lines: &mut BufReader<OwnedReadHalf>) -> Option<Result<Vec<u8
     }
 }
 
-async fn send(write: &mut OwnedWriteHalf, reply: &Reply) -> std::io::Result<()> {
+async fn send(write: &mut OwnedWriteHalf, reply: &Reply<Answer>) -> std::io::Result<()> {
     write.write_all(&reply.to_line()).await
 }

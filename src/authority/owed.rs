@@ -10,9 +10,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use audit::Event;
 use ceremony::hsms::node_on;
 use quorum::{HsmKey, Manifest, ManifestChain, SetKind};
-use wire::operator::OwedKey;
 
 use super::other_hsms::Member;
+use crate::operator::OwedKey;
 
 /// Serial number of the HSM, and label of the seal key.
 type KeyOn = (String, String);

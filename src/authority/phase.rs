@@ -10,11 +10,11 @@
 
 use ceremony::session::UnlockSession;
 use state::SealingKey;
-use wire::operator::AuthorityState;
 use wire::{Problem, ProblemType};
 
 use super::token::with_remedy;
 use super::vault::sealed;
+use crate::operator::AuthorityState;
 
 /// Where the authority stands.
 pub(super) enum Phase {

@@ -2,15 +2,14 @@
 
 use audit::Event;
 use base::Hex;
-use serde_json::Value;
 use sha2::{Digest, Sha256};
 use state::{ChangeError, Policy};
-use wire::{Problem, ProblemType};
+use wire::Problem;
 
 use super::customers::{Author, allowed, problem};
-use super::desk::{Desk, Papers, json};
+use super::desk::{Desk, Papers};
 use super::keyring::describe_suite;
-use super::token::with_remedy;
+use crate::operator::Answer;
 
 impl Desk {
     /// Gives a customer another policy. What it takes away is gone before it is logged, what it grants comes after.
@@ -18,13 +17,8 @@ impl Desk {
         &self,
         papers: &mut Papers,
         author: &Author,
-        policy: Value,
-    ) -> Result<Value, Problem> {
-        let policy: Policy = serde_json::from_value(policy).map_err(|error| {
-            let detail = format!("the policy: {error}");
-            let remedy = "`dta customer policy show` prints one that is right";
-            with_remedy(Problem::new(ProblemType::Malformed, detail), Some(remedy))
-        })?;
+        policy: Policy,
+    ) -> Result<Answer, Problem> {
         let before = self.equipment.vault.with(|keyring| {
             let unknown = || ChangeError::UnknownCustomer {
                 id: author.customer.clone(),
@@ -47,8 +41,8 @@ impl Desk {
         let event = Event::PolicyChanged {
             change: author.change(&change),
             policy: Hex(Sha256::digest(canonical).into()),
-            before: Some(json(&before)),
-            after: Some(json(&policy)),
+            before: Some(serde_json::json!(before)),
+            after: Some(serde_json::json!(policy)),
         };
         let narrow = before.meet(&policy);
         let narrowed = change.registry.with_policy(&author.customer, narrow);

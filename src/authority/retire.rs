@@ -11,7 +11,6 @@ use audit::Event;
 use hsm::HsmError;
 use quorum::{AuthorityId, HsmKey, ManifestChain, Name};
 use state::{AnchorObject, PendingObject};
-use wire::operator::DestroyedKey;
 use wire::{Problem, ProblemType};
 
 use super::desk::{Desk, Papers, RETIRE_PAUSE};
@@ -19,6 +18,7 @@ use super::node::ThisNode;
 use super::other_hsms::{Member, OtherHsms};
 use super::owed::SUPERSEDED;
 use super::token::{Token, TokenError, with_remedy};
+use crate::operator::DestroyedKey;
 
 /// What the label of every seal key begins with: nothing else is destroyed because a token says so.
 const SEAL_KEY_PREFIX: &str = "dta-seal-";

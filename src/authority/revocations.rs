@@ -8,16 +8,16 @@ use wire::api::{
     IdentityHex, LiftRequest, MAX_REVOCATIONS, PermitDate, RevocationInfo, RevocationList,
     RevocationQuery, RevokeRequest, TimePermitRequest,
 };
-use wire::operator::REVOCATIONS_AT_ONCE;
 use wire::{Problem, ProblemType};
 
 use super::carried;
 use super::customers::problem;
 use super::decide::{Case, Decision};
-use super::desk::{Desk, json};
+use super::desk::Desk;
 use super::keyring::{Keyring, identity};
 use super::rates::Meter;
 use super::revoke::{Order, What, date, not_revoked};
+use crate::operator::{Answer, REVOCATIONS_AT_ONCE};
 
 /// From which day on an identity is revoked, if that is one of the days asked for or before them.
 pub(super) fn revoked_for(
@@ -135,7 +135,7 @@ impl Desk {
         &self,
         customer: &CustomerId,
         after: Option<IdentityHex>,
-    ) -> Result<Value, Problem> {
+    ) -> Result<Answer, Problem> {
         let list = self.equipment.vault.with(|keyring| {
             let unknown = || state::ChangeError::UnknownCustomer {
                 id: customer.clone(),
@@ -146,7 +146,7 @@ impl Desk {
                 .ok_or_else(|| problem(unknown()))?;
             page((&keyring.revocations, customer), after, REVOCATIONS_AT_ONCE)
         })??;
-        Ok(json(&list))
+        Ok(list.into())
     }
 }
 

@@ -2,14 +2,15 @@
 
 use audit::Event;
 use base::Hex;
-use serde_json::Value;
 use state::NewMasterKey;
 use wire::Problem;
 use wire::api::{KeyVersion, Suite};
 
-use super::customers::{Author, allowed, malformed, master_created, mpin_suite, now, problem};
+use super::customers::{Author, allowed, master_created, mpin_suite, problem};
 use super::desk::{Desk, Papers};
 use super::keyring::describe_master;
+use crate::authority::desk::now;
+use crate::operator::{Answer, malformed};
 
 impl Desk {
     /// Makes the next master key; it is served once it is logged. From then on requests must name theirs.
@@ -18,7 +19,7 @@ impl Desk {
         papers: &mut Papers,
         author: &Author,
         suite: Option<Suite>,
-    ) -> Result<Value, Problem> {
+    ) -> Result<Answer, Problem> {
         let sealing_key = &papers.phase.unlocked()?.key;
         let in_use = self.equipment.vault.with(|keyring| {
             let served = keyring.registry().served_keys_of(&author.customer);
@@ -47,7 +48,7 @@ impl Desk {
         papers: &mut Papers,
         author: &Author,
         version: KeyVersion,
-    ) -> Result<Value, Problem> {
+    ) -> Result<Answer, Problem> {
         let sealing_key = &papers.phase.unlocked()?.key;
         let version = version.to_string().parse().map_err(malformed)?;
         let change = papers

@@ -9,17 +9,15 @@ use audit::{Event, Participant, Roots, Set};
 use base::Hex;
 use base::time::unix_seconds;
 use ceremony::session::{
-    Checkpoint, Envelope, OpenError, Opening, Refused, SessionPurpose, UnlockSession,
+    Checkpoint, Envelope, OpenError, Opening, Refused, SessionPurpose, SignedSession, UnlockSession,
 };
 use quorum::{Holder, Timestamp, Verdict};
-use serde_json::Value;
 use state::{StateDir, StateError};
-use wire::operator::{AcceptedShare, SessionReply, ShareReply, StatusReport};
 use wire::{Problem, ProblemType};
 
 use super::config::SessionMinutes;
 use super::customers::state_problem;
-use super::desk::{Desk, Papers, json};
+use super::desk::{Desk, Papers};
 use super::hsms::hsm_changed_before;
 use super::keyring::Keyring;
 use super::phase::{Phase, Unlocked, Unlocking};
@@ -27,6 +25,7 @@ use super::reshare::reshared_before;
 use super::start::Unlogged;
 use super::token::{TokenError, with_remedy};
 use super::unlock;
+use crate::operator::{AcceptedShare, SessionReply, ShareReply, StatusReport};
 use crate::service::process::causes;
 
 impl Unlocking {
@@ -37,7 +36,7 @@ impl Unlocking {
 
     fn describe(&self) -> SessionReply {
         SessionReply {
-            session: json(self.session.document()),
+            session: self.session.document().clone(),
         }
     }
 
@@ -161,21 +160,19 @@ impl Desk {
     pub(super) fn submit(
         &self,
         papers: &mut Papers,
-        session: &Value,
-        envelope: &Value,
+        session: &SignedSession,
+        envelope: &Envelope,
     ) -> Result<ShareReply, Problem> {
         let unlocking = papers.phase.unlocking()?;
-        let envelope = Envelope::parse(envelope.to_string().as_bytes())
-            .map_err(|error| Problem::new(ProblemType::Malformed, error.to_string()))?;
-        if *session != json(unlocking.session.document()) {
+        if session != unlocking.session.document() {
             return Err(refused_problem(&Refused::OtherSession));
         }
         let signer = Participant {
             index: envelope.index.get(),
             holder: envelope.holder.to_string(),
         };
-        let again = unlocking.session.has_judged(&envelope);
-        let verdict = match unlocking.session.accept(&envelope, Instant::now()) {
+        let again = unlocking.session.has_judged(envelope);
+        let verdict = match unlocking.session.accept(envelope, Instant::now()) {
             Ok(verdict) => verdict,
             Err(refused) => {
                 // Only what a holder signed is worth an entry; strangers could fill the disk.

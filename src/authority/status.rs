@@ -9,16 +9,16 @@ use audit::{Event, Log, LogState};
 use base::time::unix_seconds;
 use ceremony::session::UnlockSession;
 use quorum::ManifestChain;
-use wire::operator::{
-    AcceptedShare, AuditReport, AuditState, AuthorityState, HsmState, OpenDrill, SessionReport,
-    SetReport, StatusReport, UNSIGNED,
-};
 
 use super::drill_book::DrillBook;
 use super::other_hsms::Member;
 use super::owed::KeyBook;
 use super::phase::Phase;
 use super::token::Token;
+use crate::operator::{
+    AcceptedShare, AuditReport, AuditState, AuthorityState, HsmState, OpenDrill, SessionReport,
+    SetReport, StatusReport, UNSIGNED,
+};
 
 /// What the desk last wrote down.
 #[derive(Clone, Debug)]

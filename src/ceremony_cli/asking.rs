@@ -3,17 +3,17 @@
 use std::io::Write;
 use std::path::Path;
 
+use ceremony::approval::SignedApproval;
 use ceremony::console::{self, Needed};
 use ceremony::files::{self, Privacy};
-use ceremony::reshare::ReshareRequest;
+use ceremony::reshare::{ReshareRequest, SignedProposal};
 use ceremony::screens;
 use ceremony::session::{Envelope, SessionPurpose, SessionRequest, SignedSession};
 use quorum::{ManifestChain, SignedManifest, Timestamp};
-use serde::Serialize;
-use serde_json::{Value, json};
-use wire::operator::{ManifestChainReply, Op, SessionReply, ShareReply};
+use serde_json::json;
 use wire::{Problem, ProblemType};
 
+use crate::operator::{ManifestChainReply, Op, SessionReply, ShareReply};
 use crate::operator_cli::socket::{SocketArgs, problem_error};
 use crate::term::{CliError, CliResult, Exit, print_json};
 
@@ -62,16 +62,15 @@ pub(super) fn give(
     session: &SignedSession,
     envelope: &Envelope,
 ) -> CliResult<Result<ShareReply, Problem>> {
-    let plain = |error| CliError::new(Exit::Failed, error);
     socket.ask(Op::ShareSubmit {
-        session: serde_json::to_value(session).map_err(plain)?,
-        envelope: serde_json::to_value(envelope).map_err(plain)?,
+        session: Box::new(session.clone()),
+        envelope: envelope.clone(),
     })
 }
 
 /// The manifests of the reply to a session, and both as a request.
 pub(super) fn read(socket: &SocketArgs, reply: SessionReply) -> CliResult<SessionRequest> {
-    let session = from_authority(reply.session, "session")?;
+    let session = reply.session;
     let chain = manifest_chain(socket)?;
     Ok(SessionRequest { session, chain })
 }
@@ -83,11 +82,7 @@ pub(crate) fn manifest_chain(socket: &SocketArgs) -> CliResult<ManifestChain> {
 }
 
 /// Manifests as an authority sends them, verified.
-pub(super) fn verify_chain(manifests: Vec<Value>) -> CliResult<ManifestChain> {
-    let manifests = manifests
-        .into_iter()
-        .map(|value| from_authority::<SignedManifest>(value, "manifest"))
-        .collect::<CliResult<_>>()?;
+pub(super) fn verify_chain(manifests: Vec<SignedManifest>) -> CliResult<ManifestChain> {
     ManifestChain::verify(manifests).map_err(|error| {
         CliError::new(Exit::Refused, error).with_remedy(Some(
             "do not answer; this authority cannot prove who its holders are",
@@ -95,43 +90,23 @@ pub(super) fn verify_chain(manifests: Vec<Value>) -> CliResult<ManifestChain> {
     })
 }
 
-pub(super) fn from_authority<T: serde::de::DeserializeOwned>(
-    value: Value,
-    what: &str,
-) -> CliResult<T> {
-    serde_json::from_value(value).map_err(|error| {
-        CliError::new(
-            Exit::Refused,
-            format!("the authority sent a {what} that cannot be read: {error}"),
-        )
-        .with_remedy(Some("use the version of dta that the authority runs"))
-    })
-}
-
-/// A document as it goes over the operator socket.
-pub(super) fn plain<T: Serialize>(value: &T) -> CliResult<Value> {
-    serde_json::to_value(value).map_err(|error| CliError::new(Exit::Failed, error))
-}
-
 /// What an authority asks its holders in a reshare or a change of HSMs, as it came over the operator socket.
 pub(super) struct Asking<'a> {
-    pub(super) session: &'a Value,
-    pub(super) proposal: &'a Value,
+    pub(super) session: &'a SignedSession,
+    pub(super) proposal: &'a SignedProposal,
     pub(super) plan: &'a str,
-    pub(super) approvals: &'a [Value],
+    pub(super) approvals: &'a [SignedApproval],
     pub(super) shares: &'a [String],
 }
 
 /// The same as it travels, with the authority's manifests, verified.
 pub(super) fn request_from(socket: &SocketArgs, asking: Asking<'_>) -> CliResult<ReshareRequest> {
-    let approvals = asking.approvals.iter().cloned();
-    let approvals = approvals.map(|value| from_authority(value, "approval"));
     Ok(ReshareRequest {
-        session: from_authority(asking.session.clone(), "session")?,
-        proposal: from_authority(asking.proposal.clone(), "proposal")?,
+        session: asking.session.clone(),
+        proposal: asking.proposal.clone(),
         chain: manifest_chain(socket)?,
         plan: asking.plan.to_owned(),
-        approvals: approvals.collect::<CliResult<_>>()?,
+        approvals: asking.approvals.to_vec(),
         shares: asking.shares.to_vec(),
     })
 }

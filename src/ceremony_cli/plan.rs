@@ -2,19 +2,18 @@
 
 use std::path::{Path, PathBuf};
 
-use ceremony::files;
 use ceremony::holder::{HolderName, HolderPublic, LONGEST_PUBLIC_FILE};
 use ceremony::plan::{
     self, AnyPlan, Approvable, ApprovalPlan, HsmPlan, LONGEST_PLAN, Mistakes, Plan, PlannedChange,
     SetPlan, TemplateInput, TemplateSet, TokenChoice,
 };
-use ceremony::{screens, words};
+use ceremony::{files, screens, words};
 use quorum::{Name, SetKind};
 use serde_json::json;
-use wire::operator::{Op, StatusReport};
 
 use super::failure::hsm_error;
 use super::reshare::read_plan_text;
+use crate::operator::{Op, StatusReport};
 use crate::operator_cli::socket::SocketArgs;
 use crate::term::{CliError, CliResult, Exit, print_json};
 

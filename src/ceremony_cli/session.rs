@@ -6,11 +6,11 @@ use ceremony::files::{self, Privacy};
 use ceremony::screens;
 use ceremony::session::{Envelope, LONGEST_ARMOUR, SessionRequest};
 use serde_json::json;
-use wire::operator::{Op, SessionReply, StatusReport};
 
 use super::asking;
 use super::unlock::{refusal, say_reply};
 use super::watch::{self, WaitArgs};
+use crate::operator::{Op, SessionReply, StatusReport};
 use crate::operator_cli::socket::{SocketArgs, problem_error};
 use crate::term::{CliError, CliResult, Exit, print_json};
 

@@ -8,20 +8,19 @@ use ceremony::console::{self, Needed};
 use ceremony::files::{self, Privacy};
 use ceremony::holder::{HolderSecrets, seen_path};
 use ceremony::prompts::AskError;
-use ceremony::screens;
 use ceremony::session::{
     Answerable, Envelope, Question, Recognised, Seen, SessionPurpose, SessionRequest, examine,
 };
 use ceremony::sharefile::{OpenedShare, ShareFileError, ShareFileName};
-use ceremony::words;
+use ceremony::{screens, words};
 use quorum::{Holder, Name};
 use serde_json::{Value, json};
 use wire::Problem;
-use wire::operator::{AuthorityState, ShareReply};
 
 use super::asking;
 use super::share_args::ShareArgs;
 use super::watch::{self, WaitArgs};
+use crate::operator::{AuthorityState, ShareReply};
 use crate::operator_cli::socket::{SocketArgs, problem_error, share_refused};
 use crate::term::{CliError, CliResult, Exit, print_json};
 
@@ -326,7 +325,7 @@ fn report(
     (reply, asked): (&ShareReply, &Value),
 ) -> CliResult {
     if args.json {
-        let mut reply = asking::plain(reply)?;
+        let mut reply = json!(reply);
         reply["asked"] = asked.clone();
         print_json(&reply)?;
     } else {

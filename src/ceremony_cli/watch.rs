@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use ceremony::screens;
 use ceremony::session::SessionRequest;
-use wire::operator::{AuthorityState, Op, StatusReport};
 
+use crate::operator::{AuthorityState, Op, StatusReport};
 use crate::operator_cli::socket::SocketArgs;
 use crate::term::{CliError, CliResult, Exit};
 

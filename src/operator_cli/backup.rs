@@ -8,9 +8,9 @@ use quorum::canonical_json;
 use serde_json::{Value, json};
 use state::backup::{Backup, BackupError, LONGEST_BACKUP};
 use state::{CustomerStatus, KeyState, Registry};
-use wire::operator::{BackupReply, Op};
 
 use super::socket::SocketArgs;
+use crate::operator::{BackupReply, Op};
 use crate::request::output::refuse_existing;
 use crate::term::{CliError, CliResult, Exit, print_json};
 

@@ -9,11 +9,11 @@ use thiserror::Error;
 use wire::api::{KeyVersion, RevocationList, Role, Suite};
 use wire::import::{ImportError, import_public_key};
 use wire::keys::VerifyingKey;
-use wire::operator::{CustomerListReply, CustomerReport, MasterKeyReport, MasterKeyState, Op};
 
 use super::key::{self, KeyCommand};
 use super::policy::{self, PolicyCommand};
 use super::socket::SocketArgs;
+use crate::operator::{CustomerListReply, CustomerReport, MasterKeyReport, MasterKeyState, Op};
 use crate::term::{CliError, CliResult, Exit, print_json};
 
 /// `dta customer ...`

@@ -11,10 +11,10 @@ use state::KeyId;
 use thiserror::Error;
 use wire::api::AuthorityIdHex;
 use wire::key_order::{KeyOrder, KeyOrderError, LONGEST_KEY_ORDER, SignedKeyOrder};
-use wire::operator::{Op, OrderApproval};
 
 use super::customer::{Common, change, read_public_key};
 use crate::ceremony_cli::manifest_chain;
+use crate::operator::{Op, OrderApproval};
 use crate::request::Wanted;
 use crate::term::{CliError, CliResult, Exit, print_json};
 
@@ -179,14 +179,13 @@ fn read_text(path: &Path, longest: u64) -> CliResult<String> {
     Ok(text.to_owned())
 }
 
-fn read_approval(path: &Path) -> CliResult<serde_json::Value> {
+fn read_approval(path: &Path) -> CliResult<SignedApproval> {
     let bytes = files::read(path, LONGEST_APPROVAL)?;
     let bad = |error: &dyn std::fmt::Display| {
         CliError::new(Exit::Refused, format!("{}: {error}", path.display()))
             .with_remedy(Some("pass the file that `dta ceremony approve` wrote"))
     };
-    let signed = SignedApproval::parse(&bytes).map_err(|error| bad(&error))?;
-    serde_json::to_value(&signed).map_err(|error| bad(&error))
+    SignedApproval::parse(&bytes).map_err(|error| bad(&error))
 }
 
 #[derive(Debug, Error)]

@@ -2,11 +2,10 @@
 
 use std::path::PathBuf;
 
-use serde_json::Value;
 use state::Policy;
-use wire::operator::{CustomerReport, Op};
 
 use super::customer::Common;
+use crate::operator::{CustomerReport, Op};
 use crate::service::config;
 use crate::term::{CliError, CliResult, Exit, print_json};
 
@@ -51,7 +50,6 @@ pub(super) fn run(command: PolicyCommand) -> CliResult {
         }
         PolicyCommand::Set(SetArgs { name, file, common }) => {
             let policy: Policy = config::load(&file)?;
-            let policy = serde_json::to_value(policy).expect("a policy has string keys");
             let op = Op::PolicySet { name, policy };
             let report: CustomerReport = common.socket.call(op)?;
             print(&common, &report)
@@ -60,18 +58,11 @@ pub(super) fn run(command: PolicyCommand) -> CliResult {
 }
 
 fn print(common: &Common, report: &CustomerReport) -> CliResult {
-    let policy = report.policy.as_ref().unwrap_or(&Value::Null);
     if common.json {
-        return print_json(policy);
+        return print_json(&serde_json::json!(report.policy));
     }
-    // Read here as well, so that what is printed is what `set` takes.
-    let unreadable = |error: &dyn std::fmt::Display| {
-        let error = format!("the authority's policy cannot be read: {error}");
-        CliError::new(Exit::Failed, error)
-            .with_remedy(Some("use the version of dta that the authority runs"))
-    };
-    let policy: Policy = serde_json::from_value(policy.clone()).map_err(|e| unreadable(&e))?;
-    let text = toml::to_string(&policy).map_err(|e| unreadable(&e))?;
+    let text =
+        toml::to_string(&report.policy).map_err(|error| CliError::new(Exit::Failed, error))?;
     print!("{text}");
     Ok(())
 }

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use thiserror::Error;
-use wire::operator::{MAX_REPLY, Op, Reply, Request};
 use wire::{Problem, ProblemType};
 
+use crate::operator::{MAX_REPLY, Op, Reply, Request};
 use crate::term::{CliError, CliResult, Exit};
 
 /// Where the authority's operator socket is unless the command line or the environment says otherwise.
@@ -42,14 +42,14 @@ impl SocketArgs {
 
     /// As [`SocketArgs::call`], but a refusal by the authority is a problem to look into.
     pub(crate) fn ask<T: DeserializeOwned>(&self, op: Op) -> CliResult<Result<T, Problem>> {
-        Ok(exchange(&self.socket, op)?.into_ok())
+        Ok(exchange(&self.socket, op)?.result)
     }
 
     /// As [`SocketArgs::call`], for an operation after which other shares or another HSM are right: if the authority ends
     /// before it answers, `unsure` says how to find out whether it was done, and what not to throw away until then.
     pub(crate) fn commit<T: DeserializeOwned>(&self, op: Op, unsure: String) -> CliResult<T> {
         match exchange(&self.socket, op) {
-            Ok(reply) => reply.into_ok().map_err(problem_error),
+            Ok(reply) => reply.result.map_err(problem_error),
             Err(error @ SocketError::Connect { .. }) => Err(error.into()),
             Err(_) => {
                 let message = "the authority did not answer: whether it was done is not known";
@@ -87,7 +87,10 @@ impl From<SocketError> for CliError {
             SocketError::Closed(_) => {
                 "run it as the authority's user or root, or add this user to `operator_users`"
             }
-            SocketError::NoReply(problem) => return problem_error(problem.clone()),
+            SocketError::NoReply(problem) => {
+                let remedy = "use the version of dta that the authority runs";
+                return problem_error(problem.clone()).with_remedy(Some(remedy));
+            }
         };
         Self::new(Exit::Failed, error).with_remedy(Some(remedy))
     }
@@ -131,7 +134,7 @@ pub(crate) fn share_refused(verdict: &str, why: impl std::fmt::Display) -> CliEr
     CliError::new(Exit::Refused, format!("share refused, {verdict}: {why}"))
 }
 
-fn exchange(path: &Path, op: Op) -> Result<Reply, SocketError> {
+fn exchange<T: DeserializeOwned>(path: &Path, op: Op) -> Result<Reply<T>, SocketError> {
     let broken = |source| SocketError::Broken {
         path: path.to_owned(),
         source,

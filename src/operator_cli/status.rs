@@ -1,12 +1,12 @@
 //! `dta status` and `dta lock`.
 
 use quorum::Timestamp;
-use wire::operator::{
+
+use super::socket::SocketArgs;
+use crate::operator::{
     AuditState, AuthorityState, DrillStatus, HsmState, Op, OpenDrill, OwedKey, StatusReport,
     UNSIGNED,
 };
-
-use super::socket::SocketArgs;
 use crate::term::{CliError, CliResult, Exit, print_json};
 
 /// Say whether the authority is sealed, and how its parts are.
@@ -220,7 +220,7 @@ fn verdict(report: &StatusReport) -> CliResult {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
-    use wire::operator::{AcceptedShare, AuditReport, SessionReport, SetReport};
+    use crate::operator::{AcceptedShare, AuditReport, SessionReport, SetReport};
 
     fn report(state: AuthorityState) -> StatusReport {
         StatusReport {

@@ -210,10 +210,9 @@ fn what_was_signed_is_exported_whole_and_nothing_else_is() {
 /// What the authority answers to who asks for the log key.
 fn asked_on_the_socket(dta: &Dta) -> String {
     let recipient = wire::sealed::RecipientKey::from_bytes(&[7; 32]).public();
-    let op = wire::operator::Op::LogKey { recipient };
     let mut stream = UnixStream::connect(dta.path("operator.sock")).unwrap();
-    let request = wire::operator::Request { id: 1, op };
-    stream.write_all(&request.to_line()).unwrap();
+    let request = serde_json::json!({ "v": 1, "id": 1, "op": "log-key", "recipient": recipient });
+    writeln!(stream, "{request}").unwrap();
     let mut reply = String::new();
     BufReader::new(stream).read_line(&mut reply).unwrap();
     reply

@@ -474,7 +474,8 @@ fn a_report_of_many_thousand_keys_is_recorded_although_no_line_holds_it() {
     let out = world.dta.arg("report.json");
     world.drill(&[1, 2], &["--out", &out]).ok();
     let long = with_synthetic_keys(&world, "report.json", 8_000, &[1, 2]);
-    assert!(long.len() > wire::operator::MAX_LINE, "{}", long.len());
+    // Longer than a line of the operator socket.
+    assert!(long.len() > 1024 * 1024, "{}", long.len());
     std::fs::write(world.dta.path("long.json"), &long).unwrap();
     world.record("long.json").ok();
     assert_eq!(logged(&world.dta, "drill")[0]["keys"], 8_000);

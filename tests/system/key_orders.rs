@@ -295,24 +295,19 @@ fn a_d_ta_without_approvers_says_that_only_the_customer_can_sign() {
         "customer", "key", "order", "acme", "--key", &public, "--out", &file,
     ];
     dta.operator(&line).ok();
-    let op = wire::operator::Op::KeyAdd {
-        name: "acme".to_owned(),
-        order: std::fs::read_to_string(&file).unwrap(),
-        approved: Some(wire::operator::OrderApproval {
-            plan: std::fs::read_to_string(dta.path("plan.toml")).unwrap(),
-            transcript: std::fs::read_to_string(dta.path("out/transcript.json")).unwrap(),
-            approvals: Vec::new(),
-        }),
-    };
+    let text = |name| std::fs::read_to_string(dta.path(name)).unwrap();
+    let request = serde_json::json!({
+        "v": 1, "id": 1, "op": "key-add", "name": "acme", "order": text("acme.key-order"),
+        "approved": { "plan": text("plan.toml"), "transcript": text("out/transcript.json"), "approvals": [] },
+    });
     use std::io::{BufRead, BufReader, Write};
     let mut stream = std::os::unix::net::UnixStream::connect(dta.path("operator.sock")).unwrap();
-    let request = wire::operator::Request { id: 1, op };
-    stream.write_all(&request.to_line()).unwrap();
+    writeln!(stream, "{request}").unwrap();
     let mut line = Vec::new();
     BufReader::new(stream).read_until(b'\n', &mut line).unwrap();
-    let problem = wire::operator::Reply::parse(&line)
-        .unwrap()
-        .result
-        .unwrap_err();
-    assert_eq!(problem.detail(), "the plan of this D-TA names no approvers");
+    let reply: serde_json::Value = serde_json::from_slice(&line).unwrap();
+    assert_eq!(
+        reply["problem"]["detail"],
+        "the plan of this D-TA names no approvers"
+    );
 }

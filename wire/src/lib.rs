@@ -1,5 +1,5 @@
-//! What travels: API types, problem types, the request and response signatures, and the operator
-//! socket's messages. Everything here is pure: bytes in, types out. Clock, randomness, sockets and
+//! What travels: API types, problem types, and the request and response signatures.
+//! Everything here is pure: bytes in, types out. Clock, randomness, sockets and
 //! key storage belong to the caller.
 //!
 //! | module | what |
@@ -14,7 +14,6 @@
 //! | [`sealed`] | replies sealed by HPKE to the key that a request names |
 //! | [`ticket`] | single-use tickets, with which a device fetches a share by itself |
 //! | [`chunk_line`] | one line of a streamed reply: a signed chunk |
-//! | [`operator`] | the operator socket: one JSON object per line |
 //!
 //! The crate refuses to be lenient: whatever has two readings is malformed.
 
@@ -25,7 +24,6 @@ pub mod chunk_line;
 pub mod import;
 pub mod key_order;
 pub mod keys;
-pub mod operator;
 pub mod problem;
 pub mod problem_page;
 mod problem_type;

@@ -10,18 +10,17 @@ use ceremony::transcript::{Account, CeremonyKind};
 use hsm::HsmClient;
 use quorum::{Manifest, SignedManifest};
 use state::{HsmChange, SealContext, Wrap, open_k_hsm, wrap_k_hsm};
-use wire::operator::{HsmDone, HsmFinished, HsmPapers};
 use wire::{Problem, ProblemType};
 
 use super::prepare::nothing_else_is_open;
 use super::words::{changed, refusal};
 use super::{Changing, hsm, open};
 use crate::authority::customers::roots;
-use crate::authority::desk::{Desk, Papers, json};
-use crate::authority::reshare::now;
+use crate::authority::desk::{Desk, Papers, now};
 use crate::authority::retire::Retired;
 use crate::authority::start;
 use crate::authority::token::{k_hsm_problem, with_remedy};
+use crate::operator::{HsmDone, HsmFinished, HsmPapers};
 
 impl Desk {
     /// Goes over to the manifest that M holders have signed. Up to the transaction a failure leaves everything as it was, the
@@ -89,7 +88,7 @@ impl Desk {
         };
         tracing::info!("hsm: done");
         Ok(HsmDone {
-            papers: self.papers_of(papers, json(&transcript)),
+            papers: self.papers_of(papers, transcript),
             destroyed: retired.destroyed,
             unfinished,
         })
@@ -105,11 +104,11 @@ impl Desk {
         Ok(self.papers_of(papers, kept))
     }
 
-    fn papers_of(&self, papers: &Papers, transcript: serde_json::Value) -> HsmPapers {
+    fn papers_of(&self, papers: &Papers, transcript: SignedHsmTranscript) -> HsmPapers {
         let chain = papers.state.chain();
         HsmPapers {
             verifier_key: start::verifier_key(chain, &self.equipment.node).to_file(),
-            chain: chain.manifests().iter().map(json).collect(),
+            chain: chain.manifests().to_vec(),
             transcript,
         }
     }

@@ -8,7 +8,6 @@
 use std::path::Path;
 
 use audit::Event;
-use wire::operator::HsmGoneReply;
 use wire::{Problem, ProblemType};
 
 use super::prepare::nothing_else_is_open;
@@ -16,6 +15,7 @@ use crate::authority::desk::{Desk, Papers};
 use crate::authority::other_hsms::Member;
 use crate::authority::retire::Retired;
 use crate::authority::token::with_remedy;
+use crate::operator::HsmGoneReply;
 
 impl Desk {
     /// Gives up the seal keys that are owed on the removed HSM with this serial number, or destroys them after all. `socket` is

@@ -40,16 +40,15 @@ use quorum::{
     HsmKey, Manifest, ManifestSignature, Name, NodeKey, NodeSignature, Purpose, ShareIndex,
     SignedManifest,
 };
-use serde_json::Value;
-use wire::operator::{
-    AcceptedShare, HsmChangeReply, HsmListReply, HsmProgress, HsmReport, Op, SessionReport,
-};
 use wire::{Problem, ProblemType};
 
 pub(super) use self::words::hsm_changed_before;
-use super::desk::{Desk, Papers, json};
-use super::reshare::now;
+use super::desk::{Desk, Papers};
 use super::token::{TokenError, with_remedy};
+use crate::authority::desk::now;
+use crate::operator::{
+    AcceptedShare, Answer, HsmChangeReply, HsmListReply, HsmProgress, HsmReport, Op, SessionReport,
+};
 
 /// A change that waits for its holders.
 pub(super) struct Changing {
@@ -130,10 +129,10 @@ impl Changing {
 
     fn describe(&self) -> HsmChangeReply {
         HsmChangeReply {
-            session: json(self.session.document()),
-            proposal: json(&self.proposal),
+            session: self.session.document().clone(),
+            proposal: self.proposal.clone(),
             plan: self.text.clone(),
-            approvals: self.approved.approvals().iter().map(json).collect(),
+            approvals: self.approved.approvals().to_vec(),
             progress: self.progress(),
         }
     }
@@ -142,7 +141,7 @@ impl Changing {
     fn examine(
         &self,
         session: &str,
-        signature: &Value,
+        signature: &ManifestSignature,
     ) -> Result<Option<ManifestSignature>, Problem> {
         if session != self.id() {
             let detail = "this answers another change of the HSMs than the one that is open";
@@ -150,8 +149,6 @@ impl Changing {
             let remedy = "send the holder the request of the one that is open";
             return Err(with_remedy(problem, Some(remedy)));
         }
-        let signature: ManifestSignature = serde_json::from_value(signature.clone())
-            .map_err(|error| Problem::new(ProblemType::Malformed, error.to_string()))?;
         let hash = self.manifest().hash();
         // A change of HSMs leaves the set as it is, so these are the holders in force.
         let holder = self.manifest().unlock.holder(signature.index);
@@ -168,7 +165,7 @@ impl Changing {
             return Err(Problem::new(ProblemType::ShareRefused, detail));
         }
         let known = self.signatures.contains_key(&signature.index);
-        Ok((!known).then_some(signature))
+        Ok((!known).then(|| signature.clone()))
     }
 
     /// Takes a signature that was examined, and is in the log.
@@ -207,18 +204,18 @@ impl Desk {
         papers: &mut Papers,
         op: Op,
         uid: u32,
-    ) -> Result<Value, Problem> {
+    ) -> Result<Answer, Problem> {
         match op {
-            Op::HsmList {} => return self.list_hsms(papers).map(|reply| json(&reply)),
-            Op::HsmPapers {} => return self.hsm_papers(papers).map(|reply| json(&reply)),
+            Op::HsmList {} => return self.list_hsms(papers).map(Answer::from),
+            Op::HsmPapers {} => return self.hsm_papers(papers).map(Answer::from),
             Op::HsmFinish { socket } => {
                 let finished = self.finish_removal(papers, socket.as_deref().map(Path::new));
-                return finished.map(|reply| json(&reply));
+                return finished.map(Answer::from);
             }
             Op::HsmGone { serial, socket } => {
                 let sought = (serial.as_str(), socket.as_deref().map(Path::new));
                 let reply = self.give_up_hsm(papers, sought, uid);
-                return reply.map(|reply| json(&reply));
+                return reply.map(Answer::from);
             }
             _ => {}
         }
@@ -245,9 +242,9 @@ impl Desk {
                 }
                 papers.changing = Some(Box::new(changing));
                 tracing::info!("hsm: opened");
-                Ok(json(&reply))
+                Ok(reply.into())
             }
-            Op::HsmGet {} => open(papers).map(|changing| json(&changing.describe())),
+            Op::HsmGet {} => open(papers).map(|changing| changing.describe().into()),
             Op::HsmSign { session, signature } => {
                 let changing = open(papers)?;
                 // Giving it twice changes nothing.
@@ -259,13 +256,13 @@ impl Desk {
                     })?;
                     changing.take(signature)?;
                 }
-                Ok(json(&changing.progress()))
+                Ok(changing.progress().into())
             }
-            Op::HsmCommit {} => self.commit_hsms(papers).map(|reply| json(&reply)),
+            Op::HsmCommit {} => self.commit_hsms(papers).map(Answer::from),
             _ => {
                 open(papers)?;
                 self.undo_change(papers, "operator");
-                Ok(json(&self.equipment.status.report()))
+                Ok(self.equipment.status.report().into())
             }
         }
     }

@@ -18,14 +18,13 @@ use quorum::{
     HolderSignature, HsmKey, Manifest, ManifestChain, Name, NodeAlgorithm, NodeKey, NodeSignature,
     Version1,
 };
-use serde_json::Value;
 use state::{AnchorError, AnchorObject, SealContext};
 use wire::{Problem, ProblemType};
 
 use super::words::refusal;
 use super::{Changing, destroy_new_keys, hsm};
-use crate::authority::desk::{Desk, Papers};
-use crate::authority::reshare::{describe, now, parsed};
+use crate::authority::desk::{Desk, Papers, now, numbered};
+use crate::authority::reshare::describe;
 use crate::authority::retire::Retired;
 use crate::authority::sessions::opening_problem;
 use crate::authority::token::with_remedy;
@@ -34,7 +33,7 @@ use crate::authority::token::with_remedy;
 pub(super) struct Order<'a> {
     /// The text of the plan.
     pub(super) text: &'a str,
-    pub(super) approvals: &'a [Value],
+    pub(super) approvals: &'a [SignedApproval],
     /// The way to the HSM that comes or goes.
     pub(super) socket: Option<&'a str>,
     /// How long holders may take.
@@ -279,12 +278,7 @@ fn check_order(chain: &ManifestChain, order: &Order<'_>) -> Result<Checked, Prob
     let plan = check_hsm(order.text)
         .map_err(|mistakes| Problem::new(ProblemType::Malformed, mistakes.to_string()))?;
     check_plan(&plan, chain.current()).map_err(|error| refusal(&error))?;
-    let read = |(value, number): (&Value, usize)| -> Result<_, Problem> {
-        let signed: SignedApproval = parsed(value)?;
-        Ok((format!("approval {number}"), signed))
-    };
-    let approvals = order.approvals.iter().zip(1..).map(read);
-    let approvals = approvals.collect::<Result<_, _>>()?;
+    let approvals = numbered(order.approvals);
     let approved = Approved::check(&plan, approvals).map_err(|error| refusal(&error.into()))?;
     let mut checked = Checked {
         plan,

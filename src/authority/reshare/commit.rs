@@ -9,15 +9,15 @@ use ceremony::reshare::{
 use ceremony::transcript::Account;
 use quorum::HsmKey;
 use state::{SealContext, SealingKey, Wrap, open_k_hsm};
-use wire::operator::ReshareDone;
 use wire::{Problem, ProblemType};
 
 use super::words::{refusal, reshared};
-use super::{Resharing, now, open};
-use crate::authority::desk::{Desk, Papers, RETIRE_PAUSE, json};
+use super::{Resharing, open};
+use crate::authority::desk::{Desk, Papers, RETIRE_PAUSE, now};
 use crate::authority::phase::{Phase, Unlocked};
 use crate::authority::retire::Retired;
 use crate::authority::token::{Token, k_hsm_problem, with_remedy};
+use crate::operator::ReshareDone;
 
 impl Desk {
     /// Goes over to the new set. Up to the transaction a failure leaves everything as it was, the open reshare too.
@@ -97,10 +97,10 @@ impl Desk {
             tracing::warn!(why, "reshared, but an old seal key is not destroyed yet");
         }
         Ok(ReshareDone {
-            chain: successor.chain.manifests().iter().map(json).collect(),
+            chain: successor.chain.manifests().to_vec(),
             destroyed: retired.destroyed,
             unfinished,
-            transcript: json(&transcript),
+            transcript,
         })
     }
 

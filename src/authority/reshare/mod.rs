@@ -22,29 +22,28 @@ mod words;
 use std::time::Instant;
 
 use audit::Event;
-use base::time::unix_seconds;
 use ceremony::approval::Approved;
 use ceremony::confirmation::SetConfirmation;
 use ceremony::plan::Plan;
 use ceremony::reshare::{Confirmation, Minutes, Missing, Reshare, ReshareStep, Taken, Waiver};
 use ceremony::session::{Envelope, SessionId};
 use ceremony::transcript::{CeremonyKind, TranscriptToken};
-use quorum::{Holder, Manifest, ManifestSignature, SetKind, Timestamp};
+use quorum::{Holder, Manifest, ManifestSignature, SetKind};
 use serde::de::DeserializeOwned;
-use serde_json::Value;
 use state::Wrap;
-use wire::operator::{
-    AcceptedShare, Op, ResharePapers, ReshareProgress, ReshareReply, SessionReport, WaiverReport,
-};
 use wire::{Problem, ProblemType};
 
 pub(super) use self::open::describe;
 use self::words::refusal;
 pub(super) use self::words::reshared_before;
 use super::backlog::Backlog;
-use super::desk::{Desk, Papers, json};
+use super::desk::{Desk, Papers, now};
 use super::sessions::participant;
 use super::token::with_remedy;
+use crate::operator::{
+    AcceptedShare, Answer, Op, ResharePapers, ReshareProgress, ReshareReply, SessionReport,
+    WaiverReport,
+};
 
 /// An open reshare: what its holders have said so far, and the new `k_hsm` under the new seal key.
 pub(super) struct Resharing {
@@ -74,11 +73,11 @@ impl Resharing {
     /// What is asked of the holders, and how far it is.
     fn describe(&self) -> ReshareReply {
         ReshareReply {
-            session: json(self.reshare.session().document()),
-            proposal: json(self.reshare.proposal()),
+            session: self.reshare.session().document().clone(),
+            proposal: self.reshare.proposal().clone(),
             shares: self.shares.clone(),
             plan: self.text.clone(),
-            approvals: self.approved.approvals().iter().map(json).collect(),
+            approvals: self.approved.approvals().to_vec(),
             progress: self.progress(),
         }
     }
@@ -122,7 +121,7 @@ impl Resharing {
 
 impl Desk {
     /// Performs one of the operations of a reshare for the user `uid`.
-    pub(super) fn reshare(&self, papers: &mut Papers, op: Op, uid: u32) -> Result<Value, Problem> {
+    pub(super) fn reshare(&self, papers: &mut Papers, op: Op, uid: u32) -> Result<Answer, Problem> {
         papers.phase.unlocked()?;
         match op {
             Op::ReshareOpen {
@@ -136,29 +135,29 @@ impl Desk {
                     lifetime: self.lifetime(minutes)?,
                     operator: uid,
                 };
-                self.open_reshare(papers, order).map(|r| json(&r))
+                self.open_reshare(papers, order).map(Answer::from)
             }
-            Op::ReshareGet {} => open(papers).map(|resharing| json(&resharing.describe())),
+            Op::ReshareGet {} => open(papers).map(|resharing| resharing.describe().into()),
             Op::ReshareConsent {
                 envelope,
                 signature,
             } => self
                 .consent(papers, &envelope, &signature)
-                .map(|r| json(&r)),
+                .map(Answer::from),
             Op::ReshareConfirm { confirmation } => {
-                self.confirm(papers, &confirmation).map(|r| json(&r))
+                self.confirm(papers, &confirmation).map(Answer::from)
             }
             Op::ReshareConfirmDomain { confirmation } => {
-                self.confirm_domain(papers, &confirmation).map(|r| json(&r))
+                self.confirm_domain(papers, &confirmation).map(Answer::from)
             }
-            Op::ReshareWaive { waiver } => self.waive(papers, &waiver).map(|r| json(&r)),
-            Op::ReshareCommit {} => self.commit(papers).map(|r| json(&r)),
+            Op::ReshareWaive { waiver } => self.waive(papers, &waiver).map(Answer::from),
+            Op::ReshareCommit {} => self.commit(papers).map(Answer::from),
             _ => {
                 open(papers)?;
                 if let Some(resharing) = papers.resharing.take() {
                     self.close_reshare(papers, *resharing, "operator");
                 }
-                Ok(json(&self.equipment.status.report()))
+                Ok(self.equipment.status.report().into())
             }
         }
     }
@@ -180,16 +179,13 @@ impl Desk {
     fn consent(
         &self,
         papers: &mut Papers,
-        envelope: &Value,
-        signature: &Value,
+        envelope: &Envelope,
+        signature: &ManifestSignature,
     ) -> Result<ReshareProgress, Problem> {
         let resharing = open(papers)?;
-        let envelope = Envelope::parse(envelope.to_string().as_bytes())
-            .map_err(|error| Problem::new(ProblemType::Malformed, error.to_string()))?;
-        let signature: ManifestSignature = parsed(signature)?;
         let consented = resharing
             .reshare
-            .consent(&envelope, &signature, Instant::now());
+            .consent(envelope, signature, Instant::now());
         let taken = consented.map_err(|error| refusal(&error))?;
         let event = Event::ReshareConsent {
             session: resharing.id(),
@@ -208,11 +204,10 @@ impl Desk {
     fn confirm(
         &self,
         papers: &mut Papers,
-        confirmation: &Value,
+        confirmation: &Confirmation,
     ) -> Result<ReshareProgress, Problem> {
         let resharing = open(papers)?;
-        let confirmation: Confirmation = parsed(confirmation)?;
-        let confirmed = resharing.reshare.confirm(&confirmation);
+        let confirmed = resharing.reshare.confirm(confirmation);
         let taken = confirmed.map_err(|error| refusal(&error))?;
         let event = Event::ReshareConfirmed {
             session: resharing.id(),
@@ -230,11 +225,10 @@ impl Desk {
     fn confirm_domain(
         &self,
         papers: &mut Papers,
-        confirmation: &Value,
+        word: &SetConfirmation,
     ) -> Result<ReshareProgress, Problem> {
         let resharing = open(papers)?;
-        let word: SetConfirmation = parsed(confirmation)?;
-        let confirmed = resharing.reshare.confirm_domain(&word);
+        let confirmed = resharing.reshare.confirm_domain(word);
         let taken = confirmed.map_err(|error| refusal(&error))?;
         let event = Event::ReshareConfirmed {
             session: resharing.id(),
@@ -249,10 +243,9 @@ impl Desk {
         self.taken(resharing, &taken, event, &step)
     }
 
-    fn waive(&self, papers: &mut Papers, waiver: &Value) -> Result<ReshareProgress, Problem> {
+    fn waive(&self, papers: &mut Papers, waiver: &Waiver) -> Result<ReshareProgress, Problem> {
         let resharing = open(papers)?;
-        let waiver: Waiver = parsed(waiver)?;
-        let waived = resharing.reshare.waive(&waiver);
+        let waived = resharing.reshare.waive(waiver);
         let taken = waived.map_err(|error| refusal(&error))?;
         let event = Event::ReshareWaiver {
             session: resharing.id(),
@@ -296,7 +289,7 @@ impl Desk {
             papers.no_transcript(reshared, "this D-TA was never reshared")
         })?;
         Ok(ResharePapers {
-            chain: papers.state.chain().manifests().iter().map(json).collect(),
+            chain: papers.state.chain().manifests().to_vec(),
             transcript,
         })
     }
@@ -323,7 +316,10 @@ impl Papers {
     }
 
     /// The latest transcript that is one of these.
-    pub(super) fn last_transcript(&self, kinds: &[CeremonyKind]) -> Result<Option<Value>, Problem> {
+    pub(super) fn last_transcript<T: DeserializeOwned>(
+        &self,
+        kinds: &[CeremonyKind],
+    ) -> Result<Option<T>, Problem> {
         let internal =
             |error: &dyn std::fmt::Display| Problem::new(ProblemType::Internal, error.to_string());
         let kept = self.state.transcripts().map_err(|e| internal(&e))?;
@@ -343,14 +339,4 @@ fn open(papers: &mut Papers) -> Result<&mut Resharing, Problem> {
         let remedy = "open one with `dta ceremony reshare plan.toml --open`";
         with_remedy(problem, Some(remedy))
     })
-}
-
-pub(super) fn parsed<T: DeserializeOwned>(value: &Value) -> Result<T, Problem> {
-    serde_json::from_value(value.clone())
-        .map_err(|error| Problem::new(ProblemType::Malformed, error.to_string()))
-}
-
-pub(super) fn now() -> Result<Timestamp, Problem> {
-    Timestamp::from_unix_seconds(unix_seconds())
-        .ok_or_else(|| Problem::new(ProblemType::Internal, "the clock is outside the calendar"))
 }

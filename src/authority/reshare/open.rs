@@ -13,23 +13,22 @@ use getrandom::SysRng;
 use getrandom::rand_core::UnwrapErr;
 use hsm::{HsmError, TokenInfo};
 use quorum::{AuthorityId, HsmKey, ManifestChain};
-use serde_json::Value;
 use state::{KHsm, SealContext, wrap_k_hsm};
-use wire::operator::ReshareReply;
 use wire::{Problem, ProblemType};
 
 use super::words::{opened_event, refusal};
-use super::{Backlog, Resharing, now, parsed};
-use crate::authority::desk::{Desk, Papers};
+use super::{Backlog, Resharing};
+use crate::authority::desk::{Desk, Papers, now, numbered};
 use crate::authority::other_hsms::Member;
 use crate::authority::sessions::opening_problem;
 use crate::authority::token::{Token, TokenError, with_remedy};
+use crate::operator::ReshareReply;
 
 /// What an operator asks for.
 pub(super) struct Order<'a> {
     /// The text of the plan.
     pub(super) text: &'a str,
-    pub(super) approvals: &'a [Value],
+    pub(super) approvals: &'a [SignedApproval],
     /// How long holders may take.
     pub(super) lifetime: Duration,
     pub(super) operator: u32,
@@ -100,12 +99,7 @@ impl Desk {
     /// As [`Desk::check_reshare_plan`], and approved by as many as the plan asks for.
     fn check_order(&self, papers: &Papers, order: &Order<'_>) -> Result<(Plan, Approved), Problem> {
         let plan = self.check_reshare_plan(papers, order.text)?;
-        let read = |(value, number): (&Value, usize)| -> Result<_, Problem> {
-            let signed: SignedApproval = parsed(value)?;
-            Ok((format!("approval {number}"), signed))
-        };
-        let approvals = order.approvals.iter().zip(1..).map(read);
-        let approvals = approvals.collect::<Result<_, _>>()?;
+        let approvals = numbered(order.approvals);
         let approved = Approved::check(&plan, approvals).map_err(|error| refusal(&error.into()))?;
         Ok((plan, approved))
     }

@@ -20,12 +20,12 @@ use hyper::http::request;
 use serde_json::{Value, json};
 use wire::api::{AuthorityIdHex, PermitDate, Suite};
 use wire::keys::{Algorithm, SigningKey};
-use wire::operator::Op;
 
 use crate::authority::decide::Names;
 use crate::authority::desk::Digests;
 use crate::authority::testing::signed;
 use crate::authority::{Config, Parts, assemble, start};
+use crate::operator::{Answer, Op};
 use crate::service::process::causes;
 use crate::service::routes::Call;
 
@@ -87,7 +87,7 @@ impl Site {
                 .unwrap();
             let (name, policy) = (
                 "limited".to_owned(),
-                json!({ "operations": ["time-permit"] }),
+                toml::from_str("operations = ['time-permit']").unwrap(),
             );
             parts
                 .desk
@@ -198,8 +198,11 @@ impl Site {
             purpose: "unlock".to_owned(),
             minutes: None,
         })?;
+        let Answer::SessionReply(opened) = opened else {
+            panic!("{opened:?}")
+        };
         let question = Question {
-            session: &serde_json::from_value(opened["session"].clone()).unwrap(),
+            session: &opened.session,
             chain: &parts.status.manifests(),
             purpose: SessionPurpose::Unlock,
             now: wall_clock(),
@@ -210,8 +213,8 @@ impl Site {
         };
         let envelope = examine(question).unwrap().answer().unwrap();
         perform(Op::ShareSubmit {
-            session: opened["session"].clone(),
-            envelope: json!(envelope),
+            session: Box::new(opened.session),
+            envelope,
         })?;
         Ok(parts)
     }

@@ -10,9 +10,9 @@ use ceremony::init::Judgement;
 use ceremony::next_holder::NextHolder;
 use ceremony::screens;
 use state::backup::Backup;
-use wire::operator::{Op, StatusReport};
 
 use super::{DrillArgs, counted, give_text, say};
+use crate::operator::{Op, StatusReport};
 use crate::operator_cli::read_backup;
 use crate::request::output::refuse_existing;
 use crate::term::{CliError, CliResult, Exit, print_json};

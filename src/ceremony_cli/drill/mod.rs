@@ -9,23 +9,22 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use ceremony::console::{self, Needed};
-use ceremony::drill;
 use ceremony::files::{self, Privacy};
 use ceremony::holder::{HolderSecrets, seen_path};
-use ceremony::screens;
 use ceremony::session::{
     Answerable, Envelope, LONGEST_ARMOUR, Question, Seen, SessionPurpose, SessionRequest,
     SignedSession, examine,
 };
 use ceremony::sharefile::OpenedShare;
-use serde_json::{Value, json};
-use wire::operator::{
-    DrillLoaded, DrillOutcome, DrillProgress, DrillReply, Op, PIECE, SessionReply, StatusReport,
-};
+use ceremony::{drill, screens};
+use serde_json::json;
 
 use super::asking;
 use super::share_args::{Given, Table};
 use super::unlock::{self, refusal};
+use crate::operator::{
+    DrillLoaded, DrillOutcome, DrillProgress, DrillReply, Op, PIECE, SessionReply, StatusReport,
+};
 use crate::operator_cli::read_backup;
 use crate::operator_cli::socket::{SocketArgs, share_refused};
 use crate::request::output::refuse_existing;
@@ -173,7 +172,7 @@ fn at_the_machine(args: &DrillArgs) -> CliResult {
     let session = given?;
     match last {
         Some(progress) if args.json => {
-            let mut said = plain(&progress)?;
+            let mut said = json!(progress);
             said["backup"] = json!(backup);
             print_json(&said)
         }
@@ -321,8 +320,8 @@ fn give(
     envelope: &Envelope,
 ) -> CliResult<DrillProgress> {
     let progress: Result<DrillProgress, _> = args.socket.ask(Op::DrillShare {
-        session: plain(&request.session)?,
-        envelope: plain(envelope)?,
+        session: Box::new(request.session.clone()),
+        envelope: envelope.clone(),
     })?;
     progress.map_err(|problem| refusal(args.json, problem))
 }
@@ -438,8 +437,4 @@ impl DrillArgs {
     fn brings_no_share(&self) -> bool {
         self.shares.is_empty() && self.pages.is_empty()
     }
-}
-
-fn plain(value: &impl serde::Serialize) -> CliResult<Value> {
-    serde_json::to_value(value).map_err(|error| CliError::new(Exit::Failed, error))
 }

@@ -4,9 +4,9 @@ use std::path::PathBuf;
 
 use ceremony::console::{self, Needed};
 use ceremony::screens;
-use wire::operator::{HsmGoneReply, Op};
 
 use super::papers::say_destroyed;
+use crate::operator::{HsmGoneReply, Op};
 use crate::operator_cli::socket::SocketArgs;
 use crate::term::{CliError, CliResult, Exit, print_json};
 

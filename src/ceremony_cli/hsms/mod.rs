@@ -8,23 +8,22 @@ mod table;
 
 use std::path::{Path, PathBuf};
 
-use ceremony::console;
 use ceremony::hsms::{HsmAnswer, ReviewedChange};
 use ceremony::plan::{HsmPlan, PlannedChange};
 use ceremony::reshare::ReshareRequest;
-use ceremony::screens;
+use ceremony::{console, screens};
 use quorum::Holder;
 use serde_json::json;
 use wire::ProblemType;
-use wire::operator::{HsmChangeReply, HsmListReply, HsmProgress, Op, StatusReport};
 
 use self::papers::{commit, finish, write_papers};
-use super::asking::{Asking, plain, request_from, write_request_file};
+use super::asking::{Asking, request_from, write_request_file};
 use super::modes::ModeArgs;
 use super::plan::{print_notices, read_hsm_plan};
 use super::reshare::{header, read_plan_text, roster};
 use super::run::read_approvals;
 use super::session::read_text;
+use crate::operator::{HsmChangeReply, HsmListReply, HsmProgress, Op, StatusReport};
 use crate::operator_cli::socket::{SocketArgs, problem_error};
 use crate::term::{CliError, CliResult, Exit, print_json};
 
@@ -218,10 +217,10 @@ impl ChangeArgs {
                 )),
             );
         }
-        let approvals = approved.approvals().iter().map(plain);
+        let approvals = approved.approvals().to_vec();
         Ok(Op::HsmOpen {
             plan: text.to_owned(),
-            approvals: approvals.collect::<CliResult<_>>()?,
+            approvals,
             socket: self.hsm_socket.as_ref().map(|s| s.display().to_string()),
             minutes: self.minutes,
         })
@@ -311,7 +310,7 @@ fn submit(args: &ChangeArgs, path: &Path) -> CliResult {
 fn give(socket: &SocketArgs, answer: &HsmAnswer) -> CliResult<HsmProgress> {
     socket.call(Op::HsmSign {
         session: answer.session.to_string(),
-        signature: plain(&answer.signature)?,
+        signature: answer.signature.clone(),
     })
 }
 

@@ -3,17 +3,16 @@
 use std::path::{Path, PathBuf};
 
 use ceremony::hsms::SignedHsmTranscript;
-use ceremony::plan;
 use ceremony::reshare::ReshareRequest;
-use ceremony::screens;
 use ceremony::verify::{self, HsmPapers};
+use ceremony::{plan, screens};
 use quorum::ManifestChain;
 use serde_json::json;
-use wire::operator::{DestroyedKey, HsmDone, HsmFinished, Op};
 
 use super::ChangeArgs;
-use crate::ceremony_cli::asking::{from_authority, verify_chain};
+use crate::ceremony_cli::asking::verify_chain;
 use crate::ceremony_cli::papers::{self, BACKUP_NEXT, PaperKind, make_directory, remember};
+use crate::operator::{DestroyedKey, HsmDone, HsmFinished, Op};
 use crate::term::{CliError, CliResult, Exit, print_json};
 
 /// Has the authority go over, once it is known that the papers can be written, checks what it says of it and writes them.
@@ -39,7 +38,7 @@ pub(super) fn commit(args: &ChangeArgs, request: &ReshareRequest, keys: &[&Path]
         let message = "the authority went over to another manifest than the one that was signed";
         return Err(CliError::new(Exit::Refused, message));
     }
-    let transcript: SignedHsmTranscript = from_authority(done.papers.transcript, "transcript")?;
+    let transcript: SignedHsmTranscript = done.papers.transcript;
     verify::verify_hsms(HsmPapers {
         transcript: &transcript,
         chain: &chain,
@@ -114,9 +113,9 @@ pub(super) fn finish(args: &ChangeArgs) -> CliResult {
 /// `--papers`: those that the authority kept.
 pub(super) fn write_papers(args: &ChangeArgs) -> CliResult {
     let out = args.out()?;
-    let kept: wire::operator::HsmPapers = args.socket.call(Op::HsmPapers {})?;
+    let kept: crate::operator::HsmPapers = args.socket.call(Op::HsmPapers {})?;
     let chain = verify_chain(kept.chain)?;
-    let transcript: SignedHsmTranscript = from_authority(kept.transcript, "transcript")?;
+    let transcript: SignedHsmTranscript = kept.transcript;
     make_directory(out)?;
     let files = write(out, &chain, &transcript, &kept.verifier_key)?;
     if args.json {

@@ -14,7 +14,6 @@ use ceremony::session::Seen;
 use ceremony::transcript::StepRecord;
 use quorum::{ManifestChain, Version1};
 use serde_json::json;
-use wire::operator::{HsmChangeReply, HsmProgress, Op, StatusReport};
 
 use super::answer::review;
 use super::papers::commit;
@@ -24,6 +23,7 @@ use crate::ceremony_cli::papers::{PaperKind, make_directory};
 use crate::ceremony_cli::plan::print_notices;
 use crate::ceremony_cli::reshare::call_signers;
 use crate::ceremony_cli::run::open_keys;
+use crate::operator::{HsmChangeReply, HsmProgress, Op, StatusReport};
 use crate::operator_cli::socket::SocketArgs;
 use crate::term::{CliError, CliResult, Exit, print_json};
 

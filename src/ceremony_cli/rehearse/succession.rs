@@ -14,13 +14,13 @@ use ceremony::screens;
 use ceremony::sharefile::ShareFileName;
 use ceremony::stand_ins::StandIns;
 use quorum::{Holder, HolderKey, Manifest, SetDescription, SetKind};
-use wire::operator::{AuthorityState, Op, StatusReport};
 
 use super::room::{Room, failed, within};
 use super::token::Token;
 use crate::ceremony_cli::asking::manifest_chain;
 use crate::ceremony_cli::failure::hsm_error;
 use crate::ceremony_cli::verify::read_manifest_in_force;
+use crate::operator::{AuthorityState, Op, StatusReport};
 use crate::term::{CliError, CliResult, Exit};
 
 /// What the D-TA is founded in, and what succeeds it.

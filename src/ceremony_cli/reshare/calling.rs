@@ -11,13 +11,13 @@ use ceremony::reshare::SetChange;
 use ceremony::screens::{self, complain};
 use ceremony::sharefile::OpenedShare;
 use quorum::{Collector, Holder, HolderKey, ManifestChain, SetDescription};
-use wire::operator::ReshareProgress;
 
 use super::PeopleArgs;
 use super::people::{has_confirmed, of_set, refusal};
 use super::progress::spoke;
 use crate::ceremony_cli::copy_args::{NewCopies, NewSlot};
 use crate::ceremony_cli::share_args::Table;
+use crate::operator::ReshareProgress;
 use crate::term::CliResult;
 
 /// How often a holder may name a file.

@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 use ceremony::reshare::ReshareRequest;
 use ceremony::screens::{self, print_complaint};
 use ceremony::session::AnswerError;
-use wire::operator::{Op, StatusReport};
 use wire::{Problem, ProblemType};
 
 use super::find_open;
 use crate::ceremony_cli::asking::manifest_chain;
+use crate::operator::{Op, StatusReport};
 use crate::operator_cli::socket::SocketArgs;
 use crate::term::{CliError, Exit};
 

@@ -11,10 +11,10 @@ use ceremony::verify::{self, ResharePapers};
 use ceremony::{paper, screens};
 use quorum::{Holder, Manifest, ManifestChain, SetDescription, SetKind};
 use serde_json::json;
-use wire::operator::{DestroyedKey, Op, ReshareDone, ReshareProgress};
 
-use crate::ceremony_cli::asking::{from_authority, plain, verify_chain};
+use crate::ceremony_cli::asking::verify_chain;
 use crate::ceremony_cli::papers::{self, BACKUP_NEXT, DRILL_NEXT, PaperKind};
+use crate::operator::{DestroyedKey, Op, ReshareDone, ReshareProgress};
 use crate::operator_cli::socket::SocketArgs;
 use crate::term::{CliError, CliResult, Exit, print_json};
 
@@ -69,23 +69,23 @@ pub(super) fn submit(
     let mut progress = None;
     if let Some(consent) = &answer.consent {
         progress = Some(socket.call(Op::ReshareConsent {
-            envelope: plain(&consent.envelope)?,
-            signature: plain(&consent.signature)?,
+            envelope: consent.envelope.clone(),
+            signature: consent.signature.clone(),
         })?);
     }
     if let Some(confirmation) = &answer.confirmation {
         progress = Some(socket.call(Op::ReshareConfirm {
-            confirmation: plain(confirmation)?,
+            confirmation: confirmation.clone(),
         })?);
     }
     if let Some(confirmation) = &answer.domain_confirmation {
         progress = Some(socket.call(Op::ReshareConfirmDomain {
-            confirmation: plain(confirmation)?,
+            confirmation: confirmation.clone(),
         })?);
     }
     for waiver in &answer.waivers {
         progress = Some(socket.call(Op::ReshareWaive {
-            waiver: plain(waiver)?,
+            waiver: waiver.clone(),
         })?);
     }
     Ok(progress)
@@ -143,7 +143,7 @@ impl<'a> Papers<'a> {
                 "the authority went over to another manifest than the one that was signed";
             return Err(CliError::new(Exit::Refused, message));
         }
-        let transcript: SignedReshareTranscript = from_authority(done.transcript, "transcript")?;
+        let transcript: SignedReshareTranscript = done.transcript;
         verify::verify_reshare(ResharePapers {
             transcript: &transcript,
             chain: &chain,
@@ -235,10 +235,10 @@ fn whose(manifest: &Manifest, file: &Path) -> Option<String> {
 /// Writes the papers that the authority kept.
 pub(super) fn write_kept(
     out: &Path,
-    kept: wire::operator::ResharePapers,
+    kept: crate::operator::ResharePapers,
 ) -> CliResult<Vec<PathBuf>> {
     let chain = verify_chain(kept.chain)?;
-    write(out, &chain, &from_authority(kept.transcript, "transcript")?)
+    write(out, &chain, &kept.transcript)
 }
 
 fn write(

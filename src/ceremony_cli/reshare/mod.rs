@@ -11,25 +11,24 @@ mod table;
 
 use std::path::{Path, PathBuf};
 
-use ceremony::files;
 use ceremony::plan::LONGEST_PLAN;
 use ceremony::reshare::{ReshareAnswer, ReshareRequest};
-use ceremony::screens;
+use ceremony::{files, screens};
 use serde_json::json;
 use wire::ProblemType;
-use wire::operator::{Op, ReshareReply, StatusReport};
 
 pub(super) use self::calling::call_signers;
 use self::hand::Papers;
 pub(super) use self::progress::{header, roster};
 use self::progress::{say_progress, show};
-use super::asking::{Asking, manifest_chain, plain, request_from, write_request_file};
+use super::asking::{Asking, manifest_chain, request_from, write_request_file};
 use super::copy_args::{ForCopy, Medium};
 use super::modes::ModeArgs;
 use super::papers::make_directory;
 use super::plan::{print_notices, read_plan};
 use super::run::read_approvals;
 use super::session::read_text;
+use crate::operator::{Op, ReshareReply, StatusReport};
 use crate::operator_cli::socket::{SocketArgs, problem_error};
 use crate::term::{CliError, CliResult, Exit, print_json};
 
@@ -172,11 +171,7 @@ fn opening(args: &ReshareArgs, path: &Path, minutes: Option<u16>) -> CliResult<O
     let approved = read_approvals(&args.approvals, &plan)?;
     Ok(Op::ReshareOpen {
         plan: read_plan_text(path)?,
-        approvals: approved
-            .approvals()
-            .iter()
-            .map(plain)
-            .collect::<CliResult<_>>()?,
+        approvals: approved.approvals().to_vec(),
         minutes,
     })
 }

@@ -6,11 +6,11 @@ use ceremony::holder::HolderSecrets;
 use ceremony::init::Judgement;
 use ceremony::plan::{Plan, PlannedHolder};
 use quorum::{Collector, HolderKey, ManifestChain, SetKind};
-use wire::operator::ReshareProgress;
 
 use super::PeopleArgs;
 use crate::ceremony_cli::copy_args::ForCopies;
 use crate::ceremony_cli::share_args::{Given, Table};
+use crate::operator::ReshareProgress;
 use crate::operator_cli::socket::share_refused;
 use crate::term::{CliError, CliResult, Exit};
 

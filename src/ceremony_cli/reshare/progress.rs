@@ -3,9 +3,9 @@
 use ceremony::reshare::{ReshareRequest, SetChange, dealt};
 use ceremony::screens;
 use quorum::{Holder, SetDescription, SetKind};
-use wire::operator::{AcceptedShare, ReshareProgress};
 
 use super::{ReshareArgs, join, request_of};
+use crate::operator::{AcceptedShare, ReshareProgress};
 use crate::term::{CliResult, print_json};
 
 /// `dta ceremony reshare --show`

@@ -18,7 +18,6 @@ use ceremony::sharefile::OpenedShare;
 use ceremony::transcript::StepRecord;
 use quorum::{Holder, SetKind};
 use serde_json::json;
-use wire::operator::{DestroyedKey, Op, ReshareProgress, ReshareReply, StatusReport};
 
 use super::calling::{Room, Turns};
 use super::ending::{Failed, Opened};
@@ -32,6 +31,7 @@ use crate::ceremony_cli::copy_args::NewCopies;
 use crate::ceremony_cli::papers::{PaperKind, make_directory, remember};
 use crate::ceremony_cli::plan::{print_notices, read_plan};
 use crate::ceremony_cli::share_args::Table;
+use crate::operator::{DestroyedKey, Op, ReshareProgress, ReshareReply, StatusReport};
 use crate::term::{CliError, CliResult, Exit, print_json};
 
 /// How long it stays open where everybody is here, in minutes: as long as an authority lets it, since nobody is waited for.

@@ -1,12 +1,23 @@
 #![allow(clippy::unwrap_used)]
 
 use serde_json::json;
+use wire::api::{KeyVersion, Role, Suite};
 
 use super::*;
-use crate::api::{KeyVersion, Role, Suite};
 
 fn parse(text: &str) -> Result<Request, String> {
     Request::parse(text.as_bytes()).map_err(|problem| problem.to_string())
+}
+
+fn session() -> ceremony::session::SignedSession {
+    serde_json::from_slice(include_bytes!("../../fuzz/seeds/ceremony_session/session")).unwrap()
+}
+
+fn envelope() -> Envelope {
+    Envelope::parse(include_bytes!(
+        "../../fuzz/seeds/ceremony_envelope/envelope"
+    ))
+    .unwrap()
 }
 
 #[test]
@@ -23,8 +34,8 @@ fn a_request_is_one_line_and_comes_back() {
         },
         Op::SessionClose {},
         Op::ShareSubmit {
-            session: json!({"id": "s"}),
-            envelope: json!("e"),
+            session: Box::new(session()),
+            envelope: envelope(),
         },
         Op::CustomerAdd {
             name: "acme".into(),
@@ -47,7 +58,7 @@ fn a_request_is_one_line_and_comes_back() {
         },
         Op::Backup {},
         Op::LogKey {
-            recipient: crate::sealed::RecipientKey::from_bytes(&[7; 32]).public(),
+            recipient: wire::sealed::RecipientKey::from_bytes(&[7; 32]).public(),
         },
         Op::DrillLoad {
             offset: 7,
@@ -55,8 +66,8 @@ fn a_request_is_one_line_and_comes_back() {
         },
         Op::DrillOpen { minutes: None },
         Op::DrillShare {
-            session: json!({"id": "s"}),
-            envelope: json!("e"),
+            session: Box::new(session()),
+            envelope: envelope(),
         },
         Op::DrillRecord {},
         Op::KeyRevoke {
@@ -145,22 +156,32 @@ fn a_reply_carries_either_a_value_or_a_problem() {
         owed: Vec::new(),
         version: "0.1.0".into(),
     };
-    let reply = Reply::ok(7, &status);
-    let back = Reply::parse(&reply.to_line()).unwrap();
-    assert_eq!(back.into_ok::<StatusReport>().unwrap(), status);
+    let reply = Reply {
+        id: 7,
+        result: Ok(Answer::from(status.clone())),
+    };
+    let back = Reply::<StatusReport>::parse(&reply.to_line()).unwrap();
+    assert_eq!(back.result.unwrap(), status);
 
     let problem = Problem::new(ProblemType::ShareRefused, "share 2 was offered before")
         .with_verdict("duplicate");
-    let back = Reply::parse(&Reply::problem(8, problem.clone()).to_line()).unwrap();
+    let back = Reply::<StatusReport>::parse(
+        &Reply::<Answer> {
+            id: 8,
+            result: Err(problem.clone()),
+        }
+        .to_line(),
+    )
+    .unwrap();
     assert_eq!(back.id, 8);
-    assert_eq!(back.into_ok::<StatusReport>().unwrap_err(), problem);
+    assert_eq!(back.result.unwrap_err(), problem);
 
     for text in [
         r#"{"id":1}"#,
         r#"{"id":1,"ok":1,"problem":{}}"#,
         r#"{"id":1,"ok":1,"x":2}"#,
     ] {
-        assert!(Reply::parse(text.as_bytes()).is_err(), "{text}");
+        assert!(Reply::<u8>::parse(text.as_bytes()).is_err(), "{text}");
     }
 }
 
@@ -204,9 +225,7 @@ fn the_status_report_has_the_documented_members() {
 
 #[test]
 fn a_reply_of_another_type_is_refused() {
-    let problem = Reply::ok(1, &json!({"state": "melted"}))
-        .into_ok::<StatusReport>()
-        .unwrap_err();
+    let problem = Reply::<StatusReport>::parse(br#"{"id":1,"ok":{"state":"melted"}}"#).unwrap_err();
     assert!(
         problem.detail().contains("unknown variant `melted`"),
         "{problem}"

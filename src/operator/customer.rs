@@ -1,52 +1,51 @@
 //! What the registry holds of customers.
 
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
-
-use crate::api::{CustomerStatus, KeyVersion, PermitDate, Role};
+use state::Policy;
+use wire::api::{CustomerStatus, KeyVersion, PermitDate, Role};
 
 /// The reply to `customer-list`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CustomerListReply {
+pub(crate) struct CustomerListReply {
     /// All customers, by name.
-    pub customers: Vec<CustomerReport>,
+    pub(crate) customers: Vec<CustomerReport>,
 }
 
 /// What the registry holds of one customer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CustomerReport {
-    pub name: String,
+pub(crate) struct CustomerReport {
+    pub(crate) name: String,
     /// Active or suspended.
-    pub status: CustomerStatus,
+    pub(crate) status: CustomerStatus,
     /// The master keys, oldest first, retired ones too.
-    pub keys: Vec<MasterKeyReport>,
+    pub(crate) keys: Vec<MasterKeyReport>,
     /// The signing keys, oldest first.
-    pub signing_keys: Vec<SigningKeyReport>,
-    /// Its policy, as `state` defines it; not in lists.
+    pub(crate) signing_keys: Vec<SigningKeyReport>,
+    /// Its policy; not in lists.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub policy: Option<Value>,
+    pub(crate) policy: Option<Policy>,
     /// How many identities it has revoked; not in lists.
     #[serde(default, skip_serializing_if = "is_zero")]
-    pub revocations: u64,
+    pub(crate) revocations: u64,
     /// What was issued on the last days, the latest first, as the audit log has it; not in lists.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub issued: Vec<DayReport>,
+    pub(crate) issued: Vec<DayReport>,
     /// What the customer puts into its customer.toml to pin this D-TA and its keys.
     #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub customer_toml: String,
+    pub(crate) customer_toml: String,
 }
 
 /// What one customer got on one day.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct DayReport {
+pub(crate) struct DayReport {
     /// The day, in UTC.
-    pub day: PermitDate,
-    pub client_shares: u64,
-    pub server_shares: u64,
+    pub(crate) day: PermitDate,
+    pub(crate) client_shares: u64,
+    pub(crate) server_shares: u64,
     /// Time permits, each by itself.
-    pub time_permits: u64,
+    pub(crate) time_permits: u64,
     /// Correctly signed requests that were refused and logged.
-    pub refused: u64,
+    pub(crate) refused: u64,
 }
 
 // `skip_serializing_if` passes a reference.
@@ -54,26 +53,20 @@ fn is_zero(number: &u64) -> bool {
     *number == 0
 }
 
-impl CustomerReport {
-    pub fn key(&self, version: KeyVersion) -> Option<&MasterKeyReport> {
-        self.keys.iter().find(|report| report.info.key == version)
-    }
-}
-
 /// What the registry holds of one master key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MasterKeyReport {
+pub(crate) struct MasterKeyReport {
     /// Version, suite, commitment.
     #[serde(flatten)]
-    pub info: crate::api::MasterKeyInfo,
+    pub(crate) info: wire::api::MasterKeyInfo,
     /// Where it is in its life.
-    pub state: MasterKeyState,
+    pub(crate) state: MasterKeyState,
 }
 
 /// Where a master key is in its life.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum MasterKeyState {
+pub(crate) enum MasterKeyState {
     /// The latest that is served.
     Live,
     /// Still served, beside its successor.
@@ -84,7 +77,7 @@ pub enum MasterKeyState {
 
 impl MasterKeyState {
     /// `live`, `old` or `retired`.
-    pub fn as_str(self) -> &'static str {
+    pub(crate) fn as_str(self) -> &'static str {
         match self {
             Self::Live => "live",
             Self::Old => "old",
@@ -95,17 +88,17 @@ impl MasterKeyState {
 
 /// What the registry holds of one signing key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SigningKeyReport {
-    pub keyid: String,
+pub(crate) struct SigningKeyReport {
+    pub(crate) keyid: String,
     /// `ed25519` or `ecdsa-p256-sha256`.
-    pub alg: String,
+    pub(crate) alg: String,
     /// What the key may ask for.
-    pub roles: Vec<Role>,
-    pub revoked: bool,
+    pub(crate) roles: Vec<Role>,
+    pub(crate) revoked: bool,
     /// Not valid before: seconds since 1970.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub not_before: Option<u64>,
+    pub(crate) not_before: Option<u64>,
     /// Not valid from then on: seconds since 1970.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub not_after: Option<u64>,
+    pub(crate) not_after: Option<u64>,
 }

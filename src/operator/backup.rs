@@ -1,79 +1,80 @@
 //! Backups, the drills that prove they can be opened, and the log key.
 
+use ceremony::session::SignedSession;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::AcceptedShare;
 
 /// The longest piece of a backup or a report in one request, in bytes: with every byte escaped it fits a line.
-pub const PIECE: usize = 400 * 1024;
+pub(crate) const PIECE: usize = 400 * 1024;
 
 /// The reply to `drill-load`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct DrillLoaded {
+pub(crate) struct DrillLoaded {
     /// How many bytes are there now.
-    pub bytes: u64,
+    pub(crate) bytes: u64,
 }
 
 /// The reply to `drill-open` and `drill-get`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct DrillReply {
-    /// The signed session document that `ceremony` defines, with the purpose `drill`.
-    pub session: Value,
+pub(crate) struct DrillReply {
+    /// The signed session document, with the purpose `drill`.
+    pub(crate) session: SignedSession,
     /// SHA-256 of the backup, in hex.
-    pub backup: String,
+    pub(crate) backup: String,
     /// Whose shares the session has accepted, by index.
-    pub accepted: Vec<AcceptedShare>,
+    pub(crate) accepted: Vec<AcceptedShare>,
 }
 
 /// The reply to `drill-share` when the share was accepted; otherwise the problem `share-refused` with its `verdict`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct DrillProgress {
+pub(crate) struct DrillProgress {
     /// `accepted`.
-    pub verdict: String,
-    pub share: AcceptedShare,
+    pub(crate) verdict: String,
+    pub(crate) share: AcceptedShare,
     /// How many shares are there.
-    pub have: u8,
+    pub(crate) have: u8,
     /// How many it takes.
-    pub m: u8,
+    pub(crate) m: u8,
     /// What came of it, with the M-th share.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub outcome: Option<DrillOutcome>,
+    pub(crate) outcome: Option<DrillOutcome>,
 }
 
 /// A drill that succeeded.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct DrillOutcome {
+pub(crate) struct DrillOutcome {
     /// How many master keys were opened, each secret compared with its commitment.
-    pub keys: u64,
-    pub customers: u64,
+    pub(crate) keys: u64,
+    pub(crate) customers: u64,
     /// How many of them the running registry has too, with the same commitment.
-    pub compared: u64,
+    pub(crate) compared: u64,
 }
 
 /// When a set last proved that it opens a backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct DrillStatus {
+pub(crate) struct DrillStatus {
     /// `unlock` or `domain`.
-    pub kind: String,
+    pub(crate) kind: String,
     /// The set id, 16 bytes in hex.
-    pub set: String,
+    pub(crate) set: String,
     /// When it last did, in seconds since 1970; absent: never.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub last: Option<u64>,
+    pub(crate) last: Option<u64>,
     /// When it shall the next time; absent when the configuration demands none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub due: Option<u64>,
+    pub(crate) due: Option<u64>,
     /// Whether that is over.
-    pub overdue: bool,
+    pub(crate) overdue: bool,
 }
 
 /// The reply to `backup`: the second and third line of the file; the first is fixed.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct BackupReply {
+pub(crate) struct BackupReply {
     /// The document that `state` defines.
-    pub document: Value,
-    pub trailer: Value,
+    pub(crate) document: Value,
+    pub(crate) trailer: Value,
     /// SHA-256 of the file, in hex, as the audit log has it.
-    pub sha256: String,
+    pub(crate) sha256: String,
 }

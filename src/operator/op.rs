@@ -1,14 +1,18 @@
 //! What an operator can ask for.
 
+use ceremony::approval::SignedApproval;
+use ceremony::confirmation::SetConfirmation;
+use ceremony::reshare::{Confirmation, Waiver};
+use ceremony::session::{Envelope, SignedSession};
+use quorum::ManifestSignature;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
-
-use crate::api::{IdentityHex, KeyVersion, RecipientHex, Role, Suite};
+use state::Policy;
+use wire::api::{IdentityHex, KeyVersion, RecipientHex, Role, Suite};
 
 /// What an operator can ask for.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "op", rename_all = "kebab-case", deny_unknown_fields)]
-pub enum Op {
+pub(crate) enum Op {
     /// The state of the authority: [`StatusReport`](super::StatusReport).
     Status {},
     /// Opens an unlock session: [`SessionReply`](super::SessionReply).
@@ -26,9 +30,9 @@ pub enum Op {
     /// Submits one sealed and signed share: [`ShareReply`](super::ShareReply).
     ShareSubmit {
         /// The session the holder signed, as it was received.
-        session: Value,
-        /// The envelope that `ceremony` defines.
-        envelope: Value,
+        session: Box<SignedSession>,
+        /// The envelope.
+        envelope: Envelope,
     },
     /// Wipes the unlocked secrets: [`StatusReport`](super::StatusReport).
     Lock {},
@@ -38,9 +42,9 @@ pub enum Op {
     ReshareOpen {
         /// The text of the plan.
         plan: String,
-        /// The approvals of it that `ceremony` defines.
+        /// The approvals of it.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
-        approvals: Vec<Value>,
+        approvals: Vec<SignedApproval>,
         /// How long it stays open, 1 to 1440; what the configuration says if absent.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         minutes: Option<u16>,
@@ -51,25 +55,25 @@ pub enum Op {
     ResharePapers {},
     /// Submits an old holder's share and signature for the open reshare: [`ReshareProgress`](super::ReshareProgress).
     ReshareConsent {
-        /// The envelope that `ceremony` defines.
-        envelope: Value,
+        /// The envelope.
+        envelope: Envelope,
         /// The holder's signature over the proposed manifest, as `quorum` defines it.
-        signature: Value,
+        signature: ManifestSignature,
     },
     /// Submits a new holder's confirmation: [`ReshareProgress`](super::ReshareProgress).
     ReshareConfirm {
-        /// The confirmation that `ceremony` defines.
-        confirmation: Value,
+        /// The confirmation.
+        confirmation: Confirmation,
     },
     /// Submits the confirmation of a holder of the new domain set: [`ReshareProgress`](super::ReshareProgress).
     ReshareConfirmDomain {
-        /// The confirmation that `ceremony` defines.
-        confirmation: Value,
+        /// The confirmation.
+        confirmation: SetConfirmation,
     },
     /// Submits an old holder's waiver of a new holder's confirmation: [`ReshareProgress`](super::ReshareProgress).
     ReshareWaive {
-        /// The waiver that `ceremony` defines.
-        waiver: Value,
+        /// The waiver.
+        waiver: Waiver,
     },
     /// Says whether a reshare could be opened by this plan as things are, approvals aside; opens nothing: [`StatusReport`](super::StatusReport).
     ReshareCheck {
@@ -83,7 +87,7 @@ pub enum Op {
     /// Makes a backup: [`BackupReply`](super::BackupReply).
     Backup {},
     /// Hands out the key of the identity tags in the audit log, its 32 bytes sealed to the key that is named here:
-    /// [`SealedReply`](crate::sealed::SealedReply), with [`ReplyContext::of_log_key`](crate::sealed::ReplyContext::of_log_key).
+    /// [`SealedReply`](wire::sealed::SealedReply), with [`ReplyContext::of_log_key`](wire::sealed::ReplyContext::of_log_key).
     LogKey {
         /// A public key that was made for this.
         recipient: RecipientHex,
@@ -106,9 +110,9 @@ pub enum Op {
     /// Submits one sealed and signed share to the open drill: [`DrillProgress`](super::DrillProgress).
     DrillShare {
         /// The session the holder signed, as it was received.
-        session: Value,
-        /// The envelope that `ceremony` defines.
-        envelope: Value,
+        session: Box<SignedSession>,
+        /// The envelope.
+        envelope: Envelope,
     },
     /// Ends the open drill and wipes the shares it holds: [`StatusReport`](super::StatusReport).
     DrillClose {},
@@ -120,9 +124,8 @@ pub enum Op {
     HsmOpen {
         /// The text of the plan.
         plan: String,
-        /// The signed approvals that `ceremony` defines.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
-        approvals: Vec<Value>,
+        approvals: Vec<SignedApproval>,
         /// The socket of the `dta hsm` in front of the HSM. One that comes needs it; of one that goes the keys are destroyed if
         /// it is reachable.
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -137,8 +140,8 @@ pub enum Op {
     HsmSign {
         /// The session that the holder answers, 32 hex digits.
         session: String,
-        /// The signature that `quorum` defines.
-        signature: Value,
+        /// The signature.
+        signature: ManifestSignature,
     },
     /// Goes over to the proposed manifest, once M holders have signed it: [`HsmDone`](super::HsmDone).
     HsmCommit {},
@@ -192,7 +195,7 @@ pub enum Op {
         /// The customer's name.
         name: String,
     },
-    /// The identities that a customer revoked, at most [`REVOCATIONS_AT_ONCE`](super::REVOCATIONS_AT_ONCE): [`crate::api::RevocationList`].
+    /// The identities that a customer revoked, at most [`REVOCATIONS_AT_ONCE`](super::REVOCATIONS_AT_ONCE): [`wire::api::RevocationList`].
     Revocations {
         /// The customer's name.
         name: String,
@@ -204,8 +207,8 @@ pub enum Op {
     PolicySet {
         /// The customer's name.
         name: String,
-        /// The whole policy, as `state` defines it; what is absent is as by default.
-        policy: Value,
+        /// The whole policy; what is absent is as by default.
+        policy: Policy,
     },
     /// Makes a customer's next master key beside the one in use: [`CustomerReport`](super::CustomerReport).
     CustomerRotate {
@@ -243,11 +246,10 @@ pub enum Op {
 /// What approves a key order that no key of the customer's signs.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct OrderApproval {
+pub(crate) struct OrderApproval {
     /// The text of the plan by which the D-TA was last founded, recovered or reshared; it names the approvers.
-    pub plan: String,
+    pub(crate) plan: String,
     /// The transcript of that ceremony, which stands in the audit log by its hash and names the plan by its.
-    pub transcript: String,
-    /// The signed approvals that `ceremony` defines.
-    pub approvals: Vec<Value>,
+    pub(crate) transcript: String,
+    pub(crate) approvals: Vec<SignedApproval>,
 }

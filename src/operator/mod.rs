@@ -1,0 +1,196 @@
+//! The operator socket: one JSON object per line, in both directions.
+//!
+//! Request `{"v":1,"id":7,"op":"customer-show","name":"acme"}`; reply `{"id":7,"ok":{...}}` or
+//! `{"id":7,"problem":{...}}` with the problem types of HTTP. Requests with an unknown operation,
+//! an unknown member or a member of another operation are refused.
+
+mod backup;
+mod customer;
+mod hsm;
+mod op;
+mod reshare;
+mod status;
+
+pub(crate) use backup::{
+    BackupReply, DrillLoaded, DrillOutcome, DrillProgress, DrillReply, DrillStatus, PIECE,
+};
+use ceremony::session::Envelope;
+pub(crate) use customer::{
+    CustomerListReply, CustomerReport, DayReport, MasterKeyReport, MasterKeyState, SigningKeyReport,
+};
+pub(crate) use hsm::{
+    HsmChangeReply, HsmDone, HsmFinished, HsmGoneReply, HsmListReply, HsmPapers, HsmProgress,
+    HsmReport,
+};
+pub(crate) use op::{Op, OrderApproval};
+pub(crate) use reshare::{
+    DestroyedKey, ManifestChainReply, ReshareDone, ResharePapers, ReshareProgress, ReshareReply,
+    WaiverReport,
+};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+pub(crate) use status::{
+    AcceptedShare, AuditReport, AuditState, AuthorityState, HsmState, OpenDrill, OwedKey,
+    SessionReply, SessionReport, SetReport, ShareReply, StatusReport, UNSIGNED,
+};
+use wire::api::{Fields, RevocationList};
+use wire::problem::{Problem, ProblemType};
+use wire::sealed::SealedReply;
+
+/// The version of this protocol.
+pub(crate) const VERSION: u64 = 1;
+
+/// The longest request in bytes, its line feed not counted.
+pub(crate) const MAX_LINE: usize = 1024 * 1024;
+
+/// The most revocations in one reply.
+pub(crate) const REVOCATIONS_AT_ONCE: usize = 10_000;
+
+/// The longest reply in bytes, its line feed not counted: a list of 40,000 customers.
+pub(crate) const MAX_REPLY: usize = 64 * 1024 * 1024;
+
+/// One request.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Request {
+    /// Chosen by the caller; comes back in the reply.
+    pub(crate) id: u64,
+    /// What is to be done.
+    pub(crate) op: Op,
+}
+
+impl Request {
+    /// Reads one line, with or without its line feed.
+    ///
+    /// # Errors
+    /// A `malformed` problem that names what does not fit; the caller answers it under id 0.
+    pub(crate) fn parse(line: &[u8]) -> Result<Request, Problem> {
+        // Read twice: once for members that occur twice, once for the values.
+        Fields::parse(line)?;
+        let mut members: Map<String, Value> = serde_json::from_slice(line).map_err(malformed)?;
+        match members.remove("v") {
+            Some(version) if version == VERSION => {}
+            _ => return Err(malformed(format!("field `v`: expected {VERSION}"))),
+        }
+        let id = members
+            .remove("id")
+            .and_then(|id| id.as_u64())
+            .ok_or_else(|| malformed("field `id`: expected a number from 0 on"))?;
+        // An envelope has a tighter limit than a line.
+        if let Some(envelope) = members.get("envelope") {
+            Envelope::parse(envelope.to_string().as_bytes()).map_err(malformed)?;
+        }
+        let op = Op::deserialize(Value::Object(members)).map_err(malformed)?;
+        Ok(Request { id, op })
+    }
+
+    /// The id for the reply to a line that is refused: its own if that can be read, else 0.
+    pub(crate) fn id_of(line: &[u8]) -> u64 {
+        let members = serde_json::from_slice::<Value>(line).unwrap_or_default();
+        members["id"].as_u64().unwrap_or(0)
+    }
+
+    /// The request as one line, with its line feed.
+    pub(crate) fn to_line(&self) -> Vec<u8> {
+        let mut value = serde_json::to_value(&self.op).expect("operations are plain JSON");
+        value["v"] = VERSION.into();
+        value["id"] = self.id.into();
+        line_of(&value)
+    }
+}
+
+macro_rules! answers {
+    ($($kind:ident),* $(,)?) => {
+        /// What an authority answers. The line does not name the kind: the caller knows it from its [`Op`].
+        #[derive(Debug, Serialize)]
+        #[serde(untagged)]
+        pub(crate) enum Answer {
+            $($kind(Box<$kind>)),*
+        }
+
+        $(impl From<$kind> for Answer {
+            fn from(answer: $kind) -> Self {
+                Self::$kind(Box::new(answer))
+            }
+        })*
+    };
+}
+
+answers!(
+    BackupReply,
+    CustomerListReply,
+    CustomerReport,
+    DrillLoaded,
+    DrillProgress,
+    DrillReply,
+    HsmChangeReply,
+    HsmDone,
+    HsmFinished,
+    HsmGoneReply,
+    HsmListReply,
+    HsmPapers,
+    HsmProgress,
+    ManifestChainReply,
+    ReshareDone,
+    ResharePapers,
+    ReshareProgress,
+    ReshareReply,
+    RevocationList,
+    SealedReply,
+    SessionReply,
+    ShareReply,
+    StatusReport
+);
+
+#[derive(Debug)]
+pub(crate) struct Reply<T> {
+    /// The id of the request.
+    pub(crate) id: u64,
+    pub(crate) result: Result<T, Problem>,
+}
+
+impl<T: DeserializeOwned> Reply<T> {
+    /// Reads one line, with or without its line feed.
+    ///
+    /// # Errors
+    /// `malformed`, also for an answer of another kind than `T`.
+    pub(crate) fn parse(line: &[u8]) -> Result<Self, Problem> {
+        #[derive(Deserialize)]
+        #[serde(deny_unknown_fields)]
+        struct Members<T> {
+            id: u64,
+            ok: Option<T>,
+            problem: Option<Problem>,
+        }
+        let Members { id, ok, problem } = serde_json::from_slice(line).map_err(malformed)?;
+        let result = match (ok, problem) {
+            (Some(answer), None) => Ok(answer),
+            (None, Some(problem)) => Err(problem),
+            _ => return Err(malformed("expected either `ok` or `problem`")),
+        };
+        Ok(Self { id, result })
+    }
+}
+
+impl<T: Serialize> Reply<T> {
+    /// The reply as one line, with its line feed.
+    pub(crate) fn to_line(&self) -> Vec<u8> {
+        line_of(&match &self.result {
+            Ok(answer) => serde_json::json!({"id": self.id, "ok": answer}),
+            Err(problem) => serde_json::json!({"id": self.id, "problem": problem}),
+        })
+    }
+}
+
+pub(crate) fn malformed(why: impl ToString) -> Problem {
+    Problem::new(ProblemType::Malformed, why.to_string())
+}
+
+fn line_of(value: &Value) -> Vec<u8> {
+    let mut line = value.to_string().into_bytes();
+    line.push(b'\n');
+    line
+}
+
+#[cfg(test)]
+mod tests;
