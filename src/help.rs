@@ -3,7 +3,7 @@
 //!
 //! An example is written on one line, however long: behind `Example: `, or indented below a heading. Here it gets its line breaks.
 
-use ceremony::screens;
+use ceremony::room::console;
 
 /// No line of a help is longer.
 const COLUMNS: usize = 80;
@@ -33,7 +33,7 @@ fn lay_out(command: clap::Command) -> clap::Command {
 fn short_usage(command: &mut clap::Command) -> Option<String> {
     let usage = command.render_usage().to_string();
     let label = "Usage: ";
-    let lines = screens::wrapped(label, usage.trim_start_matches(label));
+    let lines = console::wrapped(label, usage.trim_start_matches(label));
     let broken = || lines.join("\n").trim_start_matches(label).to_owned();
     (lines.len() > 1).then(broken)
 }

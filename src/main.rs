@@ -93,8 +93,9 @@ struct HsmArgs {
 
 fn main() -> ExitCode {
     let cli = read_command_line();
+    ceremony::room::prompts::PLUGIN_DIALOGUE.install();
     if cli.non_interactive {
-        ceremony::console::never_ask();
+        ceremony::room::console::never_ask();
     }
     if cli.command.serves() {
         term::finish(run(cli.command))
@@ -125,7 +126,7 @@ fn read_command_line() -> Cli {
     }
     let matches = command.get_matches();
     if wants_json(&matches) {
-        ceremony::console::stand_aside();
+        ceremony::room::console::stand_aside();
     }
     let read = Cli::from_arg_matches(&matches);
     read.unwrap_or_else(|error| error.exit())

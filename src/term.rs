@@ -11,7 +11,7 @@ use std::io::IsTerminal;
 use std::panic::{self, AssertUnwindSafe};
 use std::process::ExitCode;
 
-use ceremony::{console, screens};
+use ceremony::room::console;
 use rustix::io::Errno;
 
 /// What a command returns.
@@ -80,13 +80,13 @@ impl CliError {
             let text = error.to_string();
             // A transparent wrapper repeats its source; saying it twice helps nobody.
             if text != printed {
-                screens::print_complaint("caused by: ", &text);
+                console::print_complaint("caused by: ", &text);
             }
             printed = text;
             cause = error.source();
         }
         if let Some(remedy) = &self.remedy {
-            screens::print_complaint("try: ", remedy);
+            console::print_complaint("try: ", remedy);
         }
     }
 }
@@ -94,10 +94,10 @@ impl CliError {
 fn print_error(text: &str) {
     let label = "error: ";
     if !std::io::stderr().is_terminal() || !is_coloured() {
-        return screens::print_complaint(label, text);
+        return console::print_complaint(label, text);
     }
     let bold = "\u{1b}[1;31merror:\u{1b}[0m ";
-    for line in screens::wrapped(label, text) {
+    for line in console::wrapped(label, text) {
         console::note(&format!("{}\n", line.replacen(label, bold, 1)));
     }
 }

@@ -17,7 +17,7 @@ use state::MasterKey;
 use state::backup::{Backup, BackupError};
 
 use crate::holder::HolderSecrets;
-use crate::init::{Asked, Judgement};
+use crate::room::{self, AskError, Desk, Judgement};
 use crate::sharefile::OpenedShare;
 
 /// What a domain holder's signature on a report is for.
@@ -130,13 +130,20 @@ impl<'a> DomainDrill<'a> {
         })
     }
 
+    /// Calls holders to `desk` until there are enough, or nobody comes any more.
+    ///
+    /// # Errors
+    /// When nobody can be asked any more.
+    pub fn call_holders(&mut self, desk: &mut dyn Desk) -> Result<(), AskError> {
+        self.signers
+            .extend(room::collect(desk, &mut self.collector)?);
+        Ok(())
+    }
+
+    /// How many shares were accepted.
     #[must_use]
-    pub fn asked(&self) -> Asked<'_> {
-        Asked {
-            kind: self.collector.kind(),
-            set: self.collector.set(),
-            have: self.collector.have(),
-        }
+    pub fn have(&self) -> u8 {
+        self.collector.have()
     }
 
     /// Whether M shares are there.

@@ -13,8 +13,6 @@
 //! | [`restore`] | a state directory out of a backup, when the disk is lost |
 //! | [`rehearse`] | the same on a throw-away token, with a drill |
 //! | [`stand_ins`] | who and what takes the place of a D-TA that exists, for that |
-//! | [`practice`] | holders who take part in that at the terminal |
-//! | [`interrupt`] | a signal that ends it in good order |
 //! | [`verify`] | whether transcript, manifest and plan belong together |
 //! | [`script`] | the ceremony on paper |
 //! | [`sharefile`] | one share, sealed to its holder |
@@ -22,11 +20,10 @@
 //! | [`pin`] | the PIN or passphrase over one copy of a share |
 //! | [`words`] | hashes as words, to be read out |
 //! | [`failure`] | a ceremony that stopped, and what it leaves behind |
-//! | [`console`] | the terminal: questions with and without echo |
-//! | [`terminal`] | a ceremony at it, one holder after another |
-//! | [`next_holder`] | the holders of a set at it, each with share and key |
-//! | [`prompts`] | a share's PIN and the words of a page, at the terminal |
-//! | [`session`] | unlock sessions: what an authority asks, what a holder answers |
+//! | [`room`] | people at a terminal, and the desk through which a ceremony meets them |
+//! | [`hand_over`] | one copy of a share: sealed, written, read back |
+//! | [`logbook`] | holders, sets and node keys as the audit log names them |
+//! | [`session`] | what an authority asks, what a holder answers |
 //!
 //! State machines and formats take their clock and randomness from the caller and do no I/O; the shells around them are
 //! thin. This room refuses to overwrite anything, to trust a share that was not read back, and to answer a session that
@@ -36,31 +33,27 @@
 pub mod admin;
 pub mod approval;
 pub mod confirmation;
-pub mod console;
 pub mod drill;
 pub mod failure;
 pub mod files;
+pub mod hand_over;
 pub mod holder;
 pub mod hsms;
 pub mod init;
-pub mod interrupt;
-pub mod next_holder;
+pub mod logbook;
 pub mod paper;
 pub mod passphrase;
 pub mod pin;
 pub mod plan;
-pub mod practice;
-pub mod prompts;
 pub mod recover;
 pub mod rehearse;
 pub mod reshare;
 pub mod restore;
-pub mod screens;
+pub mod room;
 pub mod script;
 pub mod session;
 pub mod sharefile;
 pub mod stand_ins;
-pub mod terminal;
 #[cfg(test)]
 mod testing;
 pub mod transcript;

@@ -11,16 +11,16 @@ use quorum::{Collector, ManifestChain, QuorumSecret, SetId, SetKind, ShareIndex,
 use state::{SealContext, SealingKey, StateDir, open_k_hsm};
 
 use crate::approval::Approved;
+use crate::hand_over::{Medium, Printed};
 use crate::holder::{HolderSecrets, HolderSecretsError};
-use crate::init::{
-    self, CopyName, Desk, DeskError, FirstOfficer, GenesisError, Init, InitError, Medium, Printed,
-    Purpose, Seat, Step,
-};
-use crate::interrupt::Interrupt;
+use crate::init;
+use crate::init::{FirstOfficer, GenesisError, Init, InitError, Purpose, Step};
 use crate::paper::{self, PAGE_ENDINGS, Page, PageFiles};
 use crate::pin::SharePin;
 use crate::plan::{Plan, PlannedHolder};
-use crate::practice::{KeyKind, Practice};
+use crate::room::interrupt::Interrupt;
+use crate::room::practice::{KeyKind, Practice};
+use crate::room::{CopyName, Desk, DeskError, Seat};
 use crate::sharefile::{self, OpenedShare};
 use crate::transcript::StepRecord;
 

@@ -8,15 +8,15 @@ use std::fmt;
 
 use base::{Hex, json};
 use quorum::{
-    AuthorityId, Epoch, HolderKey, ManifestChain, ManifestHash, Name, NodeKey, Purpose, SetId,
-    SetKind, ShareIndex, Timestamp, Version1,
+    AuthorityId, Epoch, HolderKey, ManifestHash, Name, NodeKey, Purpose, SetId, SetKind,
+    ShareIndex, Timestamp, Version1,
 };
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::approval::SignedApproval;
 use crate::confirmation::SetConfirmation;
-use crate::reshare::ReshareTranscript;
+use crate::plan::PlannedChange;
 
 /// What the node key's signature on a transcript is for.
 pub const TRANSCRIPT: Purpose = Purpose::new("dta transcript v1");
@@ -212,6 +212,15 @@ pub type SignedTranscript = Signed<Transcript>;
 #[error("not a ceremony transcript")]
 pub struct BadTranscript(#[from] serde_json::Error);
 
+impl From<PlannedChange> for CeremonyKind {
+    fn from(change: PlannedChange) -> Self {
+        match change {
+            PlannedChange::Add => Self::HsmAdd,
+            PlannedChange::Remove => Self::HsmRemove,
+        }
+    }
+}
+
 impl CeremonyKind {
     /// Which ceremony a transcript says it is of, whatever else is in it.
     ///
@@ -228,67 +237,6 @@ impl CeremonyKind {
         }
         let outer: Outer = serde_json::from_slice(bytes)?;
         Ok(outer.transcript.ceremony)
-    }
-}
-
-/// By which plan a ceremony was held, and by which hash the audit log names its transcript.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct HeldBy {
-    /// SHA-256 of the plan file.
-    pub plan: Hex<32>,
-    /// SHA-256 of what the node key signed.
-    pub transcript: Hex<32>,
-    /// The unlock set that the ceremony made.
-    pub set_id: SetId,
-    /// Whether a node of the ceremony's own manifest signed the transcript.
-    pub is_signed: bool,
-}
-
-impl HeldBy {
-    /// Reads it out of the transcript of a founding, a recovery or a reshare. `chain` has the node keys.
-    ///
-    /// # Errors
-    /// [`BadTranscript`].
-    pub fn of_transcript(bytes: &[u8], chain: &ManifestChain) -> Result<Self, BadTranscript> {
-        let nodes = |hash: ManifestHash| {
-            let manifests = chain.manifests().iter().map(|signed| &signed.manifest);
-            manifests
-                .filter(move |manifest| manifest.hash() == hash)
-                .flat_map(|manifest| &manifest.node_keys)
-        };
-        if CeremonyKind::of_transcript(bytes)? == CeremonyKind::Reshare {
-            let signed = Signed::<ReshareTranscript>::parse(bytes)?;
-            let told = &signed.transcript;
-            Ok(Self::of(
-                &signed,
-                told.plan,
-                told.set_id,
-                nodes(told.manifest_hash),
-            ))
-        } else {
-            let signed = SignedTranscript::parse(bytes)?;
-            let told = &signed.transcript;
-            Ok(Self::of(
-                &signed,
-                told.plan,
-                told.set_id,
-                nodes(told.manifest_hash),
-            ))
-        }
-    }
-
-    fn of<'a>(
-        signed: &Signed<impl Account>,
-        plan: Hex<32>,
-        set_id: SetId,
-        mut nodes: impl Iterator<Item = &'a NodeKey>,
-    ) -> Self {
-        Self {
-            plan,
-            transcript: signed.hash(),
-            set_id,
-            is_signed: nodes.any(|node| signed.is_signed_by(node)),
-        }
     }
 }
 

@@ -5,6 +5,7 @@
 //! rests on the tool and the witnesses.
 
 mod checks;
+mod held_by;
 mod hsms;
 mod misfit;
 mod recovery;
@@ -17,14 +18,14 @@ use self::checks::{
     check_approvals, check_manifest, check_plan, check_roster, check_steps, check_verifier,
     confirmed, names, of_this_plan, same, signed_by, signed_by_node,
 };
-use crate::init;
-use crate::plan::Plan;
-use crate::transcript::{CeremonyKind, SignedTranscript, Transcript, TranscriptSet, clock_note};
-
+pub use self::held_by::HeldBy;
 pub use self::hsms::{HsmPapers, verify_hsms};
 pub use self::misfit::Misfit;
 pub use self::recovery::{RecoveryPapers, verify_recovery};
 pub use self::reshare::{ResharePapers, verify_reshare};
+use crate::init;
+use crate::plan::Plan;
+use crate::transcript::{CeremonyKind, SignedTranscript, Transcript, TranscriptSet, clock_note};
 
 /// What is compared.
 #[derive(Clone, Copy, Debug)]

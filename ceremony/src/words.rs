@@ -5,6 +5,9 @@
 
 use bip39::{Error, Language, Mnemonic};
 
+/// What a script shows where the ceremony will show a fact.
+pub(crate) const BLANK: &str = "................";
+
 /// How many words a hash has.
 pub const WORDS: usize = 24;
 /// How many of them stand on one line of a screen; together 80 columns are never passed.

@@ -7,9 +7,10 @@ mod machine;
 
 use admin_room::Room;
 use ceremony::admin::{AdminError, AdminUse, keep_from_admin, keep_from_approvers};
-use ceremony::init::{InitError, KeysAtHand};
+use ceremony::init::InitError;
 use ceremony::plan::{ApprovalPlan, Approver, PlannedHolder, SetPlan};
-use ceremony::screens::wall_clock;
+use ceremony::room::KeysAtHand;
+use ceremony::room::screens::wall_clock;
 use hsm::harness::SoftHsm;
 use hsm::{HsmError, LastTry, Pin};
 use quorum::Threshold;

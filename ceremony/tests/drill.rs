@@ -4,9 +4,9 @@
 mod machine;
 
 use ceremony::drill::{DomainDrill, SignedReport};
-use ceremony::init::Judgement;
 use ceremony::init::Report;
-use ceremony::screens::wall_clock;
+use ceremony::room::Judgement;
+use ceremony::room::screens::wall_clock;
 use ceremony::sharefile::{self, OpenedShare};
 use machine::Machine;
 use mpin::Suite;
@@ -171,7 +171,7 @@ fn too_few_shares_of_another_set_or_twice_the_same_prove_nothing() {
         said[0].to_string(),
         "the key of anna belongs to no holder of this domain set"
     );
-    assert_eq!(drill.asked().have, 0);
+    assert_eq!(drill.have(), 0);
 }
 
 #[test]

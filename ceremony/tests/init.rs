@@ -7,11 +7,11 @@ use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 
-use ceremony::init::{self, KeysAtHand, Report, seal_key_label};
-use ceremony::plan;
-use ceremony::screens::wall_clock;
-use ceremony::sharefile;
+use ceremony::init::{Report, seal_key_label};
+use ceremony::room::KeysAtHand;
+use ceremony::room::screens::wall_clock;
 use ceremony::transcript::SignedTranscript;
+use ceremony::{init, plan, sharefile};
 use machine::{Machine, plan_text, token_of};
 use quorum::{Collector, ManifestChain, SignedManifest};
 use state::{AnchorObject, SealContext, SealingKey, StateDir, open_k_hsm};
@@ -132,7 +132,7 @@ fn the_audit_log_begins_with_the_ceremony_and_is_signed() {
         key.origin().as_str(),
         format!("dta/{}", report.authority_id)
     );
-    let directory = machine.path("a-state").join(init::AUDIT_DIR);
+    let directory = machine.path("a-state").join(ceremony::logbook::AUDIT_DIR);
     let mut events = Vec::new();
     let (log, recovered) =
         audit::Log::open_with(&directory, &key, audit::Options::default(), |entry, _| {

@@ -9,10 +9,11 @@ use std::process::Command;
 
 use ceremony::approval::Approved;
 use ceremony::holder::HolderSecrets;
-use ceremony::init::{self, Desk, DeskError, Init, KeysAtHand, Purpose, Seat};
-use ceremony::plan;
-use ceremony::screens::wall_clock;
+use ceremony::init::{Init, Purpose};
+use ceremony::room::screens::wall_clock;
+use ceremony::room::{Desk, DeskError, KeysAtHand, Seat};
 use ceremony::transcript::StepRecord;
+use ceremony::{init, plan};
 use hsm::HsmClient;
 use machine::{Eventful, Machine, holder, plan_text, token_of};
 use quorum::Timestamp;

@@ -15,13 +15,13 @@ use std::process::{Command, Stdio};
 use std::sync::OnceLock;
 use std::time::Instant;
 
-use ceremony::Passphrase;
 use ceremony::approval::Approved;
 use ceremony::holder::{HolderSecrets, key_path};
-use ceremony::init::{self, Desk, DeskError, Init, InitError, KeysAtHand, Purpose, Seat};
-use ceremony::screens::wall_clock;
+use ceremony::init::{Init, InitError, Purpose};
+use ceremony::room::screens::wall_clock;
+use ceremony::room::{Desk, DeskError, KeysAtHand, Seat};
 use ceremony::transcript::StepRecord;
-use ceremony::{plan, sharefile};
+use ceremony::{Passphrase, init, plan, sharefile};
 use hsm::HsmClient;
 use kills::{Kills, kill_after};
 use machine::{Machine, plan_text, token_of};

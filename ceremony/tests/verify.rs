@@ -7,11 +7,13 @@ use std::fs;
 
 use base::Hex;
 use ceremony::holder::HolderSecrets;
-use ceremony::init::{self, CopyName, Report};
-use ceremony::interrupt::Interrupt;
+use ceremony::init;
+use ceremony::init::Report;
 use ceremony::plan::{self, Plan};
 use ceremony::rehearse::{self, Rehearsal, Screen};
-use ceremony::screens::wall_clock;
+use ceremony::room::CopyName;
+use ceremony::room::interrupt::Interrupt;
+use ceremony::room::screens::wall_clock;
 use ceremony::transcript::{Account, CeremonyKind, SignedTranscript, Transcript};
 use ceremony::verify::{Misfit, Papers, Proven, verify};
 use machine::{Machine, plan_text, token_of};

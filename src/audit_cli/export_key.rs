@@ -3,9 +3,8 @@
 use std::path::PathBuf;
 
 use audit::{LogKey, LogKeyFile, MAX_LOG_KEY_FILE, Origin};
-use ceremony::console::{self, Needed};
 use ceremony::files::{self, Privacy};
-use ceremony::screens;
+use ceremony::room::{Needed, console};
 use quorum::ManifestChain;
 use serde_json::json;
 use wire::api::AuthorityIdHex;
@@ -97,7 +96,7 @@ fn confirm(args: &ExportKeyArgs, name: &str) -> CliResult {
         Some(yes) => yes.clone(),
         None => {
             NAME.check()?;
-            screens::print_complaint(
+            console::print_complaint(
                 "",
                 "Whoever has the log key can try identities against the log, the whole of it, for as long as it is kept. \
                  It cannot be called back. That it is handed out is logged.",

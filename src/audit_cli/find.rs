@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use audit::{Entry, Event, IdentityTag, LogKey, LogKeyFile, MAX_LOG_KEY_FILE};
 use base::Hex;
-use ceremony::console::{self, Needed};
+use ceremony::room::{Needed, console};
 use mpin::{Identity, IdentityPoint, Suite};
 use serde_json::{Value, json};
 use zeroize::Zeroizing;

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use audit::{Entries, Entry, Filter, Outdated, Timestamp, VerifiedEntries, VerifyError};
-use ceremony::screens;
+use ceremony::room::console;
 use serde_json::{Map, Value};
 
 use super::filter::FilterArgs;
@@ -104,17 +104,17 @@ impl Source {
                     words::entries(head.size - begin),
                     head.root
                 );
-                screens::print_complaint("verified: ", &said);
+                console::print_complaint("verified: ", &said);
                 if let Some(outdated) = entries.outdated() {
                     let said = format!("{}: {OUTDATED}", said_of(&outdated));
-                    screens::print_complaint("OLDER: ", &said);
+                    console::print_complaint("OLDER: ", &said);
                 }
                 match entries.unsigned_tail()? {
                     0 => {}
-                    tail => screens::print_complaint("NOT SHOWN: ", &said_of_tail(tail)),
+                    tail => console::print_complaint("NOT SHOWN: ", &said_of_tail(tail)),
                 }
             }
-            Self::Unverified(_) => screens::print_complaint(
+            Self::Unverified(_) => console::print_complaint(
                 "NOT VERIFIED: ",
                 "these are the files as they are, whoever wrote them; with --vkey authority.vkey only what is signed is shown",
             ),
@@ -190,7 +190,7 @@ fn print(
         out.flush()?;
         if is_over || !args.follow {
             if shown == 0 {
-                screens::print_complaint("nothing to show: ", &none_of(read, is_over));
+                console::print_complaint("nothing to show: ", &none_of(read, is_over));
             }
             return Ok(());
         }
@@ -263,8 +263,9 @@ fn plain(value: &Value) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use serde_json::json;
+
+    use super::*;
 
     #[test]
     fn nothing_is_said_to_be_of_entries_that_are_later_than_asked_for() {

@@ -7,12 +7,13 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use audit::{Event, Participant, Set};
+use audit::{Event, Participant};
 use base::Hex;
 use base::time::unix_seconds;
 use ceremony::drill::{DrillReport, ProvenKey, SignedReport};
+use ceremony::logbook::{audit_set, participant};
 use ceremony::session::{Envelope, Refused, SessionPurpose, SignedSession, UnlockSession};
-use quorum::{SetDescription, SetKind};
+use quorum::SetKind;
 use state::backup::{Backup, LONGEST_BACKUP};
 use state::{Registry, SealContext, SealingKey, open_k_hsm};
 use wire::{Problem, ProblemType};
@@ -21,7 +22,7 @@ use super::config::SessionMinutes;
 use super::desk::{Desk, Papers};
 use super::drill_book::GOOD;
 use super::phase::Phase;
-use super::sessions::{opening_problem, participant, refused_problem, set_of, verdict_problem};
+use super::sessions::{opening_problem, refused_problem, set_of, verdict_problem};
 use super::token::with_remedy;
 use crate::operator::{
     AcceptedShare, Answer, DrillLoaded, DrillOutcome, DrillProgress, DrillReply, Op, PIECE,
@@ -337,7 +338,7 @@ impl Desk {
         let set = &domain.expect("the report was checked against it").set;
         let event = Event::Drill {
             kind: SetKind::Domain.as_str().to_owned(),
-            set: describe_set(set),
+            set: audit_set(set),
             backup: Hex(*report.backup.as_bytes()),
             holders: holders
                 .iter()
@@ -449,15 +450,6 @@ fn check_proven(report: &DrillReport, running: &Registry) -> Result<(), String> 
         }
     }
     Ok(())
-}
-
-fn describe_set(set: &SetDescription) -> Set {
-    Set {
-        set: Hex(*set.set_id().as_bytes()),
-        epoch: set.epoch().number(),
-        m: set.threshold().m(),
-        n: set.threshold().n(),
-    }
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use audit::Event;
 use base::Hex;
 use ceremony::approval::{Approved, Paper};
 use ceremony::plan::{self, Plan};
-use ceremony::transcript::HeldBy;
+use ceremony::verify::HeldBy;
 use quorum::{Name, Timestamp};
 use state::{KeyValidity, NewSigningKey, Role, SigningKey};
 use wire::key_order::{KeyOrder, KeyOrderError, SignedKeyOrder};

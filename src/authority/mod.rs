@@ -74,8 +74,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use base::time::unix_seconds;
-use quorum::{ManifestChain, NodeKey};
-pub(crate) use start::verifier_key;
 use tokio::sync::watch;
 use wire::api::AuthorityIdHex;
 
@@ -115,15 +113,6 @@ pub(crate) fn run(args: AuthorityArgs) -> CliResult {
     let found = start::open(&config, start::digests(&args.config)?)?;
     let runtime = process::runtime().map_err(|error| CliError::new(Exit::Failed, error))?;
     runtime.block_on(serve(config, remote, found))
-}
-
-/// The node that a process is unless the HSM says otherwise: the one whose key is the manifest's first.
-pub(crate) fn node_of(chain: &ManifestChain) -> &NodeKey {
-    chain
-        .current()
-        .node_keys
-        .first()
-        .expect("a manifest has at least one node key")
 }
 
 async fn serve(config: Config, remote: Option<remote::Setup>, found: Found) -> CliResult {

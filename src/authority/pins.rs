@@ -71,10 +71,12 @@ impl ThisDta<'_> {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use std::os::unix::fs::PermissionsExt;
+
+    use quorum::NodeAlgorithm;
+
     use super::*;
     use crate::authority::testing::World;
-    use quorum::NodeAlgorithm;
-    use std::os::unix::fs::PermissionsExt;
 
     #[test]
     fn a_customer_can_use_the_lines_as_they_are_with_either_kind_of_node_key() {
@@ -88,7 +90,7 @@ mod tests {
         let p256 = p256.verifying_key().as_bytes().to_vec();
         let name = || "node-1".parse().unwrap();
         let nodes = [
-            super::super::node_of(world.state.chain()).clone(),
+            world.state.chain().current().node_keys[0].clone(),
             NodeKey::new(name(), NodeAlgorithm::EcdsaP256, p256).unwrap(),
         ];
         for node in &nodes {

@@ -8,10 +8,11 @@ use std::time::{Duration, Instant};
 use audit::{Event, Participant, Roots, Set};
 use base::Hex;
 use base::time::unix_seconds;
+use ceremony::logbook::participant;
 use ceremony::session::{
     Checkpoint, Envelope, OpenError, Opening, Refused, SessionPurpose, SignedSession, UnlockSession,
 };
-use quorum::{Holder, Timestamp, Verdict};
+use quorum::{Timestamp, Verdict};
 use state::{StateDir, StateError};
 use wire::{Problem, ProblemType};
 
@@ -340,13 +341,6 @@ fn unlocked(
         generation,
         registry: Some(Hex(root)),
         log_key_check: Some(log_key_check),
-    }
-}
-
-pub(super) fn participant(holder: &Holder) -> Participant {
-    Participant {
-        index: holder.index.get(),
-        holder: holder.name.to_string(),
     }
 }
 

@@ -8,12 +8,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use audit::{Entry, Event, Log, Options, Origin, Recovered, VerifierKey};
+use audit::{Entry, Event, Log, Options, Recovered};
 use base::time::unix_seconds;
 use base::{Hash, Hex};
-use ceremony::init::AUDIT_DIR;
+use ceremony::logbook::{AUDIT_DIR, verifier_of_all};
 use hsm::HsmError;
-use quorum::{AuthorityId, ManifestChain, Name, NodeAlgorithm, NodeKey};
+use quorum::{ManifestChain, Name};
 use sha2::{Digest, Sha256};
 use state::{GenerationCheck, Logged, SessionId, StateDir, StateError};
 use thiserror::Error;
@@ -83,7 +83,7 @@ pub(super) fn open(config: &Config, digests: Digests) -> Result<Found, StartErro
     let compared = is_compared(token.compare(state.chain()).map(drop))?;
     let others = OtherHsms::new(&config.other_hsm_sockets);
     others.refuse_older(state.chain(), &token)?;
-    let key = verifier_key(state.chain(), &node);
+    let key = verifier_of_all(state.chain(), &node);
     let options = Options {
         anchor_dir: Some(config.anchor_dir.clone()),
         shards: config.shards(),
@@ -294,35 +294,6 @@ fn refuse_destroyed(
         hsm: key.hsm.clone(),
         key: key.key_label.clone(),
     })
-}
-
-/// The key of `node`, which signs the log from here on, and those of the other nodes in force. One that was removed is not
-/// among them: whoever has that HSM now could sign a log of his own.
-pub(crate) fn verifier_key(chain: &ManifestChain, node: &NodeKey) -> VerifierKey {
-    let nodes = chain.current().node_keys.iter();
-    let id = chain.authority_id();
-    single_key(id, node)
-        .or(nodes.map(|other| single_key(id, other)))
-        .expect("all keys are of this authority's log")
-}
-
-fn single_key(authority: AuthorityId, node: &NodeKey) -> VerifierKey {
-    let origin = Origin::of_authority(authority.as_bytes());
-    let bytes = node.public_key();
-    match node.algorithm() {
-        NodeAlgorithm::Ed25519 => {
-            let bytes = bytes
-                .try_into()
-                .expect("a manifest's Ed25519 key has 32 bytes");
-            VerifierKey::ed25519(origin, bytes)
-        }
-        NodeAlgorithm::EcdsaP256 => {
-            let bytes = bytes
-                .try_into()
-                .expect("a manifest's P-256 key has 65 bytes");
-            VerifierKey::p256(origin, bytes).expect("a manifest's P-256 key begins with 04")
-        }
-    }
 }
 
 /// SHA-256 of this program and of its configuration file.

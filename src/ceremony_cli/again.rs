@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use ceremony::failure::Failure;
-use ceremony::{console, screens};
+use ceremony::room::console;
 
 /// Short of the 80 columns of a screen: ` \` goes behind it.
 const COLUMNS: usize = 77;
@@ -13,7 +13,7 @@ const COLUMNS: usize = 77;
 /// the way of the two directories that it would have written to.
 pub(super) fn say_aftermath<E>(failure: &Failure<E>, refused: bool, directories: [&Path; 2]) {
     for line in failure.aftermath() {
-        screens::print_complaint("", line);
+        console::print_complaint("", line);
     }
     let (text, in_the_way): (_, &[&Path]) = if refused {
         let text = "Go on in other directories, as below. What a ceremony has left that was killed half way opens nothing and can \
@@ -32,7 +32,7 @@ pub(super) fn say_aftermath<E>(failure: &Failure<E>, refused: bool, directories:
                     command, from the beginning:";
         (text.to_owned(), &[])
     };
-    screens::print_complaint("", &text);
+    console::print_complaint("", &text);
     for line in command(in_the_way) {
         console::note(&format!("{line}\n"));
     }

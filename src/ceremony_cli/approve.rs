@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 use ceremony::approval::{Paper, SignedApproval};
 use ceremony::files::{self, Privacy};
 use ceremony::plan::{AnyPlan, Approvable};
-use ceremony::{screens, words};
+use ceremony::room::screens;
+use ceremony::words;
 use serde_json::json;
 use wire::key_order::{KeyOrder, LONGEST_KEY_ORDER};
 

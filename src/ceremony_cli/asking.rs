@@ -4,10 +4,9 @@ use std::io::Write;
 use std::path::Path;
 
 use ceremony::approval::SignedApproval;
-use ceremony::console::{self, Needed};
 use ceremony::files::{self, Privacy};
 use ceremony::reshare::{ReshareRequest, SignedProposal};
-use ceremony::screens;
+use ceremony::room::{Needed, console};
 use ceremony::session::{Envelope, SessionPurpose, SessionRequest, SignedSession};
 use quorum::{ManifestChain, SignedManifest, Timestamp};
 use serde_json::json;
@@ -146,5 +145,5 @@ pub(super) fn tell_lines(lines: &[String]) -> CliResult {
 
 /// The same for a text, broken to the width of a screen.
 pub(super) fn tell(text: &str) -> CliResult {
-    tell_lines(&screens::wrapped("", text))
+    tell_lines(&console::wrapped("", text))
 }

@@ -4,12 +4,14 @@
 use std::path::PathBuf;
 use std::str::FromStr;
 
+use ceremony::files::FileError;
+use ceremony::hand_over::{self, HandOverError, NewCopy, Printed};
 use ceremony::holder::HolderName;
-use ceremony::init::{CopyName, PaperAtHand, PinAtHand, wait_for_scan};
-use ceremony::paper::{self, Page, PageFiles};
+use ceremony::paper::Page;
 use ceremony::pin::SharePin;
 use ceremony::plan::{Plan, SetPlan};
-use ceremony::{console, prompts, screens, terminal};
+use ceremony::room::{CopyName, OnPaper, PaperAtHand, PinAtHand, console, prompts, screens};
+use ceremony::sharefile::OpenedShare;
 use quorum::{HolderKey, SetKind, ShareIndex};
 
 use crate::term::{CliError, CliResult, Exit};
@@ -68,15 +70,28 @@ impl<T: FromStr> FromStr for ForCopy<T> {
     }
 }
 
+/// The shares that a command deals.
+#[derive(Clone, Copy)]
+pub(super) enum Dealt<'a> {
+    Planned(&'a Plan),
+    /// An admin set. Its ceremony knows the holders, and checks the names itself.
+    Admin,
+}
+
 impl<T> ForCopy<T> {
-    /// Holder, copy and value, where only shares of `kind` are dealt.
-    pub(super) fn of_set(&self, kind: SetKind) -> CliResult<(&HolderName, u8, &T)> {
-        match self.set {
-            Some(named) if named != kind => Err(usage(
+    /// The copy that it is about.
+    fn copy_of(&self, dealt: Dealt<'_>) -> CliResult<CopyName> {
+        match (dealt, self.set) {
+            (Dealt::Planned(plan), _) => self.copy_in(plan),
+            (Dealt::Admin, None | Some(SetKind::Admin)) => Ok(CopyName {
+                holder: self.holder.clone(),
+                set: SetKind::Admin,
+                number: self.copy,
+            }),
+            (Dealt::Admin, Some(named)) => Err(usage(
                 format!("no shares of the {named} set are dealt here"),
                 "leave the set out: HOLDER:COPY=VALUE",
             )),
-            _ => Ok((&self.holder, self.copy, &self.value)),
         }
     }
 
@@ -116,9 +131,9 @@ fn usage(message: String, remedy: &'static str) -> CliError {
 }
 
 /// Reads the PINs; one for a copy that the plan does not have is refused.
-pub(super) fn pins(given: &[ForCopy<PathBuf>], plan: &Plan) -> CliResult<Vec<PinAtHand>> {
+pub(super) fn pins(given: &[ForCopy<PathBuf>], dealt: Dealt<'_>) -> CliResult<Vec<PinAtHand>> {
     let read = |given: &ForCopy<PathBuf>| -> CliResult<PinAtHand> {
-        let copy = given.copy_in(plan)?;
+        let copy = given.copy_of(dealt)?;
         Ok(PinAtHand {
             pin: SharePin::chosen_from_file(&given.value, copy.holder.as_str())?,
             holder: copy.holder,
@@ -132,8 +147,7 @@ pub(super) fn pins(given: &[ForCopy<PathBuf>], plan: &Plan) -> CliResult<Vec<Pin
 /// How the copies of new shares are made: by what was given for each, and by what its holder chose.
 pub(super) struct NewCopies {
     pins: Vec<PinAtHand>,
-    papers: Vec<CopyName>,
-    scans: Vec<PaperAtHand>,
+    pub(super) papers: OnPaper,
 }
 
 /// Somebody's place in a set that a plan deals.
@@ -171,7 +185,7 @@ impl NewSlot {
 }
 
 /// What was given for copies of new shares.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 pub(super) struct ForCopies<'a> {
     pub(super) pin_files: &'a [ForCopy<PathBuf>],
     pub(super) onto: &'a [ForCopy<Medium>],
@@ -182,15 +196,10 @@ impl NewCopies {
     /// Reads the PIN files. What is of a copy that the plan does not have is refused, and so is a page that nobody reads back
     /// where nobody can be asked.
     pub(super) fn read(given: ForCopies<'_>, plan: &Plan, ask: bool) -> CliResult<Self> {
-        let papers = on_paper(given.onto, plan)?;
-        let scans = scans_of(&papers, given.scans, plan)?;
-        if !ask {
-            all_are_scanned(&papers, &scans)?;
-        }
+        let dealt = Dealt::Planned(plan);
         Ok(Self {
-            pins: pins(given.pin_files, plan)?,
-            papers,
-            scans,
+            papers: papers(given.onto, given.scans, dealt, ask)?,
+            pins: pins(given.pin_files, dealt)?,
         })
     }
 
@@ -227,10 +236,9 @@ impl NewCopies {
 
     /// Whether a copy of this holder's share comes back from its print by the keyboard.
     pub(super) fn is_typed_back(&self, set: SetKind, holder: &str) -> bool {
-        let of_holder = |copy: &&CopyName| copy.set == set && copy.holder.as_str() == holder;
-        let scanned = |copy: &CopyName| self.scans.iter().any(|paper| paper.copy == *copy);
-        let mut papers = self.papers.iter().filter(of_holder);
-        papers.any(|copy| !scanned(copy))
+        self.papers
+            .unscanned()
+            .any(|copy| copy.set == set && copy.holder.as_str() == holder)
     }
 
     pub(super) fn pin(&self, copy: &CopyName) -> Option<&SharePin> {
@@ -239,34 +247,13 @@ impl NewCopies {
         };
         self.pins.iter().find(wanted).map(|pin| &pin.pin)
     }
-
-    /// Whether a copy is a page.
-    pub(super) fn is_on_paper(&self, copy: &CopyName) -> bool {
-        self.papers.contains(copy)
-    }
-
-    /// What comes back from the print of a page: from its scan, which is waited for, or from whoever is at the terminal.
-    /// There it is asked for again after a slip.
-    pub(super) fn read_back(
-        &self,
-        copy: &CopyName,
-        page: &Page,
-        files: &PageFiles,
-    ) -> CliResult<Page> {
-        if let Some(paper) = self.scans.iter().find(|paper| paper.copy == *copy) {
-            wait_for_scan(&paper.scan)?;
-            return Ok(paper::read(&paper.scan)?);
-        }
-        screens::print_page(files);
-        Ok(terminal::read_back(page)?)
-    }
 }
 
 /// The copies that are to be on paper.
-pub(super) fn on_paper(given: &[ForCopy<Medium>], plan: &Plan) -> CliResult<Vec<CopyName>> {
+pub(super) fn on_paper(given: &[ForCopy<Medium>], dealt: Dealt<'_>) -> CliResult<Vec<CopyName>> {
     let mut papers = Vec::new();
     for copy in given {
-        let name = copy.copy_in(plan)?;
+        let name = copy.copy_of(dealt)?;
         if copy.value == Medium::Paper {
             papers.push(name);
         }
@@ -274,27 +261,64 @@ pub(super) fn on_paper(given: &[ForCopy<Medium>], plan: &Plan) -> CliResult<Vec<
     Ok(papers)
 }
 
-/// The copies on paper, each with the scan that will read it back.
+/// The copies on paper. Unless `ask` says that somebody can type them back, each needs a scan.
 pub(super) fn papers(
     onto: &[ForCopy<Medium>],
     scans: &[ForCopy<PathBuf>],
-    plan: &Plan,
-) -> CliResult<Vec<PaperAtHand>> {
-    let papers = on_paper(onto, plan)?;
-    let at_hand = scans_of(&papers, scans, plan)?;
-    all_are_scanned(&papers, &at_hand)?;
-    Ok(at_hand)
+    dealt: Dealt<'_>,
+    ask: bool,
+) -> CliResult<OnPaper> {
+    let copies = on_paper(onto, dealt)?;
+    let scans = scans_of(&copies, scans, dealt)?;
+    let papers = OnPaper { copies, scans };
+    if !ask && let Some(CopyName { holder, number, .. }) = papers.unscanned().next() {
+        return Err(usage(
+            format!("nobody reads copy {number} of {holder} back from its print"),
+            "pass --paper-readback HOLDER:COPY=FILE, where a scan of the page will be",
+        ));
+    }
+    Ok(papers)
+}
+
+/// A holder makes a copy of their own share. A page that does not come back from its print is taken away again.
+pub(super) fn make_own(
+    copy: &NewCopy<'_>,
+    written: &mut Vec<PathBuf>,
+    read_page: impl FnOnce(Printed<'_>) -> CliResult<Page>,
+) -> CliResult<OpenedShare> {
+    let before = written.len();
+    let made = copy.hand_over(written, read_page);
+    if let Err(HandOverError::Paper(_) | HandOverError::NotRead(_)) = made {
+        for page in written.drain(before..) {
+            let _ = std::fs::remove_file(page);
+        }
+    }
+    made.map_err(|error| match error {
+        HandOverError::Write(error) | HandOverError::ReadBack(error) => error.into(),
+        HandOverError::Paper(error) => error.into(),
+        HandOverError::NotRead(error) => error,
+        HandOverError::Differs(path) if copy.medium == hand_over::Medium::FileOrExisting => {
+            FileError::Exists(path).into()
+        }
+        HandOverError::Differs(path) => {
+            let message = format!(
+                "{} was written and does not read back as the same share",
+                path.display()
+            );
+            CliError::new(Exit::Failed, message).with_remedy(Some("use another medium"))
+        }
+    })
 }
 
 /// The scans, each of a copy on paper.
 fn scans_of(
     papers: &[CopyName],
     scans: &[ForCopy<PathBuf>],
-    plan: &Plan,
+    dealt: Dealt<'_>,
 ) -> CliResult<Vec<PaperAtHand>> {
     let mut at_hand = Vec::new();
     for scan in scans {
-        let copy = scan.copy_in(plan)?;
+        let copy = scan.copy_of(dealt)?;
         if !papers.contains(&copy) {
             let CopyName { holder, number, .. } = copy;
             return Err(usage(
@@ -308,15 +332,4 @@ fn scans_of(
         });
     }
     Ok(at_hand)
-}
-
-fn all_are_scanned(papers: &[CopyName], scans: &[PaperAtHand]) -> CliResult {
-    let unread = |paper: &&CopyName| !scans.iter().any(|scan| scan.copy == **paper);
-    match papers.iter().find(unread) {
-        None => Ok(()),
-        Some(CopyName { holder, number, .. }) => Err(usage(
-            format!("nobody reads copy {number} of {holder} back from its print"),
-            "pass --paper-readback HOLDER:COPY=FILE, where a scan of the page will be",
-        )),
-    }
 }

@@ -2,14 +2,14 @@
 
 use std::path::PathBuf;
 
-use ceremony::init::KeysAtHand;
 use ceremony::plan::Plan;
-use ceremony::screens;
+use ceremony::room::{KeysAtHand, screens};
 use ceremony::transcript::StepRecord;
 use quorum::Timestamp;
 
 use super::copy_args::{self, ForCopy, Medium};
 use super::run::open_keys;
+use crate::ceremony_cli::copy_args::Dealt;
 use crate::term::CliResult;
 
 /// Who is here, and what their copies are.
@@ -63,8 +63,13 @@ impl DealArgs {
         let report: fn(&StepRecord, u32) = if json { |_, _| {} } else { screens::print_step };
         let clock: fn() -> Timestamp = screens::wall_clock;
         let desk = KeysAtHand::new(keys, clock, report)
-            .with_pins(copy_args::pins(&self.pin_files, plan)?)
-            .with_papers(copy_args::papers(&self.onto, &self.paper_readbacks, plan)?);
+            .with_pins(copy_args::pins(&self.pin_files, Dealt::Planned(plan))?)
+            .with_papers(copy_args::papers(
+                &self.onto,
+                &self.paper_readbacks,
+                Dealt::Planned(plan),
+                false,
+            )?);
         Ok(Some(desk))
     }
 }

@@ -1,16 +1,15 @@
 //! `dta holder duplicate`: a holder makes one more copy of the own share.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
+use ceremony::hand_over::{self, NewCopy};
 use ceremony::holder::HolderSecrets;
-use ceremony::init::wait_for_scan;
-use ceremony::paper::{self, Page, PageFiles, PaperError, Protection};
+use ceremony::paper::{self, Page, PageFiles};
 use ceremony::pin::SharePin;
-use ceremony::sharefile::{self, OpenedShare, ShareCopy};
-use ceremony::{files, prompts, screens};
+use ceremony::room::{prompts, screens, wait_for_scan};
 use serde_json::json;
 
-use super::copy_args::Medium;
+use super::copy_args::{Medium, make_own};
 use super::share_args::ShareArgs;
 use crate::term::{CliError, CliResult, Exit, print_json};
 
@@ -61,10 +60,28 @@ pub(super) fn run_duplicate(args: DuplicateArgs) -> CliResult {
     let holder = screens::open_key(&args.holder_key, args.passphrase_file.as_deref())?;
     let share = args.source.open(&holder)?;
     let pin = new_pin(&args, &holder)?;
-    let paths = match args.onto {
-        Medium::File => vec![onto_file(&args, &holder, &share, pin.as_ref())?],
-        Medium::Paper => onto_paper(&args, &holder, &share, pin.as_ref())?,
+    let medium = match (args.onto, args.without_key, &pin) {
+        (Medium::File, ..) => hand_over::Medium::File,
+        (Medium::Paper, false, _) => hand_over::Medium::Paper,
+        (Medium::Paper, true, Some(_)) => hand_over::Medium::PaperWithoutKey,
+        (Medium::Paper, true, None) => {
+            return Err(
+                CliError::new(Exit::Usage, "--without-key needs a passphrase")
+                    .with_remedy(Some("pass --new-pin-file, or leave --without-key out")),
+            );
+        }
     };
+    let copy = NewCopy {
+        share: share.share(),
+        number: args.copy,
+        medium,
+        pin: pin.as_ref(),
+        recipient: &holder.public().recipient,
+        key: &holder,
+        directory: &args.dir,
+    };
+    let mut paths = Vec::new();
+    make_own(&copy, &mut paths, |printed| read_back(&args, printed.files))?;
     if args.json {
         return print_json(&json!({ "copy": args.copy, "pin": pin.is_some(), "files": paths }));
     }
@@ -96,53 +113,8 @@ fn new_pin(args: &DuplicateArgs, holder: &HolderSecrets) -> CliResult<Option<Sha
     Ok(pin)
 }
 
-fn onto_file(
-    args: &DuplicateArgs,
-    holder: &HolderSecrets,
-    share: &OpenedShare,
-    pin: Option<&SharePin>,
-) -> CliResult<PathBuf> {
-    let copy = ShareCopy::new(args.copy, pin);
-    let path = sharefile::write(&args.dir, copy, share.share(), &holder.public().recipient)?;
-    files::forget_cached(&path);
-    let read_back = sharefile::unseal(&path, holder).and_then(|unsealed| unsealed.with_pin(pin));
-    match read_back {
-        Ok(again) if again.encoded() == share.encoded() => Ok(path),
-        Ok(_) => Err(not_the_same(&path)),
-        Err(error) => Err(error.into()),
-    }
-}
-
-fn onto_paper(
-    args: &DuplicateArgs,
-    holder: &HolderSecrets,
-    share: &OpenedShare,
-    pin: Option<&SharePin>,
-) -> CliResult<Vec<PathBuf>> {
-    let recipient = &holder.public().recipient;
-    let protection = match (pin, args.without_key) {
-        (Some(passphrase), true) => Protection::Passphrase(passphrase),
-        (None, true) => {
-            return Err(
-                CliError::new(Exit::Usage, "--without-key needs a passphrase")
-                    .with_remedy(Some("pass --new-pin-file, or leave --without-key out")),
-            );
-        }
-        (Some(pin), false) => Protection::KeyAndPin(recipient, pin),
-        (None, false) => Protection::Key(recipient),
-    };
-    let page = Page::seal(share.share(), args.copy, protection)?;
-    let files = PageFiles::write(&args.dir, &share.share().header(), &page)?;
-    let read_back = read_back(args, &page, &files);
-    if read_back.is_err() {
-        files.remove();
-    }
-    read_back?;
-    Ok(files.paths().map(PathBuf::from).to_vec())
-}
-
 /// The page must come back from its print before it is a copy.
-fn read_back(args: &DuplicateArgs, page: &Page, files: &PageFiles) -> CliResult {
+fn read_back(args: &DuplicateArgs, files: &PageFiles) -> CliResult<Page> {
     let back = match &args.paper_readback {
         Some(scan) => {
             if files.paths().contains(&scan.as_path()) {
@@ -167,17 +139,5 @@ fn read_back(args: &DuplicateArgs, page: &Page, files: &PageFiles) -> CliResult 
             prompts::type_page()?
         }
     };
-    if back == *page {
-        Ok(())
-    } else {
-        Err(PaperError::OtherPage.into())
-    }
-}
-
-fn not_the_same(path: &Path) -> CliError {
-    let message = format!(
-        "{} was written and does not read back as the same share",
-        path.display()
-    );
-    CliError::new(Exit::Failed, message).with_remedy(Some("use another medium"))
+    Ok(back)
 }

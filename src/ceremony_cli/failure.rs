@@ -7,14 +7,14 @@ use ceremony::drill::DrillError;
 use ceremony::files::FileError;
 use ceremony::holder::{HolderPublicError, HolderSecretsError};
 use ceremony::hsms::{HsmAnswerFault, HsmChangeError};
-use ceremony::init::{DeskError, InitError};
+use ceremony::init::InitError;
 use ceremony::paper::PaperError;
 use ceremony::passphrase::PassphraseError;
 use ceremony::pin::PinError;
-use ceremony::prompts::AskError;
 use ceremony::recover::RecoverError;
 use ceremony::reshare::{AnswerFault, ExamineError, NotMyShare, OtherPlan, RequestFault};
 use ceremony::restore::RestoreError;
+use ceremony::room::{AskError, DeskError};
 use ceremony::script::NoScript;
 use ceremony::session::{AnswerError, AnswerTextError, RequestError, SeenError};
 use ceremony::sharefile::ShareFileError;
@@ -213,9 +213,10 @@ fn admin_exit(error: &AdminError) -> Exit {
         | AdminError::Forgotten { .. }
         | AdminError::OtherAuthority(_)
         | AdminError::OtherMoment(_) => Exit::Conflict,
-        AdminError::NoFirstPin | AdminError::StrayPin { .. } | AdminError::NoAdminTable => {
-            Exit::Usage
-        }
+        AdminError::NoFirstPin
+        | AdminError::StrayPin { .. }
+        | AdminError::StrayPaper { .. }
+        | AdminError::NoAdminTable => Exit::Usage,
         AdminError::Interrupted { source } | AdminError::NotRenewed { source, .. } => {
             admin_exit(source)
         }

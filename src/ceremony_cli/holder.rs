@@ -2,12 +2,12 @@
 
 use std::path::PathBuf;
 
-use ceremony::files;
 use ceremony::holder::{
     HolderName, HolderPublic, HolderSecrets, LONGEST_PUBLIC_FILE, PluginIdentity, ShareRecipient,
 };
+use ceremony::room::{prompts, screens};
 use ceremony::sharefile::{ShareFileName, Unsealed};
-use ceremony::{Passphrase, prompts, screens, sharefile};
+use ceremony::{Passphrase, files, sharefile};
 use quorum::{ManifestChain, SetKind, ShareHeader, SignedManifest};
 use serde_json::json;
 

@@ -7,7 +7,8 @@ use ceremony::plan::{
     self, AnyPlan, Approvable, ApprovalPlan, HsmPlan, LONGEST_PLAN, Mistakes, Plan, PlannedChange,
     SetPlan, TemplateInput, TemplateSet, TokenChoice,
 };
-use ceremony::{files, screens, words};
+use ceremony::room::{console, screens};
+use ceremony::{files, words};
 use quorum::{Name, SetKind};
 use serde_json::json;
 
@@ -191,7 +192,7 @@ fn read_checked<T>(
             }
         } else {
             for mistake in &mistakes.0 {
-                screens::print_complaint("", &format!("{}: {mistake}", path.display()));
+                console::print_complaint("", &format!("{}: {mistake}", path.display()));
             }
         }
         let noun = if count == 1 { "mistake" } else { "mistakes" };

@@ -3,12 +3,13 @@
 use std::path::{Path, PathBuf};
 
 use ceremony::holder::HolderName;
-use ceremony::init::{Desk, InitError, Judgement};
+use ceremony::init::InitError;
 use ceremony::plan::Plan;
 use ceremony::recover::{self, LONGEST_NOTE, LONGEST_PINS, Pins, Recover, RecoverError, Recovered};
 use ceremony::reshare::SetChange;
-use ceremony::terminal::Terminal;
-use ceremony::{files, screens, words};
+use ceremony::room::terminal::Terminal;
+use ceremony::room::{Desk, Judgement, screens};
+use ceremony::{files, words};
 use quorum::{AuthorityId, Manifest};
 use serde_json::json;
 

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use ceremony::restore::{self, LaterChanges, LogFate, Restore, RestoreStep, Restored};
-use ceremony::screens;
+use ceremony::room::screens;
 use serde_json::json;
 
 use super::run::spawn_hsm;

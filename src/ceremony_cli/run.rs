@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 use ceremony::admin::AdminHsm;
 use ceremony::approval::{Approved, LONGEST_APPROVAL, SignedApproval};
 use ceremony::holder::HolderSecrets;
-use ceremony::init::{self, Dealt, Desk, FirstOfficer, Init, InitError, Purpose, Report};
+use ceremony::init::{Dealt, FirstOfficer, Init, InitError, Purpose, Report};
 use ceremony::plan::{Approvable, Plan};
-use ceremony::screens;
-use ceremony::terminal::Terminal;
-use ceremony::{files, words};
+use ceremony::room::terminal::Terminal;
+use ceremony::room::{Desk, console, screens};
+use ceremony::{files, init, words};
 use hsm::{HsmChild, HsmClient, HsmError, Officer, Pin, PinSource, TokenId};
 use quorum::SetKind;
 use serde_json::json;
@@ -128,7 +128,7 @@ pub(super) fn read_approvals(paths: &[PathBuf], plan: &impl Approvable) -> CliRe
     let given = paths.iter().map(read).collect::<CliResult<_>>()?;
     let approved = Approved::check(plan, given)?;
     for bad in approved.bad() {
-        screens::print_complaint("not counted: ", &bad.to_string());
+        console::print_complaint("not counted: ", &bad.to_string());
     }
     Ok(approved)
 }

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use ceremony::files::{self, Privacy};
-use ceremony::screens;
+use ceremony::room::screens;
 use ceremony::session::{Envelope, LONGEST_ARMOUR, SessionRequest};
 use serde_json::json;
 

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use ceremony::holder::HolderSecrets;
 use ceremony::paper::{self, Page, PaperError};
-use ceremony::prompts::{self, AskError};
+use ceremony::room::{AskError, prompts};
 use ceremony::sharefile::{self, OpenedShare, ShareFileError};
 
 use super::run::open_keys;

@@ -4,15 +4,14 @@ use std::fmt::Display;
 use std::io::Write;
 use std::path::PathBuf;
 
-use ceremony::console::{self, Needed};
 use ceremony::files::{self, Privacy};
 use ceremony::holder::{HolderSecrets, seen_path};
-use ceremony::prompts::AskError;
+use ceremony::room::{AskError, Needed, console, screens};
 use ceremony::session::{
     Answerable, Envelope, Question, Recognised, Seen, SessionPurpose, SessionRequest, examine,
 };
 use ceremony::sharefile::{OpenedShare, ShareFileError, ShareFileName};
-use ceremony::{screens, words};
+use ceremony::words;
 use quorum::{Holder, Name};
 use serde_json::{Value, json};
 use wire::Problem;
@@ -184,7 +183,7 @@ fn tell(args: &UnlockArgs, line: &str) -> CliResult {
 fn show(args: &UnlockArgs, answerable: &Answerable<'_>) -> CliResult {
     let mut lines = describe(answerable.recognised(), Some(answerable.slot()));
     for note in notes(answerable.recognised()) {
-        lines.extend(screens::wrapped("note: ", &note));
+        lines.extend(console::wrapped("note: ", &note));
     }
     lines.iter().try_for_each(|line| tell(args, line))
 }
@@ -193,7 +192,7 @@ fn show(args: &UnlockArgs, answerable: &Answerable<'_>) -> CliResult {
 pub(super) fn describe(recognised: &Recognised<'_>, own: Option<&Holder>) -> Vec<String> {
     let session = recognised.session();
     let asks = format!("{} asks for: {}", recognised.authority(), session.purpose);
-    let mut lines = screens::wrapped("", &asks);
+    let mut lines = console::wrapped("", &asks);
     lines.push(format!("  authority {}", session.authority_id));
     if recognised.is_first() {
         // It is compared with what the ceremony's papers say, often by telephone.
@@ -315,7 +314,7 @@ fn hand_over(args: &UnlockArgs, envelope: &Envelope, asked: &Value) -> CliResult
          channel, before the session ends.",
         path.display()
     );
-    let mut lines = screens::wrapped("", &text).into_iter();
+    let mut lines = console::wrapped("", &text).into_iter();
     lines.try_for_each(|line| tell(args, &line))
 }
 

@@ -7,9 +7,10 @@ use base::Hex;
 use ceremony::hsms::SignedHsmTranscript;
 use ceremony::plan::{AnyPlan, Approvable, HsmPlan};
 use ceremony::reshare::SignedReshareTranscript;
+use ceremony::room::screens;
 use ceremony::transcript::{CeremonyKind, SignedTranscript};
 use ceremony::verify::{self, HsmPapers, Misfit, Papers, Proven, RecoveryPapers, ResharePapers};
-use ceremony::{files, screens, words};
+use ceremony::{files, words};
 use quorum::{AuthorityId, Manifest, ManifestChain, SignedManifest};
 use serde_json::json;
 

@@ -6,7 +6,7 @@
 use std::io::{IsTerminal, Write};
 use std::time::Duration;
 
-use ceremony::screens;
+use ceremony::room::console;
 use ceremony::session::SessionRequest;
 
 use crate::operator::{AuthorityState, Op, StatusReport};
@@ -60,7 +60,7 @@ pub(super) fn watch(socket: &SocketArgs, request: &SessionRequest) -> CliResult 
     loop {
         let report: StatusReport = socket.call(Op::Status {})?;
         let (lines, end) = progress.take(&report);
-        for line in lines.iter().flat_map(|line| screens::wrapped("", line)) {
+        for line in lines.iter().flat_map(|line| console::wrapped("", line)) {
             say(&line)?;
         }
         match end {

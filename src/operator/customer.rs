@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use state::Policy;
-use wire::api::{CustomerStatus, KeyVersion, PermitDate, Role};
+use wire::api::{CustomerStatus, PermitDate, Role};
 
 /// The reply to `customer-list`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,7 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use ceremony::files::{self, Privacy};
-use ceremony::{screens, words};
+use ceremony::room::screens;
+use ceremony::words;
 use quorum::canonical_json;
 use serde_json::{Value, json};
 use state::backup::{Backup, BackupError, LONGEST_BACKUP};

@@ -2,8 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use ceremony::console::{self, Needed};
-use ceremony::screens;
+use ceremony::room::{Needed, console};
 use quorum::Timestamp;
 use thiserror::Error;
 use wire::api::{KeyVersion, RevocationList, Role, Suite};
@@ -207,7 +206,7 @@ fn warn_of(suite: Suite, accepted: bool) -> Result<(), CustomerError> {
     if !accepted {
         return Err(CustomerError::MilagroRisk);
     }
-    screens::print_complaint("warning: ", &CustomerError::MilagroRisk.to_string());
+    console::print_complaint("warning: ", &CustomerError::MilagroRisk.to_string());
     Ok(())
 }
 
@@ -242,7 +241,7 @@ fn confirm(args: &RetireArgs) -> CliResult {
     let name = args.name.clone();
     let report: CustomerReport = args.common.socket.call(Op::CustomerShow { name })?;
     eprint!("{}", describe(&report));
-    screens::print_complaint(
+    console::print_complaint(
         "",
         &format!(
             "Devices enrolled under {} will get no permits any more. Its secret is wiped for good.",

@@ -1,13 +1,14 @@
 //! M shares of one admin set, each judged as it comes, and the secret they give.
 
 use audit::Participant;
-use quorum::{AdminChain, Holder, QuorumSecret, SetDescription};
+use quorum::{AdminChain, QuorumSecret};
 
-use super::desk::AdminDesk;
 use super::error::AdminError;
 use super::steps::AdminStep;
 use crate::holder::HolderSecrets;
-use crate::init::{Asked, Judgement};
+use crate::logbook::participant;
+use crate::room;
+use crate::room::Desk;
 use crate::transcript::StepRecord;
 
 /// M holders, and the secret of their set.
@@ -20,13 +21,13 @@ pub(super) struct Quorum {
 
 /// The desk with a count of what was done.
 pub(super) struct Stage<'a> {
-    pub(super) desk: &'a mut dyn AdminDesk,
+    pub(super) desk: &'a mut dyn Desk,
     pub(super) total: usize,
     number: u32,
 }
 
 impl<'a> Stage<'a> {
-    pub(super) fn new(desk: &'a mut dyn AdminDesk, total: usize) -> Self {
+    pub(super) fn new(desk: &'a mut dyn Desk, total: usize) -> Self {
         Self {
             desk,
             total,
@@ -60,27 +61,13 @@ impl<'a> Stage<'a> {
         let mut collector = chain
             .collector(number)
             .ok_or(AdminError::NoSuchSet { number })?;
-        let set = collector.set().clone();
-        let mut keys = Vec::new();
-        while !collector.is_complete() {
-            let have = collector.have();
-            let asked = Asked {
-                kind: collector.kind(),
-                set: &set,
-                have,
-            };
-            let Some(brought) = self.desk.bring(asked)? else {
-                return Err(AdminError::TooFewShares {
-                    number,
-                    have,
-                    need: set.threshold().m(),
-                });
-            };
-            let judgement = Judgement::of(&mut collector, &brought.key, &brought.share);
-            self.desk.judged(&judgement, brought.key.name());
-            if judgement.is_accepted() {
-                keys.push(brought.key);
-            }
+        let keys = room::collect(self.desk, &mut collector)?;
+        if !collector.is_complete() {
+            return Err(AdminError::TooFewShares {
+                number,
+                have: collector.have(),
+                need: collector.set().threshold().m(),
+            });
         }
         let holders = collector.accepted().map(participant).collect();
         Ok(Quorum {
@@ -88,23 +75,6 @@ impl<'a> Stage<'a> {
             keys,
             holders,
         })
-    }
-}
-
-pub(super) fn participant(holder: &Holder) -> Participant {
-    Participant {
-        index: holder.index.get(),
-        holder: holder.name.to_string(),
-    }
-}
-
-/// The set as the audit log names it.
-pub(super) fn audit_set(set: &SetDescription) -> audit::Set {
-    audit::Set {
-        set: base::Hex(*set.set_id().as_bytes()),
-        epoch: set.epoch().number(),
-        m: set.threshold().m(),
-        n: set.threshold().n(),
     }
 }
 

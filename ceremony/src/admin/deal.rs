@@ -6,17 +6,18 @@ use getrandom::SysRng;
 use getrandom::rand_core::UnwrapErr;
 use quorum::{
     AdminChain, AdminRecord, AdminSignature, Collector, Holder, Name, QuorumSecret, SetDescription,
-    SetId, SetKind, Share, ShareIndex, ShareValue, SignedAdminRecord, Version1,
-    confirm_admin_share, split,
+    SetId, SetKind, Share, ShareValue, SignedAdminRecord, Version1, confirm_admin_share, split,
 };
 
 use super::collect::{Quorum, Stage};
 use super::error::AdminError;
 use super::steps::AdminStep;
 use crate::files;
-use crate::holder::{HolderSecrets, ShareRecipient};
+use crate::hand_over::NewCopy;
+use crate::holder::HolderSecrets;
 use crate::plan::{PlannedHolder, SetPlan};
-use crate::sharefile::{self, ShareCopy};
+use crate::room::{CopyName, Desk, DeskError, Seat};
+use crate::sharefile::{self, OpenedShare};
 
 /// What is dealt, and by whom.
 pub(super) struct Deal<'a> {
@@ -53,7 +54,7 @@ impl Deal<'_> {
         let mut collector = Collector::for_set(authority, (SetKind::Admin, &set), []);
         let mut confirmations = Vec::new();
         let mut waived = Vec::new();
-        for (holder, value) in set.roster().iter().zip(values) {
+        for ((holder, planned), value) in set.roster().iter().zip(&self.plan.holders).zip(values) {
             let share = Share {
                 genesis: authority,
                 set_id: set.set_id(),
@@ -63,15 +64,30 @@ impl Deal<'_> {
                 value,
             };
             let (index, n, name) = (holder.index, set.threshold().n(), &holder.name);
-            match self.key_of(stage, holder)? {
+            let seat = Seat {
+                set: SetKind::Admin,
+                index,
+                threshold: set.threshold(),
+                holder: planned,
+            };
+            match self.key_of(stage, seat)? {
                 Some(key) => {
-                    self.hand_over((&share, holder), &key, (stage, &mut collector), written)?;
+                    let copies = self.make_copies(&share, seat, &key, stage.desk, written)?;
+                    let mut offer = |copy: &OpenedShare| collector.offer(index, copy.encoded());
+                    if !copies.first().is_some_and(|copy| offer(copy).is_accepted()) {
+                        return Err(AdminError::NotWhatWasDealt { index });
+                    }
                     let confirmed = confirm_admin_share(&authority, &set, key.signing_key())?;
                     confirmations.push(confirmed);
                     stage.note(&AdminStep::Share { index, n, name });
                 }
                 None => {
-                    self.leave(&share, holder, written)?;
+                    // A page counts only once its holder has read it back.
+                    let mut papers = stage.desk.papers_ordered().iter();
+                    if papers.any(|copy| copy.holder == planned.name) {
+                        return Err(DeskError::Absent(planned.name.clone()).into());
+                    }
+                    self.leave(&share, seat, written)?;
                     waived.push(holder.index);
                     stage.note(&AdminStep::Waived { index, n, name });
                 }
@@ -113,57 +129,50 @@ impl Deal<'_> {
     fn key_of(
         &self,
         stage: &mut Stage<'_>,
-        holder: &Holder,
+        seat: Seat<'_>,
     ) -> Result<Option<HolderSecrets>, AdminError> {
-        let is_it = |key: &&HolderSecrets| key.public().sign_key == holder.sign_key;
+        let is_it = |key: &&HolderSecrets| key.public().sign_key == seat.holder.sign_key;
         match self.old.keys.iter().find(is_it) {
             Some(key) => Ok(Some(key.twin())),
-            None => Ok(stage.desk.call(holder)?),
+            None => Ok(stage.desk.call_if_here(seat)?),
         }
     }
 
-    /// Every copy for a holder who is here, written under the PIN that the holder wants, read back and opened.
-    fn hand_over(
+    /// Every copy for a holder who is here, as it was read back.
+    fn make_copies(
         &self,
-        (share, holder): (&Share, &Holder),
+        share: &Share,
+        seat: Seat<'_>,
         key: &HolderSecrets,
-        (stage, collector): (&mut Stage<'_>, &mut Collector),
+        desk: &mut dyn Desk,
         written: &mut Vec<PathBuf>,
-    ) -> Result<(), AdminError> {
-        let index = holder.index;
-        for copy in 1..=self.plan.copies {
-            let pin = stage.desk.pin(holder, copy)?;
-            let form = ShareCopy::new(copy, pin.as_ref());
-            let path = sharefile::write(self.out_dir, form, share, recipient(self.plan, index)?)?;
-            written.push(path.clone());
-            files::forget_cached(&path);
-            let read_back = sharefile::unseal(&path, key)
-                .and_then(|unsealed| unsealed.with_pin(pin.as_ref()))
-                .map_err(|source| AdminError::ReadBack {
-                    index,
-                    source: Box::new(source),
-                })?;
-            if copy == 1 {
-                let verdict = collector.offer(index, read_back.encoded());
-                if !verdict.is_accepted() {
-                    return Err(AdminError::NotWhatWasDealt { index });
-                }
-            } else if read_back.encoded() != &**share.encode() {
-                return Err(AdminError::NotWhatWasDealt { index });
-            }
-        }
-        Ok(())
+    ) -> Result<Vec<OpenedShare>, AdminError> {
+        let make = |number| {
+            let (medium, pin) = (desk.medium(seat, number)?, desk.pin(seat, number)?);
+            let copy = NewCopy {
+                share,
+                number,
+                medium,
+                pin: pin.as_ref(),
+                recipient: &seat.holder.recipient,
+                key,
+                directory: self.out_dir,
+            };
+            copy.hand_over(written, |printed| desk.read_page(seat, printed))
+                .map_err(|error| AdminError::of_copy(seat.index, error))
+        };
+        (1..=self.plan.copies).map(make).collect()
     }
 
     /// Every copy for a holder who is not here, without a PIN; only that it can be read is checked.
     fn leave(
         &self,
         share: &Share,
-        holder: &Holder,
+        seat: Seat<'_>,
         written: &mut Vec<PathBuf>,
     ) -> Result<(), AdminError> {
         for copy in 1..=self.plan.copies {
-            let recipient = recipient(self.plan, holder.index)?;
+            let recipient = &seat.holder.recipient;
             let path = sharefile::write(self.out_dir, copy, share, recipient)?;
             written.push(path.clone());
             files::forget_cached(&path);
@@ -214,9 +223,19 @@ pub(super) fn same_again(set: &SetDescription, copies: u8) -> Result<SetPlan, Ad
     })
 }
 
-fn recipient(plan: &SetPlan, index: ShareIndex) -> Result<&ShareRecipient, AdminError> {
-    let holder = plan.holders.get(usize::from(index.get()) - 1);
-    holder
-        .map(|holder| &holder.recipient)
-        .ok_or(AdminError::NotWhatWasDealt { index })
+/// Nobody should think that a PIN lies over a share, or that a page is made, where the set has no such copy.
+pub(super) fn refuse_stray_copies(desk: &dyn Desk, plan: &SetPlan) -> Result<(), AdminError> {
+    let stray = |copies: &[CopyName]| {
+        let is_planned = |copy: &CopyName| {
+            (1..=plan.copies).contains(&copy.number)
+                && plan.holders.iter().any(|holder| holder.name == copy.holder)
+        };
+        let stray = copies.iter().find(|copy| !is_planned(copy))?;
+        Some((stray.holder.to_name(), stray.number))
+    };
+    match (stray(&desk.pins_given()), stray(desk.papers_ordered())) {
+        (Some((holder, copy)), _) => Err(AdminError::StrayPin { holder, copy }),
+        (_, Some((holder, copy))) => Err(AdminError::StrayPaper { holder, copy }),
+        (None, None) => Ok(()),
+    }
 }

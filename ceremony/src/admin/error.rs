@@ -9,10 +9,10 @@ use state::StateError;
 
 use crate::approval::NotApproved;
 use crate::files::FileError;
-use crate::init::DeskError;
+use crate::hand_over::HandOverError;
 use crate::plan::HoldsTwo;
-use crate::prompts::AskError;
 use crate::reshare::HOLDER_APPROVES_REMEDY;
+use crate::room::{AskError, DeskError};
 use crate::sharefile::ShareFileError;
 
 /// Why it stopped.
@@ -75,6 +75,8 @@ pub enum AdminError {
         "there is a PIN for copy {copy} of a share for {holder}, and no such copy is to be made"
     )]
     StrayPin { holder: Name, copy: u8 },
+    #[error("copy {copy} of {holder} is to be on paper, and the new set has no such copy")]
+    StrayPaper { holder: Name, copy: u8 },
     #[error("there is no admin set of number {number}")]
     NoSuchSet { number: u32 },
     #[error("{have} of the {need} shares of admin set {number} are there; no HSM has seen a PIN")]
@@ -165,6 +167,19 @@ pub enum AdminError {
 }
 
 impl AdminError {
+    pub(super) fn of_copy(index: ShareIndex, error: HandOverError<DeskError>) -> Self {
+        match error {
+            HandOverError::Write(error) => error.into(),
+            HandOverError::ReadBack(source) => Self::ReadBack {
+                index,
+                source: source.into(),
+            },
+            HandOverError::Differs(_) => Self::NotWhatWasDealt { index },
+            HandOverError::Paper(error) => Self::Ask(error.into()),
+            HandOverError::NotRead(error) => error.into(),
+        }
+    }
+
     /// Whether the shares of the new set may be needed.
     pub(super) fn leaves_new_shares(&self) -> bool {
         matches!(self, Self::Interrupted { .. } | Self::RecordUnsure { .. })
@@ -191,7 +206,7 @@ impl AdminError {
             Self::Forgotten { .. } => Some(
                 "give its hsm.toml with --also-hsm-config, or say --leave-behind SERIAL and finish it later",
             ),
-            Self::StrayPin { .. } => {
+            Self::StrayPin { .. } | Self::StrayPaper { .. } => {
                 Some("see the holders' names and the number of copies; nothing was changed")
             }
             Self::OpenBoth { .. } => Some("plan an admin set of others, or with a higher M"),

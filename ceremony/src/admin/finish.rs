@@ -10,13 +10,14 @@ use hsm::{HsmError, LastTry, Pin};
 use quorum::AdminChain;
 use state::StateDir;
 
-use super::collect::{Quorum, Stage, audit_set, names};
-use super::desk::AdminDesk;
+use super::collect::{Quorum, Stage, names};
 use super::error::AdminError;
 use super::run::renewed;
 use super::standing::{Standing, standing};
 use super::steps::AdminStep;
 use super::token::{AdminHsm, Change, so_pin};
+use crate::logbook::audit_set;
+use crate::room::Desk;
 
 /// What is to be finished.
 pub struct Finish<'a> {
@@ -36,7 +37,7 @@ pub struct Finish<'a> {
 ///
 /// # Errors
 /// [`AdminError`]; what is in force is then as before, and it can be tried again.
-pub fn finish(order: Finish<'_>, desk: &mut dyn AdminDesk) -> Result<Vec<String>, AdminError> {
+pub fn finish(order: Finish<'_>, desk: &mut dyn Desk) -> Result<Vec<String>, AdminError> {
     let (chain, standings) = standing(order.state, order.hsms)?;
     // What only an HSM knew, after an older disk was put back.
     order.state.keep_admin_records(&chain)?;

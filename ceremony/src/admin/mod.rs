@@ -11,19 +11,16 @@
 mod apart;
 mod collect;
 mod deal;
-mod desk;
 mod error;
 mod finish;
 mod planned;
 mod run;
 mod standing;
 mod steps;
-mod terminal;
 mod token;
 
 pub(crate) use apart::keep_from_recovered;
 pub use apart::{keep_from_admin, keep_from_approvers, keep_people_apart};
-pub use desk::{AdminDesk, AtHand, AtHandScreen};
 pub use error::AdminError;
 pub use finish::{Finish, finish};
 pub use planned::PlannedSet;
@@ -31,5 +28,4 @@ pub use run::{AdminReport, AdminUse, Order, perform};
 pub(crate) use run::{First, put_first_in_force};
 pub use standing::{Standing, standing};
 pub use steps::{AdminStep, SetInForce, UserPin};
-pub use terminal::AdminTerminal;
 pub use token::{AdminHsm, random_user_pin};

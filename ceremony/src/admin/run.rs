@@ -13,15 +13,16 @@ use quorum::{
 use state::StateDir;
 
 use super::apart::keep_from_others;
-use super::collect::{Quorum, Stage, audit_set, names, participant};
-use super::deal::{Deal, Fresh, same_again};
-use super::desk::AdminDesk;
+use super::collect::{Quorum, Stage, names};
+use super::deal::{Deal, Fresh, refuse_stray_copies, same_again};
 use super::error::AdminError;
 use super::planned::PlannedSet;
 use super::standing::standing;
 use super::steps::{AdminStep, SetInForce, UserPin};
 use super::token::{AdminHsm, Change, so_pin};
+use crate::logbook::{audit_set, participant};
 use crate::plan::{PlannedHolder, SetPlan};
+use crate::room::Desk;
 
 /// What the SO PIN is used for.
 #[derive(Debug)]
@@ -89,7 +90,7 @@ pub struct AdminReport {
 /// [`AdminError`]. Until the record is kept nothing has changed, and share files that were written are removed again (once the PIN
 /// was put together, [`AdminError::NotRenewed`] says so); after that [`AdminError::Interrupted`] says so, and [`super::finish()`] goes on. Where keeping it fails it may have been kept all the
 /// same, so [`AdminError::RecordUnsure`] leaves them: without them nobody could finish.
-pub fn perform(order: Order<'_>, desk: &mut dyn AdminDesk) -> Result<AdminReport, AdminError> {
+pub fn perform(order: Order<'_>, desk: &mut dyn Desk) -> Result<AdminReport, AdminError> {
     let mut written = Vec::new();
     let done = Run {
         stage: Stage::new(desk, 0),
@@ -130,9 +131,7 @@ impl Run<'_> {
         let paper = self.order.planned.map(|planned| planned.plan);
         let approval = paper.and_then(|plan| plan.approval.as_ref());
         keep_from_others(&plan, paper, self.order.state)?;
-        if let Some((holder, copy)) = self.stage.desk.stray_pin(&plan) {
-            return Err(AdminError::StrayPin { holder, copy });
-        }
+        refuse_stray_copies(self.stage.desk, &plan)?;
         self.stage.total = AdminStep::count(self.order.hsms.len(), &plan, approval);
         for hsm in &mut *self.order.hsms {
             let info = hsm.look()?;

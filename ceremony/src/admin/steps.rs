@@ -6,7 +6,7 @@ use quorum::{AdminChain, Manifest, ShareIndex, Threshold};
 
 use crate::approval::approved;
 use crate::plan::{ApprovalPlan, SetPlan};
-use crate::script::BLANK;
+use crate::words::BLANK;
 
 /// A step that is done, with the facts that were not known before.
 #[derive(Clone)]

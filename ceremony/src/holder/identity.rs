@@ -1,11 +1,12 @@
 //! What opens a holder's shares: an age X25519 identity, or one of an age plugin that leads to a hardware key.
 
+use std::sync::OnceLock;
+
 use age::Callbacks;
 use age::plugin::IdentityPluginV1;
 use age::secrecy::SecretString;
 
 use super::ShareRecipient;
-use crate::console::{self, Needed};
 
 /// An identity of an age plugin (`AGE-PLUGIN-NAME-1...`) and the recipient that it opens.
 ///
@@ -79,7 +80,7 @@ impl OwnIdentity {
             Self::Plugin(PluginIdentity { identity, .. }) => {
                 let name = identity.plugin();
                 let plugin =
-                    IdentityPluginV1::new(name, std::slice::from_ref(identity), AtTheTerminal)
+                    IdentityPluginV1::new(name, std::slice::from_ref(identity), ToTheHolder)
                         .map_err(|_| MissingPlugin::called(name))?;
                 Ok(Box::new(plugin))
             }
@@ -87,13 +88,32 @@ impl OwnIdentity {
     }
 }
 
-/// What a plugin wants to say or ask goes over the terminal; without one it is told that nobody answers.
-#[derive(Clone, Copy)]
-pub(super) struct AtTheTerminal;
+/// How the plugin of a hardware key talks to its holder.
+#[derive(Clone, Copy, Debug)]
+pub struct PluginDialogue {
+    pub say: fn(&str),
+    pub ask: fn(&str) -> Option<String>,
+    pub ask_secret: fn(&str) -> Option<String>,
+}
 
-impl Callbacks for AtTheTerminal {
+static DIALOGUE: OnceLock<PluginDialogue> = OnceLock::new();
+
+impl PluginDialogue {
+    /// Has all plugins of this process talk this way. Until then they are told that nobody answers.
+    pub fn install(self) {
+        DIALOGUE.get_or_init(|| self);
+    }
+}
+
+/// The installed dialogue as age takes it.
+#[derive(Clone, Copy)]
+pub(super) struct ToTheHolder;
+
+impl Callbacks for ToTheHolder {
     fn display_message(&self, message: &str) {
-        console::note(&format!("{message}\n"));
+        if let Some(dialogue) = DIALOGUE.get() {
+            (dialogue.say)(&format!("{message}\n"));
+        }
     }
 
     fn confirm(&self, message: &str, yes: &str, no: Option<&str>) -> Option<bool> {
@@ -103,11 +123,11 @@ impl Callbacks for AtTheTerminal {
     }
 
     fn request_public_string(&self, description: &str) -> Option<String> {
-        console::ask(&format!("{description}: "), Needed::PLUGIN).ok()
+        (DIALOGUE.get()?.ask)(&format!("{description}: "))
     }
 
     fn request_passphrase(&self, description: &str) -> Option<SecretString> {
-        let entered = console::ask_secret(&format!("{description}: "), Needed::PLUGIN).ok()?;
+        let entered = (DIALOGUE.get()?.ask_secret)(&format!("{description}: "))?;
         Some(SecretString::from(entered))
     }
 }

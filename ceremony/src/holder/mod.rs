@@ -12,7 +12,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use base::json;
-pub use identity::{MissingPlugin, PluginIdentity};
+pub use identity::{MissingPlugin, PluginDialogue, PluginIdentity};
 pub use key::{HolderSecrets, HolderSecretsError, key_path, public_path, seen_path};
 use quorum::{HolderKey, HolderSignature, Purpose};
 pub(crate) use recipient::CannotSeal;

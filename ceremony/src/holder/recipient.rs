@@ -8,7 +8,7 @@ use age::armor::{ArmoredWriter, Format};
 use age::plugin::RecipientPluginV1;
 use age::{EncryptError, Encryptor};
 
-use super::identity::{AtTheTerminal, MissingPlugin};
+use super::identity::{MissingPlugin, ToTheHolder};
 
 /// An age recipient, in Bech32: `age1...` (X25519) or `age1PLUGIN1...` (the plugin `age-plugin-PLUGIN` on the PATH).
 #[derive(Clone)]
@@ -68,13 +68,9 @@ impl ShareRecipient {
             Kind::X25519(recipient) => Ok(encrypt_and_armor(recipient, plaintext)?),
             Kind::Plugin(recipient) => {
                 let name = recipient.plugin();
-                let plugin = RecipientPluginV1::new(
-                    name,
-                    std::slice::from_ref(recipient),
-                    &[],
-                    AtTheTerminal,
-                )
-                .map_err(|_| MissingPlugin::called(name))?;
+                let plugin =
+                    RecipientPluginV1::new(name, std::slice::from_ref(recipient), &[], ToTheHolder)
+                        .map_err(|_| MissingPlugin::called(name))?;
                 encrypt_and_armor(&plugin, plaintext).map_err(|source| CannotSeal::PluginFailed {
                     name: name.to_owned(),
                     source: Box::new(source),

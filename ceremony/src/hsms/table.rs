@@ -4,7 +4,7 @@
 use std::fmt::Display;
 
 use crate::plan::HsmPlan;
-use crate::script::BLANK;
+use crate::words::BLANK;
 
 /// A step that is done.
 #[derive(Clone, Copy)]

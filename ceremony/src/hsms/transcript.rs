@@ -106,7 +106,7 @@ impl HsmTranscript {
         let signers = signatures.into_iter().flatten().filter_map(holder);
         Self {
             v: Version1,
-            ceremony: plan.change.ceremony(),
+            ceremony: plan.change.into(),
             tool: record.tool.to_owned(),
             authority: manifest.authority.clone(),
             authority_id: chain.authority_id(),

@@ -2,17 +2,15 @@
 
 use std::path::{Path, PathBuf};
 
-use audit::{Event, Log, OpenError, Options, Origin, Participant, VerifierKey};
+use audit::{Event, Log, OpenError, Options, VerifierKey};
 use base::{Hash, Hex};
 use hsm::{HsmClient, HsmError};
-use quorum::{AuthorityId, Holder, ManifestChain, Name, NodeAlgorithm, NodeKey, SetDescription};
+use quorum::{ManifestChain, Name};
 use state::{AnchorObject, StateDir, StateError};
 
 use super::error::InitError;
 use super::leftovers::Leftovers;
-
-/// Where the audit log stands in the state directory.
-pub const AUDIT_DIR: &str = "audit";
+use crate::logbook::{AUDIT_DIR, audit_set, participant};
 
 /// What may be there of a state directory whose making failed. They are taken back from the last to the first: without its
 /// `state.db` nothing is a D-TA.
@@ -34,37 +32,6 @@ pub(crate) struct Commit<'a> {
     pub(crate) node: &'a Name,
     pub(crate) verifier: &'a VerifierKey,
     pub(crate) first_entry: Event,
-}
-
-/// The node's key as the audit log and `authority.vkey` name it.
-pub(crate) fn verifier_key(
-    authority: AuthorityId,
-    node: &NodeKey,
-) -> Result<VerifierKey, InitError> {
-    let origin = Origin::of_authority(authority.as_bytes());
-    let shape = |_| InitError::NodeSignature;
-    match node.algorithm() {
-        NodeAlgorithm::Ed25519 => Ok(VerifierKey::ed25519(
-            origin,
-            node.public_key().try_into().map_err(shape)?,
-        )),
-        NodeAlgorithm::EcdsaP256 => Ok(VerifierKey::p256(
-            origin,
-            node.public_key().try_into().map_err(shape)?,
-        )?),
-    }
-}
-
-/// The key of `first`, which signs from here on, and those of all other nodes of the manifest in force: each may have signed
-/// checkpoints of the one log.
-pub(crate) fn verifier_of_all(
-    chain: &ManifestChain,
-    first: &NodeKey,
-) -> Result<VerifierKey, InitError> {
-    let key = |node| verifier_key(chain.authority_id(), node);
-    let nodes = chain.current().node_keys.iter();
-    let others = nodes.map(key).collect::<Result<Vec<_>, _>>()?;
-    Ok(key(first)?.or(others)?)
 }
 
 impl Commit<'_> {
@@ -126,23 +93,5 @@ pub(super) fn init_entry(chain: &ManifestChain, transcript: Hex<32>) -> Event {
         set: audit_set(set),
         holders: set.roster().iter().map(participant).collect(),
         transcript: Some(Hex(*transcript.as_bytes())),
-    }
-}
-
-/// A set as the audit log names it.
-pub(crate) fn audit_set(set: &SetDescription) -> audit::Set {
-    audit::Set {
-        set: Hex(*set.set_id().as_bytes()),
-        epoch: set.epoch().number(),
-        m: set.threshold().m(),
-        n: set.threshold().n(),
-    }
-}
-
-/// A holder as the audit log names it.
-pub(crate) fn participant(holder: &Holder) -> Participant {
-    Participant {
-        index: holder.index.get(),
-        holder: holder.name.to_string(),
     }
 }

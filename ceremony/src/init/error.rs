@@ -2,20 +2,21 @@
 
 use std::path::PathBuf;
 
-use audit::{AppendError, CheckpointError, OpenError, VerifierKeyError};
+use audit::{AppendError, CheckpointError, OpenError};
 use hsm::{HsmError, TokenId};
 use quorum::{ManifestError, NameError, SetKind, ShareIndex};
 use state::{LockMemoryError, OpenKHsmError, SealError, StateError};
 
-use super::desk::DeskError;
 use super::genesis::GenesisError;
 use crate::admin::AdminError;
 use crate::approval::NotApproved;
 use crate::failure::Failure;
 use crate::files::FileError;
+use crate::hand_over::HandOverError;
 use crate::holder::HolderSecretsError;
 use crate::paper::PaperError;
 use crate::plan::TokenChoice;
+use crate::room::DeskError;
 use crate::sharefile::ShareFileError;
 
 /// A founding that stopped.
@@ -59,6 +60,8 @@ pub enum InitError {
         #[source]
         source: Box<ShareFileError>,
     },
+    #[error("share {index} was read back and is not the share that was written")]
+    NotWhatWasDealt { index: ShareIndex },
     #[error("share {index} is not on paper")]
     Paper {
         index: ShareIndex,
@@ -103,8 +106,6 @@ pub enum InitError {
     Seal(#[from] SealError),
     #[error(transparent)]
     Memory(#[from] LockMemoryError),
-    #[error("the node key cannot sign for the audit log")]
-    VerifierKey(#[from] VerifierKeyError),
     #[error("the audit log cannot be made")]
     AuditOpen(#[from] OpenError),
     #[error("the first entry of the audit log cannot be written")]
@@ -117,6 +118,22 @@ pub enum InitError {
 }
 
 impl InitError {
+    pub(super) fn of_copy(index: ShareIndex, error: HandOverError<DeskError>) -> Self {
+        match error {
+            HandOverError::Write(error) => error.into(),
+            HandOverError::ReadBack(source) => Self::ReadBack {
+                index,
+                source: source.into(),
+            },
+            HandOverError::Differs(_) => Self::NotWhatWasDealt { index },
+            HandOverError::Paper(error) => Self::Paper {
+                index,
+                source: error.into(),
+            },
+            HandOverError::NotRead(error) => error.into(),
+        }
+    }
+
     /// What to do about it.
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
@@ -151,6 +168,7 @@ impl InitError {
             ),
             Self::DryPass(source) => source.remedy(),
             Self::ReadBack { source, .. } => source.remedy(),
+            Self::NotWhatWasDealt { .. } => Some("check the medium that shares are written to"),
             Self::Paper { source, .. } => source.remedy(),
             Self::File(error) => error.remedy(),
             Self::Share(error) => error.remedy(),
@@ -171,8 +189,7 @@ impl InitError {
             | Self::NodeSignature
             | Self::NoSuchShare(_)
             | Self::NoSet(_)
-            | Self::NoWrap
-            | Self::VerifierKey(_) => None,
+            | Self::NoWrap => None,
         }
     }
 }

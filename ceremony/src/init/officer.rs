@@ -10,13 +10,13 @@ use hsm::{HsmError, LastTry, Pin};
 use quorum::{SetKind, SoPin};
 use state::StateDir;
 
-use super::commit::{AUDIT_DIR, verifier_key};
 use super::error::InitError;
 use super::genesis::Founded;
 use super::prepare::Token;
 use super::run::Ceremony;
 use super::steps::Step;
 use crate::admin::{self, AdminHsm};
+use crate::logbook::{AUDIT_DIR, verifier_key};
 
 /// The security officer of the token, with the SO PIN that it has before the ceremony.
 #[derive(Clone, Copy, Debug)]
@@ -55,7 +55,7 @@ impl Ceremony<'_> {
         let set = set.ok_or(InitError::NoSet(SetKind::Admin))?;
         let authority = founded.chain.authority_id();
         let mut state = StateDir::open(self.init.state_dir)?;
-        let key = verifier_key(authority, &token.node)?;
+        let key = verifier_key(authority, &token.node);
         let log = Log::open(
             &self.init.state_dir.join(AUDIT_DIR),
             &key,

@@ -5,7 +5,6 @@ use std::path::PathBuf;
 use base::Hex;
 use quorum::{SetKind, ShareIndex};
 
-use super::desk::Seat;
 use super::error::InitError;
 use super::genesis::Founded;
 use super::prepare::Token;
@@ -14,6 +13,7 @@ use super::steps::Step;
 use crate::files::{self, Privacy};
 use crate::holder::HolderName;
 use crate::plan::Plan;
+use crate::room::Seat;
 use crate::transcript::{
     Account, Attendance, CeremonyKind, RecoveryRecord, SignedTranscript, Transcript, TranscriptSet,
     TranscriptToken,

@@ -17,8 +17,6 @@ use quorum::{
 use state::{KHsm, SealContext, SealingKey, StateDir, open_k_hsm, wrap_k_hsm};
 
 use super::commit::{self, Commit};
-use super::copies::CopyOrder;
-use super::desk::{Desk, Seat};
 use super::error::{InitError, InitFailure};
 use super::genesis::{Dealing, Founded, Genesis, GenesisFacts};
 use super::leftovers::Leftovers;
@@ -27,7 +25,10 @@ use super::papers::{Dealt, Present};
 use super::prepare::Token;
 use super::steps::{self, Step};
 use crate::approval::Approved;
+use crate::hand_over::NewCopy;
+use crate::logbook::verifier_key;
 use crate::plan::Plan;
+use crate::room::{Desk, Seat};
 use crate::transcript::StepRecord;
 
 /// Whether a D-TA is to come of it.
@@ -174,7 +175,7 @@ impl<'a> Ceremony<'a> {
         let key = SealingKey::derive(&k_hsm, &k_quorum, context)?;
 
         let transcript = self.close_transcript(&founded, &token, (&present, None))?;
-        let verifier = commit::verifier_key(founded.chain.authority_id(), &token.node)?;
+        let verifier = verifier_key(founded.chain.authority_id(), &token.node);
         let [manifest, verifier_key, transcript_file] =
             self.publish(&founded, &transcript, &verifier.to_file())?;
         let commit = Commit {
@@ -281,7 +282,7 @@ impl<'a> Ceremony<'a> {
                     threshold: set.threshold,
                     holder,
                 };
-                let paths = self.hand_over(genesis, seat)?;
+                let paths = self.deal_to(genesis, seat)?;
                 self.done(Step::Share { set: kind, index });
                 self.desk.thank(seat, &paths);
                 present.came(seat, paths);
@@ -291,7 +292,7 @@ impl<'a> Ceremony<'a> {
     }
 
     /// Every copy is made of what its holder wants, under the PIN that the holder wants, and read back and confirmed.
-    fn hand_over(
+    fn deal_to(
         &mut self,
         genesis: &mut Genesis,
         seat: Seat<'_>,
@@ -305,19 +306,23 @@ impl<'a> Ceremony<'a> {
                 .ok_or(InitError::NoSuchShare(seat.index))?;
             let medium = self.desk.medium(seat, number)?;
             let pin = self.desk.pin(seat, number)?;
-            let made = self.make_copy(
+            let copy = NewCopy {
+                share,
+                number,
                 medium,
-                &CopyOrder {
-                    seat,
-                    number,
-                    share,
-                    recipient,
-                    pin: pin.as_ref(),
-                    key: &key,
-                },
-            )?;
-            genesis.confirm((seat.set, seat.index), made.read_back, &key)?;
-            paths.extend(made.files);
+                pin: pin.as_ref(),
+                recipient,
+                key: &key,
+                directory: self.init.out_dir,
+            };
+            let before = paths.len();
+            let read_back =
+                copy.hand_over(&mut paths, |printed| self.desk.read_page(seat, printed));
+            for path in &paths[before..] {
+                self.leftovers.file(path);
+            }
+            let read_back = read_back.map_err(|error| InitError::of_copy(seat.index, error))?;
+            genesis.confirm((seat.set, seat.index), read_back, &key)?;
         }
         Ok(paths)
     }

@@ -10,7 +10,7 @@ use quorum::{SetKind, ShareIndex, Threshold};
 
 use crate::approval::approved_by;
 use crate::plan::{Plan, SetPlan};
-use crate::script::BLANK;
+use crate::words::BLANK;
 
 /// A step that is done, with the facts that were not known before.
 #[derive(Clone, Copy)]

@@ -18,7 +18,6 @@ use super::{
 };
 use crate::holder::{HolderName, HolderPublic};
 use crate::session::SessionPurpose;
-use crate::transcript::CeremonyKind;
 
 /// What becomes of the HSM that a plan names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,15 +62,6 @@ impl PlannedChange {
         match self {
             Self::Add => SessionPurpose::HsmAdd,
             Self::Remove => SessionPurpose::HsmRemove,
-        }
-    }
-
-    /// What its transcript is of.
-    #[must_use]
-    pub fn ceremony(self) -> CeremonyKind {
-        match self {
-            Self::Add => CeremonyKind::HsmAdd,
-            Self::Remove => CeremonyKind::HsmRemove,
         }
     }
 }

@@ -13,8 +13,8 @@ use crate::admin::AdminError;
 use crate::failure::Failure;
 use crate::init::{GenesisError, InitError, of_own_process};
 use crate::plan::HoldsTwo;
-use crate::prompts::AskError;
 use crate::reshare::HOLDER_APPROVES_REMEDY;
+use crate::room::AskError;
 
 /// A recovery that stopped.
 pub type RecoverFailure = Failure<RecoverError>;

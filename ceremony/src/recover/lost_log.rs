@@ -10,7 +10,7 @@ use state::backup::Backup;
 
 use super::error::RecoverError;
 use crate::files;
-use crate::init::verifier_of_all;
+use crate::logbook::verifier_of_all;
 
 /// A signed note is never longer, in bytes.
 pub const LONGEST_NOTE: u64 = 64 * 1024;
@@ -40,7 +40,7 @@ impl LostLog {
         witnessed: Option<&str>,
         copy: Option<&Path>,
     ) -> Result<Self, RecoverError> {
-        let verifier = verifier_of_all(backup.chain(), backup.node_key())?;
+        let verifier = verifier_of_all(backup.chain(), backup.node_key());
         let at_backup = Checkpoint::open(backup.checkpoint(), &verifier)
             .map_err(RecoverError::BackupCheckpoint)?;
         let given = witnessed.map(|note| Checkpoint::open(note, &verifier));

@@ -35,12 +35,12 @@ use crate::admin::keep_from_recovered;
 use crate::approval::Approved;
 use crate::holder::HolderSecrets;
 use crate::hsms::node_labels;
-use crate::init::{
-    Asked, Ceremony, Commit, Dealing, Dealt, Desk, Founded, Genesis, Init, Judgement, Purpose,
-    Step, audit_set, participant, verifier_key,
-};
+use crate::init::{Ceremony, Commit, Dealing, Dealt, Founded, Genesis, Init, Purpose, Step};
+use crate::logbook::{audit_set, participant, verifier_key};
 use crate::plan::Plan;
 use crate::reshare::holder_who_approves;
+use crate::room;
+use crate::room::Desk;
 use crate::transcript::{Authorisation, RecoveryRecord, SignedTranscript};
 
 /// What a recovery is run with.
@@ -202,7 +202,7 @@ impl Run<'_> {
         let transcript =
             self.ceremony
                 .close_transcript(&founded, &token, (&present, Some(record)))?;
-        let verifier = verifier_key(founded.chain.authority_id(), &token.node)?;
+        let verifier = verifier_key(founded.chain.authority_id(), &token.node);
         let [manifest, verifier_file, transcript_file] =
             self.ceremony
                 .publish(&founded, &transcript, &verifier.to_file())?;
@@ -298,24 +298,12 @@ impl Run<'_> {
         let domain = domain.ok_or(RecoverError::NoDomainSet)?;
         let mut collector =
             Collector::of_kind(chain, SetKind::Domain).ok_or(RecoverError::NoDomainSet)?;
-        let mut keys = Vec::new();
-        while !collector.is_complete() {
-            let asked = Asked {
-                kind: SetKind::Domain,
-                set: &domain.set,
+        let keys = room::collect(self.ceremony.desk, &mut collector)?;
+        if !collector.is_complete() {
+            return Err(RecoverError::TooFewShares {
                 have: collector.have(),
-            };
-            let Some(brought) = self.ceremony.desk.bring(asked)? else {
-                return Err(RecoverError::TooFewShares {
-                    have: collector.have(),
-                    need: domain.set.threshold().m(),
-                });
-            };
-            let judgement = Judgement::of(&mut collector, &brought.key, &brought.share);
-            self.ceremony.desk.judged(&judgement, brought.key.name());
-            if judgement.is_accepted() {
-                keys.push(brought.key);
-            }
+                need: domain.set.threshold().m(),
+            });
         }
         let key = collector.combine()?.domain_key(&domain.set.set_id());
         if key.public() != domain.public_key {

@@ -7,7 +7,7 @@ use quorum::{Manifest, SetKind, ShareIndex};
 
 use super::change::SetChange;
 use crate::plan::Plan;
-use crate::script::BLANK;
+use crate::words::BLANK;
 
 /// A step that is done, with the facts that were not known before.
 #[derive(Clone)]

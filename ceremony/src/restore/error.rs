@@ -10,7 +10,6 @@ use state::{AnchorError, OpenKHsmError};
 
 use crate::failure::Failure;
 use crate::files::FileError;
-use crate::init::InitError;
 
 /// A restore that stopped.
 pub type RestoreFailure = Failure<RestoreError>;
@@ -45,8 +44,6 @@ pub enum RestoreError {
     Anchor(#[from] AnchorError),
     #[error("the token's key {0} is not the node key that the backup's manifest names")]
     OtherNodeKey(Name),
-    #[error("the node key of the backup cannot be used")]
-    NodeKey(#[source] Box<InitError>),
     #[error(transparent)]
     Hsm(#[from] HsmError),
     #[error("the HSM's half of the lock does not open")]
@@ -138,7 +135,7 @@ impl RestoreError {
             Self::Append(error) => return error.remedy(),
             Self::Checkpoint(error) => return error.remedy(),
             Self::State(error) => return error.remedy(),
-            Self::Directory { .. } | Self::NodeKey(_) => return None,
+            Self::Directory { .. } => return None,
         })
     }
 }

@@ -24,7 +24,8 @@ use state::{AnchorError, AnchorObject, SealContext, StateDir, checkpoint_label, 
 pub use self::error::{RestoreError, RestoreFailure};
 pub use self::steps::RestoreStep;
 use crate::hsms::node_on;
-use crate::init::{AUDIT_DIR, Leftovers, STATE_FILES, verifier_of_all};
+use crate::init::{Leftovers, STATE_FILES};
+use crate::logbook::{AUDIT_DIR, audit_set, verifier_of_all};
 
 /// What a restore is run with.
 #[derive(Clone, Copy, Debug)]
@@ -125,10 +126,8 @@ impl Run<'_> {
         } = self.restore;
         let chain = backup.chain();
         // Whichever node made the backup or was in use since, the log is one.
-        let verifier = |first: &NodeKey| {
-            verifier_of_all(chain, first).map_err(|error| RestoreError::NodeKey(Box::new(error)))
-        };
-        let at_backup = Checkpoint::open(backup.checkpoint(), &verifier(backup.node_key())?)
+        let verifier = |first| verifier_of_all(chain, first);
+        let at_backup = Checkpoint::open(backup.checkpoint(), &verifier(backup.node_key()))
             .map_err(RestoreError::BackupCheckpoint)?;
         self.done(&RestoreStep::Backup {
             made: &backup.created(),
@@ -150,7 +149,7 @@ impl Run<'_> {
         });
         let own = Signer {
             node: &node.node,
-            verifier: verifier(node)?,
+            verifier: verifier(node),
         };
         let (restored, entries) = self.place_log(&own, at_backup)?;
         self.done(&match restored.before {
@@ -355,12 +354,7 @@ impl Run<'_> {
             backup: Hex(backup.sha256()),
             made: backup.created().unix_seconds(),
             manifest: Hex(*manifest.hash().as_bytes()),
-            set: audit::Set {
-                set: Hex(*unlock.set_id().as_bytes()),
-                epoch: unlock.epoch().number(),
-                m: unlock.threshold().m(),
-                n: unlock.threshold().n(),
-            },
+            set: audit_set(unlock),
             generation: backup.generation(),
             registry: Some(Hex(backup.root())),
             since: before.since,

@@ -4,7 +4,7 @@ use std::fmt::Display;
 
 use quorum::Manifest;
 
-use crate::script::BLANK;
+use crate::words::BLANK;
 
 /// A step that is done, with the facts that were not known before.
 #[derive(Clone, Copy)]

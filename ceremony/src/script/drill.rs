@@ -5,8 +5,8 @@ use quorum::{Manifest, SetDescription, SetKind};
 use super::page::{Entry, Section, to_do};
 use super::parts::{self, screen, whoever_comes};
 use crate::drill::{NOTHING_CHANGED, OPENED_ALONE, OPENED_WITH_THE_HSM, RECORDED, WIPED, judged};
-use crate::next_holder::call;
-use crate::script::BLANK;
+use crate::room::next_holder::call;
+use crate::words::BLANK;
 
 pub(super) fn sections(kind: SetKind, set: &SetDescription, in_force: &Manifest) -> Vec<Section> {
     vec![

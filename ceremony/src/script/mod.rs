@@ -26,9 +26,6 @@ use crate::recover::{self, RecoverError};
 use crate::reshare::{self, ExamineError};
 use crate::words;
 
-/// What a script shows where the ceremony will show a fact.
-pub(crate) const BLANK: &str = "................";
-
 /// What the hash on the first page is of, where there is a plan.
 const PLAN: &str = "plan sha256";
 

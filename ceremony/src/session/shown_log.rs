@@ -7,7 +7,7 @@ use base::Hex;
 use quorum::{ManifestChain, ManifestHash};
 
 use super::document::{Checkpoint, SessionDocument};
-use crate::init::verifier_of_all;
+use crate::logbook::verifier_of_all;
 
 /// The log shown contradicts the one that was shown before.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -66,7 +66,7 @@ pub(super) fn signed_note(session: &SessionDocument, chain: &ManifestChain) -> O
     let (shown, note) = (session.checkpoint?, session.note.as_deref()?);
     let mut nodes = chain.current().node_keys.iter();
     let node = nodes.find(|key| key.node == session.node)?;
-    let key = verifier_of_all(chain, node).ok()?;
+    let key = verifier_of_all(chain, node);
     let head = audit::Checkpoint::open(note, &key).ok()?.head();
     let same = head.size == shown.size && head.root.0 == shown.root.0;
     same.then(|| note.to_owned())

@@ -9,7 +9,7 @@ use quorum::{
 use super::Misfit;
 use crate::approval::{Approved, SignedApproval};
 use crate::confirmation::SetConfirmation;
-use crate::init;
+use crate::logbook::verifier_key;
 use crate::plan::{Approvable, Plan, SetPlan};
 use crate::transcript::{Account, Attendance, Signed, StepRecord, Transcript};
 
@@ -95,7 +95,7 @@ pub(super) fn check_verifier(
     let Some(verifier) = verifier else {
         return Ok(());
     };
-    let own = init::verifier_key(authority, node).map_err(|_| Misfit::Verifier)?;
+    let own = verifier_key(authority, node);
     match verifier.covers(&own) {
         true => Ok(()),
         false => Err(Misfit::Verifier),

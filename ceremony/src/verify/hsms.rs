@@ -31,7 +31,7 @@ pub struct HsmPapers<'a> {
 /// [`Misfit`]: the first thing that does not fit.
 pub fn verify_hsms(papers: HsmPapers<'_>) -> Result<Proven, Misfit> {
     let (transcript, plan) = (&papers.transcript.transcript, papers.plan);
-    if transcript.ceremony != plan.change.ceremony() {
+    if transcript.ceremony != plan.change.into() {
         return Err(Misfit::OtherCeremony);
     }
     let change = find_change(&transcript.manifest_hash, papers.chain)?;

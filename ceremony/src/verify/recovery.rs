@@ -9,6 +9,7 @@ use super::checks::{
 };
 use super::{Misfit, Proven};
 use crate::init;
+use crate::logbook::verifier_key;
 use crate::plan::Plan;
 use crate::transcript::{CeremonyKind, RecoveryRecord, SignedTranscript, Transcript, clock_note};
 
@@ -58,8 +59,7 @@ pub fn verify_recovery(papers: RecoveryPapers<'_>) -> Result<Proven, Misfit> {
     let approvals = check_approvals(&transcript.approvals, plan)?;
     check_steps(&transcript.steps, &init::recovery_recorded(plan))?;
     if let Some(verifier) = papers.verifier {
-        let own = init::verifier_key(papers.chain.authority_id(), node);
-        let own = own.map_err(|_| Misfit::Verifier)?;
+        let own = verifier_key(papers.chain.authority_id(), node);
         if own.to_file() != verifier.to_file() {
             return Err(Misfit::Verifier);
         }

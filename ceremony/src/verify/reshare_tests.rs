@@ -1,7 +1,7 @@
 #![allow(clippy::unwrap_used)]
 
 use super::*;
-use crate::init;
+use crate::logbook::verifier_key;
 use crate::reshare::testroom::{Room, sign};
 
 /// Everybody spoke but one new holder, whom all old ones waived.
@@ -43,7 +43,7 @@ fn the_papers_of_a_reshare_prove_who_consented_confirmed_and_waived() {
     let kind = CeremonyKind::of_transcript(&signed.to_bytes()).unwrap();
     assert_eq!(kind, CeremonyKind::Reshare);
     let key = &successor.chain.current().node_keys[0];
-    let verifier = init::verifier_key(successor.chain.authority_id(), key).unwrap();
+    let verifier = verifier_key(successor.chain.authority_id(), key);
     let proven = verify_reshare(ResharePapers {
         transcript: &read,
         chain: &successor.chain,

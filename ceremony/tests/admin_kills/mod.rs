@@ -11,10 +11,11 @@ use std::time::{Duration, Instant};
 
 use audit::{Log, Options, VerifierKey};
 use ceremony::Passphrase;
-use ceremony::admin::{AdminHsm, AdminUse, AtHand, AtHandScreen, Order, perform, standing};
+use ceremony::admin::{AdminHsm, AdminUse, Order, perform, standing};
 use ceremony::holder::HolderSecrets;
-use ceremony::init::AUDIT_DIR;
-use ceremony::screens::wall_clock;
+use ceremony::logbook::AUDIT_DIR;
+use ceremony::room::KeysAtHand;
+use ceremony::room::screens::wall_clock;
 use hsm::LastTry;
 use rustix::process::{Pid, test_kill_process};
 use state::StateDir;
@@ -94,10 +95,6 @@ fn renewal() {
         .iter()
         .map(|path| HolderSecrets::open(path, &passphrase).unwrap())
         .collect();
-    let screen = AtHandScreen {
-        report: |_, _| {},
-        judged: |_, _| {},
-    };
     let mut state = StateDir::open(&directory.join("dta-state")).unwrap();
     let serial = state.chain().current().hsm_keys[0].hsm.to_string();
     let config = PathBuf::from(read("config"));
@@ -107,7 +104,7 @@ fn renewal() {
     say(&format!("officer {}", officer.id()));
     let key: VerifierKey = read("dta/authority.vkey").trim().parse().unwrap();
     let log = directory.join("dta-state").join(AUDIT_DIR);
-    let mut desk = AtHand::new(keys, wall_clock, screen);
+    let mut desk = KeysAtHand::new(keys, wall_clock, |_, _| {});
     for share in share_files(&directory.join(from)) {
         // That of somebody who is not here opens with no key.
         let _ = desk.add_share(&share, None);

@@ -6,19 +6,19 @@ use std::path::{Path, PathBuf};
 
 use audit::{Log, Options, VerifierKey};
 use ceremony::admin::{
-    AdminError, AdminHsm, AdminReport, AdminUse, AtHand, AtHandScreen, Finish, Order, PlannedSet,
-    finish, perform, standing,
+    AdminError, AdminHsm, AdminReport, AdminUse, Finish, Order, PlannedSet, finish, perform,
+    standing,
 };
 use ceremony::approval::Approved;
 use ceremony::holder::HolderSecrets;
-use ceremony::init::{
-    self, AUDIT_DIR, FirstOfficer, Init, InitError, InitFailure, Judgement, KeysAtHand, Purpose,
-    Report,
-};
-use ceremony::interrupt::Interrupt;
+use ceremony::init;
+use ceremony::init::{FirstOfficer, Init, InitError, InitFailure, Purpose, Report};
+use ceremony::logbook::AUDIT_DIR;
 use ceremony::plan::{Plan, PlannedHolder, SetPlan};
 use ceremony::rehearse::{Rehearsal, Screen, rehearse};
-use ceremony::screens::wall_clock;
+use ceremony::room::interrupt::Interrupt;
+use ceremony::room::screens::wall_clock;
+use ceremony::room::{Judgement, KeysAtHand};
 use ceremony::sharefile::{self, ShareFileName};
 use hsm::harness::SoftHsm;
 use hsm::{LastTry, Pin};
@@ -395,25 +395,23 @@ impl Room {
         finish(order, &mut self.desk(people, &shares))
     }
 
-    fn desk(&self, people: &[&str], shares: &[PathBuf]) -> AtHand<fn() -> quorum::Timestamp> {
+    fn desk(&self, people: &[&str], shares: &[PathBuf]) -> KeysAtHand<fn() -> quorum::Timestamp> {
         JUDGED.with_borrow_mut(Vec::clear);
         REPORTED.with_borrow_mut(Vec::clear);
         let keys: Vec<HolderSecrets> = people
             .iter()
             .map(|name| same_key(self.machine.key(name)))
             .collect();
-        let screen = AtHandScreen {
-            report: |step, _| {
-                REPORTED.with_borrow_mut(|steps| steps.push(step.detail.clone()));
-                if let Some(path) = REFUSING.take() {
-                    refuse_records(&path);
-                }
-            },
-            judged: |judgement: &Judgement, _| {
-                JUDGED.with_borrow_mut(|judged| judged.push(judgement.to_string()));
-            },
+        let report: fn(&ceremony::transcript::StepRecord, u32) = |step, _| {
+            REPORTED.with_borrow_mut(|steps| steps.push(step.detail.clone()));
+            if let Some(path) = REFUSING.take() {
+                refuse_records(&path);
+            }
         };
-        let mut desk = AtHand::new(keys, wall_clock as fn() -> _, screen);
+        let judged = |judgement: &Judgement, _: &_| {
+            JUDGED.with_borrow_mut(|judged| judged.push(judgement.to_string()));
+        };
+        let mut desk = KeysAtHand::new(keys, wall_clock as fn() -> _, report).telling(judged);
         for share in shares {
             desk.add_share(share, None).unwrap();
         }

@@ -6,10 +6,12 @@ use std::path::{Path, PathBuf};
 
 use ceremony::approval::Approved;
 use ceremony::holder::HolderSecrets;
-use ceremony::init::{AUDIT_DIR, KeysAtHand, Report};
+use ceremony::init::Report;
+use ceremony::logbook::AUDIT_DIR;
 use ceremony::plan::{self, Plan, TemplateInput};
 use ceremony::recover::{self, Pins, Recover, RecoverFailure, Recovered};
-use ceremony::screens::wall_clock;
+use ceremony::room::KeysAtHand;
+use ceremony::room::screens::wall_clock;
 use ceremony::sharefile;
 use ceremony::transcript::StepRecord;
 use hsm::HsmClient;

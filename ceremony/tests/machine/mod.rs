@@ -8,11 +8,11 @@ use std::path::PathBuf;
 use ceremony::admin::AdminHsm;
 use ceremony::approval::Approved;
 use ceremony::holder::HolderSecrets;
-use ceremony::init::{
-    self, Desk, DeskError, FirstOfficer, Init, InitFailure, KeysAtHand, Purpose, Report, Seat,
-};
+use ceremony::init;
+use ceremony::init::{FirstOfficer, Init, InitFailure, Purpose, Report};
 use ceremony::plan::{self, Plan, TemplateInput, TemplateSet, TokenChoice};
-use ceremony::screens::wall_clock;
+use ceremony::room::screens::wall_clock;
+use ceremony::room::{Desk, DeskError, KeysAtHand, Seat};
 use ceremony::transcript::StepRecord;
 use hsm::harness::SoftHsm;
 use hsm::{HsmClient, LastTry};

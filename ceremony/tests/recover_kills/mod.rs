@@ -11,13 +11,12 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Instant;
 
-use ceremony::Passphrase;
 use ceremony::approval::Approved;
 use ceremony::holder::HolderSecrets;
-use ceremony::init::KeysAtHand;
-use ceremony::plan;
 use ceremony::recover::{self, Pins, Recover};
-use ceremony::screens::wall_clock;
+use ceremony::room::KeysAtHand;
+use ceremony::room::screens::wall_clock;
+use ceremony::{Passphrase, plan};
 use hsm::HsmClient;
 use hsm::harness::SoftHsm;
 use kills::{Kills, kill_after};

@@ -18,7 +18,6 @@ use super::{Changing, hsm, open};
 use crate::authority::customers::roots;
 use crate::authority::desk::{Desk, Papers, now};
 use crate::authority::retire::Retired;
-use crate::authority::start;
 use crate::authority::token::{k_hsm_problem, with_remedy};
 use crate::operator::{HsmDone, HsmFinished, HsmPapers};
 
@@ -107,7 +106,7 @@ impl Desk {
     fn papers_of(&self, papers: &Papers, transcript: SignedHsmTranscript) -> HsmPapers {
         let chain = papers.state.chain();
         HsmPapers {
-            verifier_key: start::verifier_key(chain, &self.equipment.node).to_file(),
+            verifier_key: ceremony::logbook::verifier_of_all(chain, &self.equipment.node).to_file(),
             chain: chain.manifests().to_vec(),
             transcript,
         }

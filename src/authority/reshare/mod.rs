@@ -24,6 +24,7 @@ use std::time::Instant;
 use audit::Event;
 use ceremony::approval::Approved;
 use ceremony::confirmation::SetConfirmation;
+use ceremony::logbook::participant;
 use ceremony::plan::Plan;
 use ceremony::reshare::{Confirmation, Minutes, Missing, Reshare, ReshareStep, Taken, Waiver};
 use ceremony::session::{Envelope, SessionId};
@@ -38,7 +39,6 @@ use self::words::refusal;
 pub(super) use self::words::reshared_before;
 use super::backlog::Backlog;
 use super::desk::{Desk, Papers, now};
-use super::sessions::participant;
 use super::token::with_remedy;
 use crate::operator::{
     AcceptedShare, Answer, Op, ResharePapers, ReshareProgress, ReshareReply, SessionReport,

@@ -1,15 +1,15 @@
 //! What a reshare says: to the operator when something is refused, to the log when something is done.
 
-use audit::{Event, Participant, Roots, Set};
+use audit::{Event, Participant, Roots};
 use base::Hex;
+use ceremony::logbook::{audit_set, participant};
 use ceremony::reshare::{Consenting, ReshareError, SignedReshareTranscript, Successor};
-use quorum::{Holder, ManifestChain, SetDescription};
+use quorum::{Holder, ManifestChain};
 use state::Change;
 use wire::{Problem, ProblemType};
 
 use super::Resharing;
 use crate::authority::customers::roots;
-use crate::authority::sessions::participant;
 use crate::authority::token::with_remedy;
 
 pub(super) fn refusal(error: &ReshareError) -> Problem {
@@ -34,7 +34,7 @@ pub(super) fn opened_event(resharing: &Resharing, operator: u32) -> Event {
         session: resharing.id(),
         plan: Hex(proposal.plan.0),
         manifest: Hex(*proposal.manifest.hash().as_bytes()),
-        set: describe(&proposal.manifest.unlock),
+        set: audit_set(&proposal.manifest.unlock),
         operator,
     }
 }
@@ -52,7 +52,7 @@ pub(super) fn reshared(
     Event::Reshared {
         session: session.to_owned(),
         manifest: Hex(*manifest.hash().as_bytes()),
-        set: describe(&manifest.unlock),
+        set: audit_set(&manifest.unlock),
         consented: participants(&successor.consented),
         waived: participants(&successor.waived),
         transcript: Some(transcript.hash()),
@@ -88,7 +88,7 @@ pub(in crate::authority) fn reshared_before(
     Some(Event::Reshared {
         session: told.session.to_string(),
         manifest: Hex(*manifest.hash().as_bytes()),
-        set: describe(&manifest.unlock),
+        set: audit_set(&manifest.unlock),
         consented: told.consented.iter().map(consented).collect(),
         waived: absent
             .filter(|holder| !confirmed(holder))
@@ -98,13 +98,4 @@ pub(in crate::authority) fn reshared_before(
         generation,
         roots,
     })
-}
-
-fn describe(set: &SetDescription) -> Set {
-    Set {
-        set: Hex(*set.set_id().as_bytes()),
-        epoch: set.epoch().number(),
-        m: set.threshold().m(),
-        n: set.threshold().n(),
-    }
 }

@@ -4,13 +4,12 @@ use std::path::{Path, PathBuf};
 
 use audit::{Event, Log, Options};
 use ceremony::admin::AdminHsm;
-use ceremony::init::AUDIT_DIR;
-use ceremony::screens;
+use ceremony::logbook::{AUDIT_DIR, verifier_of_all};
+use ceremony::room::console;
 use hsm::{Config, HsmError, PinState, TokenId};
-use quorum::ManifestChain;
+use quorum::{ManifestChain, NodeKey};
 use state::StateDir;
 
-use crate::authority::{node_of, verifier_key};
 use crate::ceremony_cli::failure::hsm_error;
 use crate::ceremony_cli::run::{spawn_hsm, spawn_officer};
 use crate::term::{CliError, CliResult, Exit};
@@ -67,7 +66,7 @@ pub(super) fn open_log(machine: &Machine, chain: &ManifestChain) -> CliResult<Op
         anchor_dir: machine.anchor_dir.clone(),
         ..Options::default()
     };
-    let key = verifier_key(chain, node_of(chain));
+    let key = verifier_of_all(chain, node_of(chain));
     let mut pin_in_doubt = false;
     let directory = machine.state_dir.join(AUDIT_DIR);
     let opened = Log::open_with(&directory, &key, options, |entry, weight| {
@@ -152,7 +151,7 @@ pub(super) fn sign_log(
     hsms: &mut [AdminHsm],
 ) {
     if opened.pin_in_doubt {
-        screens::print_complaint(
+        console::print_complaint(
             "note: ",
             "the log is signed at the next start of the authority: since reset-pin the user PIN in pin_file may not be that of \
              the HSM, and no try is spent on it here",
@@ -178,4 +177,13 @@ pub(super) fn sign_log(
     if let Err(error) = signed {
         eprintln!("note: the log is signed at the next start of the authority ({error})");
     }
+}
+
+/// The node that a process is unless the HSM says otherwise: the one whose key is the manifest's first.
+fn node_of(chain: &ManifestChain) -> &NodeKey {
+    chain
+        .current()
+        .node_keys
+        .first()
+        .expect("a manifest has at least one node key")
 }

@@ -6,13 +6,13 @@ mod people;
 use std::path::{Path, PathBuf};
 
 use ceremony::admin::{
-    AdminDesk, AdminError, AdminReport, AdminUse, Finish, Order, PlannedSet, Standing, finish,
-    perform, random_user_pin, standing,
+    AdminError, AdminReport, AdminUse, Finish, Order, PlannedSet, Standing, finish, perform,
+    random_user_pin, standing,
 };
 use ceremony::approval::Approved;
 use ceremony::files::{self, Privacy};
 use ceremony::plan::Plan;
-use ceremony::screens;
+use ceremony::room::{Desk, console, screens};
 use hsm::{LastTry, Pin, PinSource, PinState};
 use quorum::Name;
 use serde_json::{Value, json};
@@ -20,7 +20,7 @@ use zeroize::Zeroizing;
 
 use self::machine::{Machine, open_hsms, open_log, open_state, sign_log};
 use self::people::{People, desk};
-use super::copy_args::ForCopy;
+use super::copy_args::{ForCopies, ForCopy, Medium};
 use super::failure::hsm_error;
 use super::plan::read_plan;
 use super::run::read_approvals;
@@ -62,9 +62,30 @@ struct Next {
         requires = "holder_keys"
     )]
     pin_files: Vec<ForCopy<PathBuf>>,
+    /// Make one copy of one new share on paper instead of as a file, such as ann:2=paper; repeat for each.
+    #[arg(long, value_name = "HOLDER:COPY=MEDIUM")]
+    onto: Vec<ForCopy<Medium>>,
+    /// Where the scan of such a page will be, such as ann:2=scan.txt; it is waited for, 10 minutes at most. Holders who are
+    /// called to the terminal may type the words instead.
+    #[arg(
+        long = "paper-readback",
+        value_name = "HOLDER:COPY=FILE",
+        requires = "onto"
+    )]
+    paper_readbacks: Vec<ForCopy<PathBuf>>,
     /// An HSM of this D-TA that cannot be reached and keeps the set it has, by its serial number; finish it later.
     #[arg(long = "leave-behind", value_name = "SERIAL")]
     left_behind: Vec<String>,
+}
+
+impl Next {
+    fn for_copies(&self) -> ForCopies<'_> {
+        ForCopies {
+            pin_files: &self.pin_files,
+            onto: &self.onto,
+            scans: &self.paper_readbacks,
+        }
+    }
 }
 
 /// Say which admin set holds the SO PIN.
@@ -207,7 +228,7 @@ fn run_status(args: &StatusArgs) -> CliResult {
 
 fn run_reset(args: &ResetPinArgs) -> CliResult {
     let planned = Planned::read(&args.next, args.people.json)?;
-    let mut desk = desk(&args.people, &args.next.pin_files)?;
+    let mut desk = desk(&args.people, args.next.for_copies())?;
     let made = match &args.user_pin_out {
         Some(path) => Some((path, new_pin(path)?)),
         None => None,
@@ -232,7 +253,7 @@ fn run_reset(args: &ResetPinArgs) -> CliResult {
                     // No HSM ever saw it.
                     let _ = std::fs::remove_file(path);
                 }
-                (_, true) => screens::print_complaint(
+                (_, true) => console::print_complaint(
                     "note: ",
                     "the user PIN is the one before or the new one: keep both; after finish, reset-pin sets it anew",
                 ),
@@ -255,7 +276,7 @@ fn run_reset(args: &ResetPinArgs) -> CliResult {
 
 fn run_renew(args: &RenewArgs) -> CliResult {
     let planned = Planned::read(&args.next, args.people.json)?;
-    let mut desk = desk(&args.people, &args.next.pin_files)?;
+    let mut desk = desk(&args.people, args.next.for_copies())?;
     let order = (&args.machine, &args.next, &args.people);
     let report = use_pin(order, AdminUse::Renew, planned.as_ref(), desk.as_mut())
         .map_err(|stopped| stopped.error)?;
@@ -267,7 +288,7 @@ fn run_finish(args: &FinishArgs) -> CliResult {
         Some(file) => Some(PinSource::File(file.clone()).read().map_err(hsm_error)?),
         None => None,
     };
-    let mut desk = match desk(&args.people, &[]) {
+    let mut desk = match desk(&args.people, ForCopies::default()) {
         Ok(desk) => desk,
         // Nobody can be asked, and perhaps nobody need be.
         Err(_) if matches!(is_settled(&args.machine), Ok(true)) => return say_finished(args, &[]),
@@ -351,7 +372,7 @@ fn use_pin(
     (machine, next, people): (&Machine, &Next, &People),
     action: AdminUse,
     planned: Option<&Planned>,
-    desk: &mut dyn AdminDesk,
+    desk: &mut dyn Desk,
 ) -> Result<AdminReport, Stopped> {
     let mut state = open_state(machine)?;
     let mut hsms = open_hsms(machine, state.chain())?;

@@ -2,12 +2,9 @@
 
 use std::path::PathBuf;
 
-use ceremony::admin::{AdminDesk, AdminTerminal, AtHand, AtHandScreen};
-use ceremony::pin::SharePin;
-use ceremony::screens;
-use quorum::{Name, SetKind};
+use ceremony::room::{AdminTerminal, Desk, KeysAtHand, screens};
 
-use crate::ceremony_cli::copy_args::ForCopy;
+use crate::ceremony_cli::copy_args::{self, Dealt, ForCopies};
 use crate::ceremony_cli::run::open_keys;
 use crate::ceremony_cli::share_args::share_pins;
 use crate::term::CliResult;
@@ -36,42 +33,30 @@ pub(super) struct People {
 }
 
 /// Opened before anything is made, so a wrong passphrase costs nothing.
-pub(super) fn desk(
-    people: &People,
-    pin_files: &[ForCopy<PathBuf>],
-) -> CliResult<Box<dyn AdminDesk>> {
-    if people.holder_keys.is_empty() {
-        return Ok(Box::new(AdminTerminal::begin()?));
+pub(super) fn desk(people: &People, copies: ForCopies<'_>) -> CliResult<Box<dyn Desk>> {
+    let asks = people.holder_keys.is_empty();
+    let papers = copy_args::papers(copies.onto, copies.scans, Dealt::Admin, asks)?;
+    if asks {
+        return Ok(Box::new(AdminTerminal::begin(papers)?));
     }
     let keys = open_keys(&people.holder_keys, &people.passphrase_files)?;
-    let screen = match people.json {
-        true => AtHandScreen {
-            report: |_, _| {},
-            judged: |judgement, holder| {
+    let desk = match people.json {
+        true => {
+            KeysAtHand::new(keys, screens::wall_clock, |_, _| {}).telling(|judgement, holder| {
                 if !judgement.is_accepted() {
                     screens::print_judgement_of(judgement, holder);
                 }
-            },
-        },
-        false => AtHandScreen {
-            report: screens::print_step,
-            judged: screens::print_judgement_of,
-        },
+            })
+        }
+        false => KeysAtHand::new(keys, screens::wall_clock, screens::print_step)
+            .telling(screens::print_judgement_of),
     };
-    let pins = pin_files.iter().map(new_share_pin);
-    let pins = pins.collect::<CliResult<_>>()?;
-    let mut desk = AtHand::new(keys, screens::wall_clock, screen).with_pins(pins);
+    let pins = copy_args::pins(copies.pin_files, Dealt::Admin)?;
+    let mut desk = desk.with_pins(pins).with_papers(papers);
     let pins = share_pins(&people.shares, &people.share_pins)?;
     for share in &people.shares {
         let pin = pins.iter().find(|(of, _)| of == share);
         desk.add_share(share, pin.map(|(_, pin)| pin.as_path()))?;
     }
     Ok(Box::new(desk))
-}
-
-/// The PIN that is to lie over a copy of a new share.
-fn new_share_pin(given: &ForCopy<PathBuf>) -> CliResult<(Name, u8, SharePin)> {
-    let (holder, copy, file) = given.of_set(SetKind::Admin)?;
-    let pin = SharePin::chosen_from_file(file, holder.as_str())?;
-    Ok((holder.to_name(), copy, pin))
 }

@@ -2,13 +2,11 @@
 
 use std::path::Path;
 
-use ceremony::console::{self, Needed, Quiet};
 use ceremony::drill::{self, DomainDrill, LONGEST_REPORT, SignedReport};
 use ceremony::files::{self, Privacy};
 use ceremony::holder::HolderSecrets;
-use ceremony::init::Judgement;
-use ceremony::next_holder::NextHolder;
-use ceremony::screens;
+use ceremony::room::terminal::Terminal;
+use ceremony::room::{Judgement, Needed, console, screens};
 use state::backup::Backup;
 
 use super::{DrillArgs, counted, give_text, say};
@@ -74,7 +72,7 @@ fn hold(args: &DrillArgs, backup: &Backup) -> CliResult<SignedReport> {
     // Whoever passes passphrase files has said that nobody is at the keyboard.
     let somebody_is_here = args.passphrase_files.is_empty() && console::can_ask();
     if somebody_is_here && !drill.is_complete() {
-        call_holders(&mut drill)?;
+        drill.call_holders(&mut Terminal::begin()?)?;
     }
     Ok(drill.finish(screens::wall_clock())?)
 }
@@ -84,25 +82,11 @@ fn say_judgement(args: &DrillArgs, judgement: &Judgement, (path, key): (&Path, &
     let path = path.display();
     if !judgement.is_accepted() {
         let refused = format!("{path}, opened by {}: {judgement}", key.name());
-        screens::complain(&refused, judgement.remedy());
+        console::complain(&refused, judgement.remedy());
     } else if !args.json {
         screens::print_judgement(judgement);
         println!("  {path}");
     }
-}
-
-/// One holder after another comes to the keyboard, until there are enough or nobody comes any more.
-fn call_holders(drill: &mut DomainDrill<'_>) -> CliResult {
-    let _quiet = Quiet::begin();
-    let mut next = NextHolder::default();
-    while !drill.is_complete() {
-        let asked = drill.asked();
-        let Some(brought) = next.bring(&format!("The {} set", asked.kind), asked)? else {
-            break;
-        };
-        screens::print_judgement(&drill.offer(&brought.key, &brought.share));
-    }
-    Ok(())
 }
 
 /// Tells the authority of a drill that was held offline.

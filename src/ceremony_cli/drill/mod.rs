@@ -8,15 +8,15 @@ mod domain;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-use ceremony::console::{self, Needed};
+use ceremony::drill;
 use ceremony::files::{self, Privacy};
 use ceremony::holder::{HolderSecrets, seen_path};
+use ceremony::room::{Needed, console, screens};
 use ceremony::session::{
     Answerable, Envelope, LONGEST_ARMOUR, Question, Seen, SessionPurpose, SessionRequest,
     SignedSession, examine,
 };
 use ceremony::sharefile::OpenedShare;
-use ceremony::{drill, screens};
 use serde_json::json;
 
 use super::asking;
@@ -226,7 +226,7 @@ fn leave(args: &DrillArgs, last: Option<&DrillProgress>) {
             Err(_) => return,
         },
     };
-    screens::print_complaint("note: ", &text);
+    console::print_complaint("note: ", &text);
 }
 
 fn join(socket: &SocketArgs) -> CliResult<DrillReply> {
@@ -293,7 +293,7 @@ fn show(answerable: &Answerable<'_>) -> CliResult {
     let recognised = answerable.recognised();
     let mut lines = unlock::describe(recognised, Some(answerable.slot()));
     for note in unlock::notes(recognised) {
-        lines.extend(screens::wrapped("note: ", &note));
+        lines.extend(console::wrapped("note: ", &note));
     }
     let mut out = std::io::stderr();
     lines

@@ -3,14 +3,14 @@
 
 use std::path::Path;
 
-use ceremony::console;
 use ceremony::files::{self, Privacy};
 use ceremony::holder::{HolderSecrets, seen_path};
 use ceremony::hsms::{Candidate, HsmAnswer, ReviewedChange, examine};
 use ceremony::plan::{HsmPlan, PlannedChange};
 use ceremony::reshare::ReshareRequest;
+use ceremony::room::{console, screens};
 use ceremony::session::{Asked, Recognised, Seen, recognise};
-use ceremony::{screens, words};
+use ceremony::words;
 use quorum::Version1;
 use serde_json::{Value, json};
 
@@ -94,7 +94,7 @@ fn show(
     let read_out = words::lines_of_hash(plan.hash.as_bytes());
     lines.extend(read_out.iter().map(|line| format!("          {line}")));
     for note in unlock::notes(recognised).into_iter().chain(plan.notices()) {
-        lines.extend(screens::wrapped("note: ", &note));
+        lines.extend(console::wrapped("note: ", &note));
     }
     lines.push("You sign the new manifest; no share is shown.".to_owned());
     tell_lines(&lines)

@@ -2,8 +2,7 @@
 
 use std::path::PathBuf;
 
-use ceremony::console::{self, Needed};
-use ceremony::screens;
+use ceremony::room::{Needed, console, screens};
 
 use super::papers::say_destroyed;
 use crate::operator::{HsmGoneReply, Op};
@@ -84,7 +83,7 @@ fn ask(serial: &str) -> CliResult<Option<String>> {
     if !console::can_ask() {
         return Ok(None);
     }
-    screens::print_complaint(
+    console::print_complaint(
         "",
         &format!(
             "Nobody will wait for HSM {serial} any longer, and nothing is destroyed by that: whoever finds it opens a copy of the \

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use ceremony::hsms::{HsmAnswer, ReviewedChange};
 use ceremony::plan::{HsmPlan, PlannedChange};
 use ceremony::reshare::ReshareRequest;
-use ceremony::{console, screens};
+use ceremony::room::{console, screens};
 use quorum::Holder;
 use serde_json::json;
 use wire::ProblemType;

@@ -3,9 +3,10 @@
 use std::path::{Path, PathBuf};
 
 use ceremony::hsms::SignedHsmTranscript;
+use ceremony::plan;
 use ceremony::reshare::ReshareRequest;
+use ceremony::room::screens;
 use ceremony::verify::{self, HsmPapers};
-use ceremony::{plan, screens};
 use quorum::ManifestChain;
 use serde_json::json;
 

@@ -9,7 +9,7 @@ use ceremony::holder::{HolderSecrets, seen_path};
 use ceremony::hsms::{HsmAnswer, HsmTableStep, check_plan};
 use ceremony::plan::{HsmPlan, PlannedChange};
 use ceremony::reshare::ReshareRequest;
-use ceremony::screens;
+use ceremony::room::screens;
 use ceremony::session::Seen;
 use ceremony::transcript::StepRecord;
 use quorum::{ManifestChain, Version1};

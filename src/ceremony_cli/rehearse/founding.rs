@@ -3,12 +3,12 @@
 use std::path::Path;
 
 use ceremony::holder::HolderSecrets;
-use ceremony::init::{CopyName, FirstOfficer};
-use ceremony::interrupt::Interrupt;
+use ceremony::init::FirstOfficer;
 use ceremony::plan::Plan;
-use ceremony::practice::Practice;
 use ceremony::rehearse::{self, Rehearsal, Screen};
-use ceremony::screens;
+use ceremony::room::interrupt::Interrupt;
+use ceremony::room::practice::Practice;
+use ceremony::room::{CopyName, screens};
 use hsm::LastTry;
 
 use super::token::Token;

@@ -8,10 +8,11 @@ mod token;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use ceremony::interrupt::Interrupt;
 use ceremony::plan::Plan;
-use ceremony::practice::Practice;
-use ceremony::{console, recover, reshare, screens};
+use ceremony::room::interrupt::Interrupt;
+use ceremony::room::practice::Practice;
+use ceremony::room::{console, screens};
+use ceremony::{recover, reshare};
 use quorum::Manifest;
 use serde_json::json;
 
@@ -24,6 +25,7 @@ use super::reshare::read_plan_text;
 use super::run::open_keys;
 use super::throw_away::{self, ThrowAway};
 use super::verify::read_manifest_in_force;
+use crate::ceremony_cli::copy_args::Dealt;
 use crate::term::{CliError, CliResult, Exit, print_json};
 
 /// Rehearse a plan: every step of the ceremony on a throw-away SoftHSM2 token, then a drill. Nothing is kept.
@@ -91,7 +93,7 @@ enum Succeeding {
 pub(super) fn run_rehearse(args: RehearseArgs) -> CliResult {
     let plan = read_plan(&args.plan, args.json)?;
     let in_force = args.in_force(&plan)?;
-    let papers = copy_args::on_paper(&args.onto, &plan)?;
+    let papers = copy_args::on_paper(&args.onto, Dealt::Planned(&plan))?;
     let keys = open_keys(&args.holder_keys, &args.passphrase_files)?;
     say_removed(&throw_away::remove_forgotten());
     let failed = |error| CliError::new(Exit::Failed, error);
@@ -201,6 +203,6 @@ fn say_removed(forgotten: &[(PathBuf, io::Result<()>)]) {
                 "{path} is left of a rehearsal that was killed ({error}); it opens nothing, remove it by hand"
             ),
         };
-        screens::print_complaint("note: ", &text);
+        console::print_complaint("note: ", &text);
     }
 }

@@ -8,10 +8,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
-use ceremony::console::REHEARSAL_VARIABLE;
 use ceremony::files::{self, Privacy};
-use ceremony::interrupt::Interrupt;
-use ceremony::screens;
+use ceremony::room::console::REHEARSAL_VARIABLE;
+use ceremony::room::interrupt::Interrupt;
+use ceremony::room::screens;
 use hsm::HsmChild;
 use rustix::process::{Pid, Signal, kill_process};
 

@@ -3,12 +3,12 @@
 
 use std::path::{Path, PathBuf};
 
-use ceremony::console::{self, Quiet};
 use ceremony::files::{self, Privacy};
 use ceremony::holder::{HolderSecrets, seen_path};
 use ceremony::plan::Plan;
 use ceremony::reshare::{Candidate, Consent, ReshareAnswer, ReshareRequest, Reviewed, examine};
-use ceremony::screens;
+use ceremony::room::console::Quiet;
+use ceremony::room::{console, screens};
 use ceremony::session::{
     self, Answerable, Asked, Question, Recognised, Seen, SessionPurpose, recognise,
 };
@@ -182,9 +182,9 @@ impl<'a> Reply<'a> {
         );
         let mut lines = unlock::describe(recognised, old.holder_by_key(&self.key()));
         let text = format!("{}, epoch {}", new.set_id(), new.epoch());
-        lines.extend(screens::wrapped("new set   ", &text));
+        lines.extend(console::wrapped("new set   ", &text));
         for (change, (_, set)) in reviewed.changes().iter().zip(reviewed.dealt()) {
-            lines.extend(screens::wrapped("", &change.to_string()));
+            lines.extend(console::wrapped("", &change.to_string()));
             lines.extend(self.roster(set));
         }
         lines.push(format!("plan      {}", self.plan.hash));
@@ -194,12 +194,12 @@ impl<'a> Reply<'a> {
             .into_iter()
             .chain(self.plan.notices())
         {
-            lines.extend(screens::wrapped("note: ", &note));
+            lines.extend(console::wrapped("note: ", &note));
         }
         if part.consents {
             lines.push("You show the old share and sign the new manifest.".to_owned());
         } else if old.holder_by_key(&self.key()).is_some() {
-            lines.extend(screens::wrapped(
+            lines.extend(console::wrapped(
                 "note: ",
                 "You hold a share of the set in force, too; without --share you do not consent.",
             ));
@@ -213,7 +213,7 @@ impl<'a> Reply<'a> {
         }
         for absent in &part.waives {
             let text = format!("You sign that {} need not confirm.", absent.name);
-            lines.extend(screens::wrapped("", &text));
+            lines.extend(console::wrapped("", &text));
         }
         tell_lines(&lines)
     }

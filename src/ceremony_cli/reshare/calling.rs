@@ -2,13 +2,11 @@
 
 use std::path::PathBuf;
 
-use ceremony::console::{self, Needed, Quiet};
 use ceremony::holder::HolderSecrets;
-use ceremony::init::{DeskError, Judgement};
 use ceremony::plan::Plan;
-use ceremony::prompts::{self, AskError};
 use ceremony::reshare::SetChange;
-use ceremony::screens::{self, complain};
+use ceremony::room::console::{Quiet, complain};
+use ceremony::room::{AskError, DeskError, Judgement, Needed, console, prompts, screens};
 use ceremony::sharefile::OpenedShare;
 use quorum::{Collector, Holder, HolderKey, ManifestChain, SetDescription};
 

@@ -5,7 +5,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use ceremony::reshare::ReshareRequest;
-use ceremony::screens::{self, print_complaint};
+use ceremony::room::console::print_complaint;
+use ceremony::room::screens;
 use ceremony::session::AnswerError;
 use wire::{Problem, ProblemType};
 

@@ -4,11 +4,12 @@
 use std::path::{Path, PathBuf};
 
 use ceremony::files::{self, FileError, Privacy};
+use ceremony::paper;
 use ceremony::plan::{self, Plan};
 use ceremony::reshare::{ReshareAnswer, ReshareRequest, SignedReshareTranscript};
+use ceremony::room::screens;
 use ceremony::sharefile::ShareFileName;
 use ceremony::verify::{self, ResharePapers};
-use ceremony::{paper, screens};
 use quorum::{Holder, Manifest, ManifestChain, SetDescription, SetKind};
 use serde_json::json;
 

@@ -11,9 +11,10 @@ mod table;
 
 use std::path::{Path, PathBuf};
 
+use ceremony::files;
 use ceremony::plan::LONGEST_PLAN;
 use ceremony::reshare::{ReshareAnswer, ReshareRequest};
-use ceremony::{files, screens};
+use ceremony::room::screens;
 use serde_json::json;
 use wire::ProblemType;
 

@@ -3,17 +3,15 @@
 use std::path::{Path, PathBuf};
 
 use ceremony::confirmation::SetConfirmation;
-use ceremony::files::{self, FileError};
+use ceremony::hand_over::{Medium, NewCopy};
 use ceremony::holder::HolderSecrets;
-use ceremony::init::CopyName;
-use ceremony::paper::{Page, PageFiles, PaperError, Protection};
-use ceremony::pin::SharePin;
 use ceremony::plan::Plan;
 use ceremony::reshare::{Confirmation, ReshareAnswer, Reviewed};
-use ceremony::sharefile::{self, OpenedShare, ShareCopy, ShareFileError, ShareFileName};
+use ceremony::room::CopyName;
+use ceremony::sharefile::{self, OpenedShare};
 use quorum::SetKind;
 
-use crate::ceremony_cli::copy_args::NewCopies;
+use crate::ceremony_cli::copy_args::{NewCopies, make_own};
 use crate::term::CliResult;
 
 /// A new holder, and where the new share goes.
@@ -73,75 +71,23 @@ pub(super) fn take_share(
             set: kind,
             number,
         };
-        let pin = holder.copies.pin(&copy);
-        let read_back = if holder.copies.is_on_paper(&copy) {
-            onto_paper(holder, &copy, (&opened, pin), files)?
-        } else {
-            onto_file(holder, number, (&opened, pin), files)?
+        let papers = &holder.copies.papers;
+        let medium = match papers.medium(&copy) {
+            Medium::File => Medium::FileOrExisting,
+            paper => paper,
         };
+        let new = NewCopy {
+            share: opened.share(),
+            number,
+            medium,
+            pin: holder.copies.pin(&copy),
+            recipient: &key.public().recipient,
+            key,
+            directory: holder.out,
+        };
+        let read_back = make_own(&new, files, |printed| Ok(papers.read_back(&copy, printed)?))?;
         // What is confirmed is what was read back.
         Word::sign(kind, reviewed, key, &read_back)?;
     }
     Ok(word)
-}
-
-/// A copy that is there already and is this very share is as good as written.
-fn onto_file(
-    holder: NewHolder<'_>,
-    copy: u8,
-    (opened, pin): (&OpenedShare, Option<&SharePin>),
-    files: &mut Vec<PathBuf>,
-) -> CliResult<OpenedShare> {
-    let NewHolder { key, out, .. } = holder;
-    let name = ShareFileName {
-        set_id: opened.share().set_id,
-        epoch: opened.share().epoch,
-        index: opened.share().index(),
-        copy,
-    };
-    let path = out.join(name.to_string());
-    let form = ShareCopy::new(copy, pin);
-    match sharefile::write(out, form, opened.share(), &key.public().recipient) {
-        Ok(_) | Err(ShareFileError::File(FileError::Exists(_))) => {}
-        Err(error) => return Err(error.into()),
-    }
-    files.push(path.clone());
-    files::forget_cached(&path);
-    let read_back = sharefile::unseal(&path, key).and_then(|unsealed| unsealed.with_pin(pin))?;
-    if read_back.encoded() != opened.encoded() {
-        return Err(FileError::Exists(path).into());
-    }
-    Ok(read_back)
-}
-
-/// The page is written, and comes back from its print: what the keyboard or the scanner gives must be the very page, and open.
-/// One that does not come back is taken away again.
-fn onto_paper(
-    holder: NewHolder<'_>,
-    copy: &CopyName,
-    (opened, pin): (&OpenedShare, Option<&SharePin>),
-    files: &mut Vec<PathBuf>,
-) -> CliResult<OpenedShare> {
-    let NewHolder { key, out, .. } = holder;
-    let recipient = &key.public().recipient;
-    let protection = match pin {
-        Some(pin) => Protection::KeyAndPin(recipient, pin),
-        None => Protection::Key(recipient),
-    };
-    let page = Page::seal(opened.share(), copy.number, protection)?;
-    let written = PageFiles::write(out, &opened.share().header(), &page)?;
-    let back = holder.copies.read_back(copy, &page, &written);
-    let back = back.and_then(|back| {
-        if back != page {
-            return Err(PaperError::OtherPage.into());
-        }
-        let unsealed = back.unseal(key)?;
-        Ok(unsealed.with_pin(pin).map_err(PaperError::from)?)
-    });
-    if back.is_err() {
-        written.remove();
-    }
-    let back = back?;
-    files.extend(written.paths().map(PathBuf::from));
-    Ok(back)
 }

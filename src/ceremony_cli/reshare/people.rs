@@ -3,8 +3,8 @@
 use std::fmt::Display;
 
 use ceremony::holder::HolderSecrets;
-use ceremony::init::Judgement;
 use ceremony::plan::{Plan, PlannedHolder};
+use ceremony::room::Judgement;
 use quorum::{Collector, HolderKey, ManifestChain, SetKind};
 
 use super::PeopleArgs;

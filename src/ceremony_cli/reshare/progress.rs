@@ -1,7 +1,7 @@
 //! Who has spoken in an open reshare, and who is missing.
 
 use ceremony::reshare::{ReshareRequest, SetChange, dealt};
-use ceremony::screens;
+use ceremony::room::{console, screens};
 use quorum::{Holder, SetDescription, SetKind};
 
 use super::{ReshareArgs, join, request_of};
@@ -34,7 +34,7 @@ fn board(request: &ReshareRequest, progress: &ReshareProgress) -> Vec<String> {
     let (old, new) = (&request.chain.current().unlock, &proposal.manifest.unlock);
     let mut lines = header(request, progress.session.left);
     for change in SetChange::between(request.chain.current(), &proposal.manifest) {
-        lines.extend(screens::wrapped("", &change.to_string()));
+        lines.extend(console::wrapped("", &change.to_string()));
     }
     lines.push(format!("of the {} holders in force:", old.threshold()));
     let old_word = |holder: &Holder| match spoke(&progress.consented, holder) {

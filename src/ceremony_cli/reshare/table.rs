@@ -6,13 +6,13 @@
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
-use ceremony::console::{self, Quiet};
 use ceremony::holder::{HolderSecrets, seen_path};
 use ceremony::plan::Plan;
 use ceremony::reshare::{
     Candidate, Consent, ReshareAnswer, ReshareRequest, Reviewed, TableStep, check_plan, examine,
 };
-use ceremony::screens;
+use ceremony::room::console::Quiet;
+use ceremony::room::{console, screens};
 use ceremony::session::{self, Question, Seen, SessionPurpose};
 use ceremony::sharefile::OpenedShare;
 use ceremony::transcript::StepRecord;
@@ -74,7 +74,7 @@ pub(super) fn run(args: &ReshareArgs) -> CliResult {
                     "The reshare stays open, and until its last step the old set is in force."
                 }
             };
-            screens::print_complaint("", text);
+            console::print_complaint("", text);
         })?
     } else {
         if args.shows() {

@@ -9,7 +9,7 @@ mod part;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use ceremony::console;
+use ceremony::room::console;
 use client::{Chunk, Client, ClientError, DayRange, Issued};
 use indicatif::{ProgressBar, ProgressStyle};
 use mpin::Encoding;

@@ -2,16 +2,21 @@
 
 use std::path::PathBuf;
 
-use quorum::{Holder, Name, Timestamp};
+use quorum::Timestamp;
 
-use super::desk::AdminDesk;
-use crate::console::{self, Needed, Quiet};
+use super::bring::{Asked, Brought, Judgement};
+use super::console::Quiet;
+use super::desk::{CopyName, Desk, Seat};
+use super::error::{AskError, DeskError};
+use super::needed::Needed;
+use super::next_holder::NextHolder;
+use super::on_paper::OnPaper;
+use super::screens::TRIES;
+use super::{console, prompts, screens};
+use crate::hand_over::{Medium, Printed};
 use crate::holder::{HolderName, HolderSecrets};
-use crate::init::{Asked, Brought, DeskError, Judgement};
-use crate::next_holder::NextHolder;
+use crate::paper::Page;
 use crate::pin::SharePin;
-use crate::prompts::{self, AskError};
-use crate::screens::{self, TRIES};
 use crate::transcript::StepRecord;
 
 /// A desk with people.
@@ -19,7 +24,8 @@ use crate::transcript::StepRecord;
 pub struct AdminTerminal {
     next: NextHolder,
     /// Who sits at the keyboard.
-    there: Option<Name>,
+    there: Option<HolderName>,
+    papers: OnPaper,
     _quiet: Quiet,
 }
 
@@ -28,17 +34,18 @@ impl AdminTerminal {
     ///
     /// # Errors
     /// When there is none, or nobody may be asked.
-    pub fn begin() -> Result<Self, DeskError> {
+    pub fn begin(papers: OnPaper) -> Result<Self, DeskError> {
         Needed::ADMIN_SHARE.check()?;
         Ok(Self {
             next: NextHolder::default(),
             there: None,
+            papers,
             _quiet: Quiet::begin(),
         })
     }
 
     /// This holder is called; whoever else is there leaves first.
-    fn seat(&mut self, name: &Name) {
+    fn seat(&mut self, name: &HolderName) {
         if self.there.as_ref().is_some_and(|there| there != name) {
             screens::leave_the_keyboard();
         }
@@ -46,7 +53,7 @@ impl AdminTerminal {
     }
 }
 
-impl AdminDesk for AdminTerminal {
+impl Desk for AdminTerminal {
     fn now(&self) -> Timestamp {
         screens::wall_clock()
     }
@@ -60,7 +67,7 @@ impl AdminDesk for AdminTerminal {
         let set = format!("Admin set {set_id}, number {number}");
         let brought = self.next.bring(&set, asked)?;
         let key = brought.as_ref().map(|brought| &brought.key);
-        self.there = key.map(|key| key.name().to_name());
+        self.there = key.map(|key| key.name().clone());
         Ok(brought)
     }
 
@@ -68,41 +75,55 @@ impl AdminDesk for AdminTerminal {
         screens::print_judgement(judgement);
     }
 
-    fn call(&mut self, holder: &Holder) -> Result<Option<HolderSecrets>, DeskError> {
-        self.seat(&holder.name);
-        let key = ask_for_key(holder)?;
+    fn call(&mut self, seat: Seat<'_>) -> Result<HolderSecrets, DeskError> {
+        self.call_if_here(seat)?
+            .ok_or_else(|| DeskError::Absent(seat.holder.name.clone()))
+    }
+
+    fn call_if_here(&mut self, seat: Seat<'_>) -> Result<Option<HolderSecrets>, DeskError> {
+        self.seat(&seat.holder.name);
+        let key = ask_for_key(seat)?;
         if key.is_none() {
             self.there = None;
         }
         Ok(key)
     }
 
-    fn pin(&mut self, holder: &Holder, copy: u8) -> Result<Option<SharePin>, DeskError> {
-        self.seat(&holder.name);
-        let name = holder.name.as_str();
+    fn pin(&mut self, seat: Seat<'_>, copy: u8) -> Result<Option<SharePin>, DeskError> {
+        self.seat(&seat.holder.name);
+        let name = seat.holder.name.as_str();
         if copy == 1 {
             console::say("");
-            let text = format!("New admin share {} is for {name}.", holder.index);
+            let text = format!("New admin share {} is for {name}.", seat.index);
             screens::print_wrapped("", &text);
         }
-        prompts::choose_pin(copy, name).map_err(|source| match source {
-            AskError::Desk(error) => error,
-            source => DeskError::Pin {
-                holder: name.to_owned(),
-                copy,
-                source: Box::new(source),
-            },
-        })
+        prompts::choose_pin(copy, name).map_err(|error| error.of_pin(&seat.holder.name, copy))
     }
+
+    fn papers_ordered(&self) -> &[CopyName] {
+        &self.papers.copies
+    }
+
+    fn medium(&mut self, seat: Seat<'_>, copy: u8) -> Result<Medium, DeskError> {
+        Ok(self.papers.medium(&seat.copy(copy)))
+    }
+
+    fn read_page(&mut self, seat: Seat<'_>, printed: Printed<'_>) -> Result<Page, DeskError> {
+        let copy = seat.copy(printed.page.copy());
+        let page = self.papers.read_back(&copy, printed);
+        page.map_err(|error| error.of_page(&copy.holder, copy.number))
+    }
+
+    fn thank(&mut self, _: Seat<'_>, _: &[PathBuf]) {}
 }
 
 /// The key of a new holder, if that one is here.
-fn ask_for_key(holder: &Holder) -> Result<Option<HolderSecrets>, DeskError> {
+fn ask_for_key(seat: Seat<'_>) -> Result<Option<HolderSecrets>, DeskError> {
     console::say("");
-    let name = &holder.name;
+    let name = &seat.holder.name;
     let text = format!(
         "Is {name} here, holder {} of the new admin set? Press Enter if not.",
-        holder.index
+        seat.index
     );
     screens::print_wrapped("", &text);
     let mut tries = 1;
@@ -111,16 +132,16 @@ fn ask_for_key(holder: &Holder) -> Result<Option<HolderSecrets>, DeskError> {
             return Ok(None);
         };
         match screens::open_key(&path, None) {
-            Ok(key) if key.public().sign_key == holder.sign_key => return Ok(Some(key)),
+            Ok(key) if key.public().sign_key == seat.holder.sign_key => return Ok(Some(key)),
             Ok(key) => {
                 let other = format!(
                     "this is a key of {}, but not the key that the set names for {name}",
                     key.name()
                 );
-                screens::complain(&other, Some("open the key file of that holder"));
+                console::complain(&other, Some("open the key file of that holder"));
             }
             Err(error) if tries < TRIES && error.is_about_the_file() => {
-                screens::complain(&error, error.remedy());
+                console::complain(&error, error.remedy());
             }
             Err(error) => return Err(error),
         }

@@ -2,15 +2,18 @@
 //!
 //! Nothing secret is ever printed.
 
-use std::io::{self, IsTerminal};
 use std::path::Path;
 
 use quorum::{SetKind, Timestamp};
 use zeroize::Zeroizing;
 
-use crate::console::{self, Needed, Quiet};
+use super::bring::Judgement;
+use super::console;
+use super::console::{Quiet, complain, wrapped};
+use super::desk::Seat;
+use super::error::DeskError;
+use super::needed::Needed;
 use crate::holder::{HolderName, HolderSecrets, HolderSecretsError};
-use crate::init::{DeskError, Judgement, Seat};
 use crate::paper::PageFiles;
 use crate::passphrase::{Passphrase, PassphraseError};
 use crate::transcript::StepRecord;
@@ -18,7 +21,6 @@ use crate::words;
 
 /// How often a person may try a passphrase before the tool gives up.
 pub(crate) const TRIES: usize = 3;
-const COLUMNS: usize = 80;
 
 /// The machine's clock, to the second.
 #[must_use]
@@ -130,14 +132,6 @@ fn ask_passphrase(prompt: &str) -> Result<Passphrase, DeskError> {
     })
 }
 
-/// What was wrong with an answer, and what would be right; broken to 80 columns where a person reads it.
-pub fn complain(error: &dyn std::fmt::Display, remedy: Option<&str>) {
-    print_complaint("error: ", &error.to_string());
-    if let Some(remedy) = remedy {
-        print_complaint("try: ", remedy);
-    }
-}
-
 /// Prints what became of an old share that was brought: to standard error when it was not taken.
 pub fn print_judgement(judgement: &Judgement) {
     if judgement.is_accepted() {
@@ -157,17 +151,6 @@ pub fn print_judgement_of(judgement: &Judgement, holder: &HolderName) {
             );
         }
         _ => print_judgement(judgement),
-    }
-}
-
-/// A line of an error on standard error: whole into a file or a pipe, broken to 80 columns on a terminal.
-pub fn print_complaint(label: &str, text: &str) {
-    if io::stderr().is_terminal() {
-        for line in wrapped(label, text) {
-            console::note(&format!("{line}\n"));
-        }
-    } else {
-        console::note(&format!("{label}{text}\n"));
     }
 }
 
@@ -251,37 +234,6 @@ pub fn print_hash(label: &str, hash: &[u8; 32]) {
     }
 }
 
-/// A question, broken to 80 columns; the answer is typed behind its last line.
-pub(crate) fn prompt(question: &str) -> String {
-    let text = question.trim_end();
-    format!(
-        "{}{}",
-        wrapped("", text).join("\n"),
-        &question[text.len()..]
-    )
-}
-
-/// The lines that [`print_wrapped`] prints.
-#[must_use]
-pub fn wrapped(head: &str, text: &str) -> Vec<String> {
-    let indent = " ".repeat(head.chars().count());
-    let mut lines = vec![head.to_owned()];
-    for word in text.split(' ') {
-        let last = lines.last_mut().expect("there is a first line");
-        let fits = last.chars().count() + word.chars().count() < COLUMNS;
-        if fits || last.trim().is_empty() {
-            last.push_str(word);
-            last.push(' ');
-        } else {
-            lines.push(format!("{indent}{word} "));
-        }
-    }
-    lines
-        .iter()
-        .map(|line| line.trim_end().to_owned())
-        .collect()
-}
-
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
@@ -308,7 +260,7 @@ mod tests {
 
     #[test]
     fn without_a_terminal_nobody_is_asked() {
-        if io::stdin().is_terminal() {
+        if console::can_ask() {
             return;
         }
         let error = open_key(Path::new("alice.holder"), None).unwrap_err();

@@ -7,14 +7,19 @@ use std::path::PathBuf;
 
 use quorum::Timestamp;
 
-use crate::console::{self, Needed, Quiet};
+use super::bring::{Asked, Brought, Judgement};
+use super::console::{Quiet, complain};
+use super::desk::{Desk, Seat};
+use super::error::{AskError, DeskError};
+use super::needed::Needed;
+use super::next_holder::NextHolder;
+use super::on_paper::read_back;
+use super::screens::TRIES;
+use super::{console, prompts, screens};
+use crate::hand_over::{Medium, Printed};
 use crate::holder::{HolderName, HolderSecrets};
-use crate::init::{Asked, Brought, Desk, DeskError, Judgement, Medium, Printed, Seat};
-use crate::next_holder::NextHolder;
-use crate::paper::{self, Page, PaperError};
+use crate::paper::Page;
 use crate::pin::SharePin;
-use crate::prompts::{self, AskError};
-use crate::screens::{self, TRIES, complain};
 use crate::transcript::StepRecord;
 
 /// What a holder does with the share.
@@ -93,15 +98,8 @@ impl Desk for Terminal {
     }
 
     fn pin(&mut self, seat: Seat<'_>, copy: u8) -> Result<Option<SharePin>, DeskError> {
-        let holder = seat.holder.name.as_str();
-        prompts::choose_pin(copy, holder).map_err(|source| match source {
-            AskError::Desk(error) => error,
-            source => DeskError::Pin {
-                holder: holder.to_owned(),
-                copy,
-                source: Box::new(source),
-            },
-        })
+        let holder = &seat.holder.name;
+        prompts::choose_pin(copy, holder.as_str()).map_err(|error| error.of_pin(holder, copy))
     }
 
     fn medium(&mut self, seat: Seat<'_>, copy: u8) -> Result<Medium, DeskError> {
@@ -130,14 +128,8 @@ impl Desk for Terminal {
 
     fn read_page(&mut self, seat: Seat<'_>, printed: Printed<'_>) -> Result<Page, DeskError> {
         screens::print_page(printed.files);
-        read_back(printed.page).map_err(|source| match source {
-            AskError::Desk(error) => error,
-            source => DeskError::Page {
-                holder: seat.holder.name.to_string(),
-                copy: printed.page.copy(),
-                source: Box::new(source),
-            },
-        })
+        read_back(printed.page)
+            .map_err(|error| error.of_page(&seat.holder.name, printed.page.copy()))
     }
 
     fn thank(&mut self, seat: Seat<'_>, files: &[PathBuf]) {
@@ -170,33 +162,4 @@ fn ask_path(prompt: &str, default: &str) -> Result<PathBuf, DeskError> {
     } else {
         &entered
     }))
-}
-
-/// This very page as it comes back from its print: from a scanner's file, or from the keyboard, in three tries.
-///
-/// # Errors
-/// [`AskError`]: nobody answers, or what is given at last is another page or none.
-pub fn read_back(page: &Page) -> Result<Page, AskError> {
-    let mut tries = 1;
-    loop {
-        let read = read_once().and_then(|back| match back == *page {
-            true => Ok(back),
-            false => Err(PaperError::OtherPage.into()),
-        });
-        match read {
-            Err(error @ AskError::Desk(_)) => return Err(error),
-            Err(error) if tries < TRIES => complain(&error, error.remedy()),
-            read => return read,
-        }
-        tries += 1;
-    }
-}
-
-fn read_once() -> Result<Page, AskError> {
-    let scan = console::ask("File of a scan, or Enter to type the words: ", Needed::PAGE)?;
-    if scan.is_empty() {
-        prompts::type_page()
-    } else {
-        Ok(paper::read(scan.as_ref())?)
-    }
 }

@@ -20,9 +20,10 @@ use rustix::termios::{
 use zeroize::Zeroizing;
 
 pub(crate) use self::signals::Held;
-use crate::init::DeskError;
-use crate::screens;
+use super::error::DeskError;
+use super::needed::Needed;
 
+const COLUMNS: usize = 80;
 /// A typed line is never longer, in bytes: what a terminal of Linux gives at once.
 const LONGEST_LINE: usize = 4096;
 /// The code of a key that does nothing, on Linux.
@@ -54,73 +55,7 @@ pub fn stand_aside() {
     ASIDE.store(true, Ordering::Relaxed);
 }
 
-/// What is asked for, and what says it without being asked.
-#[derive(Clone, Copy, Debug)]
-pub struct Needed {
-    /// Such as `a passphrase`.
-    pub what: &'static str,
-    /// Such as `pass --passphrase-file`.
-    pub instead: &'static str,
-}
-
 impl Needed {
-    /// A holder's passphrase.
-    pub const PASSPHRASE: Self = Self {
-        what: "a passphrase",
-        instead: "pass --passphrase-file, or run it on a terminal",
-    };
-    /// A holder's key file.
-    pub const KEY_FILE: Self = Self {
-        what: "a holder's key file",
-        instead: "pass --holder-key and --passphrase-file for each holder, or run it on a terminal",
-    };
-
-    /// A share of an old set.
-    pub const SHARE: Self = Self {
-        what: "a share file",
-        instead: "pass --share and --holder-key for each holder, or run it on a terminal",
-    };
-    /// The PIN over a copy of a share.
-    pub const PIN: Self = Self {
-        what: "the PIN of this copy",
-        instead: "pass --pin-file, or run it on a terminal",
-    };
-    /// The SO PIN that a token has before the admin set.
-    pub const SO_PIN: Self = Self {
-        what: "the SO PIN of the token",
-        instead: "pass --so-pin-file, or run it on a terminal",
-    };
-    /// A holder of the admin set.
-    pub const ADMIN_SHARE: Self = Self {
-        what: "an admin holder's share and key",
-        instead: "pass --share, --holder-key and --passphrase-file for each holder, or run it on a terminal",
-    };
-    /// A new PIN, or the word that there shall be none.
-    pub const NEW_PIN: Self = Self {
-        what: "a PIN, or none",
-        instead: "pass --new-pin-file, or --passphrase-file for a copy without a PIN",
-    };
-    /// A holder's yes.
-    pub const CONSENT: Self = Self {
-        what: "a holder's consent",
-        instead: "pass --passphrase-file, or run it on a terminal",
-    };
-    /// The name of what is to be given up for good.
-    pub const NAME_AGAIN: Self = Self {
-        what: "the name of the key, once more,",
-        instead: "pass --yes KEY, or run it on a terminal",
-    };
-    /// What the plugin of a hardware key wants to know.
-    pub const PLUGIN: Self = Self {
-        what: "an answer to the age plugin",
-        instead: "run it on a terminal",
-    };
-    /// A page of words.
-    pub const PAGE: Self = Self {
-        what: "the words of a page",
-        instead: "pass --paper FILE or --paper-readback FILE with what a scanner read",
-    };
-
     /// Refuses where there is nobody to ask.
     ///
     /// # Errors
@@ -160,13 +95,13 @@ pub fn ask_secret(prompt: &str, needed: Needed) -> Result<String, DeskError> {
 
 /// The same question again for as long as the answer is no text: a slip of a keyboard costs nobody a ceremony.
 fn ask_until_text(prompt: &str, after: &str) -> Result<String, DeskError> {
-    let prompt = screens::prompt(prompt);
+    let prompt = broken(prompt);
     loop {
         note(&prompt);
         let line = read_line();
         note(after);
         match line {
-            Err(error @ DeskError::NotText) => screens::complain(&error, error.remedy()),
+            Err(error @ DeskError::NotText) => complain(&error, error.remedy()),
             line => return line,
         }
     }
@@ -202,6 +137,56 @@ fn show(bytes: &[u8]) {
         let mut out = io::stdout().lock();
         out.write_all(bytes).and_then(|()| out.flush())
     };
+}
+
+/// What was wrong with an answer, and what would be right; broken to 80 columns where a person reads it.
+pub fn complain(error: &dyn std::fmt::Display, remedy: Option<&str>) {
+    print_complaint("error: ", &error.to_string());
+    if let Some(remedy) = remedy {
+        print_complaint("try: ", remedy);
+    }
+}
+
+/// A line of an error on standard error: whole into a file or a pipe, broken to 80 columns on a terminal.
+pub fn print_complaint(label: &str, text: &str) {
+    if io::stderr().is_terminal() {
+        for line in wrapped(label, text) {
+            note(&format!("{line}\n"));
+        }
+    } else {
+        note(&format!("{label}{text}\n"));
+    }
+}
+
+/// A question, broken to 80 columns; the answer is typed behind its last line.
+fn broken(question: &str) -> String {
+    let text = question.trim_end();
+    format!(
+        "{}{}",
+        wrapped("", text).join("\n"),
+        &question[text.len()..]
+    )
+}
+
+/// `text` behind `head`, broken to 80 columns; further lines begin below the text.
+#[must_use]
+pub fn wrapped(head: &str, text: &str) -> Vec<String> {
+    let indent = " ".repeat(head.chars().count());
+    let mut lines = vec![head.to_owned()];
+    for word in text.split(' ') {
+        let last = lines.last_mut().expect("there is a first line");
+        let fits = last.chars().count() + word.chars().count() < COLUMNS;
+        if fits || last.trim().is_empty() {
+            last.push_str(word);
+            last.push(' ');
+        } else {
+            lines.push(format!("{indent}{word} "));
+        }
+    }
+    lines
+        .iter()
+        .map(|line| line.trim_end().to_owned())
+        .collect()
 }
 
 /// How many rows the screen has, where it is a terminal; 0 where that is not known.

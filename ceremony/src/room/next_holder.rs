@@ -5,10 +5,11 @@
 
 use std::fmt::Display;
 
-use crate::console::{self, Needed};
-use crate::init::{Asked, Brought};
-use crate::prompts::{self, AskError};
-use crate::screens::{self, TRIES};
+use super::bring::{Asked, Brought};
+use super::error::AskError;
+use super::needed::Needed;
+use super::screens::TRIES;
+use super::{console, prompts, screens};
 
 /// Calls them to the keyboard.
 #[derive(Debug, Default)]
@@ -64,11 +65,11 @@ fn one_turn() -> Result<Turn, AskError> {
         match open(&share) {
             Ok(brought) => return Ok(Turn::Brought(Box::new(brought))),
             Err(error) if error.leaves_nobody_to_ask() => return Err(error),
-            Err(error) if error.can_be_mended() => screens::complain(&error, error.remedy()),
+            Err(error) if error.can_be_mended() => console::complain(&error, error.remedy()),
             // The tries of this holder are used up already.
             Err(error) => {
                 let remedy = "let another holder come, or this one again later";
-                screens::complain(&error, Some(remedy));
+                console::complain(&error, Some(remedy));
                 break;
             }
         }

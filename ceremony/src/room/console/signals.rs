@@ -11,7 +11,7 @@ use rustix::io::Errno;
 use signal_hook::consts::{SIGINT, SIGQUIT, SIGTERM};
 use signal_hook::{flag, low_level};
 
-use crate::init::DeskError;
+use crate::room::error::DeskError;
 
 /// How many of [`Held`] there are.
 static HOLDERS: AtomicUsize = AtomicUsize::new(0);

@@ -10,8 +10,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use signal_hook::consts::{SIGHUP, SIGINT, SIGQUIT, SIGTERM};
 use signal_hook::flag;
 
-use crate::console::Held;
-use crate::init::DeskError;
+use super::console::Held;
+use super::error::DeskError;
 
 /// Whether the order was given. By default nobody gives it.
 #[derive(Debug, Default)]

@@ -4,70 +4,26 @@
 use std::io::{self, BufRead, IsTerminal};
 use std::path::Path;
 
-use crate::console::{self, Needed, Quiet};
-use crate::holder::HolderSecrets;
-use crate::init::{Brought, DeskError};
+use super::bring::Brought;
+use super::console;
+use super::console::Quiet;
+use super::error::{AskError, DeskError};
+use super::needed::Needed;
+use super::screens::TRIES;
+use crate::holder::{HolderSecrets, PluginDialogue};
 use crate::paper::{self, Entry, Page, PaperError};
-use crate::pin::{PinError, SharePin};
-use crate::screens::{self, TRIES};
+use crate::pin::SharePin;
 use crate::sharefile::{self, OpenedShare, ShareFileError, Unsealed};
 
 /// What is typed in the place of a file's name by whoever has the share on paper.
 pub const ON_PAPER: &str = "paper";
 
-/// Why a share that the holder's key opened stays closed.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum AskError {
-    #[error(transparent)]
-    Share(#[from] ShareFileError),
-    #[error(transparent)]
-    Page(#[from] PaperError),
-    /// The PIN file, or a PIN that may not be chosen.
-    #[error("the PIN cannot be used")]
-    Pin(#[source] PinError),
-    #[error("the two entries of the PIN differ")]
-    Differ,
-    #[error(transparent)]
-    Desk(#[from] DeskError),
-}
-
-impl AskError {
-    /// What to do about it.
-    #[must_use]
-    pub fn remedy(&self) -> Option<&'static str> {
-        match self {
-            Self::Share(error) => error.remedy(),
-            Self::Page(error) => error.remedy(),
-            Self::Pin(error) => error.remedy(),
-            Self::Differ => Some("enter it again, twice"),
-            Self::Desk(error) => error.remedy(),
-        }
-    }
-
-    /// Whether the person who was asked may try again.
-    pub(crate) fn can_be_mended(&self) -> bool {
-        match self {
-            Self::Desk(error) => error.is_about_the_file(),
-            _ => true,
-        }
-    }
-
-    /// Whether nobody can be asked any more: it is not about this one holder.
-    pub(crate) fn leaves_nobody_to_ask(&self) -> bool {
-        matches!(self, Self::Desk(error) if error.leaves_nobody_to_ask())
-    }
-
-    /// The verdict in one word where it is the share that is refused.
-    #[must_use]
-    pub fn verdict(&self) -> Option<&'static str> {
-        match self {
-            Self::Share(error) => error.verdict(),
-            Self::Page(error) => error.verdict(),
-            _ => None,
-        }
-    }
-}
+/// The plugin of a hardware key talks over the terminal.
+pub const PLUGIN_DIALOGUE: PluginDialogue = PluginDialogue {
+    say: console::note,
+    ask: |prompt| console::ask(prompt, Needed::PLUGIN).ok(),
+    ask_secret: |prompt| console::ask_secret(prompt, Needed::PLUGIN).ok(),
+};
 
 /// The share, with its PIN, if it has one, from `pin_file` or from the terminal, where it may be tried three times.
 ///
@@ -95,7 +51,7 @@ pub fn open_share(unsealed: Unsealed, pin_file: Option<&Path>) -> Result<OpenedS
         let pin = SharePin::entered(pin).map_err(AskError::Pin);
         match pin.and_then(|pin| Ok(closed.open(&pin)?)) {
             Err(error) if tries < TRIES && error.can_be_mended() => {
-                screens::complain(&error, error.remedy());
+                console::complain(&error, error.remedy());
                 tries += 1;
             }
             result => return result,
@@ -130,7 +86,7 @@ pub fn choose_pin(copy: u8, holder: &str) -> Result<Option<SharePin>, AskError> 
         });
         match agreed {
             Err(error) if tries < TRIES && error.can_be_mended() => {
-                screens::complain(&error, error.remedy());
+                console::complain(&error, error.remedy());
                 tries += 1;
             }
             result => return result.map(Some),
@@ -210,7 +166,7 @@ fn type_lines() -> Result<Page, AskError> {
         let of = entry.of().map_or(String::new(), |of| format!(" of {of}"));
         let typed = console::ask(&format!("line {line}{of}: "), Needed::PAGE)?;
         if let Err(error) = entry.enter(without_number(&typed, line)) {
-            screens::complain(&error, error.remedy());
+            console::complain(&error, error.remedy());
         }
     }
     Ok(entry.finish()?)

@@ -8,15 +8,17 @@ use std::path::{Path, PathBuf};
 
 use zeroize::Zeroizing;
 
-use crate::console::{self, Needed};
+use super::desk::{Desk, Seat};
+use super::error::{AskError, DeskError};
+use super::needed::Needed;
+use super::screens::TRIES;
+use super::terminal::Terminal;
+use super::{console, prompts, screens};
+use crate::hand_over::{Medium, Printed};
 use crate::holder::{HolderName, HolderSecrets};
-use crate::init::{Desk, DeskError, Medium, Printed, Seat};
 use crate::paper::Page;
 use crate::pin::SharePin;
-use crate::prompts::{self, AskError};
-use crate::screens::{self, TRIES};
 use crate::sharefile::{OpenedShare, Unsealed};
-use crate::terminal::Terminal;
 
 /// What opens every throw-away key.
 pub const PASSPHRASE: &str = "rehearsal";
@@ -77,10 +79,8 @@ impl Practice {
         printed: Printed<'_>,
     ) -> Result<Page, DeskError> {
         let marked = printed.files.mark_as_rehearsed();
-        marked.map_err(|source| DeskError::Page {
-            holder: seat.holder.name.to_string(),
-            copy: printed.page.copy(),
-            source: Box::new(source.into()),
+        marked.map_err(|error| {
+            AskError::from(error).of_page(&seat.holder.name, printed.page.copy())
         })?;
         self.terminal.read_page(seat, printed)
     }
@@ -114,14 +114,14 @@ impl Practice {
                 // The PIN has its own few tries.
                 Ok(unsealed) => break prompts::open_share(unsealed, None),
                 Err(error) if tries == TRIES || error.leaves_nobody_to_ask() => break Err(error),
-                Err(error) => screens::complain(&error, error.remedy()),
+                Err(error) => console::complain(&error, error.remedy()),
             }
             tries += 1;
         };
         match opened {
             Ok(share) => return Ok(Some(share)),
             Err(AskError::Desk(error)) if error.leaves_nobody_to_ask() => return Err(error),
-            Err(error) => screens::complain(&error, error.remedy()),
+            Err(error) => console::complain(&error, error.remedy()),
         }
         note("on the day another holder takes this place, as now.");
         Ok(None)
@@ -157,7 +157,7 @@ fn ask_for_passphrase(key_file: &str) -> Result<(), DeskError> {
         if *typed == PASSPHRASE {
             return Ok(());
         }
-        screens::complain(
+        console::complain(
             &"this does not open the throw-away key",
             Some("type the word rehearsal; your own passphrase is not needed today"),
         );

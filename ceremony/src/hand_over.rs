@@ -1,0 +1,121 @@
+//! One copy of a share on its way to its holder: sealed, written as a file or a page, read back, opened and compared.
+//!
+//! A founding, a recovery, a reshare, a new admin set and `dta holder duplicate` all make their copies here.
+
+use std::path::{Path, PathBuf};
+
+use quorum::Share;
+
+use crate::files::{self, FileError};
+use crate::holder::{HolderSecrets, ShareRecipient};
+use crate::paper::{Page, PageFiles, PaperError, Protection};
+use crate::pin::SharePin;
+use crate::sharefile::{self, OpenedShare, ShareCopy, ShareFileError};
+
+/// What a copy of a share is made of.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Medium {
+    /// `SETID-EPOCH-INDEX-COPY.share`
+    File,
+    /// The same, but a file that an earlier try left counts if it holds this very share.
+    FileOrExisting,
+    /// A page to print, as text and as HTML.
+    Paper,
+    /// A page that its passphrase opens without the holder's key.
+    PaperWithoutKey,
+}
+
+/// A copy to be made.
+pub struct NewCopy<'a> {
+    pub share: &'a Share,
+    /// From 1.
+    pub number: u8,
+    pub medium: Medium,
+    pub pin: Option<&'a SharePin>,
+    /// It is sealed to this recipient, and read back with `key`.
+    pub recipient: &'a ShareRecipient,
+    pub key: &'a HolderSecrets,
+    pub directory: &'a Path,
+}
+
+/// A page that was written and is to be read back.
+#[derive(Clone, Copy, Debug)]
+pub struct Printed<'a> {
+    /// What it says, so that a desk can ask again after a slip. [`NewCopy::hand_over`] compares for itself.
+    pub page: &'a Page,
+    pub files: &'a PageFiles,
+}
+
+/// The step that failed. Each ceremony has its own words for it.
+#[derive(Debug)]
+pub enum HandOverError<E> {
+    Write(ShareFileError),
+    ReadBack(ShareFileError),
+    /// The file opens, and holds another share.
+    Differs(PathBuf),
+    Paper(PaperError),
+    /// Nobody read the page back.
+    NotRead(E),
+}
+
+impl NewCopy<'_> {
+    /// Makes the copy, and returns the share as it was read back. `read_page` gets a page back from its print. Each file is
+    /// added to `written` as soon as it exists, so that the caller can take it back.
+    ///
+    /// # Errors
+    /// [`HandOverError`].
+    pub fn hand_over<E>(
+        &self,
+        written: &mut Vec<PathBuf>,
+        read_page: impl FnOnce(Printed<'_>) -> Result<Page, E>,
+    ) -> Result<OpenedShare, HandOverError<E>> {
+        let protection = match (self.medium, self.pin) {
+            (Medium::File | Medium::FileOrExisting, _) => return self.onto_file(written),
+            (Medium::Paper, None) => Protection::Key(self.recipient),
+            (Medium::Paper, Some(pin)) => Protection::KeyAndPin(self.recipient, pin),
+            (Medium::PaperWithoutKey, Some(passphrase)) => Protection::Passphrase(passphrase),
+            (Medium::PaperWithoutKey, None) => {
+                return Err(HandOverError::Paper(PaperError::CannotMake(
+                    "neither a key nor a passphrase would protect it",
+                )));
+            }
+        };
+        let page =
+            &Page::seal(self.share, self.number, protection).map_err(HandOverError::Paper)?;
+        let files = &PageFiles::write(self.directory, &self.share.header(), page)
+            .map_err(HandOverError::Paper)?;
+        written.extend(files.paths().map(PathBuf::from));
+        let back = read_page(Printed { page, files }).map_err(HandOverError::NotRead)?;
+        if back != *page {
+            return Err(HandOverError::Paper(PaperError::OtherPage));
+        }
+        let opened = back
+            .unseal(self.key)
+            .and_then(|unsealed| Ok(unsealed.with_pin(self.pin)?));
+        opened.map_err(HandOverError::Paper)
+    }
+
+    fn onto_file<E>(&self, written: &mut Vec<PathBuf>) -> Result<OpenedShare, HandOverError<E>> {
+        let form = ShareCopy::new(self.number, self.pin);
+        let path = match sharefile::write(self.directory, form, self.share, self.recipient) {
+            Err(ShareFileError::File(FileError::Exists(path)))
+                if self.medium == Medium::FileOrExisting =>
+            {
+                path
+            }
+            outcome => outcome.map_err(HandOverError::Write)?,
+        };
+        written.push(path.clone());
+        files::forget_cached(&path);
+        let opened = sharefile::unseal(&path, self.key)
+            .and_then(|unsealed| unsealed.with_pin(self.pin))
+            .map_err(HandOverError::ReadBack)?;
+        match aws_lc_rs::constant_time::verify_slices_are_equal(
+            opened.encoded(),
+            &self.share.encode(),
+        ) {
+            Ok(()) => Ok(opened),
+            Err(_) => Err(HandOverError::Differs(path)),
+        }
+    }
+}

@@ -1,0 +1,56 @@
+//! Holders, sets and node keys as the audit log names them.
+
+use audit::{Origin, Participant, VerifierKey};
+use base::Hex;
+use quorum::{AuthorityId, Holder, ManifestChain, NodeAlgorithm, NodeKey, SetDescription};
+
+/// Where the audit log stands in the state directory.
+pub const AUDIT_DIR: &str = "audit";
+
+/// A set as the audit log names it.
+pub fn audit_set(set: &SetDescription) -> audit::Set {
+    audit::Set {
+        set: Hex(*set.set_id().as_bytes()),
+        epoch: set.epoch().number(),
+        m: set.threshold().m(),
+        n: set.threshold().n(),
+    }
+}
+
+/// A holder as the audit log names it.
+pub fn participant(holder: &Holder) -> Participant {
+    Participant {
+        index: holder.index.get(),
+        holder: holder.name.to_string(),
+    }
+}
+
+/// The key of `node`, which signs the log from here on, and those of the other nodes in force. One that was removed is not
+/// among them: whoever has that HSM now could sign a log of his own.
+pub fn verifier_of_all(chain: &ManifestChain, node: &NodeKey) -> VerifierKey {
+    let nodes = chain.current().node_keys.iter();
+    let id = chain.authority_id();
+    verifier_key(id, node)
+        .or(nodes.map(|other| verifier_key(id, other)))
+        .expect("all keys are of this authority's log")
+}
+
+/// The node's key as the audit log and `authority.vkey` name it.
+pub fn verifier_key(authority: AuthorityId, node: &NodeKey) -> VerifierKey {
+    let origin = Origin::of_authority(authority.as_bytes());
+    let bytes = node.public_key();
+    match node.algorithm() {
+        NodeAlgorithm::Ed25519 => {
+            let bytes = bytes
+                .try_into()
+                .expect("a manifest's Ed25519 key has 32 bytes");
+            VerifierKey::ed25519(origin, bytes)
+        }
+        NodeAlgorithm::EcdsaP256 => {
+            let bytes = bytes
+                .try_into()
+                .expect("a manifest's P-256 key has 65 bytes");
+            VerifierKey::p256(origin, bytes).expect("a manifest's P-256 key begins with 04")
+        }
+    }
+}

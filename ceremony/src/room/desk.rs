@@ -1,0 +1,148 @@
+//! Who sits at the ceremony, as the ceremony sees them: a clock, a place to report to, holders who come one after another.
+
+use std::path::PathBuf;
+
+use quorum::{Collector, SetKind, ShareIndex, Threshold, Timestamp};
+
+use super::bring::{Asked, Brought, Judgement};
+use super::error::{AskError, DeskError};
+use crate::hand_over::{Medium, Printed};
+use crate::holder::{HolderName, HolderSecrets};
+use crate::paper::Page;
+use crate::pin::SharePin;
+use crate::plan::PlannedHolder;
+use crate::transcript::StepRecord;
+
+/// What a ceremony needs of the room it is held in.
+pub trait Desk {
+    /// The machine's clock.
+    fn now(&self) -> Timestamp;
+
+    /// A step is done; `total` is how many there will be.
+    fn report(&mut self, step: &StepRecord, total: u32);
+
+    /// It is the turn of this holder, who opens the own key.
+    ///
+    /// # Errors
+    /// When the holder does not, and the ceremony cannot go on.
+    fn call(&mut self, seat: Seat<'_>) -> Result<HolderSecrets, DeskError>;
+
+    /// The same where the ceremony can go on without this holder; `None` if the holder is not here.
+    ///
+    /// # Errors
+    /// As [`Desk::call`].
+    fn call_if_here(&mut self, seat: Seat<'_>) -> Result<Option<HolderSecrets>, DeskError> {
+        match self.call(seat) {
+            Err(DeskError::Absent(_)) => Ok(None),
+            called => called.map(Some),
+        }
+    }
+
+    /// The copies that have a PIN waiting, so that a ceremony can refuse those that it will not make.
+    fn pins_given(&self) -> Vec<CopyName> {
+        Vec::new()
+    }
+
+    /// The same for copies that were ordered on paper.
+    fn papers_ordered(&self) -> &[CopyName] {
+        &[]
+    }
+
+    /// The PIN that the holder wants over copy number `copy`; none unless the room can ask.
+    ///
+    /// # Errors
+    /// When the holder does not come to one, and the ceremony cannot go on.
+    fn pin(&mut self, _seat: Seat<'_>, _copy: u8) -> Result<Option<SharePin>, DeskError> {
+        Ok(None)
+    }
+
+    /// What the holder wants copy number `copy` to be made of; a file unless the room can ask.
+    ///
+    /// # Errors
+    /// When the holder does not say, and the ceremony cannot go on.
+    fn medium(&mut self, _seat: Seat<'_>, _copy: u8) -> Result<Medium, DeskError> {
+        Ok(Medium::File)
+    }
+
+    /// The page that the holder reads back from its print. Only a desk that answers [`Medium::Paper`] is asked.
+    ///
+    /// # Errors
+    /// When the holder does not, and the ceremony cannot go on.
+    fn read_page(&mut self, seat: Seat<'_>, _printed: Printed<'_>) -> Result<Page, DeskError> {
+        Err(DeskError::Absent(seat.holder.name.clone()))
+    }
+
+    /// The holder's share is written into these files, read back and confirmed.
+    fn thank(&mut self, seat: Seat<'_>, files: &[PathBuf]);
+
+    /// The next holder of an old set with key and share; `None` when nobody comes any more.
+    ///
+    /// # Errors
+    /// When it ends the ceremony. What can be tried again is tried again here.
+    fn bring(&mut self, _asked: Asked<'_>) -> Result<Option<Brought>, AskError> {
+        Ok(None)
+    }
+
+    /// What became of what this holder brought.
+    fn judged(&mut self, _judgement: &Judgement, _holder: &HolderName) {}
+}
+
+/// Calls holders until `collector` is complete or nobody comes any more. A wrong share is named and forgotten; the others stay.
+/// Returns the keys of those whose shares were accepted.
+///
+/// # Errors
+/// When nobody can be asked any more.
+pub fn collect(
+    desk: &mut dyn Desk,
+    collector: &mut Collector,
+) -> Result<Vec<HolderSecrets>, AskError> {
+    let mut keys = Vec::new();
+    while !collector.is_complete() {
+        let asked = Asked {
+            kind: collector.kind(),
+            set: collector.set(),
+            have: collector.have(),
+        };
+        let Some(Brought { key, share }) = desk.bring(asked)? else {
+            break;
+        };
+        let judgement = Judgement::of(collector, &key, &share);
+        desk.judged(&judgement, key.name());
+        if judgement.is_accepted() {
+            keys.push(key);
+        }
+    }
+    Ok(keys)
+}
+
+/// One holder's place in the ceremony.
+#[derive(Clone, Copy, Debug)]
+pub struct Seat<'a> {
+    pub set: SetKind,
+    /// The share that this holder gets.
+    pub index: ShareIndex,
+    /// M of N.
+    pub threshold: Threshold,
+    pub holder: &'a PlannedHolder,
+}
+
+impl Seat<'_> {
+    /// A copy of the share that is given here.
+    #[must_use]
+    pub fn copy(&self, number: u8) -> CopyName {
+        CopyName {
+            holder: self.holder.name.clone(),
+            set: self.set,
+            number,
+        }
+    }
+}
+
+/// One copy of one share.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CopyName {
+    pub holder: HolderName,
+    pub set: SetKind,
+    /// Which copy, from 1.
+    pub number: u8,
+}

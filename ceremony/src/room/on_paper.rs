@@ -1,0 +1,116 @@
+//! Copies that are made on paper, and how each comes back from its print.
+
+use std::path::{Path, PathBuf};
+use std::thread;
+use std::time::{Duration, Instant};
+
+
+
+use super::console::complain;
+use super::desk::CopyName;
+use super::error::{AskError, DeskError};
+use super::needed::Needed;
+use super::screens::{self, TRIES};
+use super::{console, prompts};
+use crate::hand_over::{Medium, Printed};
+use crate::paper::{self, Page, PaperError};
+
+/// How long a scan of a page is waited for.
+const SCAN_TIME: Duration = Duration::from_secs(600);
+
+/// What the command line ordered on paper.
+#[derive(Clone, Debug, Default)]
+pub struct OnPaper {
+    pub copies: Vec<CopyName>,
+    /// A copy without a scan is typed back.
+    pub scans: Vec<PaperAtHand>,
+}
+
+/// A copy that is made on paper, and where the scan of its print will be.
+#[derive(Clone, Debug)]
+pub struct PaperAtHand {
+    pub copy: CopyName,
+    /// The scan, which appears after the page was written; it is waited for.
+    pub scan: PathBuf,
+}
+
+impl OnPaper {
+    pub fn medium(&self, copy: &CopyName) -> Medium {
+        if self.copies.contains(copy) {
+            Medium::Paper
+        } else {
+            Medium::File
+        }
+    }
+
+    /// The copies that somebody has to type back.
+    pub fn unscanned(&self) -> impl Iterator<Item = &CopyName> {
+        self.copies.iter().filter(|copy| self.scan(copy).is_none())
+    }
+
+    /// What comes back from the print of a page: from its scan, which is waited for, or from the terminal.
+    ///
+    /// # Errors
+    /// When nothing comes, or nothing that is a page.
+    pub fn read_back(&self, copy: &CopyName, printed: Printed<'_>) -> Result<Page, AskError> {
+        if let Some(scan) = self.scan(copy) {
+            wait_for_scan(scan)?;
+            return Ok(paper::read(scan)?);
+        }
+        screens::print_page(printed.files);
+        read_back(printed.page)
+    }
+
+    fn scan(&self, copy: &CopyName) -> Option<&Path> {
+        let paper = self.scans.iter().find(|paper| paper.copy == *copy)?;
+        Some(&paper.scan)
+    }
+}
+
+/// Waits, 10 minutes at most, for the file of a scan: it comes when somebody has printed the page and fed it to a scanner.
+///
+/// # Errors
+/// [`DeskError::NoScan`] when it does not come, [`DeskError::BrokenOff`] by the interrupt key.
+pub fn wait_for_scan(scan: &Path) -> Result<(), DeskError> {
+    let begun = Instant::now();
+    while !scan.exists() {
+        if begun.elapsed() > SCAN_TIME {
+            return Err(DeskError::NoScan {
+                path: scan.to_owned(),
+                minutes: SCAN_TIME.as_secs() / 60,
+            });
+        }
+        console::heed_interrupt()?;
+        thread::sleep(Duration::from_millis(100));
+    }
+    Ok(())
+}
+
+/// This very page as it comes back from its print: from a scanner's file, or from the keyboard, in three tries.
+///
+/// # Errors
+/// [`AskError`]: nobody answers, or what is given at last is another page or none.
+pub(super) fn read_back(page: &Page) -> Result<Page, AskError> {
+    let mut tries = 1;
+    loop {
+        let read = read_once().and_then(|back| match back == *page {
+            true => Ok(back),
+            false => Err(PaperError::OtherPage.into()),
+        });
+        match read {
+            Err(error @ AskError::Desk(_)) => return Err(error),
+            Err(error) if tries < TRIES => complain(&error, error.remedy()),
+            read => return read,
+        }
+        tries += 1;
+    }
+}
+
+fn read_once() -> Result<Page, AskError> {
+    let scan = console::ask("File of a scan, or Enter to type the words: ", Needed::PAGE)?;
+    if scan.is_empty() {
+        prompts::type_page()
+    } else {
+        Ok(paper::read(scan.as_ref())?)
+    }
+}

@@ -1,0 +1,68 @@
+//! Which plan a transcript names, and whether the D-TA signed it.
+
+use base::Hex;
+use quorum::{ManifestChain, ManifestHash, NodeKey, SetId};
+
+use crate::reshare::ReshareTranscript;
+use crate::transcript::{Account, BadTranscript, CeremonyKind, Signed, SignedTranscript};
+
+/// By which plan a ceremony was held, and by which hash the audit log names its transcript.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct HeldBy {
+    /// SHA-256 of the plan file.
+    pub plan: Hex<32>,
+    /// SHA-256 of what the node key signed.
+    pub transcript: Hex<32>,
+    /// The unlock set that the ceremony made.
+    pub set_id: SetId,
+    /// Whether a node of the ceremony's own manifest signed the transcript.
+    pub is_signed: bool,
+}
+
+impl HeldBy {
+    /// Reads it out of the transcript of a founding, a recovery or a reshare. `chain` has the node keys.
+    ///
+    /// # Errors
+    /// [`BadTranscript`].
+    pub fn of_transcript(bytes: &[u8], chain: &ManifestChain) -> Result<Self, BadTranscript> {
+        let nodes = |hash: ManifestHash| {
+            let manifests = chain.manifests().iter().map(|signed| &signed.manifest);
+            manifests
+                .filter(move |manifest| manifest.hash() == hash)
+                .flat_map(|manifest| &manifest.node_keys)
+        };
+        if CeremonyKind::of_transcript(bytes)? == CeremonyKind::Reshare {
+            let signed = Signed::<ReshareTranscript>::parse(bytes)?;
+            let told = &signed.transcript;
+            Ok(Self::of(
+                &signed,
+                told.plan,
+                told.set_id,
+                nodes(told.manifest_hash),
+            ))
+        } else {
+            let signed = SignedTranscript::parse(bytes)?;
+            let told = &signed.transcript;
+            Ok(Self::of(
+                &signed,
+                told.plan,
+                told.set_id,
+                nodes(told.manifest_hash),
+            ))
+        }
+    }
+
+    fn of<'a>(
+        signed: &Signed<impl Account>,
+        plan: Hex<32>,
+        set_id: SetId,
+        mut nodes: impl Iterator<Item = &'a NodeKey>,
+    ) -> Self {
+        Self {
+            plan,
+            transcript: signed.hash(),
+            set_id,
+            is_signed: nodes.any(|node| signed.is_signed_by(node)),
+        }
+    }
+}
