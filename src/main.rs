@@ -54,6 +54,7 @@ enum Command {
     Holder(ceremony_cli::HolderCommand),
     /// Give one holder's share to a sealed authority.
     Unlock(ceremony_cli::UnlockArgs),
+    Answer(ceremony_cli::AnswerArgs),
     /// Open and close unlock sessions, and carry them to holders elsewhere.
     #[command(subcommand)]
     Session(ceremony_cli::SessionCommand),
@@ -153,6 +154,7 @@ fn run(command: Command) -> CliResult {
         Command::Ceremony(command) => ceremony_cli::run_ceremony(command),
         Command::Holder(command) => ceremony_cli::run_holder(command),
         Command::Unlock(args) => ceremony_cli::run_unlock(args),
+        Command::Answer(args) => ceremony_cli::run_answer(&args),
         Command::Session(command) => ceremony_cli::run_session(command),
         Command::Lock(args) => operator_cli::run_lock(args),
         Command::Status(args) => operator_cli::run_status(args),

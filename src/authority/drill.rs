@@ -22,8 +22,9 @@ use super::config::SessionMinutes;
 use super::desk::{Desk, Papers};
 use super::drill_book::GOOD;
 use super::phase::Phase;
-use super::sessions::{opening_problem, refused_problem, set_of, verdict_problem};
+use super::shares::Collecting;
 use super::token::with_remedy;
+use crate::authority::shares::{opening_problem, refused_problem, set_of, verdict_problem};
 use crate::operator::{
     AcceptedShare, Answer, DrillLoaded, DrillOutcome, DrillProgress, DrillReply, Op, PIECE,
     StatusReport,
@@ -50,14 +51,8 @@ struct Loaded {
 
 /// An open drill.
 struct Drilling {
-    session: UnlockSession,
+    shares: Collecting,
     backup: Backup,
-}
-
-impl Drilling {
-    fn id(&self) -> String {
-        self.session.document().session.session.to_string()
-    }
 }
 
 impl Desk {
@@ -87,7 +82,7 @@ impl Desk {
         };
         self.equipment.status.note_open_drill(None);
         let event = Event::SessionClosed {
-            session: drilling.id(),
+            session: drilling.shares.id(),
             reason: reason.to_owned(),
         };
         drop(drilling);
@@ -105,7 +100,7 @@ impl Desk {
             .take_if(|loaded| loaded.since.elapsed() > KEPT);
         let now = Instant::now();
         let over = drills.open.as_mut();
-        if over.is_some_and(|drilling| drilling.session.expire(now)) {
+        if over.is_some_and(|drilling| drilling.shares.session.expire(now)) {
             self.close_drill(papers, "expired");
         }
         let status = &self.equipment.status;
@@ -131,11 +126,7 @@ impl Desk {
                 "leave out --backup to join it, or end it with `dta ceremony drill --close`";
             return Err(with_remedy(problem, Some(remedy)));
         }
-        let lifetime = match minutes.map(SessionMinutes::try_from) {
-            None => self.equipment.session_time,
-            Some(Ok(minutes)) => minutes.duration(),
-            Some(Err(error)) => return Err(Problem::new(ProblemType::Malformed, error)),
-        };
+        let lifetime = self.lifetime(minutes)?;
         let loaded = papers.drills.loaded.take().ok_or_else(|| {
             Problem::new(ProblemType::NotFound, "no backup was given for the drill")
         })?;
@@ -171,21 +162,11 @@ impl Desk {
         }
         let token = &self.equipment.token;
         token.compare(chain).map_err(|error| error.problem())?;
-        let opening = self.opening(papers, SessionPurpose::Drill, lifetime)?;
-        let session =
-            UnlockSession::open(opening, |bytes| token.sign(bytes)).map_err(opening_problem)?;
-        let document = &session.document().session;
-        self.log(Event::SessionOpened {
-            session: document.session.to_string(),
-            purpose: document.purpose.as_str().to_owned(),
-            set: set_of(&session),
-            expires: document.expires.unix_seconds(),
-            manifest: Hex(*document.manifest_hash.as_bytes()),
-        })?;
-        let drilling = Drilling { session, backup };
+        let shares = self.begin_collecting(papers, SessionPurpose::Drill, lifetime)?;
+        let drilling = Drilling { shares, backup };
         let reply = describe(&drilling);
         let status = &self.equipment.status;
-        status.note_open_drill(Some(&drilling.session));
+        status.note_open_drill(Some(&drilling.shares.session));
         papers.drills.open = Some(Box::new(drilling));
         Ok(reply)
     }
@@ -197,45 +178,20 @@ impl Desk {
         envelope: &Envelope,
     ) -> Result<DrillProgress, Problem> {
         let drilling = open(papers)?;
-        if session != drilling.session.document() {
-            return Err(refused_problem(&Refused::OtherSession));
-        }
-        let again = drilling.session.has_judged(envelope);
-        let judged = |drilling: &Drilling, verdict: &str| Event::UnlockShare {
-            session: drilling.id(),
-            slot: envelope.index.get(),
-            holder: envelope.holder.to_string(),
-            verdict: verdict.to_owned(),
-        };
-        let verdict = match drilling.session.accept(envelope, Instant::now()) {
-            Ok(verdict) => verdict,
-            Err(refused) => {
-                // Only what a holder signed is worth an entry; strangers could fill the disk.
-                if let (Refused::DoesNotOpen(_), false) = (&refused, again) {
-                    self.log(judged(drilling, refused.as_str()))?;
-                }
-                return Err(refused_problem(&refused));
-            }
-        };
-        if !again {
-            self.log(judged(drilling, verdict.as_str()))?;
-        }
+        let verdict = self.judge(&mut drilling.shares, session, envelope)?;
         if !verdict.is_accepted() {
             return Err(verdict_problem(&verdict));
         }
         let status = &self.equipment.status;
-        status.note_open_drill(Some(&drilling.session));
+        status.note_open_drill(Some(&drilling.shares.session));
         let mut progress = DrillProgress {
             verdict: verdict.as_str().to_owned(),
-            share: AcceptedShare {
-                index: envelope.index.get(),
-                holder: envelope.holder.to_string(),
-            },
-            have: u8::try_from(drilling.session.accepted().count()).unwrap_or(u8::MAX),
-            m: drilling.session.threshold().m(),
+            share: AcceptedShare::new(envelope.index, &envelope.holder),
+            have: u8::try_from(drilling.shares.session.accepted().count()).unwrap_or(u8::MAX),
+            m: drilling.shares.session.threshold().m(),
             outcome: None,
         };
-        if drilling.session.is_complete() {
+        if drilling.shares.session.is_complete() {
             progress.outcome = Some(self.finish_drill(papers)?);
         }
         Ok(progress)
@@ -247,11 +203,11 @@ impl Desk {
         let drilling = drilling.expect("a share was just given to it");
         self.equipment.status.note_open_drill(None);
         let held = self.hold(papers, &drilling);
-        let holders: Vec<_> = drilling.session.accepted().map(participant).collect();
+        let holders: Vec<_> = drilling.shares.participants();
         let outcome = held.as_ref().ok();
         let event = Event::Drill {
             kind: SetKind::Unlock.as_str().to_owned(),
-            set: set_of(&drilling.session),
+            set: set_of(&drilling.shares.session),
             backup: Hex(drilling.backup.sha256()),
             holders,
             keys: outcome.map_or(0, |outcome| outcome.keys),
@@ -288,7 +244,7 @@ impl Desk {
         let context = SealContext::of(backup.chain());
         let check = &backup.chain().current().check_value;
         let k_hsm = open_k_hsm(token.client(), wrap, &context, check).map_err(|e| said(&e))?;
-        let secret = drilling.session.combine().map_err(|e| said(&e))?;
+        let secret = drilling.shares.session.combine().map_err(|e| said(&e))?;
         let k_quorum = secret.k_quorum(&context.set_id);
         let key = SealingKey::derive(&k_hsm, &k_quorum, context).map_err(|e| said(&e))?;
         let registry = backup.open(&key).map_err(|e| said(&e))?;
@@ -398,12 +354,13 @@ fn open(papers: &mut Papers) -> Result<&mut Drilling, Problem> {
 }
 
 fn describe(drilling: &Drilling) -> DrillReply {
-    let accepted = drilling.session.accepted().map(|holder| AcceptedShare {
-        index: holder.index.get(),
-        holder: holder.name.to_string(),
-    });
+    let accepted = drilling
+        .shares
+        .session
+        .accepted()
+        .map(|holder| AcceptedShare::new(holder.index, &holder.name));
     DrillReply {
-        session: drilling.session.document().clone(),
+        session: drilling.shares.session.document().clone(),
         backup: hex::encode(drilling.backup.sha256()),
         accepted: accepted.collect(),
     }

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `start` | what must agree on the disk before anything else |
 //! | `phase`, `vault`, `keyring` | the states as types; what is open, and who may borrow it |
-//! | `operator`, `desk`, `sessions`, `unlock`, `customers`, `rotate`, `pins` | the operator socket and what is done there |
+//! | `operator`, `desk`, `shares`, `unlocking`, `unlock`, `customers`, `rotate`, `pins` | the operator socket and what is done there |
 //! | `reshare`, `retire`, `owed` | new holders for this D-TA, the end of old seal keys, and those that are still to be destroyed |
 //! | `backup` | the whole state in one file |
 //! | `drill`, `drill_book` | proof that a set opens a backup, and when it is due |
@@ -56,7 +56,7 @@ mod revocations;
 mod revoke;
 mod rotate;
 mod seen;
-mod sessions;
+mod shares;
 mod start;
 mod status;
 #[cfg(test)]
@@ -66,6 +66,7 @@ mod tamper_tests;
 mod testing;
 mod token;
 mod unlock;
+mod unlocking;
 mod upkeep;
 mod vault;
 mod window;

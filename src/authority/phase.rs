@@ -2,9 +2,9 @@
 //!
 //! | from | to | by |
 //! |---|---|---|
-//! | [`Sealed`] | [`Unlocking`] | a session is opened |
-//! | [`Unlocking`] | [`Sealed`] | the session expires or is closed, or `lock` |
-//! | [`Unlocking`] | [`Unlocked`] | M shares and the HSM |
+//! | [`Sealed`] | [`Phase::Unlocking`] | a session is opened |
+//! | [`Phase::Unlocking`] | [`Sealed`] | the session expires or is closed, or `lock` |
+//! | [`Phase::Unlocking`] | [`Unlocked`] | M shares and the HSM |
 //! | [`Unlocked`] | [`Sealed`] | `lock` |
 //! | any | [`Phase::Stopping`] | the end of the process |
 
@@ -12,6 +12,7 @@ use ceremony::session::UnlockSession;
 use state::SealingKey;
 use wire::{Problem, ProblemType};
 
+use super::shares::Collecting;
 use super::token::with_remedy;
 use super::vault::sealed;
 use crate::operator::AuthorityState;
@@ -19,7 +20,7 @@ use crate::operator::AuthorityState;
 /// Where the authority stands.
 pub(super) enum Phase {
     Sealed(Sealed),
-    Unlocking(Unlocking),
+    Unlocking(Collecting),
     Unlocked(Unlocked),
     /// The process ends; nothing begins any more.
     Stopping,
@@ -27,13 +28,6 @@ pub(super) enum Phase {
 
 /// Nothing is there that anybody could steal.
 pub(super) struct Sealed;
-
-/// A session collects shares.
-pub(super) struct Unlocking {
-    pub(super) session: Box<UnlockSession>,
-    /// How many answers were refused unopened.
-    pub(super) refused: u64,
-}
 
 /// The vault is open; this is what the registry is changed with.
 pub(super) struct Unlocked {
@@ -75,7 +69,7 @@ impl Phase {
     ///
     /// # Errors
     /// `not-found` when there is none.
-    pub(super) fn unlocking(&mut self) -> Result<&mut Unlocking, Problem> {
+    pub(super) fn unlocking(&mut self) -> Result<&mut Collecting, Problem> {
         match self {
             Self::Unlocking(unlocking) => Ok(unlocking),
             Self::Sealed(_) | Self::Unlocked(_) | Self::Stopping => {

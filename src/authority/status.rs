@@ -50,10 +50,9 @@ struct Session {
 
 impl Session {
     fn of(session: &UnlockSession) -> Self {
-        let accepted = session.accepted().map(|holder| AcceptedShare {
-            index: holder.index.get(),
-            holder: holder.name.to_string(),
-        });
+        let accepted = session
+            .accepted()
+            .map(|holder| AcceptedShare::new(holder.index, &holder.name));
         let document = &session.document().session;
         Self {
             accepted: accepted.collect(),

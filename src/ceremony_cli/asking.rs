@@ -7,7 +7,7 @@ use ceremony::approval::SignedApproval;
 use ceremony::files::{self, Privacy};
 use ceremony::reshare::{ReshareRequest, SignedProposal};
 use ceremony::room::{Needed, console};
-use ceremony::session::{Envelope, SessionPurpose, SessionRequest, SignedSession};
+use ceremony::session::{Envelope, LONGEST_ARMOUR, SessionPurpose, SessionRequest, SignedSession};
 use quorum::{ManifestChain, SignedManifest, Timestamp};
 use serde_json::json;
 use wire::{Problem, ProblemType};
@@ -146,4 +146,25 @@ pub(super) fn tell_lines(lines: &[String]) -> CliResult {
 /// The same for a text, broken to the width of a screen.
 pub(super) fn tell(text: &str) -> CliResult {
     tell_lines(&console::wrapped("", text))
+}
+
+/// Reads a request that `dta session request` wrote.
+pub(super) fn read_request(path: &Path) -> CliResult<SessionRequest> {
+    let request = SessionRequest::from_armour(&read_text(path)?)?;
+    Ok(request)
+}
+
+/// The bytes of a text file, or of standard input for `-`.
+pub(super) fn read_text(path: &Path) -> CliResult<Vec<u8>> {
+    use std::io::Read;
+    if path.as_os_str() != "-" {
+        return Ok(files::read(path, LONGEST_ARMOUR as u64)?.to_vec());
+    }
+    let mut text = Vec::new();
+    std::io::stdin()
+        .lock()
+        .take(LONGEST_ARMOUR as u64 + 1)
+        .read_to_end(&mut text)
+        .map_err(|error| CliError::new(Exit::Failed, error))?;
+    Ok(text)
 }

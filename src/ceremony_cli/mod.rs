@@ -3,6 +3,8 @@
 
 mod admin;
 mod again;
+mod answer;
+mod answering;
 mod approve;
 mod asking;
 mod copy_args;
@@ -29,12 +31,13 @@ mod unlock;
 mod verify;
 mod watch;
 
-use crate::term::CliResult;
-
+pub(crate) use answer::{AnswerArgs, run_answer};
 pub(crate) use asking::manifest_chain;
 pub(crate) use hsms::{HsmCommand, run_hsm};
 pub(crate) use session::{SessionCommand, run_session};
 pub(crate) use unlock::{UnlockArgs, run_unlock};
+
+use crate::term::CliResult;
 
 /// What a D-TA says that comes up without the log of before.
 const REVOCATIONS_LOST: &str = "those of after the backup are not revoked any more, and nobody knows which they are. Have every \

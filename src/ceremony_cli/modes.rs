@@ -14,7 +14,7 @@ pub(super) struct ModeArgs {
     #[arg(long, requires = "out")]
     pub(super) request: bool,
     /// Answer the request in this file (`-`: standard input) with the own key, on any machine.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", hide = true)]
     pub(super) remote: Option<PathBuf>,
     /// Give the authority an answer that came from elsewhere (`-`: standard input).
     #[arg(long, value_name = "FILE")]

@@ -8,6 +8,7 @@ use ceremony::session::{Envelope, LONGEST_ARMOUR, SessionRequest};
 use serde_json::json;
 
 use super::asking;
+use super::asking::read_text;
 use super::unlock::{refusal, say_reply};
 use super::watch::{self, WaitArgs};
 use crate::operator::{Op, SessionReply, StatusReport};
@@ -57,7 +58,7 @@ pub(crate) struct ShowArgs {
 
 /// Write the open session as text, for holders elsewhere.
 ///
-/// The text is public and names no secret; send it over any channel. Holders answer it with `dta unlock --remote`.
+/// The text is public and names no secret; send it over any channel. Holders answer it with `dta answer`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: dta session request --out request.txt")]
 pub(crate) struct RequestArgs {
@@ -78,7 +79,7 @@ pub(crate) struct RequestArgs {
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: dta session submit answer.txt")]
 pub(crate) struct SubmitArgs {
-    /// The answer that `dta unlock --remote` wrote; `-`: standard input.
+    /// The answer that `dta answer` wrote; `-`: standard input.
     #[arg(value_name = "FILE")]
     answer: PathBuf,
     #[command(flatten)]
@@ -111,27 +112,6 @@ pub(crate) fn run_session(command: SessionCommand) -> CliResult {
         SessionCommand::Submit(args) => submit(&args),
         SessionCommand::Close(args) => close(&args),
     }
-}
-
-/// Reads a request that `dta session request` wrote.
-pub(super) fn read_request(path: &Path) -> CliResult<SessionRequest> {
-    let request = SessionRequest::from_armour(&read_text(path)?)?;
-    Ok(request)
-}
-
-/// The bytes of a text file, or of standard input for `-`.
-pub(super) fn read_text(path: &Path) -> CliResult<Vec<u8>> {
-    use std::io::Read;
-    if path.as_os_str() != "-" {
-        return Ok(files::read(path, LONGEST_ARMOUR as u64)?.to_vec());
-    }
-    let mut text = Vec::new();
-    std::io::stdin()
-        .lock()
-        .take(LONGEST_ARMOUR as u64 + 1)
-        .read_to_end(&mut text)
-        .map_err(|error| CliError::new(Exit::Failed, error))?;
-    Ok(text)
 }
 
 fn open(args: &OpenArgs) -> CliResult {

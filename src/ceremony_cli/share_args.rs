@@ -26,6 +26,17 @@ pub(crate) struct ShareArgs {
 }
 
 impl ShareArgs {
+    /// The first share of `given`, if it has one.
+    pub(super) fn first_of(given: &Given<'_>) -> Option<Self> {
+        let (share, paper) = (given.shares.first().cloned(), given.pages.first().cloned());
+        let pin_file = given.pin_files.first().cloned();
+        (share.is_some() || paper.is_some()).then_some(Self {
+            share,
+            paper,
+            pin_file,
+        })
+    }
+
     /// The share file, if it is not on paper.
     pub(crate) fn file(&self) -> Option<&Path> {
         self.share.as_deref()
@@ -53,6 +64,7 @@ pub(super) fn read_page(path: &Path) -> Result<Page, AskError> {
 }
 
 /// What people who are here came with, as it was passed.
+#[derive(Default)]
 pub(super) struct Given<'a> {
     pub(super) shares: &'a [PathBuf],
     pub(super) pages: &'a [PathBuf],

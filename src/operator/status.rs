@@ -1,6 +1,7 @@
 //! The state of an authority, and its unlock session.
 
 use ceremony::session::SignedSession;
+use quorum::{Name, ShareIndex};
 use serde::{Deserialize, Serialize};
 
 use super::DrillStatus;
@@ -80,6 +81,15 @@ pub(crate) struct AcceptedShare {
     pub(crate) index: u8,
     /// Its holder's name.
     pub(crate) holder: String,
+}
+
+impl AcceptedShare {
+    pub(crate) fn new(index: ShareIndex, holder: &Name) -> Self {
+        Self {
+            index: index.get(),
+            holder: holder.to_string(),
+        }
+    }
 }
 
 /// An open drill of the unlock set.

@@ -451,3 +451,60 @@ fn a_d_ta_without_an_admin_set_says_so() {
 pub fn mode(path: &Path) -> u32 {
     std::fs::metadata(path).unwrap().permissions().mode() & 0o777
 }
+
+#[test]
+fn a_renewed_share_is_made_on_paper_and_renews_the_set_again() {
+    let dta = founded("paper");
+    let (mut people, scan) = (
+        with_shares(&dta, &["ann", "bea"], "admin-1"),
+        dta.arg("scan.txt"),
+    );
+    let renew = |copy: &str| {
+        let (onto, back) = (format!("{copy}=paper"), format!("{copy}={scan}"));
+        let more = [
+            "--out",
+            &dta.arg("admin-2"),
+            "--onto",
+            &onto,
+            "--paper-readback",
+            &back,
+        ];
+        admin(&dta, "renew", &[&words(&people)[..], &more].concat())
+    };
+    assert!(
+        renew("ann:2")
+            .failed(2)
+            .contains("the new set has no such copy")
+    );
+    assert!(
+        renew("cleo:1")
+            .failed(2)
+            .contains("the key of cleo is not among")
+    );
+    let written = |end: &str| {
+        let files = std::fs::read_dir(dta.path("admin-2")).ok()?;
+        files
+            .map(|file| file.unwrap().path())
+            .find(|path| path.to_string_lossy().ends_with(end))
+    };
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            crate::common::process::wait_for("the page", || {
+                written(".paper.html").and(written(".paper.txt")).is_some()
+            });
+            std::fs::hard_link(written(".paper.txt").unwrap(), &scan).unwrap();
+        });
+        renew("ann:1").ok();
+    });
+    assert_eq!(written("-1-1.share"), None);
+
+    // ann comes with the scan in place of her old share.
+    people[1] = scan;
+    people.splice(6.., with_shares(&dta, &["bea"], "admin-2"));
+    admin(
+        &dta,
+        "renew",
+        &[&words(&people)[..], &["--out", &dta.arg("admin-3")]].concat(),
+    )
+    .ok();
+}

@@ -9,6 +9,7 @@ mod common;
 mod admin;
 mod admin_faults;
 mod admin_terminal;
+mod answer;
 mod audit_files;
 mod audit_log;
 mod audit_older;

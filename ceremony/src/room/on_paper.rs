@@ -4,8 +4,6 @@ use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, Instant};
 
-
-
 use super::console::complain;
 use super::desk::CopyName;
 use super::error::{AskError, DeskError};

@@ -144,6 +144,23 @@ impl Armoured {
         }
     }
 
+    /// What the first block in `text` says it is.
+    #[must_use]
+    pub fn kind_of(text: &[u8]) -> Option<Self> {
+        let text = String::from_utf8_lossy(text);
+        Self::begun_by(
+            text.lines()
+                .map(unquoted)
+                .find(|line| line.starts_with(BEGIN))?,
+        )
+    }
+
+    fn begun_by(line: &str) -> Option<Self> {
+        Self::ALL
+            .into_iter()
+            .find(|kind| line == format!("{BEGIN}{}{DASHES}", kind.title()))
+    }
+
     fn find_begin<'a>(
         self,
         lines: &mut impl Iterator<Item = (usize, &'a str)>,
@@ -151,9 +168,8 @@ impl Armoured {
         let (_, begin) = lines
             .find(|(_, line)| line.starts_with(BEGIN))
             .ok_or(ArmourError::NoBegin(self.title()))?;
-        let is = |kind: &Self| begin == format!("{BEGIN}{}{DASHES}", kind.title());
-        match Self::ALL.iter().find(|kind| is(kind)) {
-            Some(kind) if *kind == self => Ok(()),
+        match Self::begun_by(begin) {
+            Some(kind) if kind == self => Ok(()),
             other => Err(ArmourError::OtherKind {
                 found: other.map_or("something else", |kind| kind.described()),
                 wanted: self.described(),
@@ -208,8 +224,7 @@ impl ArmourError {
     pub fn remedy(&self) -> Option<&'static str> {
         Some(match self {
             Self::OtherKind { .. } => {
-                "`dta unlock --remote` reads requests and `dta session submit` answers; those of a reshare are for \
-                 `dta ceremony reshare --remote` and `--submit`"
+                "`dta answer` reads requests; `dta session submit`, or `--submit` of the ceremony, reads answers"
             }
             Self::Several => "put each block into a file of its own",
             Self::TooLong(_) => "check that this is the file you meant",

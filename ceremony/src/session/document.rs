@@ -65,6 +65,18 @@ impl SessionPurpose {
         Self::HsmRemove,
     ];
 
+    /// What a holder's answer brings about, in one sentence.
+    #[must_use]
+    pub fn meaning(self) -> &'static str {
+        match self {
+            Self::Unlock => "The D-TA opens its keys and issues.",
+            Self::Reshare => "The D-TA gets new shares, and perhaps new holders.",
+            Self::Drill => "A backup is opened as a test, and nothing goes live.",
+            Self::HsmAdd => "The D-TA gets one more HSM.",
+            Self::HsmRemove => "An HSM is taken out of the D-TA.",
+        }
+    }
+
     /// The word used in documents and on the operator socket.
     #[must_use]
     pub fn as_str(self) -> &'static str {

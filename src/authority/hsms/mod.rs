@@ -111,10 +111,10 @@ impl Changing {
     fn progress(&self) -> HsmProgress {
         let m = self.manifest().unlock.threshold().m();
         let have = u8::try_from(self.signatures.len()).unwrap_or(u8::MAX);
-        let signed = self.signatures.values().map(|signature| AcceptedShare {
-            index: signature.index.get(),
-            holder: signature.name.to_string(),
-        });
+        let signed = self
+            .signatures
+            .values()
+            .map(|signature| AcceptedShare::new(signature.index, &signature.name));
         let left = self.session.deadline();
         HsmProgress {
             missing: m.saturating_sub(have),

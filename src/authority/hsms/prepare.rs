@@ -26,7 +26,7 @@ use super::{Changing, destroy_new_keys, hsm};
 use crate::authority::desk::{Desk, Papers, now, numbered};
 use crate::authority::reshare::describe;
 use crate::authority::retire::Retired;
-use crate::authority::sessions::opening_problem;
+use crate::authority::shares::opening_problem;
 use crate::authority::token::with_remedy;
 
 /// What an operator asks for.

@@ -83,10 +83,7 @@ impl Resharing {
     }
 
     fn progress(&self) -> ReshareProgress {
-        let reported = |holder: &Holder| AcceptedShare {
-            index: holder.index.get(),
-            holder: holder.name.to_string(),
-        };
+        let reported = |holder: &Holder| AcceptedShare::new(holder.index, &holder.name);
         let waiver = |waiver: &Waiver| WaiverReport {
             index: waiver.index.get(),
             holder: waiver.holder.to_string(),

@@ -20,7 +20,7 @@ use super::words::{opened_event, refusal};
 use super::{Backlog, Resharing};
 use crate::authority::desk::{Desk, Papers, now, numbered};
 use crate::authority::other_hsms::Member;
-use crate::authority::sessions::opening_problem;
+use crate::authority::shares::opening_problem;
 use crate::authority::token::{Token, TokenError, with_remedy};
 use crate::operator::ReshareReply;
 

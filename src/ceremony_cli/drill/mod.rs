@@ -19,9 +19,11 @@ use ceremony::session::{
 use ceremony::sharefile::OpenedShare;
 use serde_json::json;
 
+use super::answering::ShareHolder;
 use super::asking;
 use super::share_args::{Given, Table};
 use super::unlock::{self, refusal};
+use crate::ceremony_cli::answering;
 use crate::operator::{
     DrillLoaded, DrillOutcome, DrillProgress, DrillReply, Op, PIECE, SessionReply, StatusReport,
 };
@@ -46,7 +48,7 @@ use crate::term::{CliError, CliResult, Exit, print_json};
     --holder-key bob.holder\n  \
     dta ceremony drill --share 5eed...-1-1-1.share --holder-key alice.holder\n  \
     dta ceremony drill --request request.txt\n  \
-    dta ceremony drill --remote request.txt --out answer.txt \
+    dta answer request.txt --out answer.txt \
     --share 5eed...-1-1-1.share --holder-key alice.holder\n  \
     dta ceremony drill --submit answer.txt\n  \
     dta ceremony drill --domain --backup east.backup --out report.json \
@@ -96,7 +98,7 @@ pub(crate) struct DrillArgs {
     #[arg(long, value_name = "FILE", group = "mode")]
     request: Option<PathBuf>,
     /// Answer the request in this file; no authority is needed.
-    #[arg(long, value_name = "FILE", group = "mode", requires_all = ["given", "out"])]
+    #[arg(long, value_name = "FILE", group = "mode", hide = true, requires_all = ["given", "out"])]
     remote: Option<PathBuf>,
     /// Give the authority an answer that came from elsewhere.
     #[arg(long, value_name = "FILE", group = "mode")]
@@ -104,7 +106,7 @@ pub(crate) struct DrillArgs {
     /// End the open drill; the shares it holds are wiped.
     #[arg(long, group = "mode")]
     close: bool,
-    /// Write the answer (--remote) or the report (--domain) into this new file.
+    /// Write the report (--domain) into this new file.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
     /// How long the drill stays open, 1 to 1440 minutes
@@ -268,31 +270,24 @@ fn answer(
     key: &HolderSecrets,
     share: &OpenedShare,
 ) -> CliResult<Envelope> {
-    let memory = seen_path(path);
-    let seen = Seen::load(&memory)?;
-    let answerable = examine(Question {
-        session: &request.session,
-        chain: &request.chain,
-        purpose: SessionPurpose::Drill,
-        now: screens::wall_clock(),
-        seen: &seen,
-        holder: key,
+    let holder = ShareHolder {
+        key_file: path,
+        key,
         share,
-    })
-    .map_err(|error| match error.verdict() {
-        Some(verdict) => share_refused(verdict, &error).with_remedy(error.remedy()),
-        None => CliError::from(error),
-    })?;
-    show(&answerable)?;
-    confirm(args)?;
-    answerable.recognised().remember().save(&memory)?;
-    Ok(answerable.answer()?)
+    };
+    let (envelope, _) = holder.seal_for(
+        request,
+        SessionPurpose::Drill,
+        |verdict, why| share_refused(verdict, why),
+        |asked| show(asked).and_then(|()| confirm(args)),
+    )?;
+    Ok(envelope)
 }
 
 fn show(answerable: &Answerable<'_>) -> CliResult {
     let recognised = answerable.recognised();
-    let mut lines = unlock::describe(recognised, Some(answerable.slot()));
-    for note in unlock::notes(recognised) {
+    let mut lines = answering::describe(recognised, Some(answerable.slot()));
+    for note in answering::notes(recognised) {
         lines.extend(console::wrapped("note: ", &note));
     }
     let mut out = std::io::stderr();
@@ -380,7 +375,7 @@ fn answer_elsewhere(args: &DrillArgs, path: &Path) -> CliResult {
         .as_deref()
         .ok_or_else(|| CliError::new(Exit::Usage, "--out names the new file for the answer"))?;
     refuse_existing(out)?;
-    let request = super::session::read_request(path)?;
+    let request = asking::read_request(path)?;
     let table = args.gather()?;
     let [(at, share)] = table.shares.as_slice() else {
         let message = "an answer carries one holder's share; answer for each holder apart";

@@ -14,26 +14,25 @@ use ceremony::words;
 use quorum::Version1;
 use serde_json::{Value, json};
 
-use super::{ChangeArgs, described};
-use crate::ceremony_cli::asking::{agree, tell, tell_lines};
+use super::{ChangeArgs, described, read_plan_of};
+use crate::ceremony_cli::answering::Answering;
+use crate::ceremony_cli::asking::{agree, read_text, tell, tell_lines};
 use crate::ceremony_cli::papers::refuse_existing;
 use crate::ceremony_cli::run::open_keys;
-use crate::ceremony_cli::session::read_text;
-use crate::ceremony_cli::unlock;
+use crate::ceremony_cli::{answering, unlock};
 use crate::term::{CliError, CliResult, Exit, print_json};
 
-/// `dta hsm add|remove PLAN --remote REQUEST`
-pub(super) fn run(args: &ChangeArgs, change: PlannedChange, request: &Path) -> CliResult {
-    // What was asked is read first: a mangled request or another plan costs nobody a passphrase.
-    let request = ReshareRequest::from_hsm_armour(&read_text(request)?)?;
-    let (plan, text) = args.plan(change)?;
+pub(in crate::ceremony_cli) fn run(
+    args: &Answering<'_>,
+    change: PlannedChange,
+    request: ReshareRequest,
+) -> CliResult {
+    // The plans are compared first: another one costs nobody a passphrase.
+    let (plan, text) = read_plan_of(change, args.plan, args.outbox.json)?;
     request.compare_plan(&text)?;
-    refuse_existing(args.answer.clone())?;
-    let [path] = &args.holder_keys[..] else {
-        let message = "one holder answers at a time: exactly one --holder-key is needed";
-        return Err(CliError::new(Exit::Usage, message));
-    };
-    let opened = open_keys(&args.holder_keys, &args.passphrase_files)?;
+    refuse_existing(args.outbox.file.map(Path::to_owned))?;
+    let path = args.key_file()?;
+    let opened = open_keys(args.given.holder_keys, args.given.passphrase_files)?;
     let holder = &opened[0];
     let memory = seen_path(path);
     let seen = Seen::load(&memory)?;
@@ -42,7 +41,7 @@ pub(super) fn run(args: &ChangeArgs, change: PlannedChange, request: &Path) -> C
     let signature = reviewed.sign(holder)?;
     show(holder, &plan, &recognised, &reviewed)?;
     // Where the answer, or JSON, goes to standard output a person has still to say yes.
-    if args.passphrase_files.is_empty() && console::can_ask() {
+    if args.asks() {
         agree()?;
     }
     recognised.remember().save(&memory)?;
@@ -51,7 +50,12 @@ pub(super) fn run(args: &ChangeArgs, change: PlannedChange, request: &Path) -> C
         session: request.session.session.session,
         signature,
     };
-    hand_over(args, &answer, &unlock::asked(&recognised))
+    let report = json!({ "asked": answering::asked(&recognised) });
+    args.outbox.deliver(&answer.to_armour(), report, |file| {
+        vec![format!(
+            "{file} is written; send it to the operator, over any channel."
+        )]
+    })
 }
 
 /// Everything that a holder's tool checks of what is asked: the chain, what this holder has seen of it, session and purpose,
@@ -88,33 +92,17 @@ fn show(
     let own = holder.public().sign_key;
     let mut roster = recognised.roster().iter();
     let own = roster.find(|slot| slot.sign_key == own);
-    let mut lines = unlock::describe(recognised, own);
+    let mut lines = answering::describe(recognised, own);
     lines.extend(described(reviewed));
     lines.push(format!("plan      {}", plan.hash));
     let read_out = words::lines_of_hash(plan.hash.as_bytes());
     lines.extend(read_out.iter().map(|line| format!("          {line}")));
-    for note in unlock::notes(recognised).into_iter().chain(plan.notices()) {
+    for note in answering::notes(recognised)
+        .into_iter()
+        .chain(plan.notices())
+    {
         lines.extend(console::wrapped("note: ", &note));
     }
     lines.push("You sign the new manifest; no share is shown.".to_owned());
     tell_lines(&lines)
-}
-
-fn hand_over(args: &ChangeArgs, answer: &HsmAnswer, asked: &Value) -> CliResult {
-    let text = answer.to_armour();
-    let Some(path) = &args.answer else {
-        if args.json {
-            return print_json(&json!({ "answer": text, "asked": asked }));
-        }
-        print!("{text}");
-        return Ok(());
-    };
-    files::create(path, text.as_bytes(), Privacy::Public)?;
-    if args.json {
-        return print_json(&json!({ "answer_file": path, "asked": asked }));
-    }
-    tell(&format!(
-        "{} is written; send it to the operator, over any channel.",
-        path.display()
-    ))
 }

@@ -1,6 +1,6 @@
 //! `dta hsm list | plan | add | remove | gone | abort`: the HSMs of a running D-TA, with M holders at one terminal or far apart.
 
-mod answer;
+pub(super) mod answer;
 mod gone;
 mod papers;
 mod plan;
@@ -17,12 +17,15 @@ use serde_json::json;
 use wire::ProblemType;
 
 use self::papers::{commit, finish, write_papers};
+use super::answering::{Answering, Outbox};
 use super::asking::{Asking, request_from, write_request_file};
+use super::copy_args::ForCopies;
 use super::modes::ModeArgs;
 use super::plan::{print_notices, read_hsm_plan};
 use super::reshare::{header, read_plan_text, roster};
 use super::run::read_approvals;
-use super::session::read_text;
+use super::share_args::Given;
+use crate::ceremony_cli::asking::read_text;
 use crate::operator::{HsmChangeReply, HsmListReply, HsmProgress, Op, StatusReport};
 use crate::operator_cli::socket::{SocketArgs, problem_error};
 use crate::term::{CliError, CliResult, Exit, print_json};
@@ -76,7 +79,7 @@ pub(crate) struct AbortArgs {
     dta hsm add hsm2.toml --open --hsm-socket /run/dta/hsm2.sock --minutes 1440\n  \
     dta hsm add --request --out request.txt\n  \
     # Each holder, on any machine:\n  \
-    dta hsm add hsm2.toml --remote request.txt --holder-key alice.holder --answer alice.txt\n  \
+    dta answer request.txt --plan hsm2.toml --holder-key alice.holder --out alice.txt\n  \
     dta hsm add --submit alice.txt\n  \
     dta hsm add --show\n  \
     dta hsm add --commit --out hsm2/\n\n\
@@ -121,7 +124,7 @@ struct ChangeArgs {
     #[arg(long, value_name = "PATH")]
     out: Option<PathBuf>,
     /// With --remote: write the answer into this new file instead of to standard output.
-    #[arg(long, value_name = "FILE", requires = "remote")]
+    #[arg(long, value_name = "FILE", hide = true, requires = "remote")]
     answer: Option<PathBuf>,
     /// An approver's signature on this very plan, from `dta ceremony approve`; repeat for each.
     #[arg(long = "approval", value_name = "FILE")]
@@ -155,7 +158,23 @@ pub(crate) fn run_hsm(command: HsmCommand) -> CliResult {
 fn change(args: &ChangeArgs, change: PlannedChange) -> CliResult {
     let mode = &args.mode;
     if let Some(request) = &mode.remote {
-        answer::run(args, change, request)
+        let request = ReshareRequest::from_hsm_armour(&read_text(request)?)?;
+        let holder = Answering {
+            plan: args.plan_file()?,
+            given: Given {
+                holder_keys: &args.holder_keys,
+                passphrase_files: &args.passphrase_files,
+                ..Given::default()
+            },
+            copies: ForCopies::default(),
+            waived: &[],
+            directory: Path::new("."),
+            outbox: Outbox {
+                file: args.answer.as_deref(),
+                json: args.json,
+            },
+        };
+        answer::run(&holder, change, request)
     } else if let Some(answer) = &mode.submit {
         submit(args, answer)
     } else if mode.open {
@@ -178,21 +197,24 @@ fn change(args: &ChangeArgs, change: PlannedChange) -> CliResult {
     }
 }
 
+/// The reviewed plan of this change, and its text.
+fn read_plan_of(wanted: PlannedChange, path: &Path, json: bool) -> CliResult<(HsmPlan, String)> {
+    let plan = read_hsm_plan(path, json)?;
+    if plan.change != wanted {
+        let message = format!("the plan says `{}`, not `{wanted}`", plan.change);
+        let remedy = Some("use the command that the plan is for");
+        return Err(CliError::new(Exit::Usage, message).with_remedy(remedy));
+    }
+    Ok((plan, read_plan_text(path)?))
+}
+
 impl ChangeArgs {
-    /// The reviewed plan of this change, and its text.
-    fn plan(&self, wanted: PlannedChange) -> CliResult<(HsmPlan, String)> {
-        let path = self.plan.as_deref().ok_or_else(|| {
+    fn plan_file(&self) -> CliResult<&Path> {
+        self.plan.as_deref().ok_or_else(|| {
             CliError::new(Exit::Usage, "a plan is needed").with_remedy(Some(
                 "write one with `dta hsm plan`, have it reviewed, and name it",
             ))
-        })?;
-        let plan = read_hsm_plan(path, self.json)?;
-        if plan.change != wanted {
-            let message = format!("the plan says `{}`, not `{wanted}`", plan.change);
-            let remedy = Some("use the command that the plan is for");
-            return Err(CliError::new(Exit::Usage, message).with_remedy(remedy));
-        }
-        Ok((plan, read_plan_text(path)?))
+        })
     }
 
     fn out(&self) -> CliResult<&Path> {
@@ -271,7 +293,7 @@ fn request_of(socket: &SocketArgs, reply: &HsmChangeReply) -> CliResult<ReshareR
 }
 
 fn open(args: &ChangeArgs, change: PlannedChange) -> CliResult {
-    let (plan, text) = args.plan(change)?;
+    let (plan, text) = read_plan_of(change, args.plan_file()?, args.json)?;
     let op = args.opening(&plan, &text)?;
     if !args.json {
         print_notices(&plan.notices());

@@ -29,7 +29,7 @@ use crate::term::{CliError, CliResult, Exit, print_json};
 
 pub(super) fn run(args: &ChangeArgs, change: PlannedChange) -> CliResult {
     let out = args.out()?;
-    let (plan, text) = args.plan(change)?;
+    let (plan, text) = super::read_plan_of(change, args.plan_file()?, args.json)?;
     let open = find_open(&args.socket)?;
     let op = match &open {
         Some(_) => None,

@@ -18,36 +18,30 @@ use serde_json::{Value, json};
 
 use super::new_share::{NewHolder, take_share};
 use super::{ReshareArgs, read_plan_text};
-use crate::ceremony_cli::asking::{agree, tell, tell_lines};
+use crate::ceremony_cli::answering::Answering;
+use crate::ceremony_cli::asking::{agree, read_text, tell, tell_lines};
 use crate::ceremony_cli::copy_args::{NewCopies, NewSlot};
 use crate::ceremony_cli::papers::{make_directory, refuse_existing};
 use crate::ceremony_cli::plan::read_plan;
-use crate::ceremony_cli::session::read_text;
 use crate::ceremony_cli::share_args::Table;
-use crate::ceremony_cli::unlock;
+use crate::ceremony_cli::{answering, unlock};
 use crate::term::{CliError, CliResult, Exit, print_json};
 
-/// `dta ceremony reshare PLAN --remote REQUEST`
-pub(super) fn run(args: &ReshareArgs, request: &Path) -> CliResult {
-    // What was asked is read first: a mangled request or another plan costs nobody a passphrase.
-    let request = ReshareRequest::from_armour(&read_text(request)?)?;
+pub(in crate::ceremony_cli) fn run(args: &Answering<'_>, request: ReshareRequest) -> CliResult {
+    // The plans are compared first: another one costs nobody a passphrase.
     let _quiet = args.asks().then(Quiet::begin);
-    let path = args.plan()?;
-    let plan = read_plan(path, args.json)?;
+    let path = args.plan;
+    let plan = read_plan(path, args.outbox.json)?;
     request.compare_plan(&read_plan_text(path)?)?;
-    refuse_existing(args.answer.clone())?;
+    refuse_existing(args.outbox.file.map(PathBuf::from))?;
     // Where the answer goes to standard output nothing else does.
-    if args.answer.is_none() {
+    if args.outbox.file.is_none() {
         console::stand_aside();
     }
     let asks = args.asks();
-    let mut copies = NewCopies::read(args.people.for_copies(), &plan, asks)?;
-    if args.people.holder_keys.len() != 1 {
-        let message = "one holder answers at a time: exactly one --holder-key is needed";
-        return Err(CliError::new(Exit::Usage, message));
-    }
-    let table = args.people.gather()?;
-    let memory = seen_path(&table.keys[0].0);
+    let mut copies = NewCopies::read(args.copies, &plan, asks)?;
+    let memory = seen_path(args.key_file()?);
+    let table = Table::gather(&args.given)?;
     let seen = Seen::load(&memory)?;
     let reply = Reply {
         args,
@@ -77,11 +71,11 @@ pub(super) fn run(args: &ReshareArgs, request: &Path) -> CliResult {
         }
     }
     let (answer, files) = reply.answer(answerable, (&reviewed, &part), &copies)?;
-    reply.hand_over(&answer, &files, &unlock::asked(&recognised))
+    reply.deliver(&answer, &files, &answering::asked(&recognised))
 }
 
 struct Reply<'a> {
-    args: &'a ReshareArgs,
+    args: &'a Answering<'a>,
     request: &'a ReshareRequest,
     plan: &'a Plan,
     holder: &'a HolderSecrets,
@@ -139,7 +133,7 @@ impl<'a> Reply<'a> {
         let key = self.holder.public().sign_key;
         let new = self.request.sealed();
         let new = new.filter(|(_, holder, _)| holder.sign_key == key);
-        let waives = self.args.people.waived.iter();
+        let waives = self.args.waived.iter();
         let waives = waives.map(|name| self.waivable(reviewed, name));
         let waives: Vec<_> = waives.collect::<CliResult<_>>()?;
         let part = Part {
@@ -180,7 +174,7 @@ impl<'a> Reply<'a> {
             &self.request.chain.current().unlock,
             &reviewed.manifest().unlock,
         );
-        let mut lines = unlock::describe(recognised, old.holder_by_key(&self.key()));
+        let mut lines = answering::describe(recognised, old.holder_by_key(&self.key()));
         let text = format!("{}, epoch {}", new.set_id(), new.epoch());
         lines.extend(console::wrapped("new set   ", &text));
         for (change, (_, set)) in reviewed.changes().iter().zip(reviewed.dealt()) {
@@ -190,7 +184,7 @@ impl<'a> Reply<'a> {
         lines.push(format!("plan      {}", self.plan.hash));
         let read_out = words::lines_of_hash(self.plan.hash.as_bytes());
         lines.extend(read_out.iter().map(|line| format!("          {line}")));
-        for note in unlock::notes(recognised)
+        for note in answering::notes(recognised)
             .into_iter()
             .chain(self.plan.notices())
         {
@@ -250,7 +244,7 @@ impl<'a> Reply<'a> {
         let mut answer = ReshareAnswer::to_session(self.request.session.session.session);
         let mut files = Vec::new();
         for (kind, _, sealed) in &part.new {
-            let out = self.args.out.as_deref().unwrap_or(Path::new("."));
+            let out = self.args.directory;
             make_directory(out)?;
             let new = NewHolder {
                 key: self.holder,
@@ -273,33 +267,28 @@ impl<'a> Reply<'a> {
         Ok((answer, files))
     }
 
-    fn hand_over(&self, answer: &ReshareAnswer, files: &[PathBuf], asked: &Value) -> CliResult {
-        let text = answer.to_armour();
-        let Some(path) = &self.args.answer else {
-            if self.args.json {
-                return print_json(&json!({ "answer": text, "files": files, "asked": asked }));
-            }
-            print!("{text}");
-            return Ok(());
-        };
-        files::create(path, text.as_bytes(), Privacy::Public)?;
-        if self.args.json {
-            return print_json(&json!({ "answer_file": path, "files": files, "asked": asked }));
-        }
-        for file in files {
-            tell(&format!(
-                "{} is your new share: read back and opened; keep it",
-                file.display()
-            ))?;
-        }
-        tell(&format!(
-            "{} is written; send it to the operator, over any channel.",
-            path.display()
-        ))?;
-        let in_force = &self.request.chain.current().unlock;
-        match in_force.holder_by_key(&self.key()) {
-            Some(_) => tell("Your old share opens the D-TA until the reshare is done."),
-            None => Ok(()),
-        }
+    fn deliver(&self, answer: &ReshareAnswer, files: &[PathBuf], asked: &Value) -> CliResult {
+        let report = json!({ "files": files, "asked": asked });
+        self.args
+            .outbox
+            .deliver(&answer.to_armour(), report, |answer| {
+                let new = |file: &PathBuf| {
+                    format!(
+                        "{} is your new share: read back and opened; keep it",
+                        file.display()
+                    )
+                };
+                let mut lines: Vec<_> = files.iter().map(new).collect();
+                lines.push(format!(
+                    "{answer} is written; send it to the operator, over any channel."
+                ));
+                let in_force = &self.request.chain.current().unlock;
+                if in_force.holder_by_key(&self.key()).is_some() {
+                    lines.push(
+                        "Your old share opens the D-TA until the reshare is done.".to_owned(),
+                    );
+                }
+                lines
+            })
     }
 }

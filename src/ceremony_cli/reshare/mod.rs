@@ -1,6 +1,6 @@
 //! `dta ceremony reshare`: new holders for a running, unlocked authority, at one terminal or far apart.
 
-mod answer;
+pub(super) mod answer;
 mod calling;
 mod ending;
 mod hand;
@@ -22,13 +22,14 @@ pub(super) use self::calling::call_signers;
 use self::hand::Papers;
 pub(super) use self::progress::{header, roster};
 use self::progress::{say_progress, show};
+use super::answering::{Answering, Outbox};
 use super::asking::{Asking, manifest_chain, request_from, write_request_file};
 use super::copy_args::{ForCopy, Medium};
 use super::modes::ModeArgs;
 use super::papers::make_directory;
 use super::plan::{print_notices, read_plan};
 use super::run::read_approvals;
-use super::session::read_text;
+use crate::ceremony_cli::asking::read_text;
 use crate::operator::{Op, ReshareReply, StatusReport};
 use crate::operator_cli::socket::{SocketArgs, problem_error};
 use crate::term::{CliError, CliResult, Exit, print_json};
@@ -47,8 +48,8 @@ use crate::term::{CliError, CliResult, Exit, print_json};
     dta ceremony reshare plan.toml --open --minutes 1440\n  \
     dta ceremony reshare --request --out request.txt\n  \
     # Each holder, on any machine:\n  \
-    dta ceremony reshare plan.toml --remote request.txt --share 5eed...-1-1-1.share \
-    --holder-key alice.holder --answer alice.txt\n  \
+    dta answer request.txt --plan plan.toml --share 5eed...-1-1-1.share \
+    --holder-key alice.holder --out alice.txt\n  \
     dta ceremony reshare --submit alice.txt\n  \
     dta ceremony reshare --show\n  \
     dta ceremony reshare --commit --out reshare/\n\n\
@@ -70,7 +71,7 @@ pub(crate) struct ReshareArgs {
     #[arg(long, value_name = "PATH")]
     out: Option<PathBuf>,
     /// With --remote: write the answer into this new file instead of to standard output.
-    #[arg(long, value_name = "FILE", requires = "remote")]
+    #[arg(long, value_name = "FILE", hide = true, requires = "remote")]
     answer: Option<PathBuf>,
     /// An approver's signature on this very plan, from `dta ceremony approve`; repeat for each.
     #[arg(long = "approval", value_name = "FILE")]
@@ -127,7 +128,19 @@ struct PeopleArgs {
 pub(super) fn run(args: ReshareArgs) -> CliResult {
     let mode = &args.mode;
     if let Some(request) = &mode.remote {
-        answer::run(&args, request)
+        let request = ReshareRequest::from_armour(&read_text(request)?)?;
+        let holder = Answering {
+            plan: args.plan()?,
+            given: args.people.given(),
+            copies: args.people.for_copies(),
+            waived: &args.people.waived,
+            directory: args.out.as_deref().unwrap_or(Path::new(".")),
+            outbox: Outbox {
+                file: args.answer.as_deref(),
+                json: args.json,
+            },
+        };
+        answer::run(&holder, request)
     } else if let Some(answer) = &mode.submit {
         submit(&args, answer)
     } else if mode.open {

@@ -29,11 +29,7 @@ impl PeopleArgs {
         }
     }
 
-    pub(super) fn gather(&self) -> CliResult<Table> {
-        Table::gather(&self.given())
-    }
-
-    /// The same, where no share is taken that is not one of the set in force, or that is there already.
+    /// Opens all keys and shares. A share that is not of the set in force, or is there already, is refused.
     pub(super) fn gather_for(&self, chain: &ManifestChain) -> CliResult<Table> {
         let mut collector = Collector::new(chain);
         Table::gather_judged(&self.given(), |offered| {
@@ -48,7 +44,7 @@ impl PeopleArgs {
         })
     }
 
-    fn given(&self) -> Given<'_> {
+    pub(super) fn given(&self) -> Given<'_> {
         Given {
             shares: &self.shares,
             pages: &self.pages,

@@ -1,7 +1,6 @@
 //! Unlocking, share by share: sessions are opened, answers judged, and with the M-th share everything opens.
 //!
-//! Each verdict is logged before it is answered. A wrong share never spoils the others, and a failure after the
-//! last one keeps them all: whoever submits next makes it try again.
+//! A failure after the last share keeps them all: whoever submits next makes it try again.
 
 use std::time::{Duration, Instant};
 
@@ -21,44 +20,14 @@ use super::customers::state_problem;
 use super::desk::{Desk, Papers};
 use super::hsms::hsm_changed_before;
 use super::keyring::Keyring;
-use super::phase::{Phase, Unlocked, Unlocking};
+use super::phase::{Phase, Unlocked};
 use super::reshare::reshared_before;
+use super::shares::{Collecting, set_of, verdict_problem};
 use super::start::Unlogged;
 use super::token::{TokenError, with_remedy};
 use super::unlock;
 use crate::operator::{AcceptedShare, SessionReply, ShareReply, StatusReport};
 use crate::service::process::causes;
-
-impl Unlocking {
-    /// The session's id, 32 hex digits.
-    pub(super) fn id(&self) -> String {
-        self.session.document().session.session.to_string()
-    }
-
-    fn describe(&self) -> SessionReply {
-        SessionReply {
-            session: self.session.document().clone(),
-        }
-    }
-
-    /// Says that an answer was refused: the first, the second, the fourth, the eighth, so that nobody fills a log with junk.
-    fn warn_of(&mut self, refused: &Refused, signer: &Participant) {
-        self.refused += 1;
-        if self.refused.is_power_of_two() {
-            let (count, reason) = (self.refused, refused.as_str());
-            tracing::warn!(
-                holder = signer.holder,
-                reason,
-                count,
-                "an answer is refused"
-            );
-        }
-    }
-
-    fn participants(&self) -> Vec<Participant> {
-        self.session.accepted().map(participant).collect()
-    }
-}
 
 impl Desk {
     /// The open session.
@@ -99,14 +68,7 @@ impl Desk {
         token
             .compare_log(papers.state.chain(), &self.equipment.log)
             .map_err(|error| error.problem())?;
-        let opening = self.opening(papers, purpose, lifetime)?;
-        let session =
-            UnlockSession::open(opening, |bytes| token.sign(bytes)).map_err(opening_problem)?;
-        let unlocking = Unlocking {
-            session: Box::new(session),
-            refused: 0,
-        };
-        self.log(session_opened(&unlocking.session))?;
+        let unlocking = self.begin_collecting(papers, purpose, lifetime)?;
         let reply = unlocking.describe();
         papers.phase = Phase::Unlocking(unlocking);
         self.note(&papers.phase);
@@ -120,43 +82,6 @@ impl Desk {
         Ok(self.equipment.status.report())
     }
 
-    /// How long a session lives: what the operator says, or what the configuration says.
-    pub(super) fn lifetime(&self, minutes: Option<u16>) -> Result<Duration, Problem> {
-        match minutes.map(SessionMinutes::try_from) {
-            None => Ok(self.equipment.session_time),
-            Some(Ok(minutes)) => Ok(minutes.duration()),
-            Some(Err(error)) => Err(Problem::new(ProblemType::Malformed, error)),
-        }
-    }
-
-    pub(super) fn opening<'a>(
-        &'a self,
-        papers: &'a Papers,
-        purpose: SessionPurpose,
-        lifetime: Duration,
-    ) -> Result<Opening<'a>, Problem> {
-        let last = self.equipment.log.last_checkpoint();
-        let head = last.head();
-        let now = Timestamp::from_unix_seconds(unix_seconds());
-        Ok(Opening {
-            chain: papers.state.chain(),
-            node: &self.equipment.node.node,
-            purpose,
-            checkpoint: Some(Checkpoint {
-                size: head.size,
-                root: Hex(head.root.0),
-            }),
-            note: Some(last.note().to_owned()),
-            binary: self.equipment.digests.binary,
-            config: self.equipment.digests.config,
-            created: now.ok_or_else(|| {
-                Problem::new(ProblemType::Internal, "the clock is outside the calendar")
-            })?,
-            now: Instant::now(),
-            lifetime,
-        })
-    }
-
     /// Judges one answer; with the M-th share, opens everything.
     pub(super) fn submit(
         &self,
@@ -165,36 +90,9 @@ impl Desk {
         envelope: &Envelope,
     ) -> Result<ShareReply, Problem> {
         let unlocking = papers.phase.unlocking()?;
-        if session != unlocking.session.document() {
-            return Err(refused_problem(&Refused::OtherSession));
-        }
-        let signer = Participant {
-            index: envelope.index.get(),
-            holder: envelope.holder.to_string(),
-        };
-        let again = unlocking.session.has_judged(envelope);
-        let verdict = match unlocking.session.accept(envelope, Instant::now()) {
-            Ok(verdict) => verdict,
-            Err(refused) => {
-                // Only what a holder signed is worth an entry; strangers could fill the disk.
-                if let (Refused::DoesNotOpen(_), false) = (&refused, again) {
-                    let verdict = refused.as_str();
-                    self.log(judged(unlocking, &signer, verdict))?;
-                }
-                unlocking.warn_of(&refused, &signer);
-                return Err(refused_problem(&refused));
-            }
-        };
-        if !again {
-            self.log(judged(unlocking, &signer, verdict.as_str()))?;
-        }
+        let verdict = self.judge(unlocking, session, envelope)?;
         let complete = unlocking.session.is_complete();
         self.note(&papers.phase);
-        tracing::info!(
-            holder = signer.holder,
-            verdict = verdict.as_str(),
-            "a share was judged"
-        );
         // Not only after a new share: an earlier attempt may have failed at the HSM.
         if complete {
             self.finish(papers)?;
@@ -203,10 +101,7 @@ impl Desk {
         }
         Ok(ShareReply {
             verdict: verdict.as_str().to_owned(),
-            share: AcceptedShare {
-                index: signer.index,
-                holder: signer.holder,
-            },
+            share: AcceptedShare::new(envelope.index, &envelope.holder),
             status: self.equipment.status.report(),
         })
     }
@@ -298,38 +193,8 @@ fn recovered(state: &StateDir, unlogged: Unlogged) -> Result<Vec<Event>, StateEr
     Ok(events)
 }
 
-fn session_opened(session: &UnlockSession) -> Event {
-    let document = &session.document().session;
-    Event::SessionOpened {
-        session: document.session.to_string(),
-        purpose: document.purpose.as_str().to_owned(),
-        set: set_of(session),
-        expires: document.expires.unix_seconds(),
-        manifest: Hex(*document.manifest_hash.as_bytes()),
-    }
-}
-
-pub(super) fn set_of(session: &UnlockSession) -> Set {
-    let document = &session.document().session;
-    Set {
-        set: Hex(*document.set_id.as_bytes()),
-        epoch: document.epoch.number(),
-        m: session.threshold().m(),
-        n: session.threshold().n(),
-    }
-}
-
-fn judged(unlocking: &Unlocking, signer: &Participant, verdict: &str) -> Event {
-    Event::UnlockShare {
-        session: unlocking.id(),
-        slot: signer.index,
-        holder: signer.holder.clone(),
-        verdict: verdict.to_owned(),
-    }
-}
-
 fn unlocked(
-    unlocking: &Unlocking,
+    unlocking: &Collecting,
     generation: u64,
     root: [u8; 32],
     log_key_check: Hex<32>,
@@ -342,23 +207,6 @@ fn unlocked(
         registry: Some(Hex(root)),
         log_key_check: Some(log_key_check),
     }
-}
-
-pub(super) fn opening_problem(error: OpenError<hsm::HsmError>) -> Problem {
-    match error {
-        OpenError::Sign(error) => TokenError::Hsm(error).problem(),
-        error => Problem::new(ProblemType::HsmUnavailable, error.to_string()),
-    }
-}
-
-pub(super) fn refused_problem(refused: &Refused) -> Problem {
-    let problem = Problem::new(ProblemType::ShareRefused, refused.to_string());
-    with_remedy(problem.with_verdict(refused.as_str()), refused.remedy())
-}
-
-pub(super) fn verdict_problem(verdict: &Verdict) -> Problem {
-    let problem = Problem::new(ProblemType::ShareRefused, verdict.to_string());
-    with_remedy(problem.with_verdict(verdict.as_str()), verdict.remedy())
 }
 
 fn still_sealed(problem: Problem, reason: &str) -> Problem {

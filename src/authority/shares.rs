@@ -1,0 +1,186 @@
+//! A session that collects M shares, be it for an unlock or a drill.
+//!
+//! Each verdict is logged before it is answered, and a wrong share never spoils the others. What the M-th share sets off is the
+//! caller's business.
+
+use std::time::{Duration, Instant};
+
+use audit::{Event, Participant, Roots, Set};
+use base::Hex;
+use base::time::unix_seconds;
+use ceremony::logbook::participant;
+use ceremony::session::{
+    Checkpoint, Envelope, OpenError, Opening, Refused, SessionPurpose, SignedSession, UnlockSession,
+};
+use quorum::{Timestamp, Verdict};
+use state::{StateDir, StateError};
+use wire::{Problem, ProblemType};
+
+use super::config::SessionMinutes;
+use super::customers::state_problem;
+use super::desk::{Desk, Papers, now};
+use super::hsms::hsm_changed_before;
+use super::keyring::Keyring;
+use super::phase::{Phase, Unlocked};
+use super::reshare::reshared_before;
+use super::start::Unlogged;
+use super::token::{TokenError, with_remedy};
+use super::unlock;
+use crate::operator::{AcceptedShare, SessionReply, ShareReply, StatusReport};
+use crate::service::process::causes;
+
+pub(super) struct Collecting {
+    pub(super) session: Box<UnlockSession>,
+    /// How many answers were refused unopened.
+    refused: u64,
+}
+
+impl Collecting {
+    /// The session's id, 32 hex digits.
+    pub(super) fn id(&self) -> String {
+        self.session.document().session.session.to_string()
+    }
+
+    pub(super) fn describe(&self) -> SessionReply {
+        SessionReply {
+            session: self.session.document().clone(),
+        }
+    }
+
+    /// Says that an answer was refused: the first, the second, the fourth, the eighth, so that nobody fills a log with junk.
+    fn warn_of(&mut self, refused: &Refused, holder: &str) {
+        self.refused += 1;
+        if self.refused.is_power_of_two() {
+            let (count, reason) = (self.refused, refused.as_str());
+            tracing::warn!(holder, reason, count, "an answer is refused");
+        }
+    }
+
+    pub(super) fn participants(&self) -> Vec<Participant> {
+        self.session.accepted().map(participant).collect()
+    }
+}
+
+impl Desk {
+    /// Opens a session under the node key, and logs it.
+    pub(super) fn begin_collecting(
+        &self,
+        papers: &Papers,
+        purpose: SessionPurpose,
+        lifetime: Duration,
+    ) -> Result<Collecting, Problem> {
+        let opening = self.opening(papers, purpose, lifetime)?;
+        let session = UnlockSession::open(opening, |bytes| self.equipment.token.sign(bytes))
+            .map_err(opening_problem)?;
+        self.log(session_opened(&session))?;
+        Ok(Collecting {
+            session: Box::new(session),
+            refused: 0,
+        })
+    }
+
+    /// Judges the answer to `asked`, and logs the verdict once however often the answer comes.
+    pub(super) fn judge(
+        &self,
+        open: &mut Collecting,
+        asked: &SignedSession,
+        envelope: &Envelope,
+    ) -> Result<Verdict, Problem> {
+        if asked != open.session.document() {
+            return Err(refused_problem(&Refused::OtherSession));
+        }
+        let (holder, again) = (envelope.holder.as_str(), open.session.has_judged(envelope));
+        let outcome = open.session.accept(envelope, Instant::now());
+        // Only what a holder signed is worth an entry; strangers could fill the disk.
+        let verdict = match &outcome {
+            Ok(verdict) => Some(verdict.as_str()),
+            Err(refused @ Refused::DoesNotOpen(_)) => Some(refused.as_str()),
+            Err(_) => None,
+        };
+        if let Some(verdict) = verdict.filter(|_| !again) {
+            self.log(Event::UnlockShare {
+                session: open.id(),
+                slot: envelope.index.get(),
+                holder: holder.to_owned(),
+                verdict: verdict.to_owned(),
+            })?;
+        }
+        match &outcome {
+            Ok(_) => tracing::info!(holder, verdict, "a share was judged"),
+            Err(refused) => open.warn_of(refused, holder),
+        }
+        outcome.map_err(|refused| refused_problem(&refused))
+    }
+
+    /// How long a session lives: what the operator says, or what the configuration says.
+    pub(super) fn lifetime(&self, minutes: Option<u16>) -> Result<Duration, Problem> {
+        match minutes.map(SessionMinutes::try_from) {
+            None => Ok(self.equipment.session_time),
+            Some(Ok(minutes)) => Ok(minutes.duration()),
+            Some(Err(error)) => Err(Problem::new(ProblemType::Malformed, error)),
+        }
+    }
+
+    pub(super) fn opening<'a>(
+        &'a self,
+        papers: &'a Papers,
+        purpose: SessionPurpose,
+        lifetime: Duration,
+    ) -> Result<Opening<'a>, Problem> {
+        let last = self.equipment.log.last_checkpoint();
+        let head = last.head();
+        Ok(Opening {
+            chain: papers.state.chain(),
+            node: &self.equipment.node.node,
+            purpose,
+            checkpoint: Some(Checkpoint {
+                size: head.size,
+                root: head.root,
+            }),
+            note: Some(last.note().to_owned()),
+            binary: self.equipment.digests.binary,
+            config: self.equipment.digests.config,
+            created: now()?,
+            now: Instant::now(),
+            lifetime,
+        })
+    }
+}
+
+fn session_opened(session: &UnlockSession) -> Event {
+    let document = &session.document().session;
+    Event::SessionOpened {
+        session: document.session.to_string(),
+        purpose: document.purpose.as_str().to_owned(),
+        set: set_of(session),
+        expires: document.expires.unix_seconds(),
+        manifest: Hex(*document.manifest_hash.as_bytes()),
+    }
+}
+
+pub(super) fn set_of(session: &UnlockSession) -> Set {
+    let document = &session.document().session;
+    Set {
+        set: Hex(*document.set_id.as_bytes()),
+        epoch: document.epoch.number(),
+        m: session.threshold().m(),
+        n: session.threshold().n(),
+    }
+}
+
+pub(super) fn opening_problem(error: OpenError<hsm::HsmError>) -> Problem {
+    match error {
+        OpenError::Sign(error) => TokenError::Hsm(error).problem(),
+        error => Problem::new(ProblemType::HsmUnavailable, error.to_string()),
+    }
+}
+
+pub(super) fn refused_problem(refused: &Refused) -> Problem {
+    let problem = Problem::new(ProblemType::ShareRefused, refused.to_string());
+    with_remedy(problem.with_verdict(refused.as_str()), refused.remedy())
+}
+
+pub(super) fn verdict_problem(verdict: &Verdict) -> Problem {
+    let problem = Problem::new(ProblemType::ShareRefused, verdict.to_string());
+    with_remedy(problem.with_verdict(verdict.as_str()), verdict.remedy())
+}

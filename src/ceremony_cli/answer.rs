@@ -1,0 +1,204 @@
+//! `dta answer`: the one command of a holder who got a request, whatever it is for.
+
+use std::path::PathBuf;
+
+use ceremony::plan::PlannedChange;
+use ceremony::reshare::ReshareRequest;
+use ceremony::room::{Needed, console};
+use ceremony::session::{Armoured, SessionPurpose, SessionRequest};
+use quorum::ManifestChain;
+
+use super::answering::{Answering, Outbox};
+use super::asking::{read_text, tell};
+use super::copy_args::{ForCopies, ForCopy, Medium};
+use super::papers::refuse_existing;
+use super::share_args::{Given, ShareArgs};
+use super::unlock::{Asker, Giver};
+use super::{hsms, reshare};
+use crate::term::{CliError, CliResult, Exit};
+
+const PURPOSE: Needed = Needed {
+    what: "the purpose that you were told",
+    instead: "pass --purpose with unlock, drill, reshare, hsm-add or hsm-remove",
+};
+
+/// Answer a request that an operator sent you.
+///
+/// It works on any machine, without socket or network. The request says what it is for: unlock, drill, reshare, hsm-add or
+/// hsm-remove. You type that word before any key is opened. Answer only what you were told of.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:\n  \
+    dta answer request.txt --out answer.txt --share 5eed...-1-2-1.share --holder-key alice.holder\n  \
+    dta answer request.txt --plan plan.toml --out answer.txt --holder-key erin.holder")]
+pub(crate) struct AnswerArgs {
+    /// The request (`-`: standard input).
+    #[arg(value_name = "FILE")]
+    request: PathBuf,
+    /// What you were told it is for; asked on a terminal.
+    #[arg(long, value_name = "WORD")]
+    purpose: Option<SessionPurpose>,
+    /// The plan that you reviewed, for a reshare or a change of HSMs.
+    #[arg(long, value_name = "FILE")]
+    plan: Option<PathBuf>,
+    /// Your key file.
+    #[arg(long, value_name = "FILE")]
+    holder_key: PathBuf,
+    /// Take the key's passphrase from the first line of this file.
+    #[arg(long, value_name = "FILE")]
+    passphrase_file: Option<PathBuf>,
+    /// Your share of the set in force. A change of HSMs does not open it.
+    #[arg(long, value_name = "FILE")]
+    share: Option<PathBuf>,
+    /// The share on paper instead: a file with its words or its scanned QR code; `-` to type them.
+    #[arg(long, value_name = "FILE", conflicts_with = "share")]
+    paper: Option<PathBuf>,
+    /// Take the PIN of that share from the first line of this file.
+    #[arg(long, value_name = "FILE")]
+    pin_file: Option<PathBuf>,
+    /// Write the answer into this new file instead of to standard output.
+    #[arg(long, value_name = "FILE")]
+    out: Option<PathBuf>,
+    /// Print one JSON object.
+    #[arg(long)]
+    json: bool,
+    /// Where your new share is written; made if missing.
+    #[arg(long, value_name = "DIR", default_value = ".", help_heading = RESHARE)]
+    dir: PathBuf,
+    /// The PIN file for one copy of your new share, such as dave:2=FILE; repeat for each.
+    #[arg(long, value_name = "HOLDER:COPY=FILE", help_heading = RESHARE)]
+    new_pin_file: Vec<ForCopy<PathBuf>>,
+    /// Make one copy on paper, such as dave:2=paper; repeat for each.
+    #[arg(long, value_name = "HOLDER:[SET:]COPY=MEDIUM", help_heading = RESHARE)]
+    onto: Vec<ForCopy<Medium>>,
+    /// Where the scan of such a page will be; it is waited for, 10 minutes at most. Without it you type the words.
+    #[arg(long, value_name = "HOLDER:[SET:]COPY=FILE", requires = "onto", help_heading = RESHARE)]
+    paper_readback: Vec<ForCopy<PathBuf>>,
+    /// Sign that this new holder need not confirm.
+    #[arg(long, value_name = "NAME", help_heading = RESHARE)]
+    waive: Vec<String>,
+}
+
+const RESHARE: &str = "In a reshare";
+
+/// Runs `dta answer`.
+pub(crate) fn run_answer(args: &AnswerArgs) -> CliResult {
+    let text = read_text(&args.request)?;
+    refuse_existing(args.out.clone())?;
+    match Armoured::kind_of(&text) {
+        Some(Armoured::ReshareRequest) => {
+            let request = ReshareRequest::from_armour(&text)?;
+            args.confirm(SessionPurpose::Reshare, &request.chain)?;
+            reshare::answer::run(&args.with_plan()?, request)
+        }
+        Some(Armoured::HsmRequest) => {
+            let request = ReshareRequest::from_hsm_armour(&text)?;
+            let change = match request.session.session.purpose {
+                SessionPurpose::HsmRemove => PlannedChange::Remove,
+                _ => PlannedChange::Add,
+            };
+            args.confirm(change.purpose(), &request.chain)?;
+            hsms::answer::run(&args.with_plan()?, change, request)
+        }
+        _ => args.give_share(&SessionRequest::from_armour(&text)?),
+    }
+}
+
+impl AnswerArgs {
+    fn give_share(&self, request: &SessionRequest) -> CliResult {
+        // Any other purpose comes with a plan. In this armour it is refused, as one that is not `unlock`.
+        let purpose = match request.session.session.purpose {
+            SessionPurpose::Drill => SessionPurpose::Drill,
+            _ => SessionPurpose::Unlock,
+        };
+        if self.plan.is_some() {
+            return Err(not_as_told(format!(
+                "the request is for {purpose}, which has no plan"
+            )));
+        }
+        let source = ShareArgs::first_of(&self.given()).ok_or_else(|| {
+            CliError::new(
+                Exit::Usage,
+                format!("the request is for {purpose}, which takes your share"),
+            )
+            .with_remedy(Some("pass --share FILE, or --paper - to type a page"))
+        })?;
+        self.confirm(purpose, &request.chain)?;
+        let giver = Giver {
+            source: &source,
+            key_file: &self.holder_key,
+            passphrase_file: self.passphrase_file.as_deref(),
+            purpose,
+            asker: Asker::Text(request),
+            outbox: self.outbox(),
+        };
+        giver.write_answer()
+    }
+
+    /// Has the holder name the purpose. The node key's signature on it is checked with the rest of the request.
+    fn confirm(&self, purpose: SessionPurpose, chain: &ManifestChain) -> CliResult {
+        match self.purpose {
+            Some(told) if told == purpose => return Ok(()),
+            Some(told) => {
+                return Err(not_as_told(format!(
+                    "the request is for {purpose}, and you were told {told}"
+                )));
+            }
+            None => {}
+        }
+        tell(&format!(
+            "This request of {} is for: {purpose}. {}",
+            chain.current().authority,
+            purpose.meaning()
+        ))?;
+        // What was typed is not repeated: it may be a passphrase, out of habit.
+        let typed = console::ask("If that is what you were told, type the word: ", PURPOSE)?;
+        match typed.eq_ignore_ascii_case(purpose.as_str()) {
+            true => Ok(()),
+            false => Err(not_as_told(format!(
+                "the request is for {purpose}, and you typed something else"
+            ))),
+        }
+    }
+
+    fn with_plan(&self) -> CliResult<Answering<'_>> {
+        let plan = self.plan.as_deref().ok_or_else(|| {
+            CliError::new(Exit::Usage, "a plan belongs to this request")
+                .with_remedy(Some("pass --plan with the file that you reviewed"))
+        })?;
+        Ok(Answering {
+            plan,
+            given: self.given(),
+            copies: ForCopies {
+                pin_files: &self.new_pin_file,
+                onto: &self.onto,
+                scans: &self.paper_readback,
+            },
+            waived: &self.waive,
+            directory: &self.dir,
+            outbox: self.outbox(),
+        })
+    }
+
+    fn given(&self) -> Given<'_> {
+        Given {
+            shares: self.share.as_slice(),
+            pages: self.paper.as_slice(),
+            pin_files: self.pin_file.as_slice(),
+            holder_keys: std::slice::from_ref(&self.holder_key),
+            passphrase_files: self.passphrase_file.as_slice(),
+        }
+    }
+
+    fn outbox(&self) -> Outbox<'_> {
+        Outbox {
+            file: self.out.as_deref(),
+            json: self.json,
+        }
+    }
+}
+
+fn not_as_told(message: String) -> CliError {
+    CliError::new(Exit::Refused, message).with_remedy(Some(
+        "nothing was opened; ask the operator what it is for before you answer",
+    ))
+}
