@@ -7,6 +7,7 @@
 mod audit_cli;
 mod authority;
 mod ceremony_cli;
+mod cli;
 mod device;
 mod help;
 mod operator;

@@ -17,9 +17,6 @@ use crate::shards::{self, LogReader, PathError, SHARDS, Shard};
 use crate::tile::{Content, Tile, WIDTH};
 use crate::{Progress, Timestamp, VerifierKey, VerifyError, VerifyOptions, verify};
 
-/// How many days a closed shard stays in its log: a start reads the nonces and permits of 33 days from them.
-pub const SHARD_STAYS_DAYS: u64 = 34;
-
 /// A shard that is in the archive now.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Archived {

@@ -5,34 +5,32 @@
 //! different from one of its checkpoints, and another log's files are refused.
 
 use std::error::Error;
-use std::fs::{DirBuilder, File};
+use std::fs::{self, DirBuilder, File};
 use std::io;
 use std::ops::Range;
 use std::os::unix::fs::{DirBuilderExt, FileExt};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use crate::carried::Carried;
 use crate::clock_watch::ClockWatch;
 use crate::earlier::{earlier_heads, visit_earlier};
-use crate::files::{self, CHECKPOINT, JOURNAL, RESERVE};
-use crate::frame;
-use crate::kept::Kept;
+use crate::files::{self, CHECKPOINT, CheckpointFiles, JOURNAL, RESERVE};
 use crate::latch::Latch;
 use crate::lock::lock_journal;
 use crate::log::{Latest, seal_checkpoint};
 use crate::nonces::RecentNonces;
 use crate::reader::{JournalReader, Step};
-use crate::shards::{Shard, check_first};
+use crate::shards::{self, Shard, check_first};
 use crate::story::{Place, Story};
 use crate::tiler::Tiler;
 use crate::tree::Tree;
 use crate::weight::Outline;
 use crate::writer::{Committed, Shared, Trouble, Writer};
 use crate::{
-    BadEntry, BurntNonce, Entry, Event, Fault, Log, LogState, LoggedRegistry, OpenError, Options,
-    Timestamp, TreeHead, VerifierKey, Weight, opening,
+    BadEntry, BurntNonce, Checkpoint, Entry, Event, Fault, Log, LogState, LoggedRegistry,
+    OpenError, Options, Timestamp, TreeHead, VerifierKey, Weight, frame,
 };
 
 /// What was found in a log that was opened.
@@ -174,7 +172,7 @@ impl Log {
         kept.forget_lost(&outline);
         let found = Found::read(directory, key, &kept, &outline, &options, visit)?;
         kept.compare(&found)?;
-        opening::check(directory, key, kept.signed())?;
+        check_opening(directory, key, kept.signed())?;
         if is_latched {
             write_again(journal.file(), found.synced..found.good).map_err(OpenError::io(&path))?;
         }
@@ -203,22 +201,22 @@ impl Log {
 }
 
 /// What one reading of the journal finds.
-pub(crate) struct Found {
-    pub(crate) tree: Tree,
+struct Found {
+    tree: Tree,
     /// The tree heads at the sizes of the checkpoints.
-    pub(crate) heads: Vec<TreeHead>,
+    heads: Vec<TreeHead>,
     /// The length of the good part, and of the whole file.
     good: u64,
     length: u64,
     /// Where the last batch begins.
     synced: u64,
-    pub(crate) torn: Option<BadEntry>,
+    torn: Option<BadEntry>,
     last: Timestamp,
     /// The time of the first entry of the shard.
     first: Option<Timestamp>,
-    pub(crate) carried: Carried,
+    carried: Carried,
     /// The last entry that says that the state directory was restored.
-    pub(crate) restored: Option<u64>,
+    restored: Option<u64>,
     /// How many entries are under a checkpoint, or as good as that.
     signed: u64,
     nonces: Vec<BurntNonce>,
@@ -260,7 +258,7 @@ impl Found {
         let mut tree = reader.before().clone();
         let mut heads = earlier_heads(directory, &tree, &sizes)?;
         let (mut carried, mut first, mut restored) = (Carried::default(), None, None);
-        // With the first entry of a later shard, [`opening::check`] sees to it that it says what the shard before it does.
+        // With the first entry of a later shard, [`check_opening`] sees to it that it says what the shard before it does.
         let signed = match tree.size() {
             0 => kept.signed(),
             before => kept.signed().max(before + 1),
@@ -373,7 +371,17 @@ fn start(
         shard_began: found.first,
     };
     let shared = Arc::new(Shared::new(committed, options.max_waiting));
-    let tiler = Tiler::start(directory, Arc::clone(&shared)).map_err(OpenError::io(directory))?;
+    // A full disk leaves the space of the reserve to the last entries.
+    let has_space = {
+        let shared = Arc::clone(&shared);
+        move || {
+            matches!(
+                shared.committed().state,
+                LogState::Good | LogState::ClockFault
+            )
+        }
+    };
+    let tiler = Tiler::start(directory, has_space).map_err(OpenError::io(directory))?;
     let writer = Writer {
         shared: Arc::clone(&shared),
         journal,
@@ -412,4 +420,202 @@ fn start(
         unnamed: Mutex::new(found.unsigned()),
         begun_anew: found.carried.begun_anew,
     })
+}
+
+/// The checkpoints that are kept for this log.
+struct Kept {
+    own: (PathBuf, Checkpoint),
+    anchor: Option<KeptAnchor>,
+}
+
+struct KeptAnchor {
+    /// The directory as entries name it.
+    directory: String,
+    path: PathBuf,
+    checkpoint: Option<Checkpoint>,
+}
+
+impl Kept {
+    /// Reads them and checks their signatures.
+    fn read(directory: &Path, key: &VerifierKey, options: &Options) -> Result<Self, OpenError> {
+        let path = directory.join(CHECKPOINT);
+        let own = read_checkpoint(&path, key)?
+            .ok_or_else(|| OpenError::Missing { path: path.clone() })?;
+        let anchor = options.anchor_dir.as_ref().map(|directory| {
+            let absolute = fs::canonicalize(directory).map_err(OpenError::io(directory))?;
+            let path = files::anchor_path(directory, key.origin());
+            let checkpoint = read_checkpoint(&path, key)?;
+            let directory = absolute.to_string_lossy().into_owned();
+            Ok(KeptAnchor {
+                directory,
+                path,
+                checkpoint,
+            })
+        });
+        Ok(Self {
+            own: (path, own),
+            anchor: anchor.transpose()?,
+        })
+    }
+
+    /// Each with its file.
+    fn all(&self) -> impl Iterator<Item = (&Path, &Checkpoint)> {
+        let anchor = self
+            .anchor
+            .iter()
+            .filter_map(|anchor| Some((anchor.path.as_path(), anchor.checkpoint.as_ref()?)));
+        std::iter::once((self.own.0.as_path(), &self.own.1)).chain(anchor)
+    }
+
+    /// How many entries a checkpoint covers.
+    fn signed(&self) -> u64 {
+        let sizes = self.all().map(|(_, checkpoint)| checkpoint.head().size);
+        sizes.max().unwrap_or_default()
+    }
+
+    /// Takes the anchor directory's copy for none when it is the last checkpoint of the log that was lost before this one was
+    /// begun, as its first entry says; [`Kept::compare`] demands that a checkpoint covers that entry.
+    fn forget_lost(&mut self, outline: &Outline) {
+        if let Some(anchor) = &mut self.anchor {
+            let lost = |checkpoint: &mut Checkpoint| Some(checkpoint.head()) == outline.lost;
+            anchor.checkpoint.take_if(lost);
+        }
+    }
+
+    /// Refuses a journal that does not contain what they were signed over, and an anchor directory
+    /// that has lost its copy.
+    fn compare(&self, found: &Found) -> Result<(), OpenError> {
+        if let Some(anchor) = &self.anchor
+            && anchor.checkpoint.is_none()
+            && found.carried.anchors.contains(&anchor.directory)
+        {
+            return Err(OpenError::AnchorMissing {
+                path: anchor.path.clone(),
+            });
+        }
+        for (path, checkpoint) in self.all() {
+            let path = path.to_owned();
+            let TreeHead { size, root: signed } = checkpoint.head();
+            if size > found.tree.size() {
+                return Err(match &found.torn {
+                    Some(bad) => OpenError::BadEntry(bad.clone()),
+                    None => OpenError::Shorter {
+                        path,
+                        found: found.tree.size(),
+                        signed: size,
+                    },
+                });
+            }
+            let root = found
+                .heads
+                .iter()
+                .find(|head| head.size == size)
+                .map(|head| head.root);
+            match root {
+                Some(found) if found != signed => {
+                    return Err(OpenError::Differs {
+                        path,
+                        size,
+                        found,
+                        signed,
+                    });
+                }
+                _ => {}
+            }
+        }
+        // Whoever writes the disk could append one, and then put back any older state directory.
+        if let Some(index) = found.restored
+            && self
+                .all()
+                .all(|(_, checkpoint)| checkpoint.head().size <= index)
+        {
+            return Err(OpenError::UnsignedRestore { index });
+        }
+        Ok(())
+    }
+
+    /// Puts the copy into an anchor directory that is used for the first time; returns the directory
+    /// when an entry has to say so.
+    fn new_anchor(&self, found: &Found) -> Result<Option<String>, OpenError> {
+        let Some(anchor) = &self.anchor else {
+            return Ok(None);
+        };
+        if anchor.checkpoint.is_none() {
+            files::write_atomically(&anchor.path, self.own.1.note().as_bytes())
+                .map_err(OpenError::io(&anchor.path))?;
+        }
+        let said = found.carried.anchors.contains(&anchor.directory);
+        Ok((!said).then(|| anchor.directory.clone()))
+    }
+
+    /// Goes on from here.
+    fn into_files(self) -> (CheckpointFiles, Checkpoint) {
+        let (path, own) = self.own;
+        let anchored = self.anchor.map(|anchor| {
+            let content = anchor.checkpoint.as_ref().unwrap_or(&own).note().to_owned();
+            (anchor.path, content)
+        });
+        (CheckpointFiles::new(path, anchored), own)
+    }
+}
+
+fn read_checkpoint(path: &Path, key: &VerifierKey) -> Result<Option<Checkpoint>, OpenError> {
+    let note = files::read_if_there(path).map_err(OpenError::io(path))?;
+    note.map(|note| Checkpoint::open(&note, key))
+        .transpose()
+        .map_err(|source| OpenError::Checkpoint {
+            path: path.to_owned(),
+            source,
+        })
+}
+
+/// The first entry of a shard carries on what a start must know. Until a checkpoint covers it, anybody can have written it.
+///
+/// Refuses the shard that is being written when its first entry is none of the `signed` ones, and does not say what the shard
+/// before it, under the checkpoint that closed it, says.
+fn check_opening(directory: &Path, key: &VerifierKey, signed: u64) -> Result<(), OpenError> {
+    let mut shards = shards::find(directory, &[]).map_err(OpenError::at)?;
+    let open = shards.pop().expect("a log has a journal");
+    if open.first == 0 || signed > open.first {
+        return Ok(());
+    }
+    let (path, first, before) = (open.path(), open.first, open.before.clone());
+    let made_up = || OpenError::UnsignedShard { index: first };
+
+    let mut reader = open.read().map_err(OpenError::at)?;
+    let Step::Entry(entry) = reader.step().map_err(OpenError::read(&path))? else {
+        return Err(made_up());
+    };
+    let note = check_first(entry.bytes, &before).ok().flatten();
+    let closing = note.and_then(|note| Checkpoint::open(&note, key).ok());
+    let closing = closing.ok_or_else(made_up)?;
+    let said = entry.event().map_err(|_| made_up())?;
+
+    let closed = shards
+        .pop()
+        .ok_or(OpenError::ShardMissing { path, first })?;
+    // Its time too: a start reads closed shards as far back as that tells it to.
+    match carried_on(closed, &closing)? {
+        Some((event, last)) if event == said && entry.time >= last => Ok(()),
+        _ => Err(made_up()),
+    }
+}
+
+/// What the next shard begins with after this one, and not before which time; none when it is not the one that the checkpoint closed.
+fn carried_on(
+    closed: Shard,
+    closing: &Checkpoint,
+) -> Result<Option<(Event, Timestamp)>, OpenError> {
+    let (path, mut tree, mut carried) = (closed.path(), closed.before.clone(), Carried::default());
+    let weights = Shard::open(&closed.directory)
+        .and_then(Shard::outline)
+        .map_err(OpenError::at)?
+        .weights(closing.head().size);
+    let mut reader = closed.read().map_err(OpenError::at)?;
+    while let Step::Entry(entry) = reader.step().map_err(OpenError::read(&path))? {
+        tree.push(entry.bytes);
+        carried.note(&entry, weights.of(entry.index));
+    }
+    let last = reader.last_time();
+    Ok((tree.head() == closing.head()).then(|| (carried.into_event(closing), last)))
 }

@@ -9,11 +9,10 @@ use std::path::{Path, PathBuf};
 
 use crate::checkpoint::unchecked_head;
 use crate::files::{self, JOURNAL};
-use crate::frame;
 use crate::reader::{Block, JournalReader, ReadError, Step};
 use crate::tree::Tree;
 use crate::weight::Outline;
-use crate::{Event, Fault, Timestamp, VerifyError, entry};
+use crate::{Event, Fault, Timestamp, VerifyError, entry, frame};
 
 /// The folder of the closed shards in the log's directory.
 pub(crate) const SHARDS: &str = "shards";
@@ -312,3 +311,6 @@ pub(crate) fn check_first(entry: &[u8], before: &Tree) -> Result<Option<String>,
         _ => Err(Fault::NotContinued),
     }
 }
+
+/// How many days a closed shard stays in its log: a start reads the nonces and permits of 33 days from them.
+pub const SHARD_STAYS_DAYS: u64 = 34;

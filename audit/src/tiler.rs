@@ -8,19 +8,19 @@
 //! What fails is said in the log of the service and tried again later: tiles are not the truth, and no reason to stop.
 
 use std::collections::VecDeque;
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
+use std::{fs, io};
 
+use base::sync::lock;
+
+use crate::TileError;
 use crate::reader::{JournalReader, ReadError, Step};
 use crate::shards::{self, PathError, Shard};
 use crate::tile::{Content, Tile, WIDTH};
 use crate::tile_writer::TileWriter;
-use crate::writer::{Shared, lock};
-use crate::{LogState, TileError};
 
 /// How long it waits after a failure.
 const PAUSE: Duration = Duration::from_secs(60);
@@ -78,12 +78,15 @@ impl Orders {
 }
 
 impl Tiler {
-    /// Starts the thread for the log in `directory`, which is open as `log`.
-    pub(crate) fn start(directory: &Path, log: Arc<Shared>) -> io::Result<Self> {
+    /// Starts the thread for the log in `directory`. It writes only while `has_space` says so.
+    pub(crate) fn start(
+        directory: &Path,
+        has_space: impl Fn() -> bool + Send + 'static,
+    ) -> io::Result<Self> {
         let orders = Arc::new(Orders::default());
         let worker = Worker {
             orders: Arc::clone(&orders),
-            log,
+            has_space: Box::new(has_space),
             directory: directory.to_owned(),
             place: None,
         };
@@ -133,7 +136,7 @@ impl Drop for Tiler {
 
 struct Worker {
     orders: Arc<Orders>,
-    log: Arc<Shared>,
+    has_space: Box<dyn Fn() -> bool + Send>,
     directory: PathBuf,
     place: Option<Place>,
 }
@@ -224,7 +227,9 @@ impl Worker {
         let place = self.place.as_mut().expect("it was just set");
         place.reader.look_again().map_err(TilerError::Write)?;
         while place.writer.size() < size {
-            if place.writer.size().is_multiple_of(WIDTH) && !may_go_on(&self.orders, &self.log) {
+            if place.writer.size().is_multiple_of(WIDTH)
+                && (!(self.has_space)() || lock(&self.orders.state).closed)
+            {
                 return Err(TilerError::Interrupted);
             }
             if place.reader.is_at_end() {
@@ -251,12 +256,6 @@ impl Worker {
         }
         Ok(place)
     }
-}
-
-fn may_go_on(orders: &Orders, log: &Shared) -> bool {
-    // A full disk leaves the space of the reserve to the last entries.
-    let writable = matches!(log.committed().state, LogState::Good | LogState::ClockFault);
-    writable && !lock(&orders.state).closed
 }
 
 /// Where to begin: at the first shard whose tiles are not all there, or else at the one that is being written.

@@ -8,10 +8,9 @@ use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 
-use crate::archive::SHARD_STAYS_DAYS;
 use crate::files::{CHECKPOINT, RESERVE};
 use crate::pipeline::{self, Watch};
-use crate::shards::{self, LogReader, SHARDS, Shard};
+use crate::shards::{self, LogReader, SHARD_STAYS_DAYS, SHARDS, Shard};
 use crate::tile::TILES;
 use crate::tile_check::{TileCheck, Tiles};
 use crate::verified::{Start, Verified};

@@ -8,16 +8,17 @@ use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, mpsc};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
+use base::sync::lock;
 use tokio::sync::oneshot;
 
 use crate::clock_watch::{ClockFault, ClockWatch};
 use crate::entry::{Draft, TooLong};
 use crate::error::{is_disk_full, shows_itself};
 use crate::event::Class;
-use crate::handover::Pause;
 use crate::latch::Latch;
 use crate::tiler::Orders;
 use crate::tree::Tree;
@@ -177,11 +178,6 @@ impl Shared {
     }
 }
 
-/// Locks, also after a panic elsewhere: every value behind these locks is whole at all times.
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// The writer's own view of the journal; it ends with the last durable entry.
 pub(crate) struct Writer {
     pub(crate) shared: Arc<Shared>,
@@ -206,7 +202,7 @@ pub(crate) struct Writer {
 #[derive(Default)]
 pub(crate) struct Trouble {
     /// The error that every refused event is answered with.
-    pub(crate) block: Option<Block>,
+    block: Option<Block>,
     /// Whether the present clock fault has its entry.
     clock_fault_logged: bool,
 }
@@ -302,7 +298,7 @@ impl Writer {
 
     /// The time of the next entries: never before the last one, and not a wall clock that jumped,
     /// which would keep the log from going on once the clock is set right.
-    pub(crate) fn entry_time(&self, reading: Reading, fault: Option<ClockFault>) -> Timestamp {
+    fn entry_time(&self, reading: Reading, fault: Option<ClockFault>) -> Timestamp {
         fault
             .map_or(reading.wall, |fault| fault.expected)
             .max(self.last)
@@ -405,7 +401,7 @@ impl Writer {
 
     /// Latches. What was written after the last durable entry is cut off as far as the disk allows;
     /// opening the log anew repairs the rest.
-    pub(crate) fn block(&mut self, operation: &'static str, source: io::Error) -> AppendError {
+    fn block(&mut self, operation: &'static str, source: io::Error) -> AppendError {
         tracing::error!(operation, error = %source, "the audit log is blocked");
         if !self.torn
             && let Err(error) = self.journal.set_len(self.length)
@@ -450,5 +446,78 @@ impl Batch {
         for (pending, _) in self.staged {
             pending.answer.give(Err(error.clone()));
         }
+    }
+}
+
+/// How long the writer stands still at most, while it waits for the HSM and the disk.
+pub(crate) const PAUSE: Duration = Duration::from_secs(1);
+
+/// The writer is asked to stand still between two batches.
+#[derive(Debug)]
+pub(crate) struct Pause {
+    /// Where it says that it does, with the tree and the time of an entry that would be written now. It says nothing when the
+    /// log is not in order.
+    pub(crate) ready: mpsc::SyncSender<(Tree, Timestamp)>,
+    /// Where it goes on, if that comes in time; whoever sends nothing lets it go on as it was.
+    pub(crate) order: mpsc::Receiver<io::Result<NextShard>>,
+    pub(crate) gate: Arc<Gate>,
+}
+
+/// The next journal, with its first entry.
+#[derive(Debug)]
+pub(crate) struct NextShard {
+    pub(crate) journal: File,
+    pub(crate) length: u64,
+    pub(crate) tree: Tree,
+    pub(crate) time: Timestamp,
+}
+
+/// Who is first: the writer that has waited long enough, or the caller that has everything ready.
+#[derive(Debug, Default)]
+pub(crate) struct Gate(AtomicBool);
+
+impl Gate {
+    /// Whether the caller of this was the first.
+    pub(crate) fn close(&self) -> bool {
+        !self.0.swap(true, Ordering::SeqCst)
+    }
+}
+
+impl Writer {
+    /// Between two batches: everything so far is durable, and goes on here or in the next shard.
+    fn stand_still(&mut self, pause: Pause) {
+        let reading = self.clock.now();
+        let fault = self.watch.fault(reading, self.last);
+        if self.trouble.block.is_some() || fault.is_some() || self.tree.size() == 0 {
+            return;
+        }
+        let time = self.entry_time(reading, fault);
+        if pause.ready.send((self.tree.clone(), time)).is_err() {
+            return;
+        }
+        let order = match pause.order.recv_timeout(PAUSE) {
+            // Everything is ready: the rest takes no longer than one sync.
+            Err(mpsc::RecvTimeoutError::Timeout) if !pause.gate.close() => pause.order.recv().ok(),
+            order => order.ok(),
+        };
+        match order {
+            Some(Ok(next)) => self.go_on_in(next),
+            Some(Err(error)) => drop(self.block("rotating", error)),
+            None => {}
+        }
+    }
+
+    fn go_on_in(&mut self, next: NextShard) {
+        let closed = std::mem::replace(&mut self.journal, next.journal);
+        if let Err(error) = rustix::fs::flock(&closed, rustix::fs::FlockOperation::Unlock) {
+            tracing::warn!(%error, "the lock of the closed shard could not be released");
+        }
+        (self.length, self.tree, self.last) = (next.length, next.tree, next.time);
+        let mut committed = self.shared.committed();
+        committed.tree = self.tree.clone();
+        committed.length = self.length;
+        committed.shard_began = Some(next.time);
+        // The one entry that there is after the checkpoint.
+        committed.unsigned_since = Some(Instant::now());
     }
 }

@@ -4,6 +4,7 @@
 mod hex;
 pub mod hpke;
 pub mod json;
+pub mod sync;
 pub mod time;
 
 pub use hex::{Hash, Hex, HexError, sha256};

@@ -4,10 +4,10 @@
 //! this purpose and proposes the manifest, both signed by its node key; a holder's tool signs it only if it changes nothing but
 //! one HSM and its node, the one that the reviewed and approved [`HsmPlan`] names ([`examine`]).
 //!
-//! Holders who cannot reach the authority get a request as in a reshare ([`ReshareRequest::from_hsm_armour`]) and send an
+//! Holders who cannot reach the authority get a request as in a reshare ([`ChangeRequest::from_hsm_armour`]) and send an
 //! [`HsmAnswer`] back. What was done is signed by the node key as an [`HsmTranscript`].
 //!
-//! [`ReshareRequest::from_hsm_armour`]: crate::reshare::ReshareRequest::from_hsm_armour
+//! [`ChangeRequest::from_hsm_armour`]: crate::reshare::ChangeRequest::from_hsm_armour
 
 mod remote;
 mod steps;

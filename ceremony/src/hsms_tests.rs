@@ -9,7 +9,7 @@ use super::*;
 use crate::holder::HolderPublic;
 use crate::plan::{HsmTemplate, check_hsm, hsm_template};
 use crate::reshare::testroom::{now, open_session_for};
-use crate::reshare::{Minutes, Proposal, ReshareRequest};
+use crate::reshare::{ChangeRequest, Minutes, Proposal};
 use crate::testing::{Dealt, node_key, node_sign};
 use crate::transcript::{Account, TranscriptToken};
 use crate::verify::{HsmPapers, verify_hsms};
@@ -305,7 +305,7 @@ fn without_the_approvals_that_the_plan_asks_for_nobody_signs() {
 #[test]
 fn a_request_and_an_answer_survive_the_mail_and_nothing_else_is_taken_for_them() {
     let room = Room::new(&[]);
-    let request = ReshareRequest {
+    let request = ChangeRequest {
         session: room.session.clone(),
         proposal: room.proposal.clone(),
         chain: room.dealt.chain.clone(),
@@ -314,14 +314,14 @@ fn a_request_and_an_answer_survive_the_mail_and_nothing_else_is_taken_for_them()
         shares: Vec::new(),
     };
     let text = request.to_hsm_armour();
-    let read = ReshareRequest::from_hsm_armour(text.as_bytes()).unwrap();
+    let read = ChangeRequest::from_hsm_armour(text.as_bytes()).unwrap();
     assert_eq!(read.proposal, room.proposal);
     read.compare_plan(&room.text).unwrap();
-    let error = ReshareRequest::from_armour(text.as_bytes()).unwrap_err();
+    let error = ChangeRequest::from_armour(text.as_bytes()).unwrap_err();
     assert!(error.remedy().is_some());
     let mut greedy = request.clone();
     greedy.shares.push("a share".to_owned());
-    let error = ReshareRequest::from_hsm_armour(greedy.to_hsm_armour().as_bytes()).unwrap_err();
+    let error = ChangeRequest::from_hsm_armour(greedy.to_hsm_armour().as_bytes()).unwrap_err();
     assert_eq!(
         error.to_string(),
         "the request has 1 shares for 0 new holders"

@@ -14,7 +14,7 @@ use crate::approval::Approved;
 use crate::hand_over::{Medium, Printed};
 use crate::holder::{HolderSecrets, HolderSecretsError};
 use crate::init;
-use crate::init::{FirstOfficer, GenesisError, Init, InitError, Purpose, Step};
+use crate::init::{DraftError, FirstOfficer, Init, InitError, Purpose, Step};
 use crate::paper::{self, PAGE_ENDINGS, Page, PageFiles};
 use crate::pin::SharePin;
 use crate::plan::{Plan, PlannedHolder};
@@ -159,7 +159,7 @@ fn drill(plan: &Plan, desk: &mut RehearsalDesk<'_>, made: &Made<'_>) -> Result<(
         if let (SetKind::Domain, Some(domain)) = (set, state.domain()) {
             let key = secret.domain_key(&domain.set.set_id());
             if key.public() != domain.public_key {
-                return Err(GenesisError::OtherDomainKey.into());
+                return Err(DraftError::OtherDomainKey.into());
             }
             state.check_domain_key(&key)?;
         }
@@ -206,14 +206,14 @@ fn open_set(
         let index = opened.share().index();
         let verdict = collector.offer(index, opened.encoded());
         if !verdict.is_accepted() {
-            return Err(GenesisError::Refused {
+            return Err(DraftError::Refused {
                 index,
                 verdict: verdict.to_string(),
             }
             .into());
         }
     }
-    Ok(collector.combine().map_err(GenesisError::from)?)
+    Ok(collector.combine().map_err(DraftError::from)?)
 }
 
 /// The first copy of a share among the files that were written, be it a share file or a page.

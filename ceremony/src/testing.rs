@@ -12,7 +12,7 @@ use quorum::{
 use zeroize::Zeroizing;
 
 use crate::holder::HolderSecrets;
-use crate::init::{Dealing, Genesis, GenesisFacts};
+use crate::init::{Dealing, DraftFacts, ManifestDraft};
 use crate::plan::{PlannedHolder, SetPlan};
 use crate::sharefile;
 
@@ -73,7 +73,7 @@ pub(crate) fn node_sign(key: &HolderSigningKey, bytes: &[u8]) -> Vec<u8> {
         .to_vec()
 }
 
-pub(crate) fn genesis(m: u8, n: u8) -> (Genesis, Vec<HolderSecrets>, NodeSignature) {
+pub(crate) fn genesis(m: u8, n: u8) -> (ManifestDraft, Vec<HolderSecrets>, NodeSignature) {
     let holders: Vec<_> = (1..=n)
         .map(|number| {
             HolderSecrets::generate(&format!("holder-{number}").parse().unwrap()).unwrap()
@@ -91,7 +91,7 @@ pub(crate) fn genesis(m: u8, n: u8) -> (Genesis, Vec<HolderSecrets>, NodeSignatu
     };
     let node: Name = "node-1".parse().unwrap();
     let public = node_key().public().as_bytes().to_vec();
-    let facts = GenesisFacts {
+    let facts = DraftFacts {
         authority: "Test D-TA".parse().unwrap(),
         hsm_key: HsmKey {
             hsm: "7f3a".parse().unwrap(),
@@ -110,14 +110,19 @@ pub(crate) fn genesis(m: u8, n: u8) -> (Genesis, Vec<HolderSecrets>, NodeSignatu
     (genesis, holders, NodeSignature { node, signature })
 }
 
-pub(crate) fn write(genesis: &Genesis, number: u8, dir: &Path) -> PathBuf {
+pub(crate) fn write(genesis: &ManifestDraft, number: u8, dir: &Path) -> PathBuf {
     let (share, recipient) = genesis
         .share(SetKind::Unlock, ShareIndex::new(number).unwrap())
         .unwrap();
     sharefile::write(dir, 1, share, recipient).unwrap()
 }
 
-pub(crate) fn confirm(genesis: &mut Genesis, holders: &[HolderSecrets], number: u8, dir: &Path) {
+pub(crate) fn confirm(
+    genesis: &mut ManifestDraft,
+    holders: &[HolderSecrets],
+    number: u8,
+    dir: &Path,
+) {
     let holder = &holders[usize::from(number) - 1];
     let path = write(genesis, number, dir);
     let opened = sharefile::open(&path, holder).unwrap();

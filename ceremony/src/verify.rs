@@ -29,7 +29,7 @@ use crate::transcript::{CeremonyKind, SignedTranscript, Transcript, TranscriptSe
 
 /// What is compared.
 #[derive(Clone, Copy, Debug)]
-pub struct Papers<'a> {
+pub struct FoundingPapers<'a> {
     /// `transcript.json`.
     pub transcript: &'a SignedTranscript,
     /// `manifest.json`, the genesis.
@@ -47,7 +47,7 @@ pub struct Proven(pub Vec<String>);
 ///
 /// # Errors
 /// [`Misfit`]: the first thing that does not fit.
-pub fn verify(papers: Papers<'_>) -> Result<Proven, Misfit> {
+pub fn verify(papers: FoundingPapers<'_>) -> Result<Proven, Misfit> {
     let (transcript, plan) = (&papers.transcript.transcript, papers.plan);
     let chain = ManifestChain::verify(vec![papers.manifest.clone()])?;
     match transcript.ceremony {

@@ -10,7 +10,7 @@ use base::Hex;
 use ceremony::init::Report;
 use ceremony::sharefile;
 use ceremony::transcript::{Account, SignedTranscript, Transcript};
-use ceremony::verify::{Papers, verify};
+use ceremony::verify::{FoundingPapers, verify};
 use machine::Machine;
 use quorum::{Collector, ManifestChain, SetKind, SignedManifest, Threshold};
 
@@ -98,7 +98,7 @@ fn the_papers_of_a_ceremony_with_three_sets_fit_and_what_does_not_is_named() {
     let manifest = SignedManifest::from_json(&fs::read(&report.manifest).unwrap()).unwrap();
     let good = SignedTranscript::parse(&fs::read(&report.transcript).unwrap()).unwrap();
     let check = |transcript: &SignedTranscript| {
-        verify(Papers {
+        verify(FoundingPapers {
             transcript,
             manifest: &manifest,
             plan: &machine.plan,
@@ -146,7 +146,7 @@ fn the_papers_of_a_ceremony_with_three_sets_fit_and_what_does_not_is_named() {
     let domain = smaller.domain.as_mut().unwrap();
     domain.holders.pop();
     domain.threshold = Threshold::new(2, 2).unwrap();
-    let more = verify(Papers {
+    let more = verify(FoundingPapers {
         transcript: &good,
         manifest: &manifest,
         plan: &smaller,

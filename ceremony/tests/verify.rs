@@ -15,7 +15,7 @@ use ceremony::room::CopyName;
 use ceremony::room::interrupt::Interrupt;
 use ceremony::room::screens::wall_clock;
 use ceremony::transcript::{Account, CeremonyKind, SignedTranscript, Transcript};
-use ceremony::verify::{Misfit, Papers, Proven, verify};
+use ceremony::verify::{FoundingPapers, Misfit, Proven, verify};
 use machine::{Machine, plan_text, token_of};
 use quorum::{HolderSignature, SetKind, SignedManifest};
 
@@ -44,7 +44,7 @@ fn held() -> Held {
 
 impl Held {
     fn verify(&self, transcript: &SignedTranscript, plan: &Plan) -> Result<Proven, Misfit> {
-        verify(Papers {
+        verify(FoundingPapers {
             transcript,
             manifest: &self.manifest,
             plan,
@@ -121,7 +121,7 @@ fn another_plan_manifest_or_verifier_key_does_not_fit() {
         misfit.to_string().starts_with("plan: the transcript says"),
         "{misfit}"
     );
-    let papers = Papers {
+    let papers = FoundingPapers {
         transcript: &one.transcript,
         manifest: &other.manifest,
         plan: &one.machine.plan,
@@ -129,7 +129,7 @@ fn another_plan_manifest_or_verifier_key_does_not_fit() {
     };
     let misfit = verify(papers).unwrap_err();
     assert!(matches!(misfit, Misfit::Node(_)), "{misfit}");
-    let papers = Papers {
+    let papers = FoundingPapers {
         manifest: &one.manifest,
         verifier: Some(&other.verifier),
         ..papers

@@ -9,6 +9,8 @@ use std::sync::{Arc, LazyLock};
 use audit::{Clock, Log, Options, Reading, Timestamp, VerifierKey, VerifyOptions};
 use libfuzzer_sys::fuzz_target;
 
+const WHOLE: &[u8] = include_bytes!("../../audit/tests/vectors/log/journal");
+
 /// A clock that stands still, some hours after the vectors were made.
 struct Still;
 
@@ -46,6 +48,11 @@ fuzz_target!(|bytes: &[u8]| {
         key,
         signed,
     } = &*WORLD;
+    // Input that looks like JSON stands for the checkpoint that a token keeps.
+    let (bytes, keepsake) = match bytes.first() {
+        Some(b'{') => (WHOLE, bytes),
+        _ => (bytes, &[][..]),
+    };
     let journal = dta_fuzz::file("journal", bytes);
     let options = Options {
         reserve_bytes: 16,
@@ -60,6 +67,9 @@ fuzz_target!(|bytes: &[u8]| {
         }
         Ok((log, recovered)) => {
             assert!(recovered.size >= *signed);
+            if let Err(error) = log.check_keepsake(keepsake) {
+                dta_fuzz::say(&error);
+            }
             drop(log);
             let report = audit::verify(directory, key, VerifyOptions::default())
                 .expect("a log that was opened verifies");

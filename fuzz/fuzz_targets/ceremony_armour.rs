@@ -3,7 +3,7 @@
 #![no_main]
 
 use ceremony::hsms::HsmAnswer;
-use ceremony::reshare::{ReshareAnswer, ReshareRequest};
+use ceremony::reshare::{ReshareAnswer, ChangeRequest};
 use ceremony::session::{Armoured, Envelope, SessionRequest};
 use libfuzzer_sys::fuzz_target;
 
@@ -25,17 +25,17 @@ fuzz_target!(|bytes: &[u8]| {
         if let Err(error) = Envelope::from_armour(armoured.as_bytes()) {
             dta_fuzz::say(&error);
         }
-        match ReshareRequest::from_armour(armoured.as_bytes()) {
+        match ChangeRequest::from_armour(armoured.as_bytes()) {
             Ok(request) => {
-                let again = ReshareRequest::from_armour(request.to_armour().as_bytes());
+                let again = ChangeRequest::from_armour(request.to_armour().as_bytes());
                 let again = again.expect("what was written can be read");
                 assert_eq!(again.to_armour(), request.to_armour());
             }
             Err(error) => dta_fuzz::say(&error),
         }
-        match ReshareRequest::from_hsm_armour(armoured.as_bytes()) {
+        match ChangeRequest::from_hsm_armour(armoured.as_bytes()) {
             Ok(request) => {
-                let again = ReshareRequest::from_hsm_armour(request.to_hsm_armour().as_bytes());
+                let again = ChangeRequest::from_hsm_armour(request.to_hsm_armour().as_bytes());
                 let again = again.expect("what was written can be read");
                 assert_eq!(again.to_hsm_armour(), request.to_hsm_armour());
             }

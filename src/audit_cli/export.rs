@@ -11,7 +11,7 @@ use super::filter::FilterArgs;
 use super::out::{as_text, print_json, say};
 use super::reading::{Bar, Read, next, refusal_with, signed_entries};
 use super::{csv, input, words};
-use crate::request::output::refuse_existing;
+use crate::cli::new_file::refuse_existing;
 use crate::term::{CliError, CliResult, Exit};
 
 /// What `dta audit export` takes.

@@ -12,9 +12,9 @@ use wire::sealed::{RecipientKey, ReplyContext, SealedReply};
 use zeroize::Zeroizing;
 
 use super::out::{as_text, print_json, say};
+use crate::cli::new_file::refuse_existing;
+use crate::cli::socket::SocketArgs;
 use crate::operator::{ManifestChainReply, Op};
-use crate::operator_cli::socket::SocketArgs;
-use crate::request::output::refuse_existing;
 use crate::term::{CliError, CliResult, Exit};
 
 const NAME: Needed = Needed {

@@ -11,7 +11,7 @@ use mpin::{Identity, IdentityPoint, Suite};
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
-use super::input;
+use super::input::{self, MAX_IDENTITY_FILE};
 use super::out::{print_json, say};
 use super::reading::{Bar, Read as WasRead, next, refusal_with, signed_entries};
 use super::show::line;
@@ -22,9 +22,6 @@ const IDENTITY: Needed = Needed {
     what: "the identity",
     instead: "pass --identity-file FILE, or run it on a terminal",
 };
-
-/// The longest text with an identity, in bytes: 64 digits and the end of the line.
-pub(super) const MAX_IDENTITY_FILE: u64 = 128;
 
 /// What `dta audit find` takes.
 #[derive(Debug, clap::Args)]

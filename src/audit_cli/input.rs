@@ -8,7 +8,6 @@ use audit::{Checkpoint, MAX_PROOF_BYTES, ReadCheckpointError, VerifierKey};
 use ceremony::files;
 use zeroize::Zeroizing;
 
-use super::find::MAX_IDENTITY_FILE;
 use crate::term::{CliError, CliResult, Exit};
 
 /// A kind of file: what it is called, how long it can be, and which one to give.
@@ -164,3 +163,6 @@ pub(super) fn secret(path: &Path, limit: u64) -> CliResult<Zeroizing<Vec<u8>>> {
     }
     Ok(files::read_secret(path, limit)?)
 }
+
+/// The longest text with an identity, in bytes: 64 digits and the end of the line.
+pub(super) const MAX_IDENTITY_FILE: u64 = 128;

@@ -17,7 +17,7 @@ use serde_json::json;
 use super::input;
 use super::out::{as_text, print_json, say};
 use super::prove::cannot;
-use crate::request::output::refuse_existing;
+use crate::cli::new_file::refuse_existing;
 use crate::term::{CliError, CliResult, Exit};
 
 /// The private key's name in a witness's directory.

@@ -6,7 +6,7 @@ use audit::{AppendError, Event, Handed};
 use wire::Problem;
 
 use super::desk::Desk;
-use super::issuer::audit_unavailable;
+use super::problems::audit_unavailable;
 
 /// They are logged in their order, each once.
 #[derive(Debug, Default)]

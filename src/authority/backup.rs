@@ -7,9 +7,8 @@ use base::Hex;
 use state::backup::{Backup, BackupFacts, MakeBackupError};
 use wire::{Problem, ProblemType};
 
-use super::desk::{Desk, Papers};
+use super::desk::{Desk, DeskState, now};
 use super::token::{TokenError, with_remedy};
-use crate::authority::desk::now;
 use crate::operator::BackupReply;
 
 /// The program and its version.
@@ -17,10 +16,10 @@ const TOOL: &str = concat!("dta ", env!("CARGO_PKG_VERSION"));
 
 impl Desk {
     /// Makes a backup for the user `uid`. Only while unlocked: what nobody could check is not backed up.
-    pub(super) fn backup(&self, papers: &mut Papers, uid: u32) -> Result<BackupReply, Problem> {
-        papers.phase.unlocked()?;
-        self.settle(papers)?;
-        let key = &papers.phase.unlocked()?.key;
+    pub(super) fn backup(&self, desk: &mut DeskState, uid: u32) -> Result<BackupReply, Problem> {
+        desk.phase.unlocked()?;
+        self.settle(desk)?;
+        let key = &desk.phase.unlocked()?.key;
         let checkpoint = self.equipment.log.last_checkpoint();
         let facts = BackupFacts {
             node: &self.equipment.node.node,
@@ -29,7 +28,7 @@ impl Desk {
             now: now()?,
         };
         let token = &self.equipment.token;
-        let backup = papers
+        let backup = desk
             .state
             .backup(key, facts, |bytes| token.sign(bytes))
             .map_err(not_made)?;

@@ -14,22 +14,21 @@ use futures_util::stream;
 use http_body_util::{Either, StreamBody};
 use hyper::Response;
 use hyper::body::Frame;
-use hyper::header::ACCEPT;
-use hyper::http::request::Parts;
 use tokio::sync::mpsc::{self, Receiver, Sender};
 use tokio::time::{Instant, timeout, timeout_at};
-use wire::api::{NDJSON_MEDIA_TYPE, chunks_document};
+use wire::api::chunks_document;
 use wire::chunk_line::broken_line;
 use wire::{Problem, ProblemType};
 use zeroize::Zeroizing;
 
 use super::decide::Arrived;
 use super::issue::Issued;
-use super::issuer::{Appended, Issuer, Party, audit_unavailable};
+use super::issuer::{Appended, Issuer, Party};
 use super::keyring::Keyring;
 use super::late_refusal;
 use super::ledger::Promise;
-use super::permits::{FEW, PermitOrder};
+use super::permits::{FEW, PermitOrder, wants_lines};
+use super::problems::audit_unavailable;
 use super::rates::Standing;
 use super::reply::{Draft, head_of_lines};
 use crate::service::fair::Place;
@@ -48,17 +47,6 @@ enum Form {
     Part,
     /// As a line, signed by itself.
     Line,
-}
-
-/// Whether a request wants its reply in lines. `Accept` is not signed: whoever changes it on the way changes the form of
-/// the reply and nothing else.
-pub(super) fn wants_lines(head: &Parts) -> bool {
-    let ranges = head.headers.get_all(ACCEPT).iter();
-    ranges
-        .filter_map(|value| value.to_str().ok())
-        .flat_map(|value| value.split(','))
-        .filter_map(|range| range.split(';').next())
-        .any(|range| range.trim().eq_ignore_ascii_case(NDJSON_MEDIA_TYPE))
 }
 
 impl Issuer {

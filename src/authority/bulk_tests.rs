@@ -3,8 +3,10 @@
 
 use http_body_util::{BodyExt as _, Full};
 use hyper::HeaderMap;
+use hyper::header::ACCEPT;
+use hyper::http::request::Parts;
 use state::{PermitWindow, Policy};
-use wire::api::{PermitChunk, TimePermitReply};
+use wire::api::{NDJSON_MEDIA_TYPE, PermitChunk, TimePermitReply};
 use wire::chunk_line::{ChunkLine, Line};
 use wire::keys::VerifyingKey;
 use wire::sealed::ReplyContext;

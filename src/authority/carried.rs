@@ -14,9 +14,10 @@ use state::{CustomerId, PointMark, Revocation, Revocations, SealingKey};
 use wire::Problem;
 use wire::api::PermitDate;
 
-use super::customers::{problem, roots};
-use super::desk::{Desk, Papers};
+use super::customers::roots;
+use super::desk::{Desk, DeskState};
 use super::keyring::Keyring;
+use super::problems::problem;
 use super::revoke::Order;
 
 /// The entries that tell which revocations are in force, and which of them a restore lost.
@@ -140,22 +141,22 @@ impl Desk {
     /// When the disk or the log does not take it: then nothing may be unlocked.
     pub(super) fn take_over_revocations(
         &self,
-        papers: &mut Papers,
+        desk: &mut DeskState,
         key: &SealingKey,
         keyring: &mut Keyring,
     ) -> Result<(), Problem> {
-        self.log_rest(papers)?;
+        self.log_rest(desk)?;
         let mut taken = 0_u64;
-        while let Some((whose, logged)) = papers.revocation_book.lost.pop_first() {
-            let entered = self.take_over(papers, key, keyring, &logged);
+        while let Some((whose, logged)) = desk.revocation_book.lost.pop_first() {
+            let entered = self.take_over(desk, key, keyring, &logged);
             if let Err(problem) = entered {
                 // It is tried again with the next share.
-                papers.revocation_book.lost.insert(whose, logged);
+                desk.revocation_book.lost.insert(whose, logged);
                 return Err(problem);
             }
             taken += 1;
         }
-        papers.revocation_book = RevocationBook::default();
+        desk.revocation_book = RevocationBook::default();
         if taken > 0 {
             tracing::warn!(
                 taken,
@@ -167,7 +168,7 @@ impl Desk {
 
     fn take_over(
         &self,
-        papers: &mut Papers,
+        desk: &mut DeskState,
         key: &SealingKey,
         keyring: &mut Keyring,
         logged: &Logged,
@@ -191,10 +192,7 @@ impl Desk {
             points: tags.map(|tag| mark_of_tag(&tag)),
         };
         let step = revocations.step(&customer, name, Some(revocation));
-        let made = papers
-            .state
-            .change_revocation(key, &step)
-            .map_err(problem)?;
+        let made = desk.state.change_revocation(key, &step).map_err(problem)?;
         revocations.apply(&step);
         revocations.settle(&made);
         let event = Event::IdentityRevoked {
@@ -205,7 +203,7 @@ impl Desk {
             generation: Some(made.generation),
             roots: roots(made.roots),
         };
-        self.log_change(papers, vec![event])
+        self.log_change(desk, vec![event])
     }
 }
 

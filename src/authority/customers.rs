@@ -10,16 +10,17 @@ use base::Hex;
 use quorum::{Manifest, ManifestChain, Name, Timestamp};
 use state::{
     Change, ChangeError, Customer, CustomerId, CustomerStatus, KeyId, MasterKey, NewCustomer,
-    NewMasterKey, NewSigningKey, Policy, Registry, SigningKey, StateError,
+    NewMasterKey, NewSigningKey, Policy, Registry, SigningKey,
 };
 use wire::api::{PermitDate, Role, Suite};
 use wire::keys::VerifyingKey;
 use wire::{Problem, ProblemType};
 
-use super::desk::{Desk, Papers, now};
+use super::desk::{Desk, DeskState, now};
 use super::keyring::{describe_roles, describe_status, report_master};
 use super::ledger::Counts;
 use super::pins;
+use super::problems::{problem, state_problem};
 use super::token::with_remedy;
 use crate::operator::{
     Answer, CustomerListReply, CustomerReport, DayReport, Op, SigningKeyReport, malformed,
@@ -54,12 +55,12 @@ impl Desk {
     /// Performs one of the operations on customers for the user `uid`.
     pub(super) fn manage_customers(
         &self,
-        papers: &mut Papers,
+        desk: &mut DeskState,
         op: Op,
         uid: u32,
     ) -> Result<Answer, Problem> {
-        papers.phase.unlocked()?;
-        self.settle(papers)?;
+        desk.phase.unlocked()?;
+        self.settle(desk)?;
         let author = |name: &str| -> Result<Author, Problem> {
             Ok(Author {
                 customer: customer_id(name)?,
@@ -67,8 +68,8 @@ impl Desk {
             })
         };
         let done = match op {
-            Op::CustomerList {} => self.list(papers),
-            Op::CustomerShow { name } => self.show(papers, &customer_id(&name)?),
+            Op::CustomerList {} => self.list(desk),
+            Op::CustomerShow { name } => self.show(desk, &customer_id(&name)?),
             Op::CustomerAdd {
                 name,
                 key_pem,
@@ -80,47 +81,47 @@ impl Desk {
                 if let Some(pem) = lift_key_pem {
                     keys.push(new_signing_key(&pem, &[Role::Lift])?);
                 }
-                self.add(papers, &author(&name)?, suite, keys)
+                self.add(desk, &author(&name)?, suite, keys)
             }
             Op::CustomerSuspend { name } => {
-                self.set_status(papers, &author(&name)?, CustomerStatus::Suspended)
+                self.set_status(desk, &author(&name)?, CustomerStatus::Suspended)
             }
             Op::CustomerResume { name } => {
-                self.set_status(papers, &author(&name)?, CustomerStatus::Active)
+                self.set_status(desk, &author(&name)?, CustomerStatus::Active)
             }
             Op::Revocations { name, after } => self.list_revocations(&customer_id(&name)?, after),
-            Op::PolicySet { name, policy } => self.set_policy(papers, &author(&name)?, policy),
-            Op::CustomerRotate { name, suite } => self.rotate(papers, &author(&name)?, suite),
-            Op::CustomerRetire { name, key } => self.retire(papers, &author(&name)?, key),
+            Op::PolicySet { name, policy } => self.set_policy(desk, &author(&name)?, policy),
+            Op::CustomerRotate { name, suite } => self.rotate(desk, &author(&name)?, suite),
+            Op::CustomerRetire { name, key } => self.retire(desk, &author(&name)?, key),
             Op::KeyAdd {
                 name,
                 order,
                 approved,
-            } => self.add_key(papers, &author(&name)?, &order, approved.as_ref()),
-            Op::KeyRevoke { name, keyid } => self.revoke_key(papers, &author(&name)?, &keyid),
+            } => self.add_key(desk, &author(&name)?, &order, approved.as_ref()),
+            Op::KeyRevoke { name, keyid } => self.revoke_key(desk, &author(&name)?, &keyid),
             _ => Err(Problem::new(
                 ProblemType::NotFound,
                 "there is no such operation here",
             )),
         };
-        done.map_err(|problem| match papers.unlogged.is_empty() {
+        done.map_err(|problem| match desk.unlogged.is_empty() {
             true => problem,
             false => made_and_not_logged(&problem),
         })
     }
 
-    fn list(&self, papers: &Papers) -> Result<Answer, Problem> {
+    fn list(&self, desk: &DeskState) -> Result<Answer, Problem> {
         let customers = self.equipment.vault.with(|keyring| {
             let registry = keyring.registry();
             let reports = registry
                 .customers()
-                .map(|customer| self.report(papers, registry, customer));
+                .map(|customer| self.report(desk, registry, customer));
             reports.collect()
         })?;
         Ok(CustomerListReply { customers }.into())
     }
 
-    pub(super) fn show(&self, papers: &Papers, id: &CustomerId) -> Result<Answer, Problem> {
+    pub(super) fn show(&self, desk: &DeskState, id: &CustomerId) -> Result<Answer, Problem> {
         self.equipment.vault.with(|keyring| {
             let registry = keyring.registry();
             let unknown = || ChangeError::UnknownCustomer { id: id.clone() };
@@ -138,7 +139,7 @@ impl Desk {
                 policy,
                 revocations: keyring.revocations.count_of(id) as u64,
                 issued: issued.into_iter().map(day).collect(),
-                ..self.report(papers, registry, customer)
+                ..self.report(desk, registry, customer)
             };
             Ok(report.into())
         })?
@@ -146,12 +147,12 @@ impl Desk {
 
     fn add(
         &self,
-        papers: &mut Papers,
+        desk: &mut DeskState,
         author: &Author,
         suite: Suite,
         keys: Vec<NewSigningKey>,
     ) -> Result<Answer, Problem> {
-        allowed(papers.state.chain().current(), suite)?;
+        allowed(desk.state.chain().current(), suite)?;
         let suite = mpin_suite(suite);
         let new = NewCustomer {
             id: author.customer.clone(),
@@ -163,11 +164,8 @@ impl Desk {
             signing_keys: keys.clone(),
             now: now()?,
         };
-        let sealing_key = &papers.phase.unlocked()?.key;
-        let change = papers
-            .state
-            .add_customer(sealing_key, new)
-            .map_err(problem)?;
+        let sealing_key = &desk.phase.unlocked()?.key;
+        let change = desk.state.add_customer(sealing_key, new).map_err(problem)?;
         let said = author.change(&change);
         let NewMasterKey {
             secret,
@@ -175,39 +173,39 @@ impl Desk {
         } = change.made;
         let mut events = vec![Event::CustomerAdded(said.clone())];
         events.extend(keys.iter().map(|key| key_added(said.clone(), key)));
-        events.push(master_created(papers.state.chain(), said, &master, None));
-        self.log_change(papers, events)?;
+        events.push(master_created(desk.state.chain(), said, &master, None));
+        self.log_change(desk, events)?;
         self.serve(change.registry, Some((master, secret)))?;
-        self.show(papers, &author.customer)
+        self.show(desk, &author.customer)
     }
 
     fn set_status(
         &self,
-        papers: &mut Papers,
+        desk: &mut DeskState,
         author: &Author,
         status: CustomerStatus,
     ) -> Result<Answer, Problem> {
-        let sealing_key = &papers.phase.unlocked()?.key;
-        let change = papers
+        let sealing_key = &desk.phase.unlocked()?.key;
+        let change = desk
             .state
             .set_status(sealing_key, &author.customer, status)
             .map_err(problem)?;
         let said = author.change(&change);
         match status {
             CustomerStatus::Active => {
-                self.log_change(papers, vec![Event::CustomerResumed(said)])?;
+                self.log_change(desk, vec![Event::CustomerResumed(said)])?;
                 self.serve(change.registry, None)?;
             }
             CustomerStatus::Suspended => {
-                self.restrict(papers, change.registry, Event::CustomerSuspended(said))?;
+                self.restrict(desk, change.registry, Event::CustomerSuspended(said))?;
             }
         }
-        self.show(papers, &author.customer)
+        self.show(desk, &author.customer)
     }
 
     fn revoke_key(
         &self,
-        papers: &mut Papers,
+        desk: &mut DeskState,
         author: &Author,
         keyid: &str,
     ) -> Result<Answer, Problem> {
@@ -227,8 +225,8 @@ impl Desk {
             let detail = format!("customer {} has no signing key {keyid}", author.customer);
             return Err(Problem::new(ProblemType::NotFound, detail));
         }
-        let sealing_key = &papers.phase.unlocked()?.key;
-        let change = papers
+        let sealing_key = &desk.phase.unlocked()?.key;
+        let change = desk
             .state
             .revoke_signing_key(sealing_key, &keyid, now()?)
             .map_err(problem)?;
@@ -237,34 +235,34 @@ impl Desk {
             change: change_said,
             keyid: keyid.to_string(),
         };
-        self.restrict(papers, change.registry, event)?;
-        self.show(papers, &author.customer)
+        self.restrict(desk, change.registry, event)?;
+        self.show(desk, &author.customer)
     }
 
     /// Logs a change that is durable in the state directory. What the log does not take is kept, and no
     /// further change is made before it has.
     pub(super) fn log_change(
         &self,
-        papers: &mut Papers,
+        desk: &mut DeskState,
         events: Vec<Event>,
     ) -> Result<(), Problem> {
-        papers.unlogged = events.into();
-        self.log_rest(papers)
+        desk.unlogged = events.into();
+        self.log_rest(desk)
     }
 
-    pub(super) fn log_rest(&self, papers: &mut Papers) -> Result<(), Problem> {
-        self.log_all(&mut papers.unlogged)
+    pub(super) fn log_rest(&self, desk: &mut DeskState) -> Result<(), Problem> {
+        self.log_all(&mut desk.unlogged)
     }
 
     /// Logs what an earlier change left unlogged, and then serves it.
-    pub(super) fn settle(&self, papers: &mut Papers) -> Result<(), Problem> {
-        if papers.unlogged.is_empty() {
+    pub(super) fn settle(&self, desk: &mut DeskState) -> Result<(), Problem> {
+        if desk.unlogged.is_empty() {
             return Ok(());
         }
-        self.log_rest(papers)?;
-        let key = &papers.phase.unlocked()?.key;
-        let registry = papers.state.unlock(key).map_err(state_problem)?;
-        let revocations = papers.state.revocations(key).map_err(state_problem)?;
+        self.log_rest(desk)?;
+        let key = &desk.phase.unlocked()?.key;
+        let registry = desk.state.unlock(key).map_err(state_problem)?;
+        let revocations = desk.state.revocations(key).map_err(state_problem)?;
         self.equipment
             .vault
             .change(|keyring| keyring.revocations = revocations)?;
@@ -290,12 +288,12 @@ impl Desk {
     /// because a lock came first.
     pub(super) fn restrict(
         &self,
-        papers: &mut Papers,
+        desk: &mut DeskState,
         registry: Registry,
         event: Event,
     ) -> Result<(), Problem> {
         let served = self.serve(registry, None);
-        self.log_change(papers, vec![event])?;
+        self.log_change(desk, vec![event])?;
         served
     }
 
@@ -319,10 +317,10 @@ impl Desk {
         Ok(())
     }
 
-    fn report(&self, papers: &Papers, registry: &Registry, customer: &Customer) -> CustomerReport {
+    fn report(&self, desk: &DeskState, registry: &Registry, customer: &Customer) -> CustomerReport {
         let masters = || registry.master_keys_of(&customer.id);
         let here = pins::ThisDta {
-            chain: papers.state.chain(),
+            chain: desk.state.chain(),
             node: &self.equipment.node,
             public_authority: &self.equipment.public_authority,
             customer: customer.id.as_str(),
@@ -456,31 +454,4 @@ pub(super) fn allowed(manifest: &Manifest, suite: Suite) -> Result<(), Problem> 
 
 fn customer_id(name: &str) -> Result<CustomerId, Problem> {
     name.parse().map_err(malformed)
-}
-
-pub(super) fn problem(error: ChangeError) -> Problem {
-    let kind = match &error {
-        ChangeError::UnknownCustomer { .. }
-        | ChangeError::UnknownKey { .. }
-        | ChangeError::UnknownMasterKey { .. } => ProblemType::NotFound,
-        ChangeError::CustomerExists { .. }
-        | ChangeError::StatusAlready { .. }
-        | ChangeError::KeyExists { .. }
-        | ChangeError::AlreadyRevoked { .. }
-        | ChangeError::AlreadyRetired { .. }
-        | ChangeError::LastKey { .. }
-        | ChangeError::TooManyRevocations
-        | ChangeError::TooManyOfCustomer { .. }
-        | ChangeError::NoMoreVersions { .. } => ProblemType::Conflict,
-        ChangeError::NoRole { .. }
-        | ChangeError::NeverValid { .. }
-        | ChangeError::PublicKey(_)
-        | ChangeError::SuiteNotAllowed { .. } => ProblemType::Malformed,
-        ChangeError::State(_) => ProblemType::Internal,
-    };
-    with_remedy(Problem::new(kind, error.to_string()), error.remedy())
-}
-
-pub(super) fn state_problem(error: StateError) -> Problem {
-    problem(error.into())
 }

@@ -1,4 +1,4 @@
-//! One request with a signature or a ticket, decided: DESIGN section 6, in its order, with every secret borrowed from the keyring.
+//! One request with a signature or a ticket, decided: credential, nonce, customer, role, policy and rate, in this order.
 //!
 //! Pure but for what it remembers, the burnt nonces and the rates: the caller brings time and request, and carries out the
 //! [`Decision`]. What was refused before a valid signature, or because of a rate, is counted; everything after is logged
@@ -8,29 +8,29 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
 use audit::{Event, IdentityTag, RefusedRequest, Request as LoggedRequest};
-use base::Hex;
+use base::{Hash, Hex};
+use hyper::header::ORIGIN;
 use hyper::http::request::Parts;
 use mpin::IdentityPoint;
-use state::{CustomerStatus, Operation, Role};
+use state::{CustomerStatus, Operation, Policy, Role};
 use wire::api::{
     AuthorityIdHex, ClientShareRequest, CustomerInfo, KeyVersion, RecipientHex, ServerShareRequest,
     TimePermitRequest,
 };
-use wire::signature::SKEW_SECONDS;
-use wire::ticket::{Grant, TicketDigest, carried_ticket};
+use wire::sealed::ReplyContext;
+use wire::signature::{Expected, Nonce, SKEW_SECONDS, VerifiedRequest, verify_request};
+use wire::ticket::{Grant, TicketDigest, VerifiedTicket, verify_ticket};
 use wire::{Problem, ProblemType};
 
-use super::bulk::wants_lines;
-use super::credential::Credential;
 use super::issue::{Issuance, Issued};
 use super::keyring::{Caller, Keyring, Master, identity};
-use super::permits::PermitOrder;
+use super::permits::{PermitOrder, wants_lines};
 use super::rates::{Meter, Rates, Standing};
 use super::replay::{Burn, Once, ReplayCache};
 use super::revoke::Order;
 use super::window;
 use crate::service::http::{is_signed, request_parts};
-use crate::service::routes::Call;
+use crate::service::routes::{Call, Claim};
 
 /// The authority's own names, never taken from a request.
 #[derive(Clone, Debug)]
@@ -54,13 +54,12 @@ pub(super) struct Arrived<'a> {
 impl Arrived<'_> {
     /// By what it claims to be allowed, to be repeated in the reply's signature.
     pub(super) fn claim(&self) -> wire::signature::Credential<'_> {
-        let ticket = carried_ticket(&request_parts(self.head));
         let signature = self.head.headers.get("signature");
-        match ticket.filter(|_| self.call.takes().is_some()) {
-            Some(ticket) => {
+        match self.call.claim(&request_parts(self.head)) {
+            Claim::Ticket(ticket) => {
                 wire::signature::Credential::Ticket(TicketDigest::of(ticket, self.body))
             }
-            None => wire::signature::Credential::of_signature(
+            Claim::Signature | Claim::StrayTicket => wire::signature::Credential::of_signature(
                 signature.and_then(|field| field.to_str().ok()),
             ),
         }
@@ -94,6 +93,8 @@ pub(super) enum Decision {
     Change(Box<Order>),
     /// Asked who the caller is; nothing is issued, nothing is logged.
     Introduce(Box<CustomerInfo>),
+    /// Asked, without a signature, who this authority is.
+    Greet,
 }
 
 /// What is remembered from one request to the next.
@@ -116,13 +117,16 @@ impl From<Decision> for Decided {
     }
 }
 
-/// Decides one signed request.
+/// Decides one request.
 pub(super) fn decide(
     arrived: &Arrived<'_>,
     names: &Names,
     keyring: &Keyring,
     memory: &Memory,
 ) -> Decided {
+    if arrived.call == Call::Authority && !arrived.is_signed() {
+        return Decision::Greet.into();
+    }
     let credential = match Credential::verify(arrived, names, keyring) {
         Ok(credential) => credential,
         Err(problem) => return Decision::Unproven(problem).into(),
@@ -431,6 +435,125 @@ impl<'a> Case<'a> {
             op,
             problem: problem.kind().name().to_owned(),
             identity: self.identity,
+        }
+    }
+}
+
+// By what a request is allowed: a customer's signature over it, or a ticket that a customer signed for a
+// device of its user.
+
+/// What holds. Nothing is burnt yet.
+pub(super) enum Credential {
+    /// The request itself is signed.
+    Signature(Box<VerifiedRequest>),
+    /// It comes with a ticket, and is the request of this digest.
+    Ticket(Box<VerifiedTicket>, TicketDigest),
+}
+
+impl Credential {
+    /// Verifies whichever a request comes with.
+    pub(super) fn verify(
+        arrived: &Arrived<'_>,
+        names: &Names,
+        keyring: &Keyring,
+    ) -> Result<Self, Problem> {
+        let expected = Expected {
+            public_authority: &names.public_authority,
+            authority_id_hex: &names.authority_id_hex,
+            now_unix: arrived.now,
+        };
+        let parts = request_parts(arrived.head);
+        match arrived.call.claim(&parts) {
+            Claim::Ticket(_) => {}
+            Claim::Signature => {
+                let key = |keyid: &str| keyring.verifying_key(keyid, arrived.now).cloned();
+                let verified = verify_request(&parts, arrived.body, &expected, key)?;
+                return Ok(Self::Signature(Box::new(verified)));
+            }
+            Claim::StrayTicket => {
+                let detail = "this call takes a signed request, not a ticket";
+                return Err(Problem::new(ProblemType::Unsigned, detail));
+            }
+        }
+        let ticket = verify_ticket(&parts, &expected, |keyid, issuer| {
+            let caller = keyring.caller(keyid)?;
+            let own = caller.customer.id.as_str() == issuer;
+            own.then(|| keyring.verifying_key(keyid, arrived.now).cloned())?
+        })?;
+        let digest = ticket.digest(arrived.body);
+        Ok(Self::Ticket(Box::new(ticket), digest))
+    }
+
+    /// The key that signed.
+    pub(super) fn keyid(&self) -> &str {
+        match self {
+            Self::Signature(request) => &request.keyid,
+            Self::Ticket(ticket, _) => &ticket.keyid,
+        }
+    }
+
+    /// What is burnt under that key: a nonce or a ticket's id.
+    pub(super) fn nonce(&self) -> &Nonce {
+        match self {
+            Self::Signature(request) => &request.nonce,
+            Self::Ticket(ticket, _) => &ticket.ticket.id,
+        }
+    }
+
+    /// Until when it holds: unix seconds.
+    pub(super) fn expires(&self) -> u64 {
+        match self {
+            Self::Signature(request) => request.expires,
+            Self::Ticket(ticket, _) => ticket.ticket.expires,
+        }
+    }
+
+    /// The one request that a ticket may be used for again, as the log names it: keyed, since a hash would be
+    /// one of the identity in it.
+    pub(super) fn ticket_tag(&self, keyring: &Keyring) -> Option<Hash> {
+        match self {
+            Self::Signature(_) => None,
+            Self::Ticket(_, digest) => Some(keyring.log_key.ticket_tag(digest.as_bytes())),
+        }
+    }
+
+    /// What a sealed reply is bound to.
+    pub(super) fn context(&self, authority: AuthorityIdHex) -> ReplyContext {
+        match self {
+            Self::Signature(request) => ReplyContext::of_signed(authority, &request.signature_base),
+            Self::Ticket(_, digest) => ReplyContext::of_ticket(authority, digest),
+        }
+    }
+
+    /// The role that the key must have, `role` if the request itself is signed.
+    pub(super) fn role(&self, role: Role) -> Role {
+        match self {
+            Self::Signature(_) => role,
+            Self::Ticket(..) => Role::Ticket,
+        }
+    }
+
+    /// Whether a page of the origin that a browser names may use it. Only tickets are for browsers; and
+    /// whoever is no browser names what he likes.
+    ///
+    /// # Errors
+    /// `not-permitted` for an origin that the customer has not registered.
+    pub(super) fn check_origin(
+        &self,
+        arrived: &Arrived<'_>,
+        policy: &Policy,
+    ) -> Result<(), Problem> {
+        let mut origins = arrived.head.headers.get_all(ORIGIN).iter();
+        let known = |origin: &[u8]| {
+            std::str::from_utf8(origin).is_ok_and(|origin| policy.allows_origin(origin))
+        };
+        match self {
+            Self::Signature(_) => Ok(()),
+            Self::Ticket(..) if origins.all(|origin| known(origin.as_bytes())) => Ok(()),
+            Self::Ticket(..) => Err(Problem::new(
+                ProblemType::NotPermitted,
+                "the customer has not registered this origin for tickets",
+            )),
         }
     }
 }

@@ -89,7 +89,7 @@ fn name(decision: &Decision) -> String {
         Decision::Answer(_) => "an answer".to_owned(),
         Decision::Change(_) => "a change".to_owned(),
         Decision::Permits(_) => "permits".to_owned(),
-        Decision::Introduce(_) => "an introduction".to_owned(),
+        Decision::Greet | Decision::Introduce(_) => "an introduction".to_owned(),
     }
 }
 

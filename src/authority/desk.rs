@@ -1,13 +1,14 @@
 //! The operator's desk: one operation after another, the only writer of the state directory.
 //!
 //! Every step is logged before it is answered. Here are the dispatch and the way back to sealed; sessions and
-//! shares are in `sessions`, customers in `customers`. Operations wait for disk and HSM and belong on a
+//! shares are in `unlock`, customers in `customers`. Operations wait for disk and HSM and belong on a
 //! blocking thread.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError};
+use std::sync::{Arc, Mutex, MutexGuard, TryLockError};
 use std::time::{Duration, Instant};
 
 use audit::{Event, Log};
+use base::sync::lock;
 use base::time::unix_seconds;
 use ceremony::approval::SignedApproval;
 use quorum::Timestamp;
@@ -19,7 +20,6 @@ use super::backlog::Backlog;
 use super::carried::RevocationBook;
 use super::drill::Drills;
 use super::hsms::Changing;
-use super::issuer::audit_unavailable;
 use super::keyring::Keyring;
 use super::ledger::Ledger;
 use super::node::ThisNode;
@@ -27,9 +27,10 @@ use super::notary::Notary;
 use super::other_hsms::OtherHsms;
 use super::phase::{Phase, Sealed};
 use super::plan_book::PlanBook;
+use super::problems::audit_unavailable;
 use super::reshare::Resharing;
 use super::seen::Seen;
-use super::start::Unlogged;
+use super::start::{Digests, Unlogged};
 use super::status::StatusSource;
 use super::token::Token;
 use super::vault::Vault;
@@ -63,21 +64,14 @@ const LOOK_AGAIN: Duration = Duration::from_millis(5);
 /// How long an HSM that did not destroy a key is left alone.
 pub(super) const RETIRE_PAUSE: Duration = Duration::from_secs(30);
 
-/// What the process says of itself: SHA-256 of binary and configuration.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Digests {
-    pub(super) binary: [u8; 32],
-    pub(super) config: [u8; 32],
-}
-
 /// The desk. One operation at a time.
 pub(super) struct Desk {
     pub(super) equipment: Equipment,
-    papers: Mutex<Papers>,
+    state: Mutex<DeskState>,
 }
 
-/// What lies on the desk.
-pub(super) struct Papers {
+/// What only one operation at a time may see or change.
+pub(super) struct DeskState {
     pub(super) state: StateDir,
     pub(super) phase: Phase,
     /// Events of a change that is durable in the state directory and could not be logged yet. At most
@@ -106,7 +100,7 @@ impl Desk {
         let phase = Phase::Sealed(Sealed);
         Self {
             equipment,
-            papers: Mutex::new(Papers {
+            state: Mutex::new(DeskState {
                 state,
                 phase,
                 unlogged: Backlog::default(),
@@ -124,7 +118,7 @@ impl Desk {
 
     /// With what the log knows of revocations.
     pub(super) fn with_revocation_book(self, book: RevocationBook) -> Self {
-        self.papers().revocation_book = book;
+        self.occupy().revocation_book = book;
         self
     }
 
@@ -170,24 +164,24 @@ impl Desk {
         if Effect::of(&op) == Effect::Gives && self.equipment.vault.with(|_| ()).is_ok() {
             self.equipment.notary.check_ready()?;
         }
-        let mut papers = self.papers();
-        self.expire(&mut papers);
+        let mut desk = self.occupy();
+        self.expire(&mut desk);
         match op {
             Op::Status {} => Ok(self.equipment.status.report().into()),
-            Op::ManifestChain {} => Ok(manifest_chain(&papers.state).into()),
+            Op::ManifestChain {} => Ok(manifest_chain(&desk.state).into()),
             Op::SessionOpen { purpose, minutes } => self
-                .open_session(&mut papers, &purpose, minutes)
+                .open_session(&mut desk, &purpose, minutes)
                 .map(Answer::from),
-            Op::SessionClose {} => self.close_session(&mut papers).map(Answer::from),
-            Op::SessionGet {} => self.get_session(&mut papers).map(Answer::from),
+            Op::SessionClose {} => self.close_session(&mut desk).map(Answer::from),
+            Op::SessionGet {} => self.get_session(&mut desk).map(Answer::from),
             Op::ShareSubmit { session, envelope } => self
-                .submit(&mut papers, &session, &envelope)
+                .submit(&mut desk, &session, &envelope)
                 .map(Answer::from),
-            Op::Lock {} => Ok(self.lock(&mut papers, uid).into()),
+            Op::Lock {} => Ok(self.lock(&mut desk, uid).into()),
             Op::ReshareCheck { plan } => self
-                .check_reshare_plan(&papers, &plan)
+                .check_reshare_plan(&desk, &plan)
                 .map(|_| self.equipment.status.report().into()),
-            Op::ResharePapers {} => self.reshare_papers(&papers).map(Answer::from),
+            Op::ResharePapers {} => self.reshare_papers(&desk).map(Answer::from),
             op @ (Op::ReshareOpen { .. }
             | Op::ReshareGet {}
             | Op::ReshareConsent { .. }
@@ -195,16 +189,16 @@ impl Desk {
             | Op::ReshareConfirmDomain { .. }
             | Op::ReshareWaive { .. }
             | Op::ReshareCommit {}
-            | Op::ReshareAbort {}) => self.reshare(&mut papers, op, uid),
+            | Op::ReshareAbort {}) => self.reshare(&mut desk, op, uid),
             op @ (Op::DrillLoad { .. }
             | Op::DrillOpen { .. }
             | Op::DrillGet {}
             | Op::DrillShare { .. }
             | Op::DrillClose {}
-            | Op::DrillRecord { .. }) => self.drill(&mut papers, op),
-            Op::Backup {} => self.backup(&mut papers, uid).map(Answer::from),
+            | Op::DrillRecord { .. }) => self.drill(&mut desk, op),
+            Op::Backup {} => self.backup(&mut desk, uid).map(Answer::from),
             Op::LogKey { recipient } => self
-                .export_log_key(&mut papers, uid, &recipient)
+                .export_log_key(&mut desk, uid, &recipient)
                 .map(Answer::from),
             op @ (Op::HsmList {}
             | Op::HsmOpen { .. }
@@ -214,53 +208,53 @@ impl Desk {
             | Op::HsmPapers {}
             | Op::HsmFinish { .. }
             | Op::HsmGone { .. }
-            | Op::HsmAbort {}) => self.manage_hsms(&mut papers, op, uid),
-            op => self.manage_customers(&mut papers, op, uid),
+            | Op::HsmAbort {}) => self.manage_hsms(&mut desk, op, uid),
+            op => self.manage_customers(&mut desk, op, uid),
         }
     }
 
     /// Ends a session whose time is over, and destroys what a reshare left to be destroyed.
     pub(super) fn tick(&self) {
-        let mut papers = self.papers();
+        let mut desk = self.occupy();
         // After its end nothing more is logged.
-        if matches!(papers.phase, Phase::Stopping) {
+        if matches!(desk.phase, Phase::Stopping) {
             return;
         }
-        self.expire(&mut papers);
-        self.look_after_drills(&mut papers);
+        self.expire(&mut desk);
+        self.look_after_drills(&mut desk);
         let due = |time: &Instant| *time <= Instant::now();
         // An HSM that was removed while nobody reached it.
-        if papers.retire_again.is_none() && !self.equipment.status.owed_keys().is_empty() {
-            papers.retire_again = Some(Instant::now() + RETIRE_PAUSE);
+        if desk.retire_again.is_none() && !self.equipment.status.owed_keys().is_empty() {
+            desk.retire_again = Some(Instant::now() + RETIRE_PAUSE);
         }
         // While a reshare or a change of the HSMs is open its new keys are there by right.
-        let open = papers.resharing.is_some() || papers.changing.is_some();
-        if papers.retire_again.as_ref().is_some_and(due) && !open {
-            self.retire_keys(&mut papers);
+        let open = desk.resharing.is_some() || desk.changing.is_some();
+        if desk.retire_again.as_ref().is_some_and(due) && !open {
+            self.retire_keys(&mut desk);
         }
     }
 
     /// Wipes everything and closes the desk, for the end of the process.
     pub(super) fn close(&self) {
-        let mut papers = self.papers();
-        self.seal(&mut papers, "stop", None);
-        papers.phase = Phase::Stopping;
-        if let Err(problem) = self.log_rest(&mut papers) {
+        let mut desk = self.occupy();
+        self.seal(&mut desk, "stop", None);
+        desk.phase = Phase::Stopping;
+        if let Err(problem) = self.log_rest(&mut desk) {
             tracing::error!(%problem, "the last change is not logged; the next start will say so");
         }
     }
 
-    fn lock(&self, papers: &mut Papers, uid: u32) -> StatusReport {
-        self.seal(papers, "operator", Some(uid));
+    fn lock(&self, desk: &mut DeskState, uid: u32) -> StatusReport {
+        self.seal(desk, "operator", Some(uid));
         self.equipment.status.report()
     }
 
     /// Wipes first and logs afterwards: a log that cannot be written must not keep secrets open.
-    pub(super) fn seal(&self, papers: &mut Papers, reason: &str, operator: Option<u32>) {
+    pub(super) fn seal(&self, desk: &mut DeskState, reason: &str, operator: Option<u32>) {
         self.equipment.vault.seal();
-        self.close_drill(papers, if operator.is_some() { "locked" } else { reason });
-        let resharing = papers.resharing.take();
-        let event = match &papers.phase {
+        self.close_drill(desk, if operator.is_some() { "locked" } else { reason });
+        let resharing = desk.resharing.take();
+        let event = match &desk.phase {
             Phase::Sealed(_) | Phase::Stopping => return,
             Phase::Unlocked(_) => Event::Locked {
                 reason: reason.to_owned(),
@@ -271,28 +265,28 @@ impl Desk {
                 reason: if operator.is_some() { "locked" } else { reason }.to_owned(),
             },
         };
-        papers.phase = Phase::Sealed(Sealed);
-        self.note(&papers.phase);
+        desk.phase = Phase::Sealed(Sealed);
+        self.note(&desk.phase);
         self.publish();
         tracing::info!(reason, "sealed");
         if let Err(error) = self.equipment.log.append_blocking(event) {
             tracing::error!(%error, "the secrets are wiped, but the log did not take the entry");
         }
         let why = if operator.is_some() { "locked" } else { reason };
-        self.undo_change(papers, why);
+        self.undo_change(desk, why);
         if let Some(resharing) = resharing {
-            self.close_reshare(papers, *resharing, why);
+            self.close_reshare(desk, *resharing, why);
         }
     }
 
-    fn expire(&self, papers: &mut Papers) {
-        if let Some(over) = papers.resharing.take_if(|resharing| resharing.expire()) {
-            self.close_reshare(papers, *over, "expired");
+    fn expire(&self, desk: &mut DeskState) {
+        if let Some(over) = desk.resharing.take_if(|resharing| resharing.expire()) {
+            self.close_reshare(desk, *over, "expired");
         }
-        if papers.changing.as_mut().is_some_and(|open| open.expire()) {
-            self.undo_change(papers, "expired");
+        if desk.changing.as_mut().is_some_and(|open| open.expire()) {
+            self.undo_change(desk, "expired");
         }
-        let Phase::Unlocking(unlocking) = &mut papers.phase else {
+        let Phase::Unlocking(unlocking) = &mut desk.phase else {
             return;
         };
         if !unlocking.session.expire(Instant::now()) {
@@ -302,8 +296,8 @@ impl Desk {
             session: unlocking.id(),
             reason: "expired".to_owned(),
         };
-        papers.phase = Phase::Sealed(Sealed);
-        self.note(&papers.phase);
+        desk.phase = Phase::Sealed(Sealed);
+        self.note(&desk.phase);
         tracing::info!("the unlock session expired; the shares it held are wiped");
         if let Err(error) = self.equipment.log.append_blocking(event) {
             tracing::error!(%error, "the log did not take the end of the session");
@@ -353,16 +347,16 @@ impl Desk {
     }
 
     /// Everything on the desk is valid between two operations, whatever panicked within one.
-    pub(super) fn papers(&self) -> MutexGuard<'_, Papers> {
-        self.papers.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(super) fn occupy(&self) -> MutexGuard<'_, DeskState> {
+        lock(&self.state)
     }
 
     /// The same, for who has somebody waiting who will not wait for the HSM; nothing if the desk is not free by then.
-    pub(super) fn papers_by(&self, deadline: Instant) -> Option<MutexGuard<'_, Papers>> {
+    pub(super) fn occupy_by(&self, deadline: Instant) -> Option<MutexGuard<'_, DeskState>> {
         loop {
-            match self.papers.try_lock() {
-                Ok(papers) => return Some(papers),
-                Err(TryLockError::Poisoned(papers)) => return Some(papers.into_inner()),
+            match self.state.try_lock() {
+                Ok(desk) => return Some(desk),
+                Err(TryLockError::Poisoned(desk)) => return Some(desk.into_inner()),
                 Err(TryLockError::WouldBlock) if Instant::now() >= deadline => return None,
                 Err(TryLockError::WouldBlock) => std::thread::sleep(LOOK_AGAIN),
             }

@@ -71,7 +71,7 @@ fn a_desk_that_was_closed_stays_closed() {
 fn a_lock_wipes_at_once_whatever_the_desk_waits_for() {
     let office = World::new().into_office();
     std::thread::scope(|scope| {
-        let busy = office.desk.papers();
+        let busy = office.desk.occupy();
         let lock = scope.spawn(|| office.desk.perform(Op::Lock {}, UID));
         let deadline = Instant::now() + Duration::from_secs(5);
         while office.vault.with(|_| ()).is_ok() {

@@ -12,19 +12,17 @@ use base::Hex;
 use base::time::unix_seconds;
 use ceremony::drill::{DrillReport, ProvenKey, SignedReport};
 use ceremony::logbook::{audit_set, participant};
-use ceremony::session::{Envelope, Refused, SessionPurpose, SignedSession, UnlockSession};
+use ceremony::session::{Envelope, SessionPurpose, SignedSession};
 use quorum::SetKind;
 use state::backup::{Backup, LONGEST_BACKUP};
 use state::{Registry, SealContext, SealingKey, open_k_hsm};
 use wire::{Problem, ProblemType};
 
-use super::config::SessionMinutes;
-use super::desk::{Desk, Papers};
+use super::desk::{Desk, DeskState};
 use super::drill_book::GOOD;
 use super::phase::Phase;
-use super::shares::Collecting;
+use super::shares::{Collecting, set_of, verdict_problem};
 use super::token::with_remedy;
-use crate::authority::shares::{opening_problem, refused_problem, set_of, verdict_problem};
 use crate::operator::{
     AcceptedShare, Answer, DrillLoaded, DrillOutcome, DrillProgress, DrillReply, Op, PIECE,
     StatusReport,
@@ -57,27 +55,27 @@ struct Drilling {
 
 impl Desk {
     /// Performs one of the operations of drills for the user `uid`.
-    pub(super) fn drill(&self, papers: &mut Papers, op: Op) -> Result<Answer, Problem> {
+    pub(super) fn drill(&self, desk: &mut DeskState, op: Op) -> Result<Answer, Problem> {
         match op {
-            Op::DrillLoad { offset, text } => load(papers, offset, &text).map(Answer::from),
-            Op::DrillOpen { minutes } => self.open_drill(papers, minutes).map(Answer::from),
-            Op::DrillGet {} => open(papers).map(|drilling| describe(drilling).into()),
-            Op::DrillShare { session, envelope } => self
-                .take_share(papers, &session, &envelope)
-                .map(Answer::from),
-            Op::DrillRecord {} => self.record(papers).map(Answer::from),
+            Op::DrillLoad { offset, text } => load(desk, offset, &text).map(Answer::from),
+            Op::DrillOpen { minutes } => self.open_drill(desk, minutes).map(Answer::from),
+            Op::DrillGet {} => open(desk).map(|drilling| describe(drilling).into()),
+            Op::DrillShare { session, envelope } => {
+                self.take_share(desk, &session, &envelope).map(Answer::from)
+            }
+            Op::DrillRecord {} => self.record(desk).map(Answer::from),
             _ => {
-                open(papers)?;
-                self.close_drill(papers, "closed");
+                open(desk)?;
+                self.close_drill(desk, "closed");
                 Ok(self.equipment.status.report().into())
             }
         }
     }
 
     /// Ends an open drill and wipes its shares.
-    pub(super) fn close_drill(&self, papers: &mut Papers, reason: &str) {
-        papers.drills.loaded = None;
-        let Some(drilling) = papers.drills.open.take() else {
+    pub(super) fn close_drill(&self, desk: &mut DeskState, reason: &str) {
+        desk.drills.loaded = None;
+        let Some(drilling) = desk.drills.open.take() else {
             return;
         };
         self.equipment.status.note_open_drill(None);
@@ -93,15 +91,15 @@ impl Desk {
     }
 
     /// Ends a drill whose time is over, and says which are overdue.
-    pub(super) fn look_after_drills(&self, papers: &mut Papers) {
-        let drills = &mut papers.drills;
+    pub(super) fn look_after_drills(&self, desk: &mut DeskState) {
+        let drills = &mut desk.drills;
         drills
             .loaded
             .take_if(|loaded| loaded.since.elapsed() > KEPT);
         let now = Instant::now();
         let over = drills.open.as_mut();
         if over.is_some_and(|drilling| drilling.shares.session.expire(now)) {
-            self.close_drill(papers, "expired");
+            self.close_drill(desk, "expired");
         }
         let status = &self.equipment.status;
         for event in status.overdue_drills(unix_seconds()) {
@@ -113,28 +111,32 @@ impl Desk {
         }
     }
 
-    fn open_drill(&self, papers: &mut Papers, minutes: Option<u16>) -> Result<DrillReply, Problem> {
+    fn open_drill(
+        &self,
+        desk: &mut DeskState,
+        minutes: Option<u16>,
+    ) -> Result<DrillReply, Problem> {
         let conflict = |detail: &str| Err(Problem::new(ProblemType::Conflict, detail));
-        match &papers.phase {
+        match &desk.phase {
             Phase::Sealed(_) | Phase::Unlocked(_) => {}
             Phase::Unlocking(_) => return conflict("an unlock session is open"),
             Phase::Stopping => return conflict("the authority is stopping"),
         }
-        if papers.drills.open.is_some() {
+        if desk.drills.open.is_some() {
             let problem = Problem::new(ProblemType::Conflict, "a drill is open already");
             let remedy =
                 "leave out --backup to join it, or end it with `dta ceremony drill --close`";
             return Err(with_remedy(problem, Some(remedy)));
         }
         let lifetime = self.lifetime(minutes)?;
-        let loaded = papers.drills.loaded.take().ok_or_else(|| {
+        let loaded = desk.drills.loaded.take().ok_or_else(|| {
             Problem::new(ProblemType::NotFound, "no backup was given for the drill")
         })?;
         let backup = Backup::parse(&loaded.text).map_err(|error| {
             let problem = Problem::new(ProblemType::Malformed, format!("the backup: {error}"));
             with_remedy(problem, error.remedy())
         })?;
-        let chain = papers.state.chain();
+        let chain = desk.state.chain();
         let (theirs, ours) = (&backup.chain().current().unlock, &chain.current().unlock);
         if backup.chain().authority_id() != chain.authority_id() {
             return conflict("the backup is of another authority");
@@ -162,22 +164,22 @@ impl Desk {
         }
         let token = &self.equipment.token;
         token.compare(chain).map_err(|error| error.problem())?;
-        let shares = self.begin_collecting(papers, SessionPurpose::Drill, lifetime)?;
+        let shares = self.begin_collecting(desk, SessionPurpose::Drill, lifetime)?;
         let drilling = Drilling { shares, backup };
         let reply = describe(&drilling);
         let status = &self.equipment.status;
         status.note_open_drill(Some(&drilling.shares.session));
-        papers.drills.open = Some(Box::new(drilling));
+        desk.drills.open = Some(Box::new(drilling));
         Ok(reply)
     }
 
     fn take_share(
         &self,
-        papers: &mut Papers,
+        desk: &mut DeskState,
         session: &SignedSession,
         envelope: &Envelope,
     ) -> Result<DrillProgress, Problem> {
-        let drilling = open(papers)?;
+        let drilling = open(desk)?;
         let verdict = self.judge(&mut drilling.shares, session, envelope)?;
         if !verdict.is_accepted() {
             return Err(verdict_problem(&verdict));
@@ -192,17 +194,17 @@ impl Desk {
             outcome: None,
         };
         if drilling.shares.session.is_complete() {
-            progress.outcome = Some(self.finish_drill(papers)?);
+            progress.outcome = Some(self.finish_drill(desk)?);
         }
         Ok(progress)
     }
 
     /// Opens everything, logs what came of it, and forgets all of it.
-    fn finish_drill(&self, papers: &mut Papers) -> Result<DrillOutcome, Problem> {
-        let drilling = papers.drills.open.take();
+    fn finish_drill(&self, desk: &mut DeskState) -> Result<DrillOutcome, Problem> {
+        let drilling = desk.drills.open.take();
         let drilling = drilling.expect("a share was just given to it");
         self.equipment.status.note_open_drill(None);
-        let held = self.hold(papers, &drilling);
+        let held = self.hold(desk, &drilling);
         let holders: Vec<_> = drilling.shares.participants();
         let outcome = held.as_ref().ok();
         let event = Event::Drill {
@@ -230,12 +232,12 @@ impl Desk {
     }
 
     /// Both locks of the backup, everything in it, and each commitment beside the running registry's.
-    fn hold(&self, papers: &Papers, drilling: &Drilling) -> Result<DrillOutcome, String> {
+    fn hold(&self, desk: &DeskState, drilling: &Drilling) -> Result<DrillOutcome, String> {
         let backup = &drilling.backup;
         let token = &self.equipment.token;
         let said = |error: &dyn std::error::Error| causes(error);
         let here = token
-            .compare(papers.state.chain())
+            .compare(desk.state.chain())
             .map_err(|error| said(&error))?;
         let mut wraps = backup.wraps().iter();
         let wrap = wraps
@@ -249,7 +251,7 @@ impl Desk {
         let key = SealingKey::derive(&k_hsm, &k_quorum, context).map_err(|e| said(&e))?;
         let registry = backup.open(&key).map_err(|e| said(&e))?;
         // The same K opens the state directory, sealed or not.
-        let running = papers.state.unlock(&key).map_err(|e| said(&e))?;
+        let running = desk.state.unlock(&key).map_err(|e| said(&e))?;
         let compared = compare(&registry, &running)?;
         Ok(DrillOutcome {
             keys: registry.master_keys().filter(|key| key.is_served()).count() as u64,
@@ -259,17 +261,17 @@ impl Desk {
     }
 
     /// Checks and logs the report of a drill of the domain set, which was given in pieces.
-    fn record(&self, papers: &mut Papers) -> Result<StatusReport, Problem> {
+    fn record(&self, desk: &mut DeskState) -> Result<StatusReport, Problem> {
         let refused = |error: ceremony::drill::DrillError| {
             let problem = Problem::new(ProblemType::ShareRefused, error.to_string());
             with_remedy(problem, error.remedy())
         };
         let conflict = |detail: String| Problem::new(ProblemType::Conflict, detail);
-        let given = papers.drills.loaded.take();
+        let given = desk.drills.loaded.take();
         let given = given
             .ok_or_else(|| Problem::new(ProblemType::NotFound, "no report of a drill was given"))?;
         let signed = SignedReport::parse(&given.text).map_err(refused)?;
-        let chain = papers.state.chain();
+        let chain = desk.state.chain();
         let holders = signed.check(chain).map_err(refused)?;
         let (report, now) = (&signed.report, unix_seconds());
         let held = report.time.unix_seconds();
@@ -313,7 +315,7 @@ impl Desk {
 }
 
 /// Adds a piece to the backup or report that is being given.
-fn load(papers: &mut Papers, offset: u64, text: &str) -> Result<DrillLoaded, Problem> {
+fn load(desk: &mut DeskState, offset: u64, text: &str) -> Result<DrillLoaded, Problem> {
     if text.len() > PIECE {
         let detail = format!(
             "the piece has {} bytes; at most {PIECE} are taken",
@@ -322,12 +324,12 @@ fn load(papers: &mut Papers, offset: u64, text: &str) -> Result<DrillLoaded, Pro
         return Err(Problem::new(ProblemType::TooLarge, detail));
     }
     if offset == 0 {
-        papers.drills.loaded = Some(Loaded {
+        desk.drills.loaded = Some(Loaded {
             text: Vec::new(),
             since: Instant::now(),
         });
     }
-    let loaded = papers.drills.loaded.as_mut();
+    let loaded = desk.drills.loaded.as_mut();
     let loaded = loaded.filter(|loaded| loaded.text.len() as u64 == offset);
     let loaded = loaded.ok_or_else(|| {
         let detail = "the piece does not follow the one before; somebody else gives something too";
@@ -343,8 +345,8 @@ fn load(papers: &mut Papers, offset: u64, text: &str) -> Result<DrillLoaded, Pro
     })
 }
 
-fn open(papers: &mut Papers) -> Result<&mut Drilling, Problem> {
-    papers.drills.open.as_deref_mut().ok_or_else(|| {
+fn open(desk: &mut DeskState) -> Result<&mut Drilling, Problem> {
+    desk.drills.open.as_deref_mut().ok_or_else(|| {
         let problem = Problem::new(ProblemType::NotFound, "no drill is open");
         with_remedy(
             problem,

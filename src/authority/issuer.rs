@@ -4,13 +4,15 @@
 //! until the entry is handed over; while a request waits for the disk it holds none. Everything is bounded: requests at once, bulk work at
 //! once, the wait for the log; and shared among customers, so that one's flood waits behind itself.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use audit::{AppendError, BurntNonce, Event, Log, Receipt, Timestamp};
 use base::Hex;
 use base::time::unix_seconds;
 use bytes::Bytes;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use http_body_util::Either;
 use hyper::Response;
 use hyper::body::Body;
@@ -20,7 +22,7 @@ use state::CustomerId;
 use wire::api::{AuthorityInfo, CustomerInfo, NodeKeyInfo};
 use wire::keys::VerifyingKey;
 use wire::signature::{SKEW_SECONDS, claimed_keyid};
-use wire::ticket::{carried_ticket, claimed_ticket_keyid};
+use wire::ticket::claimed_ticket_keyid;
 use wire::{Problem, ProblemType};
 
 use super::decide::{Arrived, Decided, Decision, Memory, Names, decide};
@@ -29,18 +31,17 @@ use super::keyring::Keyring;
 use super::late_refusal;
 use super::ledger::Ledger;
 use super::node::ThisNode;
-use super::permits::PermitOrder;
-use super::rates::Standing;
+use super::problems::{audit_unavailable, overloaded};
 use super::replay::Once;
 use super::reply::Draft;
 use super::revoke::{Order, What, desk_is_busy};
 use super::vault::Vault;
-use crate::service::fair::{Fair, Limits, NoPlace, Place};
+use crate::service::fair::{Fair, Limits, Place};
 use crate::service::http::{Reply, ReplyBody, problem_reply, read_body, request_parts};
 use crate::service::link::RefusalReport;
 use crate::service::process::cores;
 use crate::service::refusals::RefusalCounter;
-use crate::service::routes::Call;
+use crate::service::routes::{Call, Claim};
 
 /// Requests in work at once: what the log takes in one batch.
 const MAX_REQUESTS: u32 = 512;
@@ -67,9 +68,8 @@ pub(super) struct Identification {
 pub(super) struct Setup {
     pub(super) names: Names,
     pub(super) identification: Identification,
-    pub(super) vault: Arc<Vault>,
-    pub(super) log: Arc<Log>,
-    pub(super) ledger: Arc<Ledger>,
+    /// Makes the changes that customers ask for. Vault, log and ledger are shared with it.
+    pub(super) desk: Arc<Desk>,
     /// How long issuing goes on while no checkpoint is signed.
     pub(super) max_unsigned: Duration,
 }
@@ -97,8 +97,6 @@ pub(super) struct Issuer {
     bulk: Arc<Fair<Party>>,
     /// A turn is the desk.
     changes: Arc<Fair<Party>>,
-    /// Where changes of the state directory are made.
-    desk: OnceLock<Arc<Desk>>,
 }
 
 impl Issuer {
@@ -122,13 +120,7 @@ impl Issuer {
             requests: Fair::of_cores(limits(MAX_REQUESTS, cores())),
             bulk: Fair::new(limits(MAX_BULK, (cores() / 2).max(1))),
             changes: Fair::new(limits(MAX_CHANGES, 1)),
-            desk: OnceLock::new(),
         }
-    }
-
-    /// Has changes that customers ask for made at this desk; before that there is none to make them.
-    pub(super) fn bring_changes_to(&self, desk: Arc<Desk>) {
-        let _ = self.desk.set(desk);
     }
 
     /// Answers one request with a reply, whatever happens.
@@ -174,7 +166,7 @@ impl Issuer {
     pub(super) async fn log_refusals(&self) {
         for report in self.refusals.take_finished() {
             let event = refusal_event(report.clone());
-            match self.setup.log.append(event).await {
+            match self.log().append(event).await {
                 // One that timed out still waits for the disk, and is written when that goes on.
                 Ok(_) | Err(AppendError::TimedOut { .. }) => {}
                 Err(error) => {
@@ -202,7 +194,7 @@ impl Issuer {
         B: Body<Data = Bytes> + Unpin,
         B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
     {
-        let party = self.party(&head);
+        let party = self.party(call, &head);
         let place = self.requests.enter(party.clone(), 1).map_err(overloaded)?;
         let body = tokio::time::timeout(BODY_TIMEOUT, read_body(body, call.body_limit()))
             .await
@@ -214,33 +206,23 @@ impl Issuer {
             self.check_checkpoints()?;
         }
         let arrived = arrived(call, &head, &body);
-        if matches!(call, Call::Revoke | Call::Lift) {
-            let change = self.changes.enter(party, 1).map_err(overloaded)?;
-            let turn = place.turn().await;
-            let prepared = self.prepare(&arrived);
-            drop(turn);
-            return whole(match prepared? {
-                Prepared::Order(order) => self.change(&arrived, order, change).await,
-                prepared => conclude(prepared).await,
-            });
-        }
-        let many = call == Call::TimePermits && body.len() > BULK_BODY;
         // Before anything is charged.
-        let bulk = many.then(|| self.enter_bulk(&party)).transpose()?;
+        let further = match call {
+            Call::Revoke | Call::Lift => Some(self.enter_changes(&party)?),
+            Call::TimePermits if body.len() > BULK_BODY => Some(self.enter_bulk(&party)?),
+            _ => None,
+        };
         let turn = place.turn().await;
-        let prepared = self.prepare(&arrived);
+        let rest = self.begin(
+            &arrived,
+            Places {
+                party,
+                place,
+                further,
+            },
+        );
         drop(turn);
-        match prepared? {
-            Prepared::Permits(order, standing) => {
-                let place = match bulk {
-                    Some(bulk) => bulk,
-                    None if order.are_few() => place,
-                    None => self.enter_bulk(&party)?,
-                };
-                self.give(*order, place, &arrived, standing).await
-            }
-            prepared => whole(conclude(prepared).await),
-        }
+        rest?.await
     }
 
     /// Has a change made at the desk, and signs what came of it.
@@ -250,8 +232,7 @@ impl Issuer {
         order: Box<Order>,
         place: Place<Party>,
     ) -> Result<Reply, Problem> {
-        let nobody = || Problem::new(ProblemType::Internal, "there is no desk to make changes");
-        let desk = self.desk.get().map(Arc::clone).ok_or_else(nobody)?;
+        let desk = Arc::clone(&self.setup.desk);
         let request = late_refusal::of_change(&order.request);
         let held = desk.hold_back(&order)?;
         let deadline = Instant::now() + CHANGE_PATIENCE;
@@ -292,27 +273,31 @@ impl Issuer {
         self.memory.rates.logs_refusal(customer, Instant::now())
     }
 
+    fn enter_changes(&self, party: &Party) -> Result<Place<Party>, Problem> {
+        self.changes.enter(party.clone(), 1).map_err(overloaded)
+    }
+
     /// A place for work of many milliseconds.
     fn enter_bulk(&self, party: &Party) -> Result<Place<Party>, Problem> {
         self.bulk.enter(party.clone(), 1).map_err(overloaded)
     }
 
     /// In whose line a request waits.
-    fn party(&self, head: &Parts) -> Party {
+    fn party(&self, call: Call, head: &Parts) -> Party {
         let customer = |keyid: String| {
             let find = |keyring: &Keyring| {
                 keyring
                     .caller(&keyid)
                     .map(|caller| caller.customer.id.clone())
             };
-            self.setup.vault.with(find).ok()?
+            self.vault().with(find).ok()?
         };
         let parts = request_parts(head);
-        let party = match carried_ticket(&parts) {
-            Some(_) => claimed_ticket_keyid(&parts)
+        let party = match call.claim(&parts) {
+            Claim::Ticket(_) | Claim::StrayTicket => claimed_ticket_keyid(&parts)
                 .and_then(customer)
                 .map(Party::Tickets),
-            None => claimed_keyid(&parts)
+            Claim::Signature => claimed_keyid(&parts)
                 .and_then(customer)
                 .map(Party::Customer),
         };
@@ -320,20 +305,20 @@ impl Issuer {
     }
 
     pub(super) fn vault(&self) -> &Vault {
-        &self.setup.vault
+        &self.setup.desk.equipment.vault
     }
 
     pub(super) fn log(&self) -> &Log {
-        &self.setup.log
+        &self.setup.desk.equipment.log
     }
 
     pub(super) fn ledger(&self) -> &Ledger {
-        &self.setup.ledger
+        &self.setup.desk.equipment.ledger
     }
 
     /// Nothing is issued that no checkpoint will cover for long.
     pub(super) fn check_checkpoints(&self) -> Result<(), Problem> {
-        let unsigned = self.setup.log.unsigned_for();
+        let unsigned = self.log().unsigned_for();
         if unsigned <= self.setup.max_unsigned {
             return Ok(());
         }
@@ -344,55 +329,60 @@ impl Issuer {
         Err(Problem::new(ProblemType::AuditUnavailable, detail).with_retry_after(5))
     }
 
-    /// Computes the reply, signs it and hands its entry over. A lock or a suspension waits for that, so the
-    /// log has nothing issued after it.
-    fn prepare(
-        &self,
-        arrived: &Arrived<'_>,
-    ) -> Result<Prepared<impl Future<Output = Appended> + Send + use<>>, Problem> {
-        let checkpoint = self.setup.log.last_checkpoint();
-        self.setup.vault.with(|keyring| {
-            let draft = match self.draft(arrived, keyring)? {
-                Drafted::Reply(draft) => draft,
-                Drafted::Order(order) => return Ok(Prepared::Order(order)),
-                Drafted::Permits(order, standing) => {
-                    return Ok(Prepared::Permits(order, standing));
+    /// Decides a request, and returns what is left to wait for. A reply is signed and its entry handed over while the vault is
+    /// held. A lock or a suspension waits for that, so the log has nothing issued after it.
+    fn begin<'a>(
+        self: &'a Arc<Self>,
+        arrived: &'a Arrived<'a>,
+        places: Places,
+    ) -> Result<Rest<'a>, Problem> {
+        let checkpoint = self.log().last_checkpoint();
+        let Places {
+            party,
+            place,
+            further,
+        } = places;
+        self.vault().with(|keyring| {
+            let Decided { decision, standing } =
+                decide(arrived, &self.setup.names, keyring, &self.memory);
+            let draft = match decision {
+                Decision::Unproven(problem) | Decision::Failed(problem) => return Err(problem),
+                Decision::Refused(problem, event) => Draft::refusal(&problem, Some(event)),
+                Decision::Limited(problem) => {
+                    self.refusals.count(problem.kind());
+                    Draft::refusal(&problem, None)
+                }
+                Decision::Issue(issued) => Draft::share(issued),
+                Decision::Answer(body) => Draft::answer(body),
+                Decision::Greet => Draft::introduction(self.describe(arrived, keyring, None)),
+                Decision::Introduce(caller) => {
+                    Draft::introduction(self.describe(arrived, keyring, Some(*caller)))
+                }
+                Decision::Change(order) => {
+                    let line = further.map_or_else(|| self.enter_changes(&party), Ok)?;
+                    return Ok(holding(place, self.change(arrived, order, line).map(whole)));
+                }
+                Decision::Permits(order) if further.is_none() && order.are_few() => {
+                    return Ok(self.give(*order, place, arrived, standing).boxed());
+                }
+                Decision::Permits(order) => {
+                    let line = further.map_or_else(|| self.enter_bulk(&party), Ok)?;
+                    return Ok(holding(place, self.give(*order, line, arrived, standing)));
                 }
             };
+            let draft = draft.with_standing(standing);
             let (reply, event) = draft.sign(arrived, &checkpoint, &keyring.response.key)?;
-            if let Some(event) = &event {
-                self.setup.ledger.count(event, arrived.now);
-            }
-            Ok(Prepared::Reply {
-                reply,
-                durable: event.map(|event| self.setup.log.append(event)),
-            })
+            let durable = event.map(|event| {
+                self.ledger().count(&event, arrived.now);
+                self.log().append(event)
+            });
+            Ok(holding(place, async move {
+                if let Some(durable) = durable {
+                    durable.await.map_err(audit_unavailable)?;
+                }
+                whole(Ok(reply))
+            }))
         })?
-    }
-
-    fn draft(&self, arrived: &Arrived<'_>, keyring: &Keyring) -> Result<Drafted, Problem> {
-        if arrived.call == Call::Authority && !arrived.is_signed() {
-            let info = self.describe(arrived, keyring, None);
-            return Ok(Drafted::Reply(Box::new(Draft::introduction(info))));
-        }
-        let Decided { decision, standing } =
-            decide(arrived, &self.setup.names, keyring, &self.memory);
-        let draft = match decision {
-            Decision::Unproven(problem) | Decision::Failed(problem) => return Err(problem),
-            Decision::Refused(problem, event) => Draft::refusal(&problem, Some(event)),
-            Decision::Limited(problem) => {
-                self.refusals.count(problem.kind());
-                Draft::refusal(&problem, None)
-            }
-            Decision::Issue(issued) => Draft::share(issued),
-            Decision::Answer(body) => Draft::answer(body),
-            Decision::Change(order) => return Ok(Drafted::Order(order)),
-            Decision::Permits(order) => return Ok(Drafted::Permits(order, standing)),
-            Decision::Introduce(caller) => {
-                Draft::introduction(self.describe(arrived, keyring, Some(*caller)))
-            }
-        };
-        Ok(Drafted::Reply(Box::new(draft.with_standing(standing))))
     }
 
     fn describe(
@@ -431,33 +421,23 @@ fn arrived<'a>(call: Call, head: &'a Parts, body: &'a [u8]) -> Arrived<'a> {
 /// What became of an entry.
 pub(super) type Appended = Result<Receipt, AppendError>;
 
-/// What is to be signed, or to be done first.
-enum Drafted {
-    Reply(Box<Draft>),
-    Order(Box<Order>),
-    Permits(Box<PermitOrder>, Option<Standing>),
+/// The lines in which a request stands.
+struct Places {
+    party: Party,
+    place: Place<Party>,
+    /// Among the changes or the bulk work, where the call showed in advance that it belongs there.
+    further: Option<Place<Party>>,
 }
 
-/// What came of a request so far.
-enum Prepared<F> {
-    /// A signed reply, and the entry that must be durable before it leaves.
-    Reply { reply: Reply, durable: Option<F> },
-    /// A change to be made.
-    Order(Box<Order>),
-    /// Permits to be computed.
-    Permits(Box<PermitOrder>, Option<Standing>),
-}
+/// What is left of a request once it is decided.
+type Rest<'a> = BoxFuture<'a, Result<Response<ReplyBody>, Problem>>;
 
-/// Waits for the entry, then lets the reply go.
-async fn conclude(prepared: Prepared<impl Future<Output = Appended>>) -> Result<Reply, Problem> {
-    let Prepared::Reply { reply, durable } = prepared else {
-        let detail = "work was asked for where there is none to do";
-        return Err(Problem::new(ProblemType::Internal, detail));
-    };
-    if let Some(durable) = durable {
-        durable.await.map_err(audit_unavailable)?;
-    }
-    Ok(reply)
+/// Keeps `place` taken until `work` is done.
+fn holding<'a, T>(
+    place: Place<Party>,
+    work: impl Future<Output = T> + Send + 'a,
+) -> BoxFuture<'a, T> {
+    work.inspect(move |_| drop(place)).boxed()
 }
 
 /// A reply in one part, among those that come in several.
@@ -478,27 +458,6 @@ fn limits(places: u32, turns: usize) -> Limits {
         places,
         places_each: u32::MAX,
         turns,
-    }
-}
-
-fn overloaded(error: NoPlace) -> Problem {
-    Problem::new(ProblemType::Overloaded, error.to_string()).with_retry_after(1)
-}
-
-/// What could not be logged does not happen.
-pub(super) fn audit_unavailable(error: AppendError) -> Problem {
-    tracing::error!(%error, "nothing is issued: the audit log did not take an entry");
-    match error {
-        AppendError::QueueFull { .. } => overloaded(NoPlace),
-        error => {
-            let detail = "the audit log did not take the entry, so nothing was issued";
-            let problem = Problem::new(ProblemType::AuditUnavailable, detail);
-            if matches!(error, AppendError::TimedOut { .. }) {
-                problem.with_retry_after(2)
-            } else {
-                problem
-            }
-        }
     }
 }
 

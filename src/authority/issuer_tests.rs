@@ -3,7 +3,7 @@
 
 use std::convert::Infallible;
 
-use futures_util::{FutureExt, StreamExt};
+use futures_util::StreamExt;
 use http_body_util::{BodyExt, Full, StreamBody};
 use hyper::body::Frame;
 use serde_json::Value;
@@ -24,14 +24,26 @@ async fn what_was_issued_before_a_lock_stands_before_it_in_the_log() {
         unix_seconds(),
     );
     let arrived = arrived(Call::ClientShare, &head, body.as_bytes());
-    let prepared = office.issuer.prepare(&arrived).unwrap();
+    let party = Party::Stranger;
+    let place = office.issuer.requests.enter(party.clone(), 1).unwrap();
+    let rest = office
+        .issuer
+        .begin(
+            &arrived,
+            Places {
+                party,
+                place,
+                further: None,
+            },
+        )
+        .unwrap();
     office.vault.seal();
     let locked = Event::Locked {
         reason: "operator".to_owned(),
         operator: None,
     };
     office.log.append(locked).await.unwrap();
-    assert_eq!(conclude(prepared).await.unwrap().status(), 200);
+    assert_eq!(rest.await.unwrap().status(), 200);
     assert_eq!(office.logged(), ["client-share", "locked"]);
 }
 
@@ -187,7 +199,7 @@ async fn an_identity_gets_no_permits_while_its_revocation_waits_for_the_desk() {
     let identity = "ab".repeat(32);
     let named = serde_json::json!({ "identity": identity });
     let permits = serde_json::json!({ "identities": [identity], "from": day(0), "days": 1 });
-    let busy = office.desk.papers();
+    let busy = office.desk.occupy();
     let mut revoke = Box::pin(ask(&office, Call::Revoke, &named));
     assert!((&mut revoke).now_or_never().is_none());
     let (status, answer) = ask(&office, Call::TimePermits, &permits).await;
@@ -207,7 +219,7 @@ async fn a_change_that_another_one_made_needless_is_refused_and_logged() {
     let office = World::new().into_office();
     let named = serde_json::json!({ "identity": "ab".repeat(32) });
     assert_eq!(ask(&office, Call::Revoke, &named).await.0, 200);
-    let busy = office.desk.papers();
+    let busy = office.desk.occupy();
     let mut first = Box::pin(ask(&office, Call::Lift, &named));
     let mut second = Box::pin(ask(&office, Call::Lift, &named));
     assert!((&mut first).now_or_never().is_none());
@@ -226,7 +238,7 @@ async fn a_change_that_another_one_made_needless_is_refused_and_logged() {
 async fn a_change_that_nobody_waits_for_any_more_keeps_its_turn_and_its_place() {
     let office = World::new().into_office();
     let named = serde_json::json!({ "identity": "ab".repeat(32) });
-    let busy = office.desk.papers();
+    let busy = office.desk.occupy();
     let mut gone = Box::pin(ask(&office, Call::Revoke, &named));
     assert!((&mut gone).now_or_never().is_none());
     drop(gone);
@@ -253,11 +265,12 @@ fn order(office: &Office, identity: &str) -> Box<Order> {
     let key = &office.customer_key;
     let (call, now) = (Call::Revoke, unix_seconds());
     let head = signed(&office.names, key, call, body.as_bytes(), now);
-    match office
-        .issuer
-        .prepare(&arrived(call, &head, body.as_bytes()))
-    {
-        Ok(Prepared::Order(order)) => order,
+    let arrived = arrived(call, &head, body.as_bytes());
+    let decided = office
+        .vault
+        .with(|keyring| decide(&arrived, &office.names, keyring, &office.issuer.memory));
+    match decided.unwrap().decision {
+        Decision::Change(order) => order,
         _ => panic!("no order"),
     }
 }
@@ -272,7 +285,7 @@ async fn an_order_for_which_the_desk_is_not_free_in_time_comes_to_nothing_and_sa
     let office = World::new().into_office();
     let order = order(&office, &"ab".repeat(32));
     let held = office.desk.hold_back(&order).unwrap();
-    let busy = office.desk.papers();
+    let busy = office.desk.occupy();
     let problem = office.desk.carry_out(&order, soon()).unwrap_err();
     drop((busy, held));
     assert_eq!(problem.kind(), ProblemType::Overloaded);
@@ -331,7 +344,10 @@ async fn devices_with_tickets_keep_neither_the_servers_of_their_customer_nor_oth
             .header("authorization", format!("{SCHEME} {ticket}"));
         request.body(()).unwrap().into_parts().0
     };
-    assert_eq!(office.issuer.party(&device()), Party::Tickets(acme));
+    assert_eq!(
+        office.issuer.party(Call::ClientShare, &device()),
+        Party::Tickets(acme)
+    );
 
     let mut waiting = futures_util::stream::FuturesUnordered::new();
     for _ in 0..MAX_REQUESTS {
@@ -344,5 +360,8 @@ async fn devices_with_tickets_keep_neither_the_servers_of_their_customer_nor_oth
     // A stranger who carries something that is no ticket is in the strangers' line.
     let request = hyper::Request::post("/v1/client-shares").header("authorization", "DTA-Ticket x");
     let stranger = request.body(()).unwrap().into_parts().0;
-    assert_eq!(office.issuer.party(&stranger), Party::Stranger);
+    assert_eq!(
+        office.issuer.party(Call::ClientShare, &stranger),
+        Party::Stranger
+    );
 }

@@ -16,10 +16,10 @@ use wire::key_order::{KeyOrder, KeyOrderError, SignedKeyOrder};
 use wire::keys::VerifyingKey;
 use wire::{Problem, ProblemType};
 
-use super::customers::{Author, new_key, problem};
-use super::desk::{Desk, Papers, numbered};
+use super::customers::{Author, new_key};
+use super::desk::{Desk, DeskState, now, numbered};
+use super::problems::problem;
 use super::token::with_remedy;
-use crate::authority::desk::now;
 use crate::operator::{Answer, OrderApproval, malformed};
 
 /// What to do when there is no such word.
@@ -37,7 +37,7 @@ impl Desk {
     /// Registers the key of an order.
     pub(super) fn add_key(
         &self,
-        papers: &mut Papers,
+        desk: &mut DeskState,
         author: &Author,
         text: &str,
         approved: Option<&OrderApproval>,
@@ -48,16 +48,12 @@ impl Desk {
             Some(approval) => self.approved(text, approval)?,
         };
         let order = &word.order;
-        check_place(
-            papers.state.chain().authority_id().as_bytes(),
-            author,
-            order,
-        )?;
+        check_place(desk.state.chain().authority_id().as_bytes(), author, order)?;
         let checked = order.check_time(now.unix_seconds());
         checked.map_err(|error| order_problem(&error))?;
         let key = ordered_key(order)?;
-        let sealing_key = &papers.phase.unlocked()?.key;
-        let change = papers
+        let sealing_key = &desk.phase.unlocked()?.key;
+        let change = desk
             .state
             .add_signing_key(sealing_key, &author.customer, key.clone(), now)
             .map_err(problem)?;
@@ -72,9 +68,9 @@ impl Desk {
             not_before: order.not_before,
             not_after: order.not_after,
         };
-        self.log_change(papers, vec![event])?;
+        self.log_change(desk, vec![event])?;
         self.serve(change.registry, None)?;
-        self.show(papers, &author.customer)
+        self.show(desk, &author.customer)
     }
 
     /// By one of the customer's own keys.

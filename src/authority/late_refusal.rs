@@ -9,8 +9,9 @@ use base::time::unix_seconds;
 use wire::Problem;
 
 use super::decide::Arrived;
-use super::issuer::{Issuer, audit_unavailable};
+use super::issuer::Issuer;
 use super::keyring::Keyring;
+use super::problems::audit_unavailable;
 use super::reply::Draft;
 use crate::service::http::Reply;
 use crate::service::routes::Call;

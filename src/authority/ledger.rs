@@ -11,9 +11,10 @@
 
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 
 use audit::{Event, IdentityTag, Weight};
+use base::sync::lock;
 use wire::api::{MAX_DAYS, PermitDate};
 
 /// For how many days counts are kept, today among them.
@@ -151,7 +152,7 @@ impl Ledger {
         };
         if begun_anew && weight.is_signed() {
             let last = day(written).saturating_add(u32::from(MAX_DAYS));
-            let mut book = self.book();
+            let mut book = lock(&self.0);
             book.unknown_before = book.unknown_before.max(last);
         }
         match Promise::of(&event) {
@@ -160,7 +161,7 @@ impl Ledger {
                 return;
             }
             Some(promise) if weight.is_signed() => self.promise(&promise, now),
-            Some(promise) => self.book().rumour(&promise),
+            Some(promise) => lock(&self.0).rumour(&promise),
             None => {}
         }
         self.count(&event, written);
@@ -168,7 +169,7 @@ impl Ledger {
 
     /// Takes note of permits before they are issued.
     pub(super) fn promise(&self, promise: &Promise<'_>, now: u64) {
-        let (mut book, today) = (self.book(), day(now));
+        let (mut book, today) = (lock(&self.0), day(now));
         book.clear(today);
         if promise.last < today {
             return;
@@ -198,7 +199,7 @@ impl Ledger {
 
     /// The first day from today on for which no permit of this device can have left.
     pub(super) fn free_from(&self, customer: &str, tags: &[IdentityTag], now: u64) -> u32 {
-        let book = self.book();
+        let book = lock(&self.0);
         let last = book.devices.get(customer).and_then(|devices| {
             let of = |tag| {
                 devices
@@ -215,7 +216,7 @@ impl Ledger {
 
     /// The last day for which an unsigned entry says that this device got a permit.
     pub(super) fn rumoured_until(&self, customer: &str, tags: &[IdentityTag]) -> Option<u32> {
-        let book = self.book();
+        let book = lock(&self.0);
         let devices = book.rumours.get(customer)?;
         tags.iter()
             .filter_map(|tag| devices.get(&mark(tag)).copied())
@@ -227,7 +228,7 @@ impl Ledger {
         let Some((customer, more)) = Counts::of(event) else {
             return;
         };
-        let (mut book, at) = (self.book(), day(at));
+        let (mut book, at) = (lock(&self.0), day(at));
         let days = book.counts.entry(customer.to_owned()).or_default();
         let counts = days.entry(at).or_default();
         counts.client_shares += more.client_shares;
@@ -241,15 +242,10 @@ impl Ledger {
 
     /// What a customer got, day by day, the last days first.
     pub(super) fn counts_of(&self, customer: &str) -> Vec<(PermitDate, Counts)> {
-        let book = self.book();
+        let book = lock(&self.0);
         let days = book.counts.get(customer).into_iter().flatten().rev();
         days.filter_map(|(day, counts)| Some((PermitDate::from_day_number(*day)?, *counts)))
             .collect()
-    }
-
-    /// It is whole at every moment, whatever panicked meanwhile.
-    fn book(&self) -> MutexGuard<'_, Book> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -379,14 +375,14 @@ mod tests {
         }
         let event = permits("acme", 200, "2026-11-21", 1);
         ledger.promise(&Promise::of(&event).unwrap(), NOW + DAY);
-        let book = ledger.book();
+        let book = lock(&ledger.0);
         assert_eq!((book.known, book.devices["acme"].until.len()), (1, 1));
     }
 
     #[test]
     fn of_more_devices_than_are_known_one_by_one_the_latest_day_is_told_and_never_an_earlier_one() {
         let ledger = Ledger::default();
-        ledger.book().most = Bounds { all: 10, each: 4 };
+        lock(&ledger.0).most = Bounds { all: 10, each: 4 };
         let issue = |customer: &str, tag: u8, from: &str, days: u32, now| {
             let event = permits(customer, tag, from, days);
             ledger.promise(&Promise::of(&event).unwrap(), now);
@@ -396,7 +392,7 @@ mod tests {
             issue("acme", tag, "2026-11-20", 1, NOW);
         }
         issue("acme", 100, "2026-11-20", 5, NOW);
-        assert_eq!(ledger.book().devices["acme"].until.len(), 4);
+        assert_eq!(lock(&ledger.0).devices["acme"].until.len(), 4);
         assert_eq!(free("acme", 3), TODAY + 1, "known by itself");
         for unknown in [4, 99, 100, 200] {
             assert_eq!(free("acme", unknown), TODAY + 5, "as late as any of them");
@@ -410,11 +406,11 @@ mod tests {
         for tag in 2..9 {
             issue("beta", tag, "2026-11-20", 1, NOW);
         }
-        assert_eq!(ledger.book().devices["beta"].until.len(), 3);
+        assert_eq!(lock(&ledger.0).devices["beta"].until.len(), 3);
         assert_eq!(free("beta", 8), TODAY + 1);
         // With their day they are gone, and there is room again.
         issue("gamma", 1, "2026-11-26", 1, NOW + 6 * DAY);
-        let book = ledger.book();
+        let book = lock(&ledger.0);
         assert_eq!(book.devices.keys().collect::<Vec<_>>(), ["gamma"]);
         assert_eq!(book.known, 1);
     }
@@ -422,7 +418,7 @@ mod tests {
     #[test]
     fn a_device_that_is_known_one_by_one_only_later_keeps_its_latest_day() {
         let ledger = Ledger::default();
-        ledger.book().most = Bounds { all: 1, each: 1 };
+        lock(&ledger.0).most = Bounds { all: 1, each: 1 };
         let issue = |tag: u8, from: &str, days: u32, now| {
             let event = permits("acme", tag, from, days);
             ledger.promise(&Promise::of(&event).unwrap(), now);
@@ -431,7 +427,7 @@ mod tests {
         issue(2, "2026-11-20", 5, NOW);
         // The first one's day is over, and there is room for the second, which asks for less than it has.
         issue(2, "2026-11-21", 1, NOW + DAY);
-        assert_eq!(ledger.book().devices["acme"].until.len(), 1);
+        assert_eq!(lock(&ledger.0).devices["acme"].until.len(), 1);
         let free = ledger.free_from("acme", &[Hex([2; 32])], NOW + DAY);
         assert_eq!(free, TODAY + 5);
     }

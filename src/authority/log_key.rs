@@ -8,19 +8,19 @@ use wire::Problem;
 use wire::api::{AuthorityIdHex, RecipientHex};
 use wire::sealed::{ReplyContext, SealedReply};
 
-use super::desk::{Desk, Papers};
+use super::desk::{Desk, DeskState};
 
 impl Desk {
     /// Hands out the log key to the user `uid`. Only while unlocked: sealed, nobody has it.
     pub(super) fn export_log_key(
         &self,
-        papers: &mut Papers,
+        desk: &mut DeskState,
         uid: u32,
         recipient: &RecipientHex,
     ) -> Result<SealedReply, Problem> {
-        papers.phase.unlocked()?;
-        self.settle(papers)?;
-        let authority = papers.state.chain().authority_id();
+        desk.phase.unlocked()?;
+        self.settle(desk)?;
+        let authority = desk.state.chain().authority_id();
         let context = ReplyContext::of_log_key(AuthorityIdHex::from_bytes(*authority.as_bytes()));
         let key = self.equipment.vault.with(|open| open.log_key.to_bytes())?;
         let sealed = SealedReply::seal(recipient, &context, key.as_slice())?;

@@ -4,11 +4,11 @@
 //! |---|---|
 //! | `start` | what must agree on the disk before anything else |
 //! | `phase`, `vault`, `keyring` | the states as types; what is open, and who may borrow it |
-//! | `operator`, `desk`, `shares`, `unlocking`, `unlock`, `customers`, `rotate`, `pins` | the operator socket and what is done there |
+//! | `operator`, `desk`, `shares`, `unlock`, `customers`, `rotate`, `pins` | the operator socket and what is done there |
 //! | `reshare`, `retire`, `owed` | new holders for this D-TA, the end of old seal keys, and those that are still to be destroyed |
 //! | `backup` | the whole state in one file |
 //! | `drill`, `drill_book` | proof that a set opens a backup, and when it is due |
-//! | `link`, `remote`, `issuer`, `decide`, `credential`, `issue`, `permits`, `bulk`, `reply` | the proxies' sockets, and one request from arrival to reply |
+//! | `link`, `remote`, `issuer`, `decide`, `issue`, `permits`, `bulk`, `reply` | the proxies' sockets, and one request from arrival to reply |
 //! | `replay`, `window` | pure rules |
 //! | `token`, `node`, `other_hsms`, `notary`, `status`, `upkeep` | the HSM and the further ones, checkpoints, `dta status`, and what happens by the clock |
 //!
@@ -20,7 +20,6 @@ mod backup;
 mod bulk;
 mod carried;
 mod config;
-mod credential;
 mod customers;
 mod decide;
 mod desk;
@@ -46,6 +45,7 @@ mod phase;
 mod pins;
 mod plan_book;
 mod policy;
+mod problems;
 mod rates;
 mod remote;
 mod replay;
@@ -66,7 +66,6 @@ mod tamper_tests;
 mod testing;
 mod token;
 mod unlock;
-mod unlocking;
 mod upkeep;
 mod vault;
 mod window;
@@ -216,16 +215,6 @@ fn assemble(config: &Config, found: Found) -> Parts {
         name: chain.current().authority.to_string(),
         node: node.clone(),
     };
-    let setup = Setup {
-        names,
-        identification,
-        vault: Arc::clone(&vault),
-        log: Arc::clone(&log),
-        ledger: Arc::clone(&ledger),
-        max_unsigned: config.unsigned_time(),
-    };
-    let still_valid = unix_seconds().saturating_sub(wire::signature::SKEW_SECONDS);
-    let issuer = Arc::new(Issuer::new(setup, recovered.recent_nonces(still_valid)));
     let notary = Notary::new(
         Arc::clone(&log),
         Arc::clone(&status),
@@ -255,7 +244,15 @@ fn assemble(config: &Config, found: Found) -> Parts {
         unlogged,
     );
     let desk = Arc::new(desk.with_revocation_book(revocations));
-    issuer.bring_changes_to(Arc::clone(&desk));
+    let setup = Setup {
+        names,
+        identification,
+        desk: Arc::clone(&desk),
+        max_unsigned: config.unsigned_time(),
+    };
+    let still_valid = unix_seconds().saturating_sub(wire::signature::SKEW_SECONDS);
+    let issuer = Arc::new(Issuer::new(setup, recovered.recent_nonces(still_valid)));
+
     let upkeep = Upkeep {
         log,
         notary,

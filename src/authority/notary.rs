@@ -4,10 +4,11 @@
 //! answered. One that takes something away waits only while the HSM answers. Everything here blocks.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use audit::{Checkpoint, CheckpointError, Log, RotateError};
+use base::sync::lock;
 use state::checkpoint_label;
 use wire::{Problem, ProblemType};
 
@@ -97,20 +98,20 @@ impl Notary {
 
     /// After a revocation or a suspension, which an older disk would undo.
     pub(super) fn after_restriction(&self) {
-        self.schedule().soon = Some(self.log.tree_head().size);
+        lock(&self.schedule).soon = Some(self.log.tree_head().size);
         self.cover_and_keep_in_haste();
     }
 
     /// After `dta lock`.
     pub(super) fn after_lock(&self) {
-        self.schedule().at_once = Some(self.log.tree_head().size);
+        lock(&self.schedule).at_once = Some(self.log.tree_head().size);
         self.cover_and_keep_in_haste();
     }
 
     /// After the last entry of the process.
     pub(super) fn after_stop(&self) -> Result<(), CheckpointError> {
         let size = self.checkpoint()?.head().size;
-        *self.schedule() = Schedule::starting_at(size);
+        *lock(&self.schedule) = Schedule::starting_at(size);
         self.keep();
         Ok(())
     }
@@ -118,21 +119,25 @@ impl Notary {
     /// Whether [`Notary::keep`] has something to do. Does not block.
     pub(super) fn is_keeping_due(&self) -> bool {
         let signed = self.log.last_checkpoint().head().size;
-        self.schedule().is_due(signed, Instant::now())
+        lock(&self.schedule).is_due(signed, Instant::now())
     }
 
     /// Writes the last checkpoint to the token, if that is due.
     pub(super) fn keep(&self) {
-        let _alone = self.keeping.lock().unwrap_or_else(PoisonError::into_inner);
+        let _alone = lock(&self.keeping);
         if !self.is_keeping_due() {
             return;
         }
         let signed = self.log.last_checkpoint().head().size;
         let label = checkpoint_label(&self.status.manifests().authority_id());
         match self.hasty.client().put_data(&label, &self.log.keepsake()) {
-            Ok(()) => self.schedule().note_written(signed, Instant::now()),
+            Ok(()) => lock(&self.schedule).note_written(signed, Instant::now()),
             Err(error) => {
-                if self.schedule().failed.replace(Instant::now()).is_none() {
+                if lock(&self.schedule)
+                    .failed
+                    .replace(Instant::now())
+                    .is_none()
+                {
                     tracing::warn!(%error, "the HSM does not keep the last checkpoint; only the anchor directory does");
                 }
             }
@@ -166,11 +171,6 @@ impl Notary {
             self.compared.store(true, Ordering::Release);
         }
         Ok(token.sign(head)?)
-    }
-
-    fn schedule(&self) -> MutexGuard<'_, Schedule> {
-        // It is valid at every moment, whatever panicked meanwhile.
-        self.schedule.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -8,9 +8,13 @@
 use std::ops::Range;
 
 use audit::Request as LoggedRequest;
+use hyper::header::ACCEPT;
+use hyper::http::request::Parts;
 use mpin::IdentityPoint;
 use state::{CustomerStatus, Operation, Policy};
-use wire::api::{AuthorityIdHex, KeyVersion, RevokedIdentity, TimePermitRequest};
+use wire::api::{
+    AuthorityIdHex, KeyVersion, NDJSON_MEDIA_TYPE, RevokedIdentity, TimePermitRequest,
+};
 use wire::chunk_line::{ChunkLine, Position};
 use wire::keys::SigningKey;
 use wire::sealed::ReplyContext;
@@ -125,4 +129,15 @@ impl PermitOrder {
         let position = Position { number, last };
         ChunkLine::sign(&self.context, position, content, key).map_err(|error| internal(&error))
     }
+}
+
+/// Whether a request wants its reply in lines. `Accept` is not signed: whoever changes it on the way changes the form of
+/// the reply and nothing else.
+pub(super) fn wants_lines(head: &Parts) -> bool {
+    let ranges = head.headers.get_all(ACCEPT).iter();
+    ranges
+        .filter_map(|value| value.to_str().ok())
+        .flat_map(|value| value.split(','))
+        .filter_map(|range| range.split(';').next())
+        .any(|range| range.trim().eq_ignore_ascii_case(NDJSON_MEDIA_TYPE))
 }

@@ -8,7 +8,6 @@
 //! | [`Unlocked`] | [`Sealed`] | `lock` |
 //! | any | [`Phase::Stopping`] | the end of the process |
 
-use ceremony::session::UnlockSession;
 use state::SealingKey;
 use wire::{Problem, ProblemType};
 

@@ -3,10 +3,11 @@
 //! The log names the transcript of each ceremony by its hash, and the transcript names the plan. So the approvers of that
 //! plan are known here without anything being kept about them. A log that was begun anew after a restore names none.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 use audit::Event;
 use base::Hash;
+use base::sync::lock;
 
 /// The latest transcript that the log names.
 #[derive(Debug, Default)]
@@ -30,11 +31,11 @@ impl PlanBook {
             Event::CeremonyRecover { transcript, .. } => Some(*transcript),
             _ => return,
         };
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = now;
+        *lock(&self.0) = now;
     }
 
     pub(super) fn transcript(&self) -> Option<Hash> {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        *lock(&self.0)
     }
 }
 

@@ -6,16 +6,17 @@ use sha2::{Digest, Sha256};
 use state::{ChangeError, Policy};
 use wire::Problem;
 
-use super::customers::{Author, allowed, problem};
-use super::desk::{Desk, Papers};
+use super::customers::{Author, allowed};
+use super::desk::{Desk, DeskState};
 use super::keyring::describe_suite;
+use super::problems::problem;
 use crate::operator::Answer;
 
 impl Desk {
     /// Gives a customer another policy. What it takes away is gone before it is logged, what it grants comes after.
     pub(super) fn set_policy(
         &self,
-        papers: &mut Papers,
+        desk: &mut DeskState,
         author: &Author,
         policy: Policy,
     ) -> Result<Answer, Problem> {
@@ -29,11 +30,11 @@ impl Desk {
         })??;
         for suite in &policy.suites {
             if !before.allows_suite(*suite) {
-                allowed(papers.state.chain().current(), describe_suite(*suite))?;
+                allowed(desk.state.chain().current(), describe_suite(*suite))?;
             }
         }
-        let key = &papers.phase.unlocked()?.key;
-        let change = papers
+        let key = &desk.phase.unlocked()?.key;
+        let change = desk
             .state
             .set_policy(key, &author.customer, policy.clone())
             .map_err(problem)?;
@@ -46,8 +47,8 @@ impl Desk {
         };
         let narrow = before.meet(&policy);
         let narrowed = change.registry.with_policy(&author.customer, narrow);
-        self.restrict(papers, narrowed, event)?;
+        self.restrict(desk, narrowed, event)?;
         self.serve(change.registry, None)?;
-        self.show(papers, &author.customer)
+        self.show(desk, &author.customer)
     }
 }

@@ -7,9 +7,10 @@
 
 use std::collections::HashMap;
 use std::fmt;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use base::sync::lock;
 use state::{CustomerId, Operation, Policy, Rate};
 use wire::{Problem, ProblemType};
 
@@ -131,7 +132,7 @@ impl Rates {
         ask: impl FnOnce(&mut Bucket) -> T,
     ) -> T {
         // The buckets are whole at every moment, whatever panicked meanwhile.
-        let mut buckets = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut buckets = lock(&self.0);
         if !buckets.contains_key(customer) {
             buckets.insert(customer.clone(), HashMap::new());
         }

@@ -13,7 +13,7 @@ use quorum::{AuthorityId, HsmKey, ManifestChain, Name};
 use state::{AnchorObject, PendingObject};
 use wire::{Problem, ProblemType};
 
-use super::desk::{Desk, Papers, RETIRE_PAUSE};
+use super::desk::{Desk, DeskState, RETIRE_PAUSE};
 use super::node::ThisNode;
 use super::other_hsms::{Member, OtherHsms};
 use super::owed::SUPERSEDED;
@@ -36,11 +36,11 @@ pub(super) struct Retired {
 
 impl Desk {
     /// Destroys what must not exist any more, on every HSM that is reached. What must wait is tried again by the clock.
-    pub(super) fn retire_keys(&self, papers: &mut Papers) -> Retired {
+    pub(super) fn retire_keys(&self, desk: &mut DeskState) -> Retired {
         let mut retired = Retired::default();
-        papers.retire_again = None;
-        match papers.state.settle() {
-            Ok(()) => self.retire_each(papers.state.chain(), &mut retired),
+        desk.retire_again = None;
+        match desk.state.settle() {
+            Ok(()) => self.retire_each(desk.state.chain(), &mut retired),
             // The key of an epoch that the next start may find is none to destroy.
             Err(doubt) => {
                 let problem = Problem::new(ProblemType::Conflict, doubt.to_string());
@@ -48,7 +48,7 @@ impl Desk {
             }
         }
         if !retired.left.is_empty() || !retired.left_on_removed.is_empty() {
-            papers.retire_again = Some(Instant::now() + RETIRE_PAUSE);
+            desk.retire_again = Some(Instant::now() + RETIRE_PAUSE);
         }
         retired
     }

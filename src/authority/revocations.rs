@@ -11,10 +11,10 @@ use wire::api::{
 use wire::{Problem, ProblemType};
 
 use super::carried;
-use super::customers::problem;
 use super::decide::{Case, Decision};
 use super::desk::Desk;
 use super::keyring::{Keyring, identity};
+use super::problems::problem;
 use super::rates::Meter;
 use super::revoke::{Order, What, date, not_revoked};
 use crate::operator::{Answer, REVOCATIONS_AT_ONCE};

@@ -21,10 +21,11 @@ use wire::signature::SKEW_SECONDS;
 use wire::{Problem, ProblemType};
 
 use super::carried;
-use super::customers::{problem, roots, state_problem};
-use super::desk::{Desk, Papers};
+use super::customers::roots;
+use super::desk::{Desk, DeskState};
 use super::holds::Hold;
 use super::keyring::Keyring;
+use super::problems::{problem, state_problem};
 
 /// A request that was found good, to be carried out at the desk.
 pub(super) struct Order {
@@ -92,18 +93,18 @@ impl Desk {
         order: &Order,
         deadline: Instant,
     ) -> Result<RevocationInfo, Problem> {
-        let mut papers = self.papers_by(deadline).ok_or_else(desk_is_busy)?;
-        papers.phase.unlocked()?;
+        let mut desk = self.occupy_by(deadline).ok_or_else(desk_is_busy)?;
+        desk.phase.unlocked()?;
         in_time(order)?;
-        if papers.unread {
-            let found = read(&papers)?;
-            self.serve_revocations(&mut papers, found);
+        if desk.unread {
+            let found = read(&desk)?;
+            self.serve_revocations(&mut desk, found);
         }
-        self.settle(&mut papers)?;
+        self.settle(&mut desk)?;
         self.still_allowed(order)?;
         match order.what {
-            What::Revoke(from) => self.revoke(&mut papers, order, from),
-            What::Lift => self.lift(&mut papers, order),
+            What::Revoke(from) => self.revoke(&mut desk, order, from),
+            What::Lift => self.lift(&mut desk, order),
         }
     }
 
@@ -143,7 +144,7 @@ impl Desk {
 
     fn revoke(
         &self,
-        papers: &mut Papers,
+        desk: &mut DeskState,
         order: &Order,
         from: PermitDate,
     ) -> Result<RevocationInfo, Problem> {
@@ -174,7 +175,7 @@ impl Desk {
             (Some(step), now)
         })?;
         let made = match &step {
-            Some(step) => Some(self.make_durable(papers, step)?),
+            Some(step) => Some(self.make_durable(desk, step)?),
             None => None,
         };
         let mut info = info(order, &now)?;
@@ -186,10 +187,10 @@ impl Desk {
             generation: made.map(|made| made.generation),
             roots: made.map(|made| made.roots).unwrap_or_default(),
         };
-        self.log_change(papers, vec![event(made)])?;
+        self.log_change(desk, vec![event(made)])?;
         // It has its name again, if it was taken over from the log without one.
         let carried = carried::name_for(order);
-        self.remove(papers, order, carried, |made| event(Some(made)))?;
+        self.remove(desk, order, carried, |made| event(Some(made)))?;
         // The customer may be told a later day than the one that is enforced: an unsigned entry may tell of a permit that has left.
         let ledger = &self.equipment.ledger;
         let rumoured = ledger.rumoured_until(order.customer.as_str(), &order.tags);
@@ -198,10 +199,10 @@ impl Desk {
     }
 
     /// Writes a change; what is in effect already is taken back if it cannot be written.
-    fn make_durable(&self, papers: &mut Papers, step: &RevocationStep) -> Result<Made, Problem> {
-        let key = &papers.phase.unlocked()?.key;
-        let before = papers.state.root().ok();
-        let made = papers.state.change_revocation(key, step);
+    fn make_durable(&self, desk: &mut DeskState, step: &RevocationStep) -> Result<Made, Problem> {
+        let key = &desk.phase.unlocked()?.key;
+        let before = desk.state.root().ok();
+        let made = desk.state.change_revocation(key, step);
         // If a lock has come in between, the next unlock reads what is on the disk.
         let _ = self.equipment.vault.change(|keyring| match &made {
             Ok(made) => keyring.revocations.settle(made),
@@ -217,7 +218,7 @@ impl Desk {
                 | StateError::DiskFull { .. }
                 | StateError::Io { .. }),
             )) => {
-                let mut made = self.look_again(papers, step, error)?;
+                let mut made = self.look_again(desk, step, error)?;
                 made.roots.registry_before = before.map(Hex);
                 Ok(made)
             }
@@ -229,20 +230,20 @@ impl Desk {
     /// is made, or it is not.
     fn look_again(
         &self,
-        papers: &mut Papers,
+        desk: &mut DeskState,
         step: &RevocationStep,
         error: StateError,
     ) -> Result<Made, Problem> {
-        papers.unread = true;
-        let mut found = read(papers)?;
-        let generation = papers.state.generation().map_err(state_problem)?;
-        let root = papers.state.root().map_err(state_problem)?;
+        desk.unread = true;
+        let mut found = read(desk)?;
+        let generation = desk.state.generation().map_err(state_problem)?;
+        let root = desk.state.root().map_err(state_problem)?;
         let made = step.is_made_in(&found);
         if made && step.lifts() {
             // What it means for permits waits for the log.
             found.undo(step);
         }
-        self.serve_revocations(papers, found);
+        self.serve_revocations(desk, found);
         if !made {
             return Err(state_problem(error));
         }
@@ -256,21 +257,21 @@ impl Desk {
         })
     }
 
-    fn serve_revocations(&self, papers: &mut Papers, found: Revocations) {
-        papers.unread = false;
+    fn serve_revocations(&self, desk: &mut DeskState, found: Revocations) {
+        desk.unread = false;
         let vault = &self.equipment.vault;
         let _ = vault.change(|keyring| keyring.revocations = found);
     }
 
-    fn lift(&self, papers: &mut Papers, order: &Order) -> Result<RevocationInfo, Problem> {
+    fn lift(&self, desk: &mut DeskState, order: &Order) -> Result<RevocationInfo, Problem> {
         let event = |made: Made| Event::RevocationLifted {
             request: order.request.clone(),
             identities: order.tags.clone(),
             generation: made.generation,
             roots: made.roots,
         };
-        let named = self.remove(papers, order, *order.identity.as_bytes(), event)?;
-        let carried = self.remove(papers, order, carried::name_for(order), event)?;
+        let named = self.remove(desk, order, *order.identity.as_bytes(), event)?;
+        let carried = self.remove(desk, order, carried::name_for(order), event)?;
         let both = named.into_iter().chain(carried);
         let before = both.min_by_key(|revocation| revocation.from);
         info(order, &before.ok_or_else(not_revoked)?)
@@ -279,7 +280,7 @@ impl Desk {
     /// Takes a revocation away that is kept under this name, if there is one; it is what is returned.
     fn remove(
         &self,
-        papers: &mut Papers,
+        desk: &mut DeskState,
         order: &Order,
         name: [u8; 32],
         event: impl Fn(Made) -> Event,
@@ -293,18 +294,18 @@ impl Desk {
         let Some((step, before)) = found else {
             return Ok(None);
         };
-        let made = self.make_durable(papers, &step)?;
+        let made = self.make_durable(desk, &step)?;
         // If the log does not take it, the next change at this desk logs it first, and serves it then.
-        self.log_change(papers, vec![event(made)])?;
+        self.log_change(desk, vec![event(made)])?;
         vault.change(|keyring| keyring.revocations.apply(&step))?;
         Ok(Some(before))
     }
 }
 
 /// What is on the disk.
-fn read(papers: &Papers) -> Result<Revocations, Problem> {
-    let key = &papers.phase.unlocked()?.key;
-    papers.state.revocations(key).map_err(state_problem)
+fn read(desk: &DeskState) -> Result<Revocations, Problem> {
+    let key = &desk.phase.unlocked()?.key;
+    desk.state.revocations(key).map_err(state_problem)
 }
 
 /// Nothing came of an order, because its turn did not come.

@@ -40,11 +40,11 @@ fn full() -> StateError {
 fn a_change_that_the_disk_did_not_take_is_not_served() {
     let (office, acme) = office();
     let step = applied(&office, &acme);
-    let mut papers = office.desk.papers();
-    let problem = office.desk.look_again(&mut papers, &step, full());
+    let mut held = office.desk.occupy();
+    let problem = office.desk.look_again(&mut held, &step, full());
     assert!(problem.unwrap_err().detail().contains("the disk is full"));
     assert!(!revoked(&office, &acme));
-    assert!(!papers.unread);
+    assert!(!held.unread);
 }
 
 #[test]
@@ -52,22 +52,22 @@ fn a_change_that_the_disk_took_although_it_said_no_is_made_and_the_next_one_can_
     let (office, acme) = office();
     let step = applied(&office, &acme);
     let desk = &office.desk;
-    let mut papers = desk.papers();
-    let on_the_disk = |papers: &mut Papers, step: &RevocationStep| {
-        let key = &papers.phase.unlocked().unwrap().key;
-        let made = papers.state.change_revocation(key, step);
+    let mut held = desk.occupy();
+    let on_the_disk = |held: &mut DeskState, step: &RevocationStep| {
+        let key = &held.phase.unlocked().unwrap().key;
+        let made = held.state.change_revocation(key, step);
         made.unwrap().generation
     };
-    let generation = on_the_disk(&mut papers, &step);
-    let said = desk.look_again(&mut papers, &step, full()).unwrap();
+    let generation = on_the_disk(&mut held, &step);
+    let said = desk.look_again(&mut held, &step, full()).unwrap();
     assert_eq!(said.generation, generation);
     assert!(revoked(&office, &acme));
 
     // Lifted in the same way: on the disk, and in effect once it is logged.
     let lift = |keyring: &Keyring| keyring.revocations.step(&acme, IDENTITY, None);
     let step = office.vault.with(lift).unwrap();
-    on_the_disk(&mut papers, &step);
-    let said = desk.look_again(&mut papers, &step, full()).unwrap();
+    on_the_disk(&mut held, &step);
+    let said = desk.look_again(&mut held, &step, full()).unwrap();
     assert_eq!(said.generation, generation + 1);
     assert!(revoked(&office, &acme));
     let apply = |keyring: &mut Keyring| keyring.revocations.apply(&step);
@@ -76,6 +76,6 @@ fn a_change_that_the_disk_took_although_it_said_no_is_made_and_the_next_one_can_
 
     // The memory knows the disk again.
     let step = applied(&office, &acme);
-    let said = desk.make_durable(&mut papers, &step).unwrap();
+    let said = desk.make_durable(&mut held, &step).unwrap();
     assert_eq!(said.generation, generation + 2);
 }

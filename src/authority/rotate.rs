@@ -6,52 +6,52 @@ use state::NewMasterKey;
 use wire::Problem;
 use wire::api::{KeyVersion, Suite};
 
-use super::customers::{Author, allowed, master_created, mpin_suite, problem};
-use super::desk::{Desk, Papers};
+use super::customers::{Author, allowed, master_created, mpin_suite};
+use super::desk::{Desk, DeskState, now};
 use super::keyring::describe_master;
-use crate::authority::desk::now;
+use super::problems::problem;
 use crate::operator::{Answer, malformed};
 
 impl Desk {
     /// Makes the next master key; it is served once it is logged. From then on requests must name theirs.
     pub(super) fn rotate(
         &self,
-        papers: &mut Papers,
+        desk: &mut DeskState,
         author: &Author,
         suite: Option<Suite>,
     ) -> Result<Answer, Problem> {
-        let sealing_key = &papers.phase.unlocked()?.key;
+        let sealing_key = &desk.phase.unlocked()?.key;
         let in_use = self.equipment.vault.with(|keyring| {
             let served = keyring.registry().served_keys_of(&author.customer);
             served.last().map(|key| describe_master(key).suite)
         })?;
         // A reshare since then may have forbidden the one that is in use.
         if let Some(next) = suite.or(in_use) {
-            allowed(papers.state.chain().current(), next)?;
+            allowed(desk.state.chain().current(), next)?;
         }
         let suite = suite.map(mpin_suite);
-        let change = papers
+        let change = desk
             .state
             .rotate_master_key(sealing_key, &author.customer, suite, now()?)
             .map_err(problem)?;
         let said = author.change(&change);
         let NewMasterKey { secret, key } = change.made;
-        let event = master_created(papers.state.chain(), said, &key, Some("rotated"));
-        self.log_change(papers, vec![event])?;
+        let event = master_created(desk.state.chain(), said, &key, Some("rotated"));
+        self.log_change(desk, vec![event])?;
         self.serve(change.registry, Some((key, secret)))?;
-        self.show(papers, &author.customer)
+        self.show(desk, &author.customer)
     }
 
     /// Takes a master key out of service; nothing is issued with it any more when its entry is written.
     pub(super) fn retire(
         &self,
-        papers: &mut Papers,
+        desk: &mut DeskState,
         author: &Author,
         version: KeyVersion,
     ) -> Result<Answer, Problem> {
-        let sealing_key = &papers.phase.unlocked()?.key;
+        let sealing_key = &desk.phase.unlocked()?.key;
         let version = version.to_string().parse().map_err(malformed)?;
-        let change = papers
+        let change = desk
             .state
             .retire_master_key(sealing_key, &author.customer, version, now()?)
             .map_err(problem)?;
@@ -60,7 +60,7 @@ impl Desk {
             key: version.to_string(),
             commitment: Hex(change.made.commitment),
         };
-        self.restrict(papers, change.registry, event)?;
-        self.show(papers, &author.customer)
+        self.restrict(desk, change.registry, event)?;
+        self.show(desk, &author.customer)
     }
 }

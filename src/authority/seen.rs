@@ -1,8 +1,10 @@
 //! Which changes the connected proxies know of.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use base::sync::lock;
 
 /// For each proxy that follows the snapshots, the number of the last that it goes by.
 #[derive(Debug, Default)]
@@ -20,7 +22,7 @@ struct Book {
 impl Seen {
     /// A proxy that follows from now on, and has seen nothing yet.
     pub(super) fn follow(self: &Arc<Self>) -> Follower {
-        let mut book = self.book();
+        let mut book = lock(&self.book);
         book.next += 1;
         let id = book.next;
         book.by_proxy.insert(id, 0);
@@ -33,7 +35,7 @@ impl Seen {
     /// Waits until every proxy that follows goes by this snapshot or a later one; whether they do.
     pub(super) fn wait(&self, number: u64, at_most: Duration) -> bool {
         let end = Instant::now() + at_most;
-        let mut book = self.book();
+        let mut book = lock(&self.book);
         loop {
             if book.by_proxy.values().all(|seen| *seen >= number) {
                 return true;
@@ -45,11 +47,6 @@ impl Seen {
             let waited = self.changed.wait_timeout(book, left);
             book = waited.unwrap_or_else(PoisonError::into_inner).0;
         }
-    }
-
-    /// It is whole at every moment, whatever panicked meanwhile.
-    fn book(&self) -> MutexGuard<'_, Book> {
-        self.book.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -63,7 +60,7 @@ pub(super) struct Follower {
 impl Follower {
     /// It goes by this snapshot now.
     pub(super) fn note(&self, number: u64) {
-        let mut book = self.seen.book();
+        let mut book = lock(&self.seen.book);
         if let Some(seen) = book.by_proxy.get_mut(&self.id) {
             *seen = number.max(*seen);
         }
@@ -73,7 +70,7 @@ impl Follower {
 
 impl Drop for Follower {
     fn drop(&mut self) {
-        self.seen.book().by_proxy.remove(&self.id);
+        lock(&self.seen.book).by_proxy.remove(&self.id);
         self.seen.changed.notify_all();
     }
 }

@@ -5,32 +5,22 @@
 
 use std::time::{Duration, Instant};
 
-use audit::{Event, Participant, Roots, Set};
+use audit::{Event, Participant, Set};
 use base::Hex;
-use base::time::unix_seconds;
 use ceremony::logbook::participant;
 use ceremony::session::{
-    Checkpoint, Envelope, OpenError, Opening, Refused, SessionPurpose, SignedSession, UnlockSession,
+    Checkpoint, Envelope, OpenError, Opening, QuorumSession, Refused, SessionPurpose, SignedSession,
 };
-use quorum::{Timestamp, Verdict};
-use state::{StateDir, StateError};
+use quorum::Verdict;
 use wire::{Problem, ProblemType};
 
 use super::config::SessionMinutes;
-use super::customers::state_problem;
-use super::desk::{Desk, Papers, now};
-use super::hsms::hsm_changed_before;
-use super::keyring::Keyring;
-use super::phase::{Phase, Unlocked};
-use super::reshare::reshared_before;
-use super::start::Unlogged;
+use super::desk::{Desk, DeskState, now};
 use super::token::{TokenError, with_remedy};
-use super::unlock;
-use crate::operator::{AcceptedShare, SessionReply, ShareReply, StatusReport};
-use crate::service::process::causes;
+use crate::operator::SessionReply;
 
 pub(super) struct Collecting {
-    pub(super) session: Box<UnlockSession>,
+    pub(super) session: Box<QuorumSession>,
     /// How many answers were refused unopened.
     refused: u64,
 }
@@ -65,12 +55,12 @@ impl Desk {
     /// Opens a session under the node key, and logs it.
     pub(super) fn begin_collecting(
         &self,
-        papers: &Papers,
+        desk: &DeskState,
         purpose: SessionPurpose,
         lifetime: Duration,
     ) -> Result<Collecting, Problem> {
-        let opening = self.opening(papers, purpose, lifetime)?;
-        let session = UnlockSession::open(opening, |bytes| self.equipment.token.sign(bytes))
+        let opening = self.opening(desk, purpose, lifetime)?;
+        let session = QuorumSession::open(opening, |bytes| self.equipment.token.sign(bytes))
             .map_err(opening_problem)?;
         self.log(session_opened(&session))?;
         Ok(Collecting {
@@ -123,14 +113,14 @@ impl Desk {
 
     pub(super) fn opening<'a>(
         &'a self,
-        papers: &'a Papers,
+        desk: &'a DeskState,
         purpose: SessionPurpose,
         lifetime: Duration,
     ) -> Result<Opening<'a>, Problem> {
         let last = self.equipment.log.last_checkpoint();
         let head = last.head();
         Ok(Opening {
-            chain: papers.state.chain(),
+            chain: desk.state.chain(),
             node: &self.equipment.node.node,
             purpose,
             checkpoint: Some(Checkpoint {
@@ -147,7 +137,7 @@ impl Desk {
     }
 }
 
-fn session_opened(session: &UnlockSession) -> Event {
+fn session_opened(session: &QuorumSession) -> Event {
     let document = &session.document().session;
     Event::SessionOpened {
         session: document.session.to_string(),
@@ -158,7 +148,7 @@ fn session_opened(session: &UnlockSession) -> Event {
     }
 }
 
-pub(super) fn set_of(session: &UnlockSession) -> Set {
+pub(super) fn set_of(session: &QuorumSession) -> Set {
     let document = &session.document().session;
     Set {
         set: Hex(*document.set_id.as_bytes()),

@@ -20,7 +20,6 @@ use thiserror::Error;
 
 use super::carried::RevocationBook;
 use super::config::Config;
-use super::desk::Digests;
 use super::drill_book::DrillBook;
 use super::ledger::Ledger;
 use super::node::ThisNode;
@@ -378,4 +377,11 @@ impl From<StartError> for CliError {
         };
         Self::new(exit, error).with_remedy(remedy)
     }
+}
+
+/// What the process says of itself: SHA-256 of binary and configuration.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Digests {
+    pub(super) binary: [u8; 32],
+    pub(super) config: [u8; 32],
 }

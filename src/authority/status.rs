@@ -2,12 +2,13 @@
 //!
 //! Nothing here waits for the desk, where an operation may be waiting for a slow HSM.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use audit::{Event, Log, LogState};
+use base::sync::lock;
 use base::time::unix_seconds;
-use ceremony::session::UnlockSession;
+use ceremony::session::QuorumSession;
 use quorum::ManifestChain;
 
 use super::drill_book::DrillBook;
@@ -49,7 +50,7 @@ struct Session {
 }
 
 impl Session {
-    fn of(session: &UnlockSession) -> Self {
+    fn of(session: &QuorumSession) -> Self {
         let accepted = session
             .accepted()
             .map(|holder| AcceptedShare::new(holder.index, &holder.name));
@@ -111,50 +112,50 @@ impl StatusSource {
 
     /// Takes note of an event that is about HSMs or their keys and was just logged.
     pub(super) fn note_key(&self, event: &Event) {
-        self.keys().note(event);
+        lock(&self.keys).note(event);
     }
 
     /// Takes note of why nothing can be destroyed on an HSM, or that it can; says whether that is news.
     pub(super) fn note_reason(&self, hsm: &str, reason: Option<&str>) -> bool {
-        self.keys().note_reason(hsm, reason)
+        lock(&self.keys).note_reason(hsm, reason)
     }
 
     /// The HSMs on which seal keys are owed, and those keys.
     pub(super) fn owed_keys(&self) -> Vec<Member> {
-        let chain = self.chain().clone();
-        self.keys().owed(&chain)
+        let chain = lock(&self.chain).clone();
+        lock(&self.keys).owed(&chain)
     }
 
     /// The same, with those on HSMs that were declared gone.
     pub(super) fn left_keys(&self) -> Vec<Member> {
-        let chain = self.chain().clone();
-        self.keys().left(&chain)
+        let chain = lock(&self.chain).clone();
+        lock(&self.keys).left(&chain)
     }
 
     /// Whether that HSM was declared gone.
     pub(super) fn is_given_up(&self, member: &Member) -> bool {
-        self.keys().is_given_up(&member.key)
+        lock(&self.keys).is_given_up(&member.key)
     }
 
     /// Takes note of an event that is about drills and was just logged.
     pub(super) fn note_drill(&self, event: &Event, time: u64) {
-        self.drills().note(event, time);
+        lock(&self.drills).note(event, time);
     }
 
     /// The last good drill of a set, unix seconds.
     pub(super) fn last_drill(&self, set_id: &str) -> Option<u64> {
-        self.drills().last(set_id)
+        lock(&self.drills).last(set_id)
     }
 
     /// What the log shall say of drills that are overdue.
     pub(super) fn overdue_drills(&self, now: u64) -> Vec<Event> {
-        let chain = self.chain().clone();
-        self.drills().warnings(&chain, now)
+        let chain = lock(&self.chain).clone();
+        lock(&self.drills).warnings(&chain, now)
     }
 
     /// The status now. Asks the HSM, for some seconds at most.
     pub(super) fn report(&self) -> StatusReport {
-        let chain = self.chain().clone();
+        let chain = lock(&self.chain).clone();
         match self.token.check_key(&chain) {
             Ok(_) => self.with_hsm(HsmState::Ready, None),
             Err(error) => self.with_hsm(HsmState::Unavailable, Some(error.to_string())),
@@ -162,11 +163,11 @@ impl StatusSource {
     }
 
     fn with_hsm(&self, hsm: HsmState, hsm_reason: Option<String>) -> StatusReport {
-        let chain = self.chain().clone();
+        let chain = lock(&self.chain).clone();
         let unlock = &chain.current().unlock;
-        let Board { state, session } = self.board().clone();
+        let Board { state, session } = lock(&self.board).clone();
         let session = session.map(Session::report);
-        let drilling = self.drilling().clone().map(Session::report);
+        let drilling = lock(&self.drilling).clone().map(Session::report);
         StatusReport {
             state,
             set: SetReport {
@@ -182,9 +183,9 @@ impl StatusSource {
             hsm,
             hsm_reason,
             audit: describe_log(&self.log, self.max_unsigned),
-            drills: self.drills().report(&chain, unix_seconds()),
+            drills: lock(&self.drills).report(&chain, unix_seconds()),
             drilling: drilling.map(|(accepted, session)| OpenDrill { session, accepted }),
-            owed: self.keys().report(&chain),
+            owed: lock(&self.keys).report(&chain),
             version: env!("CARGO_PKG_VERSION").to_owned(),
         }
     }
@@ -195,50 +196,25 @@ impl StatusSource {
             Phase::Unlocking(unlocking) => Some(Session::of(&unlocking.session)),
             Phase::Sealed(_) | Phase::Unlocked(_) | Phase::Stopping => None,
         };
-        *self.board() = Board {
+        *lock(&self.board) = Board {
             state: phase.state(),
             session,
         };
     }
 
     /// Writes down which drill is open now.
-    pub(super) fn note_open_drill(&self, session: Option<&UnlockSession>) {
-        *self.drilling() = session.map(Session::of);
+    pub(super) fn note_open_drill(&self, session: Option<&QuorumSession>) {
+        *lock(&self.drilling) = session.map(Session::of);
     }
 
     /// Goes over to the manifests after a reshare.
     pub(super) fn go_over(&self, chain: ManifestChain) {
-        *self.chain() = chain;
+        *lock(&self.chain) = chain;
     }
 
     /// The manifests as they are now.
     pub(super) fn manifests(&self) -> ManifestChain {
-        self.chain().clone()
-    }
-
-    fn chain(&self) -> MutexGuard<'_, ManifestChain> {
-        // It is replaced as a whole, too.
-        self.chain.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn drills(&self) -> MutexGuard<'_, DrillBook> {
-        // One note is taken after another, and each is whole.
-        self.drills.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn drilling(&self) -> MutexGuard<'_, Option<Session>> {
-        // It is replaced as a whole, too.
-        self.drilling.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn keys(&self) -> MutexGuard<'_, KeyBook> {
-        // As above.
-        self.keys.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn board(&self) -> MutexGuard<'_, Board> {
-        // The board is replaced as a whole, so it is whole whatever panicked.
-        self.board.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.chain).clone()
     }
 }
 

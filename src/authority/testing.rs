@@ -25,7 +25,7 @@ use wire::signature::{RequestToSign, ResponseStatement, Stamp, sign_request};
 use zeroize::Zeroizing;
 
 use super::decide::Names;
-use super::desk::{Desk, Digests, Equipment};
+use super::desk::{Desk, Equipment};
 use super::issuer::{Identification, Issuer, Setup};
 use super::keyring::{Keyring, ResponseKey};
 use super::ledger::Ledger;
@@ -34,6 +34,7 @@ use super::notary::Notary;
 use super::other_hsms::OtherHsms;
 use super::phase::{Phase, Unlocked};
 use super::plan_book::PlanBook;
+use super::start::Digests;
 use super::status::StatusSource;
 use super::token::Token;
 use super::vault::Vault;
@@ -161,17 +162,6 @@ impl World {
         let token = || Token::impatient(&self._directory.path().join("hsm.sock"), &node);
         let (vault, ledger) = (Arc::new(Vault::default()), Arc::new(Ledger::default()));
         vault.unseal(keyring(&self.state, &self.key, self.registry, self.masters));
-        let setup = Setup {
-            names: self.names.clone(),
-            identification: Identification {
-                name: chain.current().authority.to_string(),
-                node: node.clone(),
-            },
-            vault: Arc::clone(&vault),
-            log: Arc::clone(&log),
-            ledger: Arc::clone(&ledger),
-            max_unsigned: Duration::from_secs(60),
-        };
         let snapshot = Snapshot {
             authority_id: self.names.authority_id_hex.clone(),
             public_authority: self.names.public_authority.clone(),
@@ -179,7 +169,7 @@ impl World {
             number: 0,
         };
         let status = Arc::new(StatusSource::new(
-            chain,
+            chain.clone(),
             token(),
             Arc::clone(&log),
             Duration::from_secs(60),
@@ -212,9 +202,17 @@ impl World {
             },
         };
         let desk = Arc::new(Desk::new(equipment, self.state, None));
-        desk.papers().phase = Phase::Unlocked(Unlocked { key: self.key });
+        desk.occupy().phase = Phase::Unlocked(Unlocked { key: self.key });
+        let setup = Setup {
+            names: self.names.clone(),
+            identification: Identification {
+                name: chain.current().authority.to_string(),
+                node: node.clone(),
+            },
+            desk: Arc::clone(&desk),
+            max_unsigned: Duration::from_secs(60),
+        };
         let issuer = Arc::new(Issuer::new(setup, std::iter::empty()));
-        issuer.bring_changes_to(Arc::clone(&desk));
         Office {
             issuer,
             desk,

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use ceremony::plan::PlannedChange;
-use ceremony::reshare::ReshareRequest;
+use ceremony::reshare::ChangeRequest;
 use ceremony::room::{Needed, console};
 use ceremony::session::{Armoured, SessionPurpose, SessionRequest};
 use quorum::ManifestChain;
@@ -85,13 +85,13 @@ pub(crate) fn run_answer(args: &AnswerArgs) -> CliResult {
     let text = read_text(&args.request)?;
     refuse_existing(args.out.clone())?;
     match Armoured::kind_of(&text) {
-        Some(Armoured::ReshareRequest) => {
-            let request = ReshareRequest::from_armour(&text)?;
+        Some(Armoured::ChangeRequest) => {
+            let request = ChangeRequest::from_armour(&text)?;
             args.confirm(SessionPurpose::Reshare, &request.chain)?;
             reshare::answer::run(&args.with_plan()?, request)
         }
         Some(Armoured::HsmRequest) => {
-            let request = ReshareRequest::from_hsm_armour(&text)?;
+            let request = ChangeRequest::from_hsm_armour(&text)?;
             let change = match request.session.session.purpose {
                 SessionPurpose::HsmRemove => PlannedChange::Remove,
                 _ => PlannedChange::Add,

@@ -1,27 +1,23 @@
 //! What every answer of a holder has in common, whatever its purpose: what the holder brings, is shown, and sends back.
 
 use std::fmt::Display;
-use std::io::Write;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use ceremony::files::{self, Privacy};
 use ceremony::holder::{HolderSecrets, seen_path};
-use ceremony::room::{AskError, Needed, console, screens};
+use ceremony::room::{console, screens};
 use ceremony::session::{
     AnswerError, Answerable, Envelope, Question, Recognised, Seen, SessionPurpose, SessionRequest,
     examine,
 };
-use ceremony::sharefile::{OpenedShare, ShareFileError, ShareFileName};
+use ceremony::sharefile::OpenedShare;
 use ceremony::words;
-use quorum::{Holder, Name};
+use quorum::Holder;
 use serde_json::{Value, json};
-use wire::Problem;
 
 use super::asking::tell;
 use super::copy_args::ForCopies;
-use super::share_args::{Given, ShareArgs};
-use crate::operator::{AuthorityState, ShareReply};
-use crate::operator_cli::socket::{SocketArgs, problem_error, share_refused};
+use super::share_args::Given;
 use crate::term::{CliError, CliResult, Exit, print_json};
 
 /// One holder who answers a proposal, with what the command line names.

@@ -5,15 +5,15 @@ use std::path::Path;
 
 use ceremony::approval::SignedApproval;
 use ceremony::files::{self, Privacy};
-use ceremony::reshare::{ReshareRequest, SignedProposal};
+use ceremony::reshare::{ChangeRequest, SignedProposal};
 use ceremony::room::{Needed, console};
 use ceremony::session::{Envelope, LONGEST_ARMOUR, SessionPurpose, SessionRequest, SignedSession};
-use quorum::{ManifestChain, SignedManifest, Timestamp};
+use quorum::Timestamp;
 use serde_json::json;
 use wire::{Problem, ProblemType};
 
-use crate::operator::{ManifestChainReply, Op, SessionReply, ShareReply};
-use crate::operator_cli::socket::{SocketArgs, problem_error};
+use crate::cli::socket::{SocketArgs, manifest_chain, problem_error};
+use crate::operator::{Op, SessionReply, ShareReply};
 use crate::term::{CliError, CliResult, Exit, print_json};
 
 /// The open session with the manifests that prove who asks; opens one if there is none.
@@ -74,21 +74,6 @@ pub(super) fn read(socket: &SocketArgs, reply: SessionReply) -> CliResult<Sessio
     Ok(SessionRequest { session, chain })
 }
 
-/// The authority's manifests, verified.
-pub(crate) fn manifest_chain(socket: &SocketArgs) -> CliResult<ManifestChain> {
-    let reply: ManifestChainReply = socket.call(Op::ManifestChain {})?;
-    verify_chain(reply.chain)
-}
-
-/// Manifests as an authority sends them, verified.
-pub(super) fn verify_chain(manifests: Vec<SignedManifest>) -> CliResult<ManifestChain> {
-    ManifestChain::verify(manifests).map_err(|error| {
-        CliError::new(Exit::Refused, error).with_remedy(Some(
-            "do not answer; this authority cannot prove who its holders are",
-        ))
-    })
-}
-
 /// What an authority asks its holders in a reshare or a change of HSMs, as it came over the operator socket.
 pub(super) struct Asking<'a> {
     pub(super) session: &'a SignedSession,
@@ -99,8 +84,8 @@ pub(super) struct Asking<'a> {
 }
 
 /// The same as it travels, with the authority's manifests, verified.
-pub(super) fn request_from(socket: &SocketArgs, asking: Asking<'_>) -> CliResult<ReshareRequest> {
-    Ok(ReshareRequest {
+pub(super) fn request_from(socket: &SocketArgs, asking: Asking<'_>) -> CliResult<ChangeRequest> {
+    Ok(ChangeRequest {
         session: asking.session.clone(),
         proposal: asking.proposal.clone(),
         chain: manifest_chain(socket)?,

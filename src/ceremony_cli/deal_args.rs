@@ -8,7 +8,7 @@ use ceremony::transcript::StepRecord;
 use quorum::Timestamp;
 
 use super::copy_args::{self, ForCopy, Medium};
-use super::run::open_keys;
+use super::share_args::open_keys;
 use crate::ceremony_cli::copy_args::Dealt;
 use crate::term::CliResult;
 

@@ -26,13 +26,13 @@ mod run;
 mod script;
 mod session;
 mod share_args;
+mod spawn;
 mod throw_away;
 mod unlock;
 mod verify;
 mod watch;
 
 pub(crate) use answer::{AnswerArgs, run_answer};
-pub(crate) use asking::manifest_chain;
 pub(crate) use hsms::{HsmCommand, run_hsm};
 pub(crate) use session::{SessionCommand, run_session};
 pub(crate) use unlock::{UnlockArgs, run_unlock};

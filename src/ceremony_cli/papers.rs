@@ -31,7 +31,7 @@ pub(super) enum PaperKind {
 }
 
 /// What is written.
-pub(super) struct Papers<'a> {
+pub(super) struct PublicFiles<'a> {
     /// The manifest that the transcript is of.
     pub(super) manifest: ManifestHash,
     pub(super) transcript: Vec<u8>,
@@ -63,7 +63,7 @@ impl PaperKind {
     }
 }
 
-impl Papers<'_> {
+impl PublicFiles<'_> {
     /// Writes them into `out`, all or, if one of them is there, none.
     pub(super) fn write(self, out: &Path, chain: &ManifestChain) -> CliResult<Vec<PathBuf>> {
         let mut manifests = chain.manifests().iter();

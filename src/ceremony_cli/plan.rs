@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use ceremony::approval::{Approved, LONGEST_APPROVAL, SignedApproval};
 use ceremony::holder::{HolderName, HolderPublic, LONGEST_PUBLIC_FILE};
 use ceremony::plan::{
     self, AnyPlan, Approvable, ApprovalPlan, HsmPlan, LONGEST_PLAN, Mistakes, Plan, PlannedChange,
@@ -13,9 +14,8 @@ use quorum::{Name, SetKind};
 use serde_json::json;
 
 use super::failure::hsm_error;
-use super::reshare::read_plan_text;
+use crate::cli::socket::SocketArgs;
 use crate::operator::{Op, StatusReport};
-use crate::operator_cli::socket::SocketArgs;
 use crate::term::{CliError, CliResult, Exit, print_json};
 
 /// Write a commented plan to standard output.
@@ -293,10 +293,33 @@ fn token_of(hsm_config: &Path) -> CliResult<TokenChoice> {
             serial,
         });
     }
-    let child = super::run::spawn_hsm(hsm_config)?;
+    let child = super::spawn::spawn_hsm(hsm_config)?;
     let info = child.client().token_info().map_err(hsm_error)?;
     Ok(TokenChoice {
         label: info.label,
         serial: info.serial,
     })
+}
+
+/// Reads and checks the approvals; those that do not count are named even when there are enough without them.
+pub(super) fn read_approvals(paths: &[PathBuf], plan: &impl Approvable) -> CliResult<Approved> {
+    let read = |path: &PathBuf| -> CliResult<(String, SignedApproval)> {
+        let signed =
+            SignedApproval::parse(&files::read(path, LONGEST_APPROVAL)?).map_err(|error| {
+                CliError::new(Exit::Refused, format!("{}: {error}", path.display()))
+                    .with_remedy(Some("pass the file that `dta ceremony approve` wrote"))
+            })?;
+        Ok((path.display().to_string(), signed))
+    };
+    let given = paths.iter().map(read).collect::<CliResult<_>>()?;
+    let approved = Approved::check(plan, given)?;
+    for bad in approved.bad() {
+        console::print_complaint("not counted: ", &bad.to_string());
+    }
+    Ok(approved)
+}
+
+pub(super) fn read_plan_text(path: &Path) -> CliResult<String> {
+    let text = files::read(path, LONGEST_PLAN)?;
+    Ok(String::from_utf8_lossy(&text).into_owned())
 }

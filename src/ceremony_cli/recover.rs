@@ -15,10 +15,11 @@ use serde_json::json;
 
 use super::again;
 use super::deal_args::DealArgs;
-use super::plan::{print_notices, read_plan};
-use super::run::{TOOL, print_dealt, read_approvals, spawn_hsm};
+use super::plan::{print_notices, read_approvals, read_plan};
+use super::run::{TOOL, print_dealt};
 use super::share_args::share_pins;
-use crate::operator_cli::read_backup;
+use super::spawn::spawn_hsm;
+use crate::cli::backup::read_backup;
 use crate::term::{CliError, CliResult, Exit, print_json};
 
 /// Let a D-TA that has lost its HSM go on with another, out of a backup and with M holders of its domain set.

@@ -6,8 +6,8 @@ use ceremony::restore::{self, LaterChanges, LogFate, Restore, RestoreStep, Resto
 use ceremony::room::screens;
 use serde_json::json;
 
-use super::run::spawn_hsm;
-use crate::operator_cli::read_backup;
+use super::spawn::spawn_hsm;
+use crate::cli::backup::read_backup;
 use crate::term::{CliError, CliResult, print_json};
 
 /// Make the state directory anew out of a backup, when the disk is lost and HSM and unlock set remain.

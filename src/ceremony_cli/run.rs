@@ -1,26 +1,24 @@
 //! `dta ceremony run`: the ceremony, with its own `dta hsm` child.
 
 use std::cell::RefCell;
-use std::ffi::OsString;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use ceremony::admin::AdminHsm;
-use ceremony::approval::{Approved, LONGEST_APPROVAL, SignedApproval};
-use ceremony::holder::HolderSecrets;
-use ceremony::init::{Dealt, FirstOfficer, Init, InitError, Purpose, Report};
-use ceremony::plan::{Approvable, Plan};
+use ceremony::init::{self, Dealt, FirstOfficer, Init, InitError, Purpose, Report};
+use ceremony::plan::Plan;
 use ceremony::room::terminal::Terminal;
-use ceremony::room::{Desk, console, screens};
-use ceremony::{files, init, words};
-use hsm::{HsmChild, HsmClient, HsmError, Officer, Pin, PinSource, TokenId};
+use ceremony::room::{Desk, screens};
+use ceremony::words;
+use hsm::{HsmClient, Pin, PinSource};
 use quorum::SetKind;
 use serde_json::json;
 
 use super::deal_args::DealArgs;
 use super::failure::hsm_error;
-use super::plan::{print_notices, read_plan};
+use super::plan::{print_notices, read_approvals, read_plan};
+use super::spawn::{spawn_hsm, spawn_officer};
 use super::{admin, again};
-use crate::term::{CliError, CliResult, Exit, print_json};
+use crate::term::{CliError, CliResult, print_json};
 
 /// The program and its version, for transcripts.
 pub(super) const TOOL: &str = concat!("dta ", env!("CARGO_PKG_VERSION"));
@@ -113,80 +111,6 @@ fn first_officer(args: &RunArgs, hsm: &HsmClient) -> CliResult<RefCell<AdminHsm>
     let token = hsm.token_info().map_err(hsm_error)?.id();
     let officer = spawn_officer(&args.hsm_config, &token, Vec::new()).map_err(hsm_error)?;
     Ok(RefCell::new(AdminHsm::new(officer)))
-}
-
-/// Reads and checks the approvals; those that do not count are named even when there are enough without them.
-pub(super) fn read_approvals(paths: &[PathBuf], plan: &impl Approvable) -> CliResult<Approved> {
-    let read = |path: &PathBuf| -> CliResult<(String, SignedApproval)> {
-        let signed =
-            SignedApproval::parse(&files::read(path, LONGEST_APPROVAL)?).map_err(|error| {
-                CliError::new(Exit::Refused, format!("{}: {error}", path.display()))
-                    .with_remedy(Some("pass the file that `dta ceremony approve` wrote"))
-            })?;
-        Ok((path.display().to_string(), signed))
-    };
-    let given = paths.iter().map(read).collect::<CliResult<_>>()?;
-    let approved = Approved::check(plan, given)?;
-    for bad in approved.bad() {
-        console::print_complaint("not counted: ", &bad.to_string());
-    }
-    Ok(approved)
-}
-
-/// A private `dta hsm` of this very program. Its log would run across the screen of a ceremony: without `DTA_LOG` it
-/// says only what went wrong, and nothing of the mechanisms that the PKCS#11 binding does not know.
-pub(super) fn spawn_hsm(config: &Path) -> CliResult<HsmChild> {
-    spawn_hsm_in(&std::env::temp_dir(), config, Vec::new()).map_err(hsm_error)
-}
-
-/// The same with its socket inside `place` and further variables in its environment.
-pub(super) fn spawn_hsm_in(
-    place: &Path,
-    config: &Path,
-    mut environment: Vec<(OsString, OsString)>,
-) -> Result<HsmChild, HsmError> {
-    if std::env::var_os("DTA_LOG").is_none() {
-        environment.push(("DTA_LOG".into(), "warn,cryptoki=off".into()));
-    }
-    HsmChild::spawn_in(place, &this_program()?, config, &environment)
-}
-
-/// The security officer's process in front of `token`, as quiet as the user's.
-pub(super) fn spawn_officer(
-    config: &Path,
-    token: &TokenId,
-    mut environment: Vec<(OsString, OsString)>,
-) -> Result<Officer, HsmError> {
-    if std::env::var_os("DTA_LOG").is_none() {
-        // What it refuses is told at the ceremony itself.
-        environment.push(("DTA_LOG".into(), "error,cryptoki=off".into()));
-    }
-    Officer::spawn(&this_program()?, config, token, &environment)
-}
-
-pub(super) fn this_program() -> Result<PathBuf, HsmError> {
-    std::env::current_exe().map_err(|error| HsmError::CannotStart {
-        program: "dta".into(),
-        problem: error.to_string(),
-    })
-}
-
-/// Opens each key file with the passphrase file at the same place, or by asking; nobody is asked for what is not there.
-pub(super) fn open_keys(
-    paths: &[PathBuf],
-    passphrases: &[PathBuf],
-) -> CliResult<Vec<HolderSecrets>> {
-    let (keys, files) = (paths.len(), passphrases.len());
-    if files != 0 && files != keys {
-        let message = format!("{keys} --holder-key and {files} --passphrase-file do not pair up");
-        let remedy = Some("pass one --passphrase-file for each --holder-key, in the same order");
-        return Err(CliError::new(Exit::Usage, message).with_remedy(remedy));
-    }
-    let open = |(at, path): (usize, &PathBuf)| {
-        let passphrase = passphrases.get(at).map(PathBuf::as_path);
-        Ok(screens::open_key(path, passphrase)?)
-    };
-    paths.iter().enumerate().map(open).collect()
 }
 
 fn desk(args: &RunArgs, plan: &Plan) -> CliResult<Box<dyn Desk>> {

@@ -1,19 +1,18 @@
 //! `dta session`: the operator's side of unlock sessions, and what carries them to holders elsewhere.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use ceremony::files::{self, Privacy};
 use ceremony::room::screens;
-use ceremony::session::{Envelope, LONGEST_ARMOUR, SessionRequest};
+use ceremony::session::{Envelope, SessionRequest};
 use serde_json::json;
 
-use super::asking;
-use super::asking::read_text;
+use super::asking::{self, read_text};
 use super::unlock::{refusal, say_reply};
 use super::watch::{self, WaitArgs};
+use crate::cli::socket::{SocketArgs, problem_error};
 use crate::operator::{Op, SessionReply, StatusReport};
-use crate::operator_cli::socket::{SocketArgs, problem_error};
-use crate::term::{CliError, CliResult, Exit, print_json};
+use crate::term::{CliResult, print_json};
 
 /// `dta session ...`
 #[derive(Debug, clap::Subcommand)]

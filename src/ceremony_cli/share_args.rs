@@ -4,10 +4,9 @@ use std::path::{Path, PathBuf};
 
 use ceremony::holder::HolderSecrets;
 use ceremony::paper::{self, Page, PaperError};
-use ceremony::room::{AskError, prompts};
+use ceremony::room::{AskError, prompts, screens};
 use ceremony::sharefile::{self, OpenedShare, ShareFileError};
 
-use super::run::open_keys;
 use crate::term::{CliError, CliResult, Exit};
 
 /// The share, as a file or on paper.
@@ -181,4 +180,22 @@ pub(super) fn share_pins(
         )))
     };
     given.iter().map(split).collect()
+}
+
+/// Opens each key file with the passphrase file at the same place, or by asking; nobody is asked for what is not there.
+pub(super) fn open_keys(
+    paths: &[PathBuf],
+    passphrases: &[PathBuf],
+) -> CliResult<Vec<HolderSecrets>> {
+    let (keys, files) = (paths.len(), passphrases.len());
+    if files != 0 && files != keys {
+        let message = format!("{keys} --holder-key and {files} --passphrase-file do not pair up");
+        let remedy = Some("pass one --passphrase-file for each --holder-key, in the same order");
+        return Err(CliError::new(Exit::Usage, message).with_remedy(remedy));
+    }
+    let open = |(at, path): (usize, &PathBuf)| {
+        let passphrase = passphrases.get(at).map(PathBuf::as_path);
+        Ok(screens::open_key(path, passphrase)?)
+    };
+    paths.iter().enumerate().map(open).collect()
 }

@@ -4,15 +4,11 @@ use std::fmt::Display;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-use ceremony::files::{self, Privacy};
-use ceremony::holder::{HolderSecrets, seen_path};
+use ceremony::holder::HolderSecrets;
 use ceremony::room::{AskError, Needed, console, screens};
-use ceremony::session::{
-    Answerable, Envelope, Question, Recognised, Seen, SessionPurpose, SessionRequest, examine,
-};
+use ceremony::session::{Answerable, Envelope, SessionPurpose, SessionRequest};
 use ceremony::sharefile::{OpenedShare, ShareFileError, ShareFileName};
-use ceremony::words;
-use quorum::{Holder, Name};
+use quorum::Name;
 use serde_json::{Value, json};
 use wire::Problem;
 
@@ -20,8 +16,8 @@ use super::answering::{Outbox, ShareHolder, describe, notes};
 use super::asking;
 use super::share_args::ShareArgs;
 use super::watch::{self, WaitArgs};
+use crate::cli::socket::{SocketArgs, manifest_chain, problem_error, share_refused};
 use crate::operator::{AuthorityState, ShareReply};
-use crate::operator_cli::socket::{SocketArgs, problem_error, share_refused};
 use crate::term::{CliError, CliResult, Exit, print_json};
 
 /// Give one holder's share to a sealed authority.
@@ -160,7 +156,7 @@ fn owner(args: &Giver<'_>) -> Option<Name> {
     let name: ShareFileName = file.to_str()?.parse().ok()?;
     let chain = match args.asker {
         Asker::Text(request) => &request.chain,
-        Asker::Socket(socket) => &asking::manifest_chain(socket).ok()?,
+        Asker::Socket(socket) => &manifest_chain(socket).ok()?,
     };
     let (_, set) = chain.find_set(&name.set_id)?;
     Some(set.holder(name.index)?.name.clone())

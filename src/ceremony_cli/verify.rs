@@ -9,7 +9,9 @@ use ceremony::plan::{AnyPlan, Approvable, HsmPlan};
 use ceremony::reshare::SignedReshareTranscript;
 use ceremony::room::screens;
 use ceremony::transcript::{CeremonyKind, SignedTranscript};
-use ceremony::verify::{self, HsmPapers, Misfit, Papers, Proven, RecoveryPapers, ResharePapers};
+use ceremony::verify::{
+    self, FoundingPapers, HsmPapers, Misfit, Proven, RecoveryPapers, ResharePapers,
+};
 use ceremony::{files, words};
 use quorum::{AuthorityId, Manifest, ManifestChain, SignedManifest};
 use serde_json::json;
@@ -144,7 +146,7 @@ impl Given<'_> {
                 plan,
                 verifier,
             })?,
-            _ => verify::verify(Papers {
+            _ => verify::verify(FoundingPapers {
                 transcript,
                 manifest: &self.manifests[0],
                 plan,

@@ -9,8 +9,8 @@ use std::time::Duration;
 use ceremony::room::console;
 use ceremony::session::SessionRequest;
 
+use crate::cli::socket::SocketArgs;
 use crate::operator::{AuthorityState, Op, StatusReport};
-use crate::operator_cli::socket::SocketArgs;
 use crate::term::{CliError, CliResult, Exit};
 
 const PERIOD: Duration = Duration::from_secs(1);

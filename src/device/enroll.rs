@@ -8,8 +8,8 @@ use mpin::{Identity, IdentityPoint, Token};
 use super::fetch::Dtas;
 use super::files::DeviceFile;
 use super::pin;
+use crate::cli::new_file::refuse_existing;
 use crate::request::KeyChoice;
-use crate::request::output::refuse_existing;
 use crate::term::{CliError, CliResult, Exit};
 
 /// `dta device enroll`

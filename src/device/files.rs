@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use zeroize::{Zeroize, Zeroizing};
 
-use crate::request::output::{Access, write_new};
+use crate::cli::new_file::{Access, write_new};
 use crate::term::{CliError, CliResult, Exit};
 
 const VERSION: u8 = 1;

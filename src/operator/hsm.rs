@@ -82,7 +82,7 @@ impl HsmProgress {
 
 /// The papers of a change of the HSMs.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct HsmPapers {
+pub(crate) struct HsmPapersReply {
     /// The signed manifests, genesis first.
     pub(crate) chain: Vec<SignedManifest>,
     /// The content of `authority.vkey`: the keys of all nodes.
@@ -95,7 +95,7 @@ pub(crate) struct HsmPapers {
 pub(crate) struct HsmDone {
     /// The papers of it; the new manifest is the last one.
     #[serde(flatten)]
-    pub(crate) papers: HsmPapers,
+    pub(crate) papers: HsmPapersReply,
     /// The seal keys that were destroyed on an HSM that was removed, each verified to be gone.
     pub(crate) destroyed: Vec<DestroyedKey>,
     /// Why they were not.

@@ -19,13 +19,13 @@ pub(crate) use customer::{
     CustomerListReply, CustomerReport, DayReport, MasterKeyReport, MasterKeyState, SigningKeyReport,
 };
 pub(crate) use hsm::{
-    HsmChangeReply, HsmDone, HsmFinished, HsmGoneReply, HsmListReply, HsmPapers, HsmProgress,
+    HsmChangeReply, HsmDone, HsmFinished, HsmGoneReply, HsmListReply, HsmPapersReply, HsmProgress,
     HsmReport,
 };
 pub(crate) use op::{Op, OrderApproval};
 pub(crate) use reshare::{
-    DestroyedKey, ManifestChainReply, ReshareDone, ResharePapers, ReshareProgress, ReshareReply,
-    WaiverReport,
+    DestroyedKey, ManifestChainReply, ReshareDone, ResharePapersReply, ReshareProgress,
+    ReshareReply, WaiverReport,
 };
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -128,11 +128,11 @@ answers!(
     HsmFinished,
     HsmGoneReply,
     HsmListReply,
-    HsmPapers,
+    HsmPapersReply,
     HsmProgress,
     ManifestChainReply,
     ReshareDone,
-    ResharePapers,
+    ResharePapersReply,
     ReshareProgress,
     ReshareReply,
     RevocationList,

@@ -51,7 +51,7 @@ pub(crate) enum Op {
     },
     /// The open reshare: [`ReshareReply`](super::ReshareReply).
     ReshareGet {},
-    /// The manifests and the transcript of the last reshare: [`ResharePapers`](super::ResharePapers).
+    /// The manifests and the transcript of the last reshare: [`ResharePapersReply`](super::ResharePapersReply).
     ResharePapers {},
     /// Submits an old holder's share and signature for the open reshare: [`ReshareProgress`](super::ReshareProgress).
     ReshareConsent {
@@ -145,7 +145,7 @@ pub(crate) enum Op {
     },
     /// Goes over to the proposed manifest, once M holders have signed it: [`HsmDone`](super::HsmDone).
     HsmCommit {},
-    /// The papers of the last change of the HSMs: [`HsmPapers`](super::HsmPapers).
+    /// The papers of the last change of the HSMs: [`HsmPapersReply`](super::HsmPapersReply).
     HsmPapers {},
     /// Destroys what is owed on HSMs that were removed: [`HsmFinished`](super::HsmFinished).
     HsmFinish {

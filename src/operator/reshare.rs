@@ -78,7 +78,7 @@ pub(crate) struct ReshareDone {
 
 /// The reply to `reshare-papers`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct ResharePapers {
+pub(crate) struct ResharePapersReply {
     /// The signed manifests, genesis first.
     pub(crate) chain: Vec<SignedManifest>,
     /// The signed transcript of the last reshare.

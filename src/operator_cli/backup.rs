@@ -7,12 +7,13 @@ use ceremony::room::screens;
 use ceremony::words;
 use quorum::canonical_json;
 use serde_json::{Value, json};
-use state::backup::{Backup, BackupError, LONGEST_BACKUP};
+use state::backup::Backup;
 use state::{CustomerStatus, KeyState, Registry};
 
-use super::socket::SocketArgs;
+use crate::cli::backup::{read_backup, refused};
+use crate::cli::new_file::refuse_existing;
+use crate::cli::socket::SocketArgs;
 use crate::operator::{BackupReply, Op};
-use crate::request::output::refuse_existing;
 use crate::term::{CliError, CliResult, Exit, print_json};
 
 /// Write the whole state of a running, unlocked authority into one file.
@@ -64,26 +65,6 @@ pub(crate) fn run_backup(args: BackupArgs) -> CliResult {
         (None, Some(out)) => make(&args, out),
         (None, None) => Err(CliError::new(Exit::Usage, "--out names the new file")),
     }
-}
-
-/// Reads and checks a backup; everything but its MAC, which takes a secret.
-pub(crate) fn read_backup(path: &Path) -> CliResult<Backup> {
-    let bytes = files::read(path, LONGEST_BACKUP as u64)?;
-    Backup::parse(&bytes).map_err(|error| refused(path, error))
-}
-
-/// A backup that cannot be used, by the name of its file.
-pub(crate) fn refused(path: &Path, source: BackupError) -> CliError {
-    let remedy = source.remedy();
-    let path = path.to_owned();
-    CliError::new(Exit::Refused, Refused { path, source }).with_remedy(remedy)
-}
-
-#[derive(Debug, thiserror::Error)]
-#[error("{} cannot be used as a backup", path.display())]
-struct Refused {
-    path: PathBuf,
-    source: BackupError,
 }
 
 fn make(args: &BackupArgs, out: &Path) -> CliResult {

@@ -3,16 +3,14 @@
 use std::path::{Path, PathBuf};
 
 use ceremony::room::{Needed, console};
-use quorum::Timestamp;
 use thiserror::Error;
 use wire::api::{KeyVersion, RevocationList, Role, Suite};
-use wire::import::{ImportError, import_public_key};
-use wire::keys::VerifyingKey;
 
+use super::change::{Common, change, describe};
 use super::key::{self, KeyCommand};
 use super::policy::{self, PolicyCommand};
-use super::socket::SocketArgs;
-use crate::operator::{CustomerListReply, CustomerReport, MasterKeyReport, MasterKeyState, Op};
+use crate::cli::customers::read_public_key;
+use crate::operator::{CustomerListReply, CustomerReport, MasterKeyState, Op};
 use crate::term::{CliError, CliResult, Exit, print_json};
 
 /// `dta customer ...`
@@ -122,15 +120,6 @@ pub(crate) struct RetireArgs {
     common: Common,
 }
 
-#[derive(Debug, clap::Args)]
-pub(super) struct Common {
-    #[command(flatten)]
-    pub(super) socket: SocketArgs,
-    /// Print one JSON object.
-    #[arg(long)]
-    pub(super) json: bool,
-}
-
 /// Runs `dta customer`.
 pub(crate) fn run_customer(command: CustomerCommand) -> CliResult {
     match command {
@@ -149,13 +138,6 @@ pub(crate) fn run_customer(command: CustomerCommand) -> CliResult {
 
 #[derive(Debug, Error)]
 pub(crate) enum CustomerError {
-    #[error("cannot read the public key {}", path.display())]
-    Key {
-        path: PathBuf,
-        source: std::io::Error,
-    },
-    #[error("{} is no public key", path.display())]
-    NoKey { path: PathBuf, source: ImportError },
     #[error(
         "suite MILAGRO cannot keep time permits and client shares apart: whoever may enrol can make \
          tomorrow's permit for anybody, so its revocation is not enforceable"
@@ -170,8 +152,6 @@ pub(crate) enum CustomerError {
 impl From<CustomerError> for CliError {
     fn from(error: CustomerError) -> Self {
         let (exit, remedy) = match &error {
-            CustomerError::Key { .. } => (Exit::Failed, "name the customer's key file with --key"),
-            CustomerError::NoKey { source, .. } => (Exit::Refused, source.remedy()),
             CustomerError::MilagroRisk => (
                 Exit::Refused,
                 "--suite RO for new customers; --accept-milagro-risk if devices of Apache Milagro exist",
@@ -313,7 +293,7 @@ fn revocations(common: &Common, name: &str) -> CliResult {
     }
     println!("{name}: {} revoked", all.len());
     if unnamed > 0 {
-        println!("  {}", crate::request::without_names(unnamed));
+        println!("  {}", crate::cli::customers::without_names(unnamed));
     }
     for info in &all {
         println!("  {}  from {} on", info.identity, info.effective_from);
@@ -325,69 +305,6 @@ fn on_one(args: &NameArgs, op: impl FnOnce(String) -> Op) -> CliResult {
     change(&args.common, op(args.name.clone()))
 }
 
-pub(super) fn change(common: &Common, op: Op) -> CliResult {
-    let report: CustomerReport = common.socket.call(op)?;
-    if common.json {
-        return print_json(&report);
-    }
-    print!("{}", describe(&report));
-    Ok(())
-}
-
-fn describe(report: &CustomerReport) -> String {
-    let mut text = format!("{}: {}\n", report.name, report.status);
-    for MasterKeyReport { info, state } in &report.keys {
-        text += &format!(
-            "  master key {} {}, {}, commitment\n    {}\n",
-            info.key,
-            info.suite,
-            state.as_str(),
-            info.commitment
-        );
-    }
-    for key in &report.signing_keys {
-        let roles: Vec<_> = key.roles.iter().map(Role::to_string).collect();
-        let state = if key.revoked { ", revoked" } else { "" };
-        let time = |word: &str, seconds: Option<u64>| {
-            let time = seconds.and_then(Timestamp::from_unix_seconds);
-            time.map_or_else(String::new, |time| format!("    {word} {time}\n"))
-        };
-        text += &format!(
-            "  signing key {} {}{state}\n    {}\n",
-            key.keyid,
-            key.alg,
-            roles.join(", ")
-        );
-        text += &time("valid from", key.not_before);
-        text += &time("valid until", key.not_after);
-    }
-    if report.revocations > 0 {
-        text += &format!("  {} revoked identities\n", report.revocations);
-    }
-    if !report.issued.is_empty() {
-        text += "  issued on       client shares  server shares  time permits  refused\n";
-    }
-    for day in &report.issued {
-        text += &format!(
-            "    {}{:>17}{:>15}{:>14}{:>9}\n",
-            day.day, day.client_shares, day.server_shares, day.time_permits, day.refused
-        );
-    }
-    text
-}
-
-/// The key in a file, in whatever form the customer sent it. A private one does not leave this person's hands.
-pub(crate) fn read_public_key(path: &Path) -> Result<VerifyingKey, CustomerError> {
-    let bytes = std::fs::read(path).map_err(|source| CustomerError::Key {
-        path: path.to_owned(),
-        source,
-    })?;
-    import_public_key(&bytes).map_err(|source| CustomerError::NoKey {
-        path: path.to_owned(),
-        source,
-    })
-}
-
-fn read_key(path: &Path) -> Result<String, CustomerError> {
+fn read_key(path: &Path) -> CliResult<String> {
     Ok(read_public_key(path)?.to_pem())
 }

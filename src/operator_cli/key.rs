@@ -12,10 +12,10 @@ use thiserror::Error;
 use wire::api::AuthorityIdHex;
 use wire::key_order::{KeyOrder, KeyOrderError, LONGEST_KEY_ORDER, SignedKeyOrder};
 
-use super::customer::{Common, change, read_public_key};
-use crate::ceremony_cli::manifest_chain;
+use super::change::{Common, change};
+use crate::cli::customers::{Wanted, read_public_key};
+use crate::cli::socket::manifest_chain;
 use crate::operator::{Op, OrderApproval};
-use crate::request::Wanted;
 use crate::term::{CliError, CliResult, Exit, print_json};
 
 /// A transcript is never longer, in bytes.

@@ -3,12 +3,12 @@
 #![allow(clippy::print_stdout, clippy::print_stderr)]
 
 mod backup;
+mod change;
 mod customer;
 mod key;
 mod policy;
-pub(crate) mod socket;
 mod status;
 
-pub(crate) use backup::{BackupArgs, read_backup, run_backup};
-pub(crate) use customer::{CustomerCommand, read_public_key, run_customer};
+pub(crate) use backup::{BackupArgs, run_backup};
+pub(crate) use customer::{CustomerCommand, run_customer};
 pub(crate) use status::{LockArgs, StatusArgs, run_lock, run_status};

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use state::Policy;
 
-use super::customer::Common;
+use super::change::Common;
 use crate::operator::{CustomerReport, Op};
 use crate::service::config;
 use crate::term::{CliError, CliResult, Exit, print_json};

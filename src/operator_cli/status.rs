@@ -2,7 +2,7 @@
 
 use quorum::Timestamp;
 
-use super::socket::SocketArgs;
+use crate::cli::socket::SocketArgs;
 use crate::operator::{
     AuditState, AuthorityState, DrillStatus, HsmState, Op, OpenDrill, OwedKey, StatusReport,
     UNSIGNED,

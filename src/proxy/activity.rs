@@ -1,7 +1,9 @@
 //! What happens on a connection, so that one on which nothing does can be closed.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
+
+use base::sync::lock;
 
 /// What happens on a connection.
 #[derive(Debug)]
@@ -29,7 +31,7 @@ impl Activity {
     pub(super) async fn ends(&self, opening: Duration, idle: Duration) {
         loop {
             let (limit, quiet) = {
-                let doing = self.doing();
+                let doing = lock(&self.0);
                 let limit = if doing.spoken { idle } else { opening };
                 let quiet = (doing.requests == 0).then(|| doing.since.elapsed());
                 (limit, quiet.unwrap_or_default())
@@ -44,12 +46,7 @@ impl Activity {
 
     /// Something of an answer leaves.
     pub(super) fn goes_on(&self) {
-        self.doing().since = Instant::now();
-    }
-
-    /// It is whole at every moment, whatever panicked meanwhile.
-    fn doing(&self) -> MutexGuard<'_, Doing> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0).since = Instant::now();
     }
 }
 
@@ -59,7 +56,7 @@ pub(super) struct Work(Arc<Activity>);
 
 impl Work {
     pub(super) fn begin(activity: &Arc<Activity>) -> Self {
-        let mut doing = activity.doing();
+        let mut doing = lock(&activity.0);
         doing.requests += 1;
         doing.spoken = true;
         drop(doing);
@@ -69,7 +66,7 @@ impl Work {
 
 impl Drop for Work {
     fn drop(&mut self) {
-        let mut doing = self.0.doing();
+        let mut doing = lock(&self.0.0);
         doing.requests -= 1;
         doing.since = Instant::now();
     }

@@ -23,11 +23,10 @@ use hyper::http::request::Parts;
 use hyper::{Request, Response};
 use tokio::sync::watch;
 use wire::signature::{Content, Expected, VerifiedHead, verify_head};
-use wire::ticket::{carried_ticket, verify_ticket};
+use wire::ticket::verify_ticket;
 use wire::{Problem, ProblemType};
 
 use super::activity::Activity;
-use super::listener::MAX_HEADER_BYTES;
 use super::party::Party;
 use super::sent::Sent;
 use super::upstream::{Link, Registry, View, internal_uri, unavailable};
@@ -35,7 +34,7 @@ use super::{cors, documents};
 use crate::service::fair::{Fair, Limits, NoPlace, Place};
 use crate::service::http::{discard_body, is_signed, problem_reply, read_body, request_parts};
 use crate::service::refusals::RefusalCounter;
-use crate::service::routes::Call;
+use crate::service::routes::{Call, Claim};
 
 /// Time that a refused request's body gets to arrive and be thrown away.
 const DISCARD_TIMEOUT: Duration = Duration::from_secs(1);
@@ -196,7 +195,7 @@ impl Proxy {
         if place.is_none() {
             return Err(overloaded(NoPlace));
         }
-        let ticket = call.takes().is_some() && carried_ticket(&request_parts(head)).is_some();
+        let ticket = matches!(call.claim(&request_parts(head)), Claim::Ticket(_));
         if !ticket && !call.needs_signature() && !is_signed(head) {
             return Ok(Admitted::Stranger);
         }
@@ -334,3 +333,6 @@ fn forwarded(head: Parts, body: Bytes) -> Request<Full<Bytes>> {
     }
     request
 }
+
+/// Bytes of the head of one request.
+pub(super) const MAX_HEADER_BYTES: u32 = 16 * 1024;

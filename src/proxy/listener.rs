@@ -22,7 +22,7 @@ use tokio_rustls::server::TlsStream;
 
 use super::activity::{Activity, Work};
 use super::config::Config;
-use super::handler::{Proxy, Visitor};
+use super::handler::{MAX_HEADER_BYTES, Proxy, Visitor};
 use super::party::Party;
 use crate::service::fair::{Fair, Limits, Place};
 use crate::service::process::{Shutdown, cores};
@@ -35,8 +35,6 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(20);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// Header fields of one request.
 const MAX_HEADERS: usize = 64;
-/// Bytes of the head of one request.
-pub(super) const MAX_HEADER_BYTES: u32 = 16 * 1024;
 /// HTTP/2 streams at once on one connection.
 const MAX_STREAMS: u32 = 100;
 /// HTTP/2 bytes of bodies that a connection may send before somebody reads them.

@@ -3,7 +3,7 @@
 use client::mpin_id::MpinId;
 use wire::api::IdentityHex;
 
-use super::output::{Access, write_new};
+use crate::cli::new_file::{Access, write_new};
 use crate::term::{CliError, CliResult, Exit, print_json};
 
 /// `dta request new-identity`

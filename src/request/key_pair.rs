@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use wire::keys::{Algorithm, SigningKey};
 
-use super::output::{Access, refuse_existing, write_new};
+use crate::cli::new_file::{Access, refuse_existing, write_new};
 use crate::term::{CliError, CliResult, Exit, print_json};
 
 /// `dta request new-key`

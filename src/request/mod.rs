@@ -10,14 +10,11 @@ pub(crate) mod failure;
 mod identity;
 mod key_pair;
 mod list;
-pub(crate) mod output;
+mod output;
 mod revoke;
 mod shares;
 mod sign_key;
 mod ticket;
-
-pub(crate) use revoke::without_names;
-pub(crate) use sign_key::Wanted;
 
 use std::future::Future;
 use std::path::PathBuf;

@@ -5,6 +5,7 @@ use wire::ProblemType;
 use wire::api::{IdentityHex, PermitDate, RevocationInfo};
 
 use super::{Target, failure, wait};
+use crate::cli::customers::without_names;
 use crate::term::{CliResult, print_json};
 
 /// `dta request revoke`
@@ -109,11 +110,6 @@ pub(super) fn revocations(args: &RevocationsArgs) -> CliResult {
         }
     }
     error.map_or(Ok(()), |error| Err(failure::client(error)))
-}
-
-/// What is said of revocations that a D-TA has from its log.
-pub(crate) fn without_names(count: u64) -> String {
-    format!("{count} more without a name, from before a restore; revoke again to name")
 }
 
 /// What each D-TA did, and then the first failure: those that answered have done it all the same.

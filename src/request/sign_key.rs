@@ -2,66 +2,13 @@
 
 use std::path::PathBuf;
 
-use base::time::unix_seconds;
 use client::Config;
-use quorum::Timestamp;
-use wire::api::{AuthorityIdHex, Role};
-use wire::key_order::{KeyOrder, SignedKeyOrder};
-use wire::keys::VerifyingKey;
+use wire::key_order::SignedKeyOrder;
 
-use super::output::{Access, refuse_existing, write_new};
 use super::{Target, failure};
-use crate::operator_cli::read_public_key;
+use crate::cli::customers::Wanted;
+use crate::cli::new_file::{Access, refuse_existing, write_new};
 use crate::term::{CliError, CliResult, Exit, print_json};
-
-/// What an order for a further key says.
-#[derive(Debug, clap::Args)]
-pub(crate) struct Wanted {
-    /// The new public key, Ed25519 or P-256: PEM, JWK or raw.
-    #[arg(long, value_name = "FILE")]
-    key: PathBuf,
-    /// What it may be used for (repeatable): enrol, permit, server-share, revoke, lift, ticket.
-    #[arg(long = "role", value_name = "ROLE",
-          default_values_t = [Role::Enrol, Role::Permit, Role::ServerShare])]
-    roles: Vec<Role>,
-    /// From when on it is valid, in UTC; by default at once.
-    #[arg(long, value_name = "YYYY-MM-DDTHH:MM:SSZ")]
-    not_before: Option<Timestamp>,
-    /// From when on it is not valid any more, in UTC; by default it has no end.
-    #[arg(long, value_name = "YYYY-MM-DDTHH:MM:SSZ")]
-    not_after: Option<Timestamp>,
-    /// For how many hours from now the operators may carry the order out: at most 168.
-    #[arg(long, value_name = "NUMBER", default_value_t = 24,
-          value_parser = clap::value_parser!(u64).range(1..=168))]
-    hours: u64,
-}
-
-impl Wanted {
-    /// The new key.
-    pub(crate) fn key(&self) -> CliResult<VerifyingKey> {
-        Ok(read_public_key(&self.key)?)
-    }
-
-    /// The order for one D-TA.
-    pub(crate) fn order(
-        &self,
-        key: &VerifyingKey,
-        authority: AuthorityIdHex,
-        customer: &str,
-    ) -> KeyOrder {
-        let created = unix_seconds();
-        KeyOrder {
-            authority,
-            customer: customer.to_owned(),
-            key: key.clone(),
-            roles: self.roles.iter().copied().collect(),
-            not_before: self.not_before.map(Timestamp::unix_seconds),
-            not_after: self.not_after.map(Timestamp::unix_seconds),
-            created,
-            expires: created + self.hours * 3_600,
-        }
-    }
-}
 
 /// `dta request sign-key`
 #[derive(Debug, clap::Args)]

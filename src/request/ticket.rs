@@ -10,8 +10,8 @@ use wire::ticket::{Grant, LIFE_SECONDS, TicketOperation};
 use zeroize::Zeroizing;
 
 use super::identity::Who;
-use super::output::{Access, refuse_existing, write_new};
 use super::{Target, failure};
+use crate::cli::new_file::{Access, refuse_existing, write_new};
 use crate::term::{CliError, CliResult, Exit, print_json};
 
 /// `dta request new-device-key`

@@ -4,8 +4,9 @@
 //! says how many there were in a minute.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 
+use base::sync::lock;
 use base::time::unix_seconds;
 use wire::ProblemType;
 
@@ -50,7 +51,7 @@ impl RefusalCounter {
 
     /// Puts back what could not be handed over.
     pub(crate) fn put_back(&self, report: RefusalReport) {
-        let mut minutes = self.lock();
+        let mut minutes = lock(&self.0);
         let counts = minutes.entry(report.minute).or_default();
         for (name, count) in report.counts {
             let total = counts.entry(name).or_default();
@@ -59,7 +60,7 @@ impl RefusalCounter {
     }
 
     fn count_at(&self, kind: ProblemType, minute: u64) {
-        let mut minutes = self.lock();
+        let mut minutes = lock(&self.0);
         *minutes
             .entry(minute)
             .or_default()
@@ -71,18 +72,13 @@ impl RefusalCounter {
     }
 
     fn take_before(&self, end: u64) -> Vec<RefusalReport> {
-        let mut minutes = self.lock();
+        let mut minutes = lock(&self.0);
         let open = minutes.split_off(&end);
         let finished = std::mem::replace(&mut *minutes, open);
         finished
             .into_iter()
             .map(|(minute, counts)| RefusalReport { minute, counts })
             .collect()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, BTreeMap<String, u64>>> {
-        // Counters are valid at every moment, whatever panicked meanwhile.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

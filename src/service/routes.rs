@@ -5,7 +5,8 @@ use wire::api::{
     AUTHORITY_PATH, CLIENT_SHARES_PATH, LIFT_PATH, MAX_BODY, MAX_TIME_PERMITS_BODY,
     REVOCATIONS_PATH, SERVER_SHARES_PATH, TIME_PERMITS_PATH,
 };
-use wire::ticket::TicketOperation;
+use wire::signature::RequestParts;
+use wire::ticket::{TicketOperation, carried_ticket};
 use wire::{Problem, ProblemType};
 
 /// A call of `/v1`.
@@ -27,7 +28,26 @@ pub(crate) enum Call {
     Authority,
 }
 
+/// What a request offers as its proof, before anything is verified.
+#[derive(Clone, Copy)]
+pub(crate) enum Claim<'a> {
+    /// A signature, or nothing at all.
+    Signature,
+    Ticket(&'a [u8]),
+    /// A ticket, on a call that takes none.
+    StrayTicket,
+}
+
 impl Call {
+    /// Ticket or signature? Proxy and authority both ask here, so they cannot disagree.
+    pub(crate) fn claim<'a>(self, request: &RequestParts<'a>) -> Claim<'a> {
+        match (carried_ticket(request), self.takes()) {
+            (None, _) => Claim::Signature,
+            (Some(ticket), Some(_)) => Claim::Ticket(ticket),
+            (Some(_), None) => Claim::StrayTicket,
+        }
+    }
+
     pub(super) const ALL: [Call; 7] = [
         Call::ClientShare,
         Call::ServerShare,

@@ -1,7 +1,9 @@
 //! What strangers can make happen at will is said in the log once in a while, with how often it happened.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
+
+use base::sync::lock;
 
 /// How long nothing is said after something was.
 const PAUSE: Duration = Duration::from_secs(10);
@@ -24,7 +26,7 @@ impl Seldom {
 
     fn count_at(&self, now: Instant) -> Option<u64> {
         // It is whole at every moment, whatever panicked meanwhile.
-        let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = lock(&self.0);
         state.untold += 1;
         let quiet = |said| now.saturating_duration_since(said) < PAUSE;
         if state.said.is_some_and(quiet) {

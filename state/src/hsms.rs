@@ -7,14 +7,14 @@ use quorum::SignedManifest;
 use rusqlite::TransactionBehavior;
 
 use crate::change::Change;
-use crate::dir::{StateDir, check_sealing_key, check_wraps, insert_manifest, insert_wraps};
+use crate::dir::{StateDir, check_sealing_key, check_wraps};
 use crate::error::StateError;
 use crate::khsm::Wrap;
 use crate::mac::Macs;
 use crate::mac_rows::read_root;
 use crate::origin::{Roots, write_session};
 use crate::registry::Registry;
-use crate::reshare::insert_transcript;
+use crate::reshare::insert_succession;
 use crate::seal::SealingKey;
 
 /// What a D-TA goes on with when an HSM comes or goes.
@@ -60,13 +60,7 @@ impl StateDir {
         let generation = before + 1;
         let after = macs.store(&transaction, generation, &rows)?;
         write_session(&transaction, &macs, self.session, &after)?;
-        let number = chain.manifests().len();
-        insert_manifest(&transaction, number, &chain.manifests()[number - 1])?;
-        transaction
-            .execute("DELETE FROM wrap", [])
-            .map_err(failed)?;
-        insert_wraps(&transaction, &wraps)?;
-        insert_transcript(&transaction, generation, transcript)?;
+        insert_succession(&transaction, &chain, &wraps, generation, transcript)?;
         let registry = Registry::from_rows(generation, &rows)?;
         // A commit that fails may be on the disk all the same, as in a reshare.
         self.in_doubt = true;

@@ -7,7 +7,7 @@
 
 use std::fs::File;
 
-use quorum::{DomainSet, SignedManifest};
+use quorum::{DomainSet, ManifestChain, SignedManifest};
 use rusqlite::{Connection, OptionalExtension, TransactionBehavior, params};
 
 use crate::change::Change;
@@ -107,13 +107,7 @@ impl StateDir {
         insert_sealed(&transaction, "log_key", &sealed)?;
         let sealed = to.seal_backup_key(&backup_key, backup_escrow)?;
         insert_sealed(&transaction, "backup_key", &sealed)?;
-        let number = chain.manifests().len();
-        insert_manifest(&transaction, number, &chain.manifests()[number - 1])?;
-        transaction
-            .execute("DELETE FROM wrap", [])
-            .map_err(failed)?;
-        insert_wraps(&transaction, &wraps)?;
-        insert_transcript(&transaction, generation, transcript)?;
+        insert_succession(&transaction, &chain, &wraps, generation, transcript)?;
         let registry = Registry::from_rows(generation, &resealed)?;
         // A commit that fails may be on the disk all the same: what it wrote is there, only not known to be synced.
         self.in_doubt = true;
@@ -238,3 +232,20 @@ fn reseal(
 #[cfg(test)]
 #[path = "reshare_tests.rs"]
 mod tests;
+
+/// Writes what every successor brings: its manifest, its wraps in place of the old ones, and its transcript.
+pub(crate) fn insert_succession(
+    transaction: &rusqlite::Transaction<'_>,
+    chain: &ManifestChain,
+    wraps: &[Wrap],
+    generation: u64,
+    transcript: &str,
+) -> Result<(), StateError> {
+    let number = chain.manifests().len();
+    insert_manifest(transaction, number, &chain.manifests()[number - 1])?;
+    transaction
+        .execute("DELETE FROM wrap", [])
+        .map_err(|error| StateError::database("replacing the wraps", error))?;
+    insert_wraps(transaction, wraps)?;
+    insert_transcript(transaction, generation, transcript)
+}

@@ -379,7 +379,7 @@ fn a_plan_that_names_approvers_is_refused_by_command_authority_and_holders_until
         .ok();
     // A request from which somebody took an approval is not answered.
     let fewer = changed(
-        Armoured::ReshareRequest,
+        Armoured::ChangeRequest,
         &dta.arg("request.txt"),
         |request| {
             request["approvals"].as_array_mut().unwrap().pop();
@@ -438,7 +438,7 @@ fn a_holder_elsewhere_refuses_what_must_not_be_answered_and_says_why() {
     let said = refused(&whole[..whole.len() / 2], 1);
     assert!(said.contains("it was cut off"), "{said}");
     // A manifest, a share or a session that somebody changed.
-    let with = |change: fn(&mut Value)| changed(Armoured::ReshareRequest, &request, change);
+    let with = |change: fn(&mut Value)| changed(Armoured::ChangeRequest, &request, change);
     let said = refused(
         &with(|r| r["proposal"]["proposal"]["manifest"]["created"] = json!("2020-01-01T00:00:00Z")),
         1,
@@ -485,7 +485,7 @@ fn a_holder_elsewhere_refuses_what_must_not_be_answered_and_says_why() {
         .ok();
     let unlock = std::fs::read(dta.path("unlock.txt")).unwrap();
     let unlock: Value = serde_json::from_slice(&Armoured::Request.read(&unlock).unwrap()).unwrap();
-    let other = changed(Armoured::ReshareRequest, &request, |r| {
+    let other = changed(Armoured::ChangeRequest, &request, |r| {
         r["session"] = unlock["session"].clone()
     });
     let said = refused(&other, 1);

@@ -12,8 +12,8 @@ use hsm::TokenInfo;
 use quorum::{Epoch, SetKind, ShareIndex};
 use state::{KHsm, SealContext, SealingKey, open_k_hsm, wrap_k_hsm};
 
+use super::draft::{Dealing, ManifestDraft};
 use super::error::InitError;
-use super::genesis::{Dealing, Genesis};
 use super::prepare::Token;
 use super::run::Ceremony;
 use super::steps::Step;
@@ -41,15 +41,15 @@ impl Ceremony<'_> {
 
         let k_hsm = KHsm::random()?;
         let facts = self.facts((&set_id, Epoch::GENESIS), &token, &k_hsm);
-        let mut genesis = dealing.into_genesis(facts)?;
-        self.try_medium(&mut genesis, &stand_ins)?;
+        let mut draft = dealing.into_genesis(facts)?;
+        self.try_medium(&mut draft, &stand_ins)?;
         self.done(Step::DryShares);
 
-        let context = SealContext::of_genesis(genesis.manifest());
+        let context = SealContext::of_genesis(draft.manifest());
         let wrap = wrap_k_hsm(self.init.hsm, &token.key, &context, &k_hsm)?;
-        let check = genesis.manifest().check_value;
+        let check = draft.manifest().check_value;
         let k_hsm = open_k_hsm(self.init.hsm, &wrap, &context, &check)?;
-        let founded = self.finish(genesis, &token.node)?;
+        let founded = self.finish(draft, &token.node)?;
         SealingKey::derive(&k_hsm, &founded.secret.k_quorum(&set_id), context)?;
         self.destroy(&token)?;
         self.done(Step::DryOpen);
@@ -78,7 +78,7 @@ impl Ceremony<'_> {
     /// Writes each share to the medium, once for its holder and once for the throw-away key, and opens the latter.
     fn try_medium(
         &self,
-        genesis: &mut Genesis,
+        draft: &mut ManifestDraft,
         stand_ins: &[StandIn<'_>],
     ) -> Result<(), InitError> {
         let medium = tempfile::Builder::new()
@@ -91,7 +91,7 @@ impl Ceremony<'_> {
             })?;
         for stand_in in stand_ins {
             let (kind, index) = (stand_in.kind, stand_in.index);
-            let dealt = genesis.share(kind, index);
+            let dealt = draft.share(kind, index);
             let (share, recipient) = dealt.ok_or(InitError::NoSuchShare(index))?;
             reread(&sharefile::write(
                 medium.path(),
@@ -106,7 +106,7 @@ impl Ceremony<'_> {
                     index,
                     source: Box::new(source),
                 })?;
-            genesis.confirm((kind, index), opened, &stand_in.key)?;
+            draft.confirm((kind, index), opened, &stand_in.key)?;
         }
         medium.close().map_err(|source| {
             InitError::File(FileError::Io {

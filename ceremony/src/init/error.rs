@@ -7,7 +7,7 @@ use hsm::{HsmError, TokenId};
 use quorum::{ManifestError, NameError, SetKind, ShareIndex};
 use state::{LockMemoryError, OpenKHsmError, SealError, StateError};
 
-use super::genesis::GenesisError;
+use super::draft::DraftError;
 use crate::admin::AdminError;
 use crate::approval::NotApproved;
 use crate::failure::Failure;
@@ -101,7 +101,7 @@ pub enum InitError {
     #[error("the HSM's half of the lock does not open again")]
     KHsm(#[from] OpenKHsmError),
     #[error(transparent)]
-    Genesis(#[from] GenesisError),
+    Draft(#[from] DraftError),
     #[error(transparent)]
     Seal(#[from] SealError),
     #[error(transparent)]
@@ -178,7 +178,7 @@ impl InitError {
             Self::Admin(error) => error.remedy(),
             Self::Hsm(error) => of_own_process(error),
             Self::KHsm(error) => error.remedy(),
-            Self::Genesis(error) => error.remedy(),
+            Self::Draft(error) => error.remedy(),
             Self::Seal(error) => error.remedy(),
             Self::Memory(error) => Some(error.remedy()),
             Self::AuditOpen(error) => error.remedy(),

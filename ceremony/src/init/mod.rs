@@ -1,12 +1,12 @@
 //! `init`: the ceremony that founds a D-TA.
 //!
 //! [`run()`] is the I/O shell: token, files, holders, in one order of steps. What has to be right without any I/O is in
-//! [`Dealing`] and [`Genesis`]. Who sits at the table is behind [`Desk`](crate::room::Desk).
+//! [`Dealing`] and [`ManifestDraft`]. Who sits at the table is behind [`Desk`](crate::room::Desk).
 
 mod commit;
+mod draft;
 mod dry;
 mod error;
-mod genesis;
 mod leftovers;
 mod officer;
 mod papers;
@@ -15,9 +15,9 @@ mod run;
 mod steps;
 
 pub(crate) use commit::{Commit, STATE_FILES};
+pub use draft::{Dealing, DraftError, DraftFacts, Founded, ManifestDraft};
 pub(crate) use error::of_own_process;
 pub use error::{InitError, InitFailure};
-pub use genesis::{Dealing, Founded, Genesis, GenesisError, GenesisFacts};
 pub(crate) use leftovers::Leftovers;
 pub use officer::FirstOfficer;
 pub use papers::{Dealt, MANIFEST_FILE, TRANSCRIPT_FILE, VERIFIER_KEY_FILE};

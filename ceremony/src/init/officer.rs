@@ -10,8 +10,8 @@ use hsm::{HsmError, LastTry, Pin};
 use quorum::{SetKind, SoPin};
 use state::StateDir;
 
+use super::draft::Founded;
 use super::error::InitError;
-use super::genesis::Founded;
 use super::prepare::Token;
 use super::run::Ceremony;
 use super::steps::Step;

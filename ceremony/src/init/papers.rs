@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use base::Hex;
 use quorum::{SetKind, ShareIndex};
 
+use super::draft::Founded;
 use super::error::InitError;
-use super::genesis::Founded;
 use super::prepare::Token;
 use super::run::{Ceremony, Purpose};
 use super::steps::Step;

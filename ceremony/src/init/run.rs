@@ -1,4 +1,4 @@
-//! The ceremony `init`: the I/O shell around [`Dealing`] and [`Genesis`].
+//! The ceremony `init`: the I/O shell around [`Dealing`] and [`ManifestDraft`].
 //!
 //! One order of steps, from the plan to the state directory. Until the last step nothing that an authority would start from
 //! exists: `state.db` is made last, in one transaction. A run that fails removes what it made and says what it could not
@@ -17,8 +17,8 @@ use quorum::{
 use state::{KHsm, SealContext, SealingKey, StateDir, open_k_hsm, wrap_k_hsm};
 
 use super::commit::{self, Commit};
+use super::draft::{Dealing, DraftFacts, Founded, ManifestDraft};
 use super::error::{InitError, InitFailure};
-use super::genesis::{Dealing, Founded, Genesis, GenesisFacts};
 use super::leftovers::Leftovers;
 use super::officer::FirstOfficer;
 use super::papers::{Dealt, Present};
@@ -157,20 +157,20 @@ impl<'a> Ceremony<'a> {
         }
 
         let k_hsm = KHsm::random()?;
-        let mut genesis = self.draft(dealing, &token, &k_hsm)?;
-        let context = SealContext::of_genesis(genesis.manifest());
+        let mut draft = self.draft(dealing, &token, &k_hsm)?;
+        let context = SealContext::of_genesis(draft.manifest());
         let wrap = wrap_k_hsm(self.init.hsm, &token.key, &context, &k_hsm)?;
         // What the authority will do at each unlock is done once now, with what was wrapped.
         let k_hsm = open_k_hsm(
             self.init.hsm,
             &wrap,
             &context,
-            &genesis.manifest().check_value,
+            &draft.manifest().check_value,
         )?;
         self.done(Step::KHsm);
 
-        let present = self.hand_out(&mut genesis)?;
-        let founded = self.open_set(genesis, &token.node)?;
+        let present = self.hand_out(&mut draft)?;
+        let founded = self.open_set(draft, &token.node)?;
         let k_quorum = founded.secret.k_quorum(&set_id);
         let key = SealingKey::derive(&k_hsm, &k_quorum, context)?;
 
@@ -222,13 +222,13 @@ impl<'a> Ceremony<'a> {
         dealing: Dealing,
         token: &Token,
         k_hsm: &KHsm,
-    ) -> Result<Genesis, InitError> {
+    ) -> Result<ManifestDraft, InitError> {
         let facts = self.facts((&dealing.set_id(), Epoch::GENESIS), token, k_hsm);
-        let genesis = dealing.into_genesis(facts)?;
+        let draft = dealing.into_genesis(facts)?;
         self.done(Step::Manifest {
-            hash: &genesis.manifest().hash(),
+            hash: &draft.manifest().hash(),
         });
-        Ok(genesis)
+        Ok(draft)
     }
 
     pub(crate) fn facts(
@@ -236,8 +236,8 @@ impl<'a> Ceremony<'a> {
         (set_id, epoch): (&SetId, Epoch),
         token: &Token,
         k_hsm: &KHsm,
-    ) -> GenesisFacts {
-        GenesisFacts {
+    ) -> DraftFacts {
+        DraftFacts {
             authority: self.init.plan.authority.clone(),
             hsm_key: token.key.clone(),
             node_key: token.node.clone(),
@@ -272,7 +272,7 @@ impl<'a> Ceremony<'a> {
     }
 
     /// Each holder in turn: key opened, share written, read back, verified, manifest signed.
-    pub(crate) fn hand_out(&mut self, genesis: &mut Genesis) -> Result<Present, InitError> {
+    pub(crate) fn hand_out(&mut self, draft: &mut ManifestDraft) -> Result<Present, InitError> {
         let mut present = Present::default();
         for (kind, set) in self.init.plan.sets() {
             for (index, holder) in set.threshold.indexes().zip(&set.holders) {
@@ -282,7 +282,7 @@ impl<'a> Ceremony<'a> {
                     threshold: set.threshold,
                     holder,
                 };
-                let paths = self.deal_to(genesis, seat)?;
+                let paths = self.deal_to(draft, seat)?;
                 self.done(Step::Share { set: kind, index });
                 self.desk.thank(seat, &paths);
                 present.came(seat, paths);
@@ -294,14 +294,14 @@ impl<'a> Ceremony<'a> {
     /// Every copy is made of what its holder wants, under the PIN that the holder wants, and read back and confirmed.
     fn deal_to(
         &mut self,
-        genesis: &mut Genesis,
+        draft: &mut ManifestDraft,
         seat: Seat<'_>,
     ) -> Result<Vec<PathBuf>, InitError> {
         let key = self.desk.call(seat)?;
         let mut paths = Vec::new();
         let copies = self.init.plan.set(seat.set).map_or(1, |set| set.copies);
         for number in 1..=copies {
-            let (share, recipient) = genesis
+            let (share, recipient) = draft
                 .share(seat.set, seat.index)
                 .ok_or(InitError::NoSuchShare(seat.index))?;
             let medium = self.desk.medium(seat, number)?;
@@ -322,13 +322,13 @@ impl<'a> Ceremony<'a> {
                 self.leftovers.file(path);
             }
             let read_back = read_back.map_err(|error| InitError::of_copy(seat.index, error))?;
-            genesis.confirm((seat.set, seat.index), read_back, &key)?;
+            draft.confirm((seat.set, seat.index), read_back, &key)?;
         }
         Ok(paths)
     }
 
-    fn open_set(&mut self, genesis: Genesis, node: &NodeKey) -> Result<Founded, InitError> {
-        let founded = self.finish(genesis, node)?;
+    fn open_set(&mut self, draft: ManifestDraft, node: &NodeKey) -> Result<Founded, InitError> {
+        let founded = self.finish(draft, node)?;
         for (set, _) in self.init.plan.sets() {
             self.done(Step::OpenSet { set });
         }
@@ -336,10 +336,14 @@ impl<'a> Ceremony<'a> {
     }
 
     /// The node signs the manifest, and the shares that were read back open the set.
-    pub(crate) fn finish(&self, genesis: Genesis, node: &NodeKey) -> Result<Founded, InitError> {
-        let signature = self.sign(node, &genesis.manifest().signed_bytes())?;
+    pub(crate) fn finish(
+        &self,
+        draft: ManifestDraft,
+        node: &NodeKey,
+    ) -> Result<Founded, InitError> {
+        let signature = self.sign(node, &draft.manifest().signed_bytes())?;
         let signature = HolderSignature::from_bytes(signature);
-        Ok(genesis.finish(NodeSignature {
+        Ok(draft.finish(NodeSignature {
             node: node.node.clone(),
             signature,
         })?)

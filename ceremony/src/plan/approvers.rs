@@ -4,8 +4,7 @@ use std::collections::HashMap;
 
 use quorum::HolderKey;
 
-use super::check::read_parsed;
-use super::reader::{At, Reader, Section};
+use super::reader::{At, Reader, Section, read_parsed};
 use super::sets::{Sets, holder_of};
 use super::{ApprovalPlan, Approver, HOLDERS_APPROVE};
 use crate::holder::HolderName;

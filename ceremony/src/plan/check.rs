@@ -1,36 +1,12 @@
 //! Reads a plan and names everything that is wrong with it, by line and field.
 
-use std::fmt;
-use std::str::FromStr;
-
 use mpin::Suite;
 use quorum::{ManifestHash, Name, SetId};
 use toml::de::DeTable;
 
-use super::reader::{At, Reader, Section};
-use super::sets::Moment;
-use super::{AnyPlan, Plan, PlanHash, TokenChoice, approvers, check_hsm, sets};
-
-/// One thing that is wrong with a plan.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Mistake {
-    /// The line, from 1. For something that is missing, the line of the table it is missing from.
-    pub line: usize,
-    /// The field, such as `unlock.holders[2].name`; empty when the file is not TOML there.
-    pub field: String,
-    /// What is wrong, to be read after the field.
-    pub message: String,
-}
-
-impl fmt::Display for Mistake {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.field.is_empty() {
-            write!(f, "line {}: {}", self.line, self.message)
-        } else {
-            write!(f, "line {}: `{}` {}", self.line, self.field, self.message)
-        }
-    }
-}
+use super::reader::{At, Mistake, Reader, Section, parsed};
+use super::sets::{self, Moment};
+use super::{AnyPlan, Plan, PlanHash, TokenChoice, approvers, check_hsm};
 
 /// Everything that is wrong with a plan, in the order of the lines; never empty.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -238,24 +214,4 @@ pub(super) fn read_token(reader: &mut Reader<'_>, section: &Section<'_>) -> Opti
         label: label?,
         serial: serial?,
     })
-}
-
-pub(super) fn read_parsed<T: FromStr<Err: fmt::Display>>(
-    reader: &mut Reader<'_>,
-    section: &Section<'_>,
-    key: &str,
-) -> Option<T> {
-    let text = reader.string(section, key)?;
-    parsed(reader, section.field(key), text)
-}
-
-pub(super) fn parsed<T: FromStr<Err: fmt::Display>>(
-    reader: &mut Reader<'_>,
-    field: String,
-    text: At<&str>,
-) -> Option<T> {
-    text.value
-        .parse()
-        .map_err(|error| reader.mistake(text.line, field, format!("is refused: {error}")))
-        .ok()
 }

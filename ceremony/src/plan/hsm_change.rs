@@ -8,8 +8,8 @@ use std::fmt::{self, Write as _};
 
 use quorum::{HolderKey, ManifestHash, Name};
 
-use super::check::{Mistakes, check_with, parsed, read_parsed, read_token, read_version};
-use super::reader::{Reader, Section};
+use super::check::{Mistakes, check_with, read_token, read_version};
+use super::reader::{Reader, Section, parsed, read_parsed};
 use super::sets::Sets;
 use super::template::{INTO_A_STRING, quoted, write_approvers};
 use super::{

@@ -14,13 +14,14 @@ mod template;
 use std::fmt;
 
 use base::Hex;
-pub use check::{Mistake, Mistakes, check, check_any};
+pub use check::{Mistakes, check, check_any};
 pub use hsm_change::{HsmPlan, HsmTemplate, PlannedChange, check_hsm, hsm_template};
 use mpin::Suite;
 use quorum::{
     Commitments, Epoch, Holder, HolderKey, ManifestHash, Name, SetDescription, SetError, SetId,
     SetKind, Threshold,
 };
+pub use reader::Mistake;
 pub use sets::HoldsTwo;
 pub(crate) use sets::who_open_both;
 pub use template::{TemplateError, TemplateInput, TemplateSet, template};

@@ -1,10 +1,10 @@
 //! Walks a TOML document and collects what is wrong with it instead of stopping at the first mistake.
 
+use std::fmt;
 use std::ops::Range;
+use std::str::FromStr;
 
 use toml::de::{DeTable, DeValue};
-
-use super::check::Mistake;
 
 /// The document's text and the mistakes found so far.
 pub(super) struct Reader<'t> {
@@ -296,6 +296,47 @@ fn nearest<'k>(name: &str, known: &[&'k str]) -> Option<&'k str> {
 
 fn shorten(name: &str) -> String {
     name.chars().take(64).collect()
+}
+
+pub(super) fn read_parsed<T: FromStr<Err: fmt::Display>>(
+    reader: &mut Reader<'_>,
+    section: &Section<'_>,
+    key: &str,
+) -> Option<T> {
+    let text = reader.string(section, key)?;
+    parsed(reader, section.field(key), text)
+}
+
+/// One thing that is wrong with a plan.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Mistake {
+    /// The line, from 1. For something that is missing, the line of the table it is missing from.
+    pub line: usize,
+    /// The field, such as `unlock.holders[2].name`; empty when the file is not TOML there.
+    pub field: String,
+    /// What is wrong, to be read after the field.
+    pub message: String,
+}
+
+impl fmt::Display for Mistake {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.field.is_empty() {
+            write!(f, "line {}: {}", self.line, self.message)
+        } else {
+            write!(f, "line {}: `{}` {}", self.line, self.field, self.message)
+        }
+    }
+}
+
+pub(super) fn parsed<T: FromStr<Err: fmt::Display>>(
+    reader: &mut Reader<'_>,
+    field: String,
+    text: At<&str>,
+) -> Option<T> {
+    text.value
+        .parse()
+        .map_err(|error| reader.mistake(text.line, field, format!("is refused: {error}")))
+        .ok()
 }
 
 #[cfg(test)]

@@ -4,8 +4,7 @@ use std::collections::HashMap;
 
 use quorum::{HolderKey, SetDescription, SetKind, Threshold};
 
-use super::check::read_parsed;
-use super::reader::{At, Reader, Section};
+use super::reader::{At, Reader, Section, read_parsed};
 use super::{ONE_ALONE, PlannedHolder, SOME_HOLD_TWO, SetPlan};
 use crate::holder::{HolderName, ShareRecipient};
 

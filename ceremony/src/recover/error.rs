@@ -11,7 +11,7 @@ use state::{AnchorError, LockMemoryError, OpenKHsmError, SealError};
 use super::pins::Pin;
 use crate::admin::AdminError;
 use crate::failure::Failure;
-use crate::init::{GenesisError, InitError, of_own_process};
+use crate::init::{DraftError, InitError, of_own_process};
 use crate::plan::HoldsTwo;
 use crate::reshare::HOLDER_APPROVES_REMEDY;
 use crate::room::AskError;
@@ -96,7 +96,7 @@ pub enum RecoverError {
     #[error("the backup does not open")]
     Backup(#[from] BackupError),
     #[error(transparent)]
-    Manifest(#[from] GenesisError),
+    Manifest(#[from] DraftError),
     #[error(transparent)]
     Hsm(#[from] HsmError),
     #[error("the HSM's half of the lock does not open again")]

@@ -35,7 +35,7 @@ use crate::admin::keep_from_recovered;
 use crate::approval::Approved;
 use crate::holder::HolderSecrets;
 use crate::hsms::node_labels;
-use crate::init::{Ceremony, Commit, Dealing, Dealt, Founded, Genesis, Init, Purpose, Step};
+use crate::init::{Ceremony, Commit, Dealing, Dealt, Founded, Init, ManifestDraft, Purpose, Step};
 use crate::logbook::{audit_set, participant, verifier_key};
 use crate::plan::Plan;
 use crate::reshare::holder_who_approves;
@@ -174,8 +174,8 @@ impl Run<'_> {
         });
         let k_hsm = KHsm::random()?;
         let facts = self.ceremony.facts((&set_id, epoch), &token, &k_hsm);
-        let mut genesis = dealing.into_recovery(facts, backup.chain())?;
-        let hash = genesis.manifest().hash();
+        let mut draft = dealing.into_recovery(facts, backup.chain())?;
+        let hash = draft.manifest().hash();
         self.ceremony.done(Step::Manifest { hash: &hash });
         let context = SealContext {
             authority: backup.chain().authority_id(),
@@ -184,13 +184,13 @@ impl Run<'_> {
         };
         let wrap = wrap_k_hsm(self.recover.hsm, &token.key, &context, &k_hsm)?;
         // What the authority will do at each unlock is done once now, with what was wrapped.
-        let check = genesis.manifest().check_value;
+        let check = draft.manifest().check_value;
         let k_hsm = open_k_hsm(self.recover.hsm, &wrap, &context, &check)?;
         self.ceremony.done(Step::KHsm);
 
-        let present = self.ceremony.hand_out(&mut genesis)?;
-        self.authorise(&mut genesis, &quorum)?;
-        let founded = self.ceremony.finish(genesis, &token.node)?;
+        let present = self.ceremony.hand_out(&mut draft)?;
+        self.authorise(&mut draft, &quorum)?;
+        let founded = self.ceremony.finish(draft, &token.node)?;
         self.ceremony.done(Step::OpenSet { set });
         self.ceremony.done(Step::Authorise {
             names: &names(&quorum.holders),
@@ -359,9 +359,9 @@ impl Run<'_> {
         Ok((dealing, epoch))
     }
 
-    fn authorise(&self, genesis: &mut Genesis, quorum: &Quorum) -> Result<(), RecoverError> {
+    fn authorise(&self, draft: &mut ManifestDraft, quorum: &Quorum) -> Result<(), RecoverError> {
         for key in &quorum.keys {
-            genesis.authorise(key)?;
+            draft.authorise(key)?;
         }
         Ok(())
     }

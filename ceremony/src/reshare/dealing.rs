@@ -14,7 +14,7 @@ use super::machine::{Beginning, Reshare, Slot};
 use super::papers::{Proposal, SignedProposal};
 use crate::approval::Approved;
 use crate::plan::{Plan, PlannedHolder, SetPlan};
-use crate::session::UnlockSession;
+use crate::session::QuorumSession;
 
 /// A fresh split for the holders of a plan, before the manifest that describes it.
 #[derive(Debug)]
@@ -94,7 +94,7 @@ impl<'a> Dealing<'a> {
     pub fn propose<E>(
         self,
         facts: Facts,
-        session: UnlockSession,
+        session: QuorumSession,
         mut sign: impl FnMut(&[u8]) -> Result<[u8; 64], E>,
     ) -> Result<Result<Reshare, E>, ReshareError> {
         let current = self.chain.current();

@@ -19,11 +19,11 @@ use super::papers::{Confirmation, SignedProposal, Waiver, dealt};
 use super::sealed;
 use crate::confirmation::SetConfirmation;
 use crate::holder::ShareRecipient;
-use crate::session::{Envelope, Refused, UnlockSession};
+use crate::session::{Envelope, QuorumSession, Refused};
 
 /// A reshare that waits for its holders.
 pub struct Reshare {
-    session: UnlockSession,
+    session: QuorumSession,
     chain: ManifestChain,
     proposal: SignedProposal,
     node_signature: NodeSignature,
@@ -38,7 +38,7 @@ pub struct Reshare {
 
 /// What a reshare begins with.
 pub(super) struct Beginning {
-    pub(super) session: UnlockSession,
+    pub(super) session: QuorumSession,
     pub(super) chain: ManifestChain,
     pub(super) proposal: SignedProposal,
     pub(super) node_signature: NodeSignature,
@@ -105,7 +105,7 @@ impl Reshare {
 
     /// The session that asks the old holders.
     #[must_use]
-    pub fn session(&self) -> &UnlockSession {
+    pub fn session(&self) -> &QuorumSession {
         &self.session
     }
 

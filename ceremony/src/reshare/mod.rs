@@ -9,7 +9,7 @@
 //! A plan with `[domain]` deals a new domain set too, all of whose holders confirm, and every escrow is made anew for it;
 //! without it the domain set stays.
 //!
-//! Holders who cannot reach the authority get all that as a [`ReshareRequest`] in armour and send a [`ReshareAnswer`] back.
+//! Holders who cannot reach the authority get all that as a [`ChangeRequest`] in armour and send a [`ReshareAnswer`] back.
 //! What was done, and who was there, is kept in [`Minutes`] and signed by the node key as a [`ReshareTranscript`].
 //!
 //! Nothing here does I/O. What is committed, and in which order keys are made and destroyed, is the authority's business.
@@ -36,8 +36,8 @@ pub use papers::{
     CONFIRMATION, Confirmation, PROPOSAL, Proposal, SignedProposal, WAIVER, Waiver, dealt,
 };
 pub use remote::{
-    AnswerFault, Consent, LONGEST_RESHARE_ANSWER, OtherPlan, RequestFault, ReshareAnswer,
-    ReshareRequest,
+    AnswerFault, ChangeRequest, Consent, LONGEST_RESHARE_ANSWER, OtherPlan, RequestFault,
+    ReshareAnswer,
 };
 pub use sealed::CannotSeal;
 pub use steps::{Minutes, ReshareStep};

@@ -27,7 +27,7 @@ pub const LONGEST_RESHARE_ANSWER: usize = 64 * 1024;
 /// What an authority asks old and new holders, with what proves that it may. When an HSM comes or goes it asks the same way,
 /// and there are no new shares.
 #[derive(Clone, Debug)]
-pub struct ReshareRequest {
+pub struct ChangeRequest {
     /// The session that asks the old holders.
     pub session: SignedSession,
     pub proposal: SignedProposal,
@@ -101,11 +101,11 @@ impl OtherPlan {
     }
 }
 
-impl ReshareRequest {
+impl ChangeRequest {
     /// The request as text to carry over any channel.
     #[must_use]
     pub fn to_armour(&self) -> String {
-        self.write(Armoured::ReshareRequest)
+        self.write(Armoured::ChangeRequest)
     }
 
     /// The request of a change of HSMs as text.
@@ -132,7 +132,7 @@ impl ReshareRequest {
     /// # Errors
     /// [`RequestFault`].
     pub fn from_armour(text: &[u8]) -> Result<Self, RequestFault> {
-        Self::read(Armoured::ReshareRequest, text)
+        Self::read(Armoured::ChangeRequest, text)
     }
 
     /// Reads the request of a change of HSMs.

@@ -30,7 +30,7 @@ fn holders_elsewhere_get_all_they_need_and_their_answers_finish_it() {
     let text = room.request().to_armour();
     assert!(text.starts_with("-----BEGIN DTA RESHARE REQUEST-----\n"));
     assert!(text.lines().all(|line| line.len() <= 64));
-    let request = ReshareRequest::from_armour(text.as_bytes()).unwrap();
+    let request = ChangeRequest::from_armour(text.as_bytes()).unwrap();
     request.compare_plan(&room.text).unwrap();
     let reviewed = examine(Candidate {
         proposal: &request.proposal,
@@ -147,19 +147,19 @@ fn a_made_up_d_ta_with_the_real_roster_is_not_the_one_of_the_plan() {
 fn what_is_no_request_and_no_answer_is_refused_and_named() {
     let room = Room::new((1, 1), (1, 2));
     let request = room.request();
-    let error = ReshareRequest::from_armour(Armoured::ReshareRequest.write(b"{}").as_bytes());
+    let error = ChangeRequest::from_armour(Armoured::ChangeRequest.write(b"{}").as_bytes());
     assert_eq!(
         error.unwrap_err().to_string(),
         "not a request of a reshare or of a change of HSMs"
     );
-    let error = ReshareRequest::from_armour(answer_of(&room, 1).to_armour().as_bytes());
+    let error = ChangeRequest::from_armour(answer_of(&room, 1).to_armour().as_bytes());
     assert_eq!(
         error.unwrap_err().to_string(),
         "this is an answer to a reshare, where a request of a reshare is expected"
     );
     let mut fewer = request.clone();
     fewer.shares.pop();
-    let error = ReshareRequest::from_armour(fewer.to_armour().as_bytes()).unwrap_err();
+    let error = ChangeRequest::from_armour(fewer.to_armour().as_bytes()).unwrap_err();
     assert_eq!(
         error.to_string(),
         "the request has 1 shares for 2 new holders"
@@ -169,7 +169,7 @@ fn what_is_no_request_and_no_answer_is_refused_and_named() {
         .lines()
         .filter(|line| !line.starts_with("eyJ"))
         .fold(String::new(), |text, line| text + line + "\n");
-    let error = ReshareRequest::from_armour(cut.as_bytes()).unwrap_err();
+    let error = ChangeRequest::from_armour(cut.as_bytes()).unwrap_err();
     assert_eq!(
         error.to_string(),
         "the block was changed on its way: its checksum does not fit"

@@ -12,7 +12,7 @@ use crate::approval::Approved;
 use crate::holder::HolderSecrets;
 use crate::plan::{self, Plan, TemplateInput, TokenChoice};
 use crate::session::{
-    Answerable, Envelope, Opening, Question, Seen, SessionPurpose, UnlockSession,
+    Answerable, Envelope, Opening, Question, QuorumSession, Seen, SessionPurpose,
 };
 use crate::sharefile::{self, OpenedShare};
 use crate::testing::{Dealt, node_key, node_sign};
@@ -169,7 +169,7 @@ impl Room {
 }
 
 /// A session that asks for a reshare.
-pub(crate) fn open_session(dealt: &Dealt, opened: Instant) -> UnlockSession {
+pub(crate) fn open_session(dealt: &Dealt, opened: Instant) -> QuorumSession {
     open_session_for(dealt, opened, SessionPurpose::Reshare)
 }
 
@@ -178,7 +178,7 @@ pub(crate) fn open_session_for(
     dealt: &Dealt,
     opened: Instant,
     purpose: SessionPurpose,
-) -> UnlockSession {
+) -> QuorumSession {
     let node = "node-1".parse().unwrap();
     let opening = Opening {
         chain: &dealt.chain,
@@ -193,7 +193,7 @@ pub(crate) fn open_session_for(
         lifetime: Duration::from_secs(600),
     };
     let sign = |bytes: &[u8]| Ok::<_, std::convert::Infallible>(node_sign(&node_key(), bytes));
-    UnlockSession::open(opening, sign).unwrap()
+    QuorumSession::open(opening, sign).unwrap()
 }
 
 pub(crate) fn propose(dealt: &Dealt, plan: &Plan, opened: Instant) -> Reshare {
@@ -221,8 +221,8 @@ pub(crate) fn propose(dealt: &Dealt, plan: &Plan, opened: Instant) -> Reshare {
 
 impl Room {
     /// What holders elsewhere get.
-    pub(crate) fn request(&self) -> ReshareRequest {
-        ReshareRequest {
+    pub(crate) fn request(&self) -> ChangeRequest {
+        ChangeRequest {
             session: self.reshare.session().document().clone(),
             proposal: self.reshare.proposal().clone(),
             chain: self.old.chain.clone(),

@@ -34,7 +34,7 @@ pub enum Armoured {
     /// What one holder answers: an envelope.
     Answer,
     /// What an authority asks old and new holders in a reshare.
-    ReshareRequest,
+    ChangeRequest,
     ReshareAnswer,
     /// What an authority asks its holders when an HSM comes or goes.
     HsmRequest,
@@ -46,7 +46,7 @@ impl Armoured {
     pub const ALL: [Self; 6] = [
         Self::Request,
         Self::Answer,
-        Self::ReshareRequest,
+        Self::ChangeRequest,
         Self::ReshareAnswer,
         Self::HsmRequest,
         Self::HsmAnswer,
@@ -56,7 +56,7 @@ impl Armoured {
         match self {
             Self::Request => "SESSION REQUEST",
             Self::Answer => "SESSION ANSWER",
-            Self::ReshareRequest => "RESHARE REQUEST",
+            Self::ChangeRequest => "RESHARE REQUEST",
             Self::ReshareAnswer => "RESHARE ANSWER",
             Self::HsmRequest => "HSM REQUEST",
             Self::HsmAnswer => "HSM ANSWER",
@@ -68,7 +68,7 @@ impl Armoured {
         match self {
             Self::Request => "a request",
             Self::Answer => "an answer",
-            Self::ReshareRequest => "a request of a reshare",
+            Self::ChangeRequest => "a request of a reshare",
             Self::ReshareAnswer => "an answer to a reshare",
             Self::HsmRequest => "a request of a change of HSMs",
             Self::HsmAnswer => "an answer to a change of HSMs",

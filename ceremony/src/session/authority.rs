@@ -117,7 +117,7 @@ impl Refused {
 }
 
 /// An open session. Dropping it wipes the session key and every share it holds.
-pub struct UnlockSession {
+pub struct QuorumSession {
     document: SignedSession,
     hash: SessionHash,
     set: SetDescription,
@@ -133,7 +133,7 @@ struct Pending {
     judged: BTreeMap<ShareIndex, BTreeSet<Hex<32>>>,
 }
 
-impl UnlockSession {
+impl QuorumSession {
     /// Opens a session. `sign` makes the node key's signature (64 bytes) over the bytes it is given.
     ///
     /// # Errors
@@ -287,12 +287,12 @@ impl UnlockSession {
     }
 }
 
-impl fmt::Debug for UnlockSession {
+impl fmt::Debug for QuorumSession {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (id, have) = (self.document.session.session, self.accepted().count());
         write!(
             f,
-            "UnlockSession({id}, {have} of {}, ..)",
+            "QuorumSession({id}, {have} of {}, ..)",
             self.threshold().m()
         )
     }

@@ -1,6 +1,6 @@
 //! Unlock sessions: how shares reach an authority that nobody on the way can read or poison.
 //!
-//! The authority opens an [`UnlockSession`]: it makes an ephemeral HPKE key and signs a [`SessionDocument`] with its node key. A
+//! The authority opens an [`QuorumSession`]: it makes an ephemeral HPKE key and signs a [`SessionDocument`] with its node key. A
 //! holder's tool examines that document against the manifest chain that begins with the genesis its share carries ([`examine`]),
 //! shows what is asked, and answers with an [`Envelope`]: the share sealed to the session, signed by the holder. The authority
 //! checks that signature before it opens anything. Holders who cannot reach the authority get the session as a [`SessionRequest`] in
@@ -22,7 +22,7 @@ pub use answer::{
 };
 pub use armour::{ArmourError, Armoured, LONGEST_ARMOUR};
 pub use authority::{
-    DEFAULT_LIFETIME, LONGEST_LIFETIME, MOST_ANSWERS, OpenError, Opening, Refused, UnlockSession,
+    DEFAULT_LIFETIME, LONGEST_LIFETIME, MOST_ANSWERS, OpenError, Opening, QuorumSession, Refused,
 };
 pub use document::{
     Checkpoint, LONGEST_SESSION, SESSION, SessionDocument, SessionError, SessionHash, SessionId,

@@ -1,6 +1,6 @@
 //! The unlock session, model-checked: every state that any order of answers, strangers and time can reach, for small M and N.
 //!
-//! The states of the model are what the real [`UnlockSession`] shows after the messages that lead there; each transition plays
+//! The states of the model are what the real [`QuorumSession`] shows after the messages that lead there; each transition plays
 //! those messages to a real session, with real keys, shares and envelopes, and adds one. Which messages led to a state is not
 //! part of it, so the search ends. What is left out is how many answers each holder has sent: it can only refuse more, and
 //! `a_holder_may_err_often_but_not_without_end` holds it to that.
@@ -116,7 +116,7 @@ impl Unlock {
         }
     }
 
-    fn play(&self, session: &mut UnlockSession, action: Action) {
+    fn play(&self, session: &mut QuorumSession, action: Action) {
         let envelope = match action {
             Action::Expire => {
                 session.expire(session.deadline());
@@ -130,12 +130,12 @@ impl Unlock {
         let _ = session.accept(&envelope, self.room.later(1));
     }
 
-    fn own(&self, holder: usize, session: &UnlockSession) -> Envelope {
+    fn own(&self, holder: usize, session: &QuorumSession) -> Envelope {
         let share = self.room.dealt.shares[holder - 1].encode();
         self.room.forge(holder, session, &share)
     }
 
-    fn mistaken(&self, holder: usize, mistake: Mistake, session: &UnlockSession) -> Envelope {
+    fn mistaken(&self, holder: usize, mistake: Mistake, session: &QuorumSession) -> Envelope {
         let mut own = self.room.dealt.shares[holder - 1].encode();
         match mistake {
             Mistake::Damaged => {
@@ -158,7 +158,7 @@ impl Unlock {
         }
     }
 
-    fn intruding(&self, holder: usize, how: Intrusion, session: &UnlockSession) -> Envelope {
+    fn intruding(&self, holder: usize, how: Intrusion, session: &QuorumSession) -> Envelope {
         let good = self.own(holder, session);
         let next = holder % self.n + 1;
         match how {
@@ -181,7 +181,7 @@ impl Unlock {
         state.given.count_ones() >= self.m.into()
     }
 
-    fn show(&self, session: &mut UnlockSession) -> Shown {
+    fn show(&self, session: &mut QuorumSession) -> Shown {
         let slot = |index: ShareIndex| 1 << (index.get() - 1);
         Shown {
             slots: session.accepted().map(|holder| slot(holder.index)).sum(),

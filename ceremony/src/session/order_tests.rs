@@ -43,7 +43,7 @@ struct Entry {
     room: Room,
     other: Room,
     old: Vec<Zeroizing<Vec<u8>>>,
-    session: UnlockSession,
+    session: QuorumSession,
     there: BTreeSet<usize>,
     m: usize,
     n: usize,

@@ -87,7 +87,7 @@ impl Room {
         }
     }
 
-    pub(super) fn open_for(&self, purpose: SessionPurpose) -> UnlockSession {
+    pub(super) fn open_for(&self, purpose: SessionPurpose) -> QuorumSession {
         let node: Name = "node-1".parse().unwrap();
         let opening = Opening {
             chain: &self.dealt.chain,
@@ -104,13 +104,13 @@ impl Room {
             now: self.start,
             lifetime: DEFAULT_LIFETIME,
         };
-        UnlockSession::open(opening, |bytes| {
+        QuorumSession::open(opening, |bytes| {
             Ok::<_, Infallible>(node_sign(&node_key(), bytes))
         })
         .unwrap()
     }
 
-    pub(super) fn open(&self) -> UnlockSession {
+    pub(super) fn open(&self) -> QuorumSession {
         self.open_for(SessionPurpose::Unlock)
     }
 
@@ -142,12 +142,12 @@ impl Room {
         examine(question)?.answer()
     }
 
-    pub(super) fn answer(&self, number: usize, session: &UnlockSession) -> Envelope {
+    pub(super) fn answer(&self, number: usize, session: &QuorumSession) -> Envelope {
         self.ask(number, session.document(), wall(1)).unwrap()
     }
 
     /// What holder `signer` could send by hand: any bytes, properly sealed and signed.
-    pub(super) fn forge(&self, signer: usize, session: &UnlockSession, share: &[u8]) -> Envelope {
+    pub(super) fn forge(&self, signer: usize, session: &QuorumSession, share: &[u8]) -> Envelope {
         let index = ShareIndex::new(u8::try_from(signer).unwrap()).unwrap();
         Envelope::forge(
             &session.document().session,
@@ -161,7 +161,7 @@ impl Room {
     pub(super) fn resign(
         &self,
         signer: usize,
-        session: &UnlockSession,
+        session: &QuorumSession,
         envelope: Envelope,
     ) -> Envelope {
         let (enc, ciphertext) = (&envelope.enc, &envelope.ciphertext);

@@ -43,7 +43,7 @@ fn three_of_five_holders_open_in_any_order_and_the_fourth_changes_nothing() {
     assert_eq!(
         format!("{session:?}"),
         format!(
-            "UnlockSession({}, 4 of 3, ..)",
+            "QuorumSession({}, 4 of 3, ..)",
             session.document().session.session
         )
     );
@@ -247,7 +247,7 @@ fn a_node_that_is_not_in_the_manifest_cannot_open_a_session() {
         lifetime: DEFAULT_LIFETIME,
     };
     let stranger = room.holder(1).signing_key();
-    let error = UnlockSession::open(opening.clone(), |b| {
+    let error = QuorumSession::open(opening.clone(), |b| {
         Ok::<_, Infallible>(node_sign(stranger, b))
     })
     .unwrap_err();
@@ -259,7 +259,7 @@ fn a_node_that_is_not_in_the_manifest_cannot_open_a_session() {
         lifetime: Duration::ZERO,
         ..opening
     };
-    let error = UnlockSession::open(opening.clone(), |b| {
+    let error = QuorumSession::open(opening.clone(), |b| {
         Ok::<_, Infallible>(node_sign(stranger, b))
     })
     .unwrap_err();

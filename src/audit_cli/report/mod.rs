@@ -28,7 +28,7 @@ use super::reading::{
     Bar, OUTDATED, is_of_the_log, missing, outdated_fields, refusal, refusal_with, said_of,
 };
 use super::{input, seen, words};
-use crate::request::output::refuse_existing;
+use crate::cli::new_file::refuse_existing;
 use crate::term::{CliError, CliResult, Exit};
 
 /// What `dta audit report` takes.

@@ -13,35 +13,31 @@ use state::{HsmChange, SealContext, Wrap, open_k_hsm, wrap_k_hsm};
 use wire::{Problem, ProblemType};
 
 use super::prepare::nothing_else_is_open;
-use super::words::{changed, refusal};
-use super::{Changing, hsm, open};
+use super::{Changing, changed, hsm, open, refusal};
 use crate::authority::customers::roots;
-use crate::authority::desk::{Desk, Papers, now};
+use crate::authority::desk::{Desk, DeskState, now};
 use crate::authority::retire::Retired;
 use crate::authority::token::{k_hsm_problem, with_remedy};
-use crate::operator::{HsmDone, HsmFinished, HsmPapers};
+use crate::operator::{HsmDone, HsmFinished, HsmPapersReply};
 
 impl Desk {
     /// Goes over to the manifest that M holders have signed. Up to the transaction a failure leaves everything as it was, the
     /// open change too.
-    pub(super) fn commit_hsms(&self, papers: &mut Papers) -> Result<HsmDone, Problem> {
-        self.settle(papers)?;
-        if let Some(missing) = open(papers)?.progress().missing_in_words() {
+    pub(super) fn commit_hsms(&self, desk: &mut DeskState) -> Result<HsmDone, Problem> {
+        self.settle(desk)?;
+        if let Some(missing) = open(desk)?.progress().missing_in_words() {
             return Err(Problem::new(ProblemType::Conflict, missing));
         }
-        let changing = open(papers)?;
+        let changing = open(desk)?;
         let mut minutes = changing.minutes.clone();
-        let changing = papers
-            .changing
-            .as_deref()
-            .expect("it was open a line before");
-        let wraps = self.wraps_after(papers, changing, &mut minutes)?;
+        let changing = desk.changing.as_deref().expect("it was open a line before");
+        let wraps = self.wraps_after(desk, changing, &mut minutes)?;
         let signed = changing.signed();
-        let transcript = self.close_hsm_transcript(papers, changing, &signed, &minutes)?;
+        let transcript = self.close_hsm_transcript(desk, changing, &signed, &minutes)?;
         let kept = String::from_utf8(transcript.to_bytes()).expect("JSON is UTF-8");
-        let key = &papers.phase.unlocked()?.key;
+        let key = &desk.phase.unlocked()?.key;
         tracing::info!("hsm: committing");
-        let change = papers.state.change_hsms(HsmChange {
+        let change = desk.state.change_hsms(HsmChange {
             manifest: signed,
             wraps,
             key,
@@ -50,7 +46,7 @@ impl Desk {
         let change = change.map_err(|error| {
             let told =
                 |detail, remedy| with_remedy(Problem::new(ProblemType::Conflict, detail), remedy);
-            match papers.state.settle() {
+            match desk.state.settle() {
                 Ok(()) => told(
                     format!("{error}; the HSMs are those of before"),
                     error.remedy(),
@@ -59,12 +55,12 @@ impl Desk {
             }
         })?;
         tracing::info!("hsm: committed");
-        let changing = papers.changing.take().expect("it was open until here");
-        let chain = papers.state.chain().clone();
+        let changing = desk.changing.take().expect("it was open until here");
+        let chain = desk.state.chain().clone();
         self.equipment.status.go_over(chain.clone());
         let event = changed(&transcript, change.generation, roots(change.roots));
-        papers.unlogged = vec![event].into();
-        let logged = self.log_rest(papers);
+        desk.unlogged = vec![event].into();
+        let logged = self.log_rest(desk);
         let vault = &self.equipment.vault;
         if let Ok(changed) = vault.change(|keyring| keyring.replace_registry(change.registry)) {
             changed.map_err(|error| Problem::new(ProblemType::Internal, error.to_string()))?;
@@ -87,25 +83,25 @@ impl Desk {
         };
         tracing::info!("hsm: done");
         Ok(HsmDone {
-            papers: self.papers_of(papers, transcript),
+            papers: self.papers_of(desk, transcript),
             destroyed: retired.destroyed,
             unfinished,
         })
     }
 
     /// The papers of the last change, for whoever did not get them: the process may have ended before it could answer.
-    pub(super) fn hsm_papers(&self, papers: &Papers) -> Result<HsmPapers, Problem> {
+    pub(super) fn hsm_papers(&self, desk: &DeskState) -> Result<HsmPapersReply, Problem> {
         let kinds = [CeremonyKind::HsmAdd, CeremonyKind::HsmRemove];
-        let kept = papers.last_transcript(&kinds)?.ok_or_else(|| {
+        let kept = desk.last_transcript(&kinds)?.ok_or_else(|| {
             let changed = |before: &Manifest, after: &Manifest| before.unlock == after.unlock;
-            papers.no_transcript(changed, "the HSMs of this D-TA were never changed")
+            desk.no_transcript(changed, "the HSMs of this D-TA were never changed")
         })?;
-        Ok(self.papers_of(papers, kept))
+        Ok(self.papers_of(desk, kept))
     }
 
-    fn papers_of(&self, papers: &Papers, transcript: SignedHsmTranscript) -> HsmPapers {
-        let chain = papers.state.chain();
-        HsmPapers {
+    fn papers_of(&self, desk: &DeskState, transcript: SignedHsmTranscript) -> HsmPapersReply {
+        let chain = desk.state.chain();
+        HsmPapersReply {
             verifier_key: ceremony::logbook::verifier_of_all(chain, &self.equipment.node).to_file(),
             chain: chain.manifests().to_vec(),
             transcript,
@@ -115,11 +111,11 @@ impl Desk {
     /// The wraps of the manifest that M holders have signed.
     fn wraps_after(
         &self,
-        papers: &Papers,
+        desk: &DeskState,
         changing: &Changing,
         minutes: &mut Minutes,
     ) -> Result<Vec<Wrap>, Problem> {
-        let wraps = papers.state.wraps().iter();
+        let wraps = desk.state.wraps().iter();
         let reached = changing.reached.as_ref().filter(|_| changing.comes());
         let Some((client, _)) = reached else {
             return Ok(wraps
@@ -130,11 +126,11 @@ impl Desk {
         prove_to_be(client, changing)?;
         let node = &changing.node.node;
         HsmStep::Proof { node }.note(minutes, &changing.plan, now()?);
-        let chain = papers.state.chain();
+        let chain = desk.state.chain();
         let (current, context) = (chain.current(), SealContext::of(chain));
         let token = &self.equipment.token;
         let own = token.compare(chain).map_err(|error| error.problem())?;
-        let wrap = papers
+        let wrap = desk
             .state
             .wrap_for(own.hsm.as_str())
             .expect("an open state directory has a wrap for each HSM of its manifest");
@@ -154,12 +150,12 @@ impl Desk {
     /// Writes down everything that was done, and who signed, before it takes effect.
     fn close_hsm_transcript(
         &self,
-        papers: &Papers,
+        desk: &DeskState,
         changing: &Changing,
         signed: &SignedManifest,
         minutes: &Minutes,
     ) -> Result<SignedHsmTranscript, Problem> {
-        let before = papers.state.chain();
+        let before = desk.state.chain();
         let reviewed = compare(&signed.manifest, before).map_err(|error| refusal(&error))?;
         let mut chain = before.clone();
         chain
@@ -187,16 +183,16 @@ impl Desk {
     /// Destroys what is owed on HSMs that were removed, now and not at the next tick of the clock; `socket` is that of one of them.
     pub(super) fn finish_removal(
         &self,
-        papers: &mut Papers,
+        desk: &mut DeskState,
         socket: Option<&Path>,
     ) -> Result<HsmFinished, Problem> {
         // The keys of an HSM that is about to come back have the labels of those that are owed.
-        nothing_else_is_open(papers)?;
-        papers.state.settle().map_err(|doubt| {
+        nothing_else_is_open(desk)?;
+        desk.state.settle().map_err(|doubt| {
             let problem = Problem::new(ProblemType::Conflict, doubt.to_string());
             with_remedy(problem, doubt.remedy())
         })?;
-        let chain = papers.state.chain();
+        let chain = desk.state.chain();
         let compared = self.equipment.token.compare(chain);
         compared.map_err(|error| error.problem())?;
         let mut retired = Retired::default();

@@ -11,7 +11,7 @@ use audit::Event;
 use wire::{Problem, ProblemType};
 
 use super::prepare::nothing_else_is_open;
-use crate::authority::desk::{Desk, Papers};
+use crate::authority::desk::{Desk, DeskState};
 use crate::authority::other_hsms::Member;
 use crate::authority::retire::Retired;
 use crate::authority::token::with_remedy;
@@ -25,11 +25,11 @@ impl Desk {
     /// When the HSM belongs to the D-TA, or nothing is owed on it, or it may still be there; what the HSM in use or the log says.
     pub(super) fn give_up_hsm(
         &self,
-        papers: &mut Papers,
+        desk: &mut DeskState,
         (serial, socket): (&str, Option<&Path>),
         operator: u32,
     ) -> Result<HsmGoneReply, Problem> {
-        let mut in_force = papers.state.chain().current().hsm_keys.iter();
+        let mut in_force = desk.state.chain().current().hsm_keys.iter();
         if in_force.any(|key| key.hsm.as_str() == serial) {
             let detail = format!("HSM {serial} belongs to this D-TA");
             let remedy = "take it out with `dta hsm remove` first; that needs no answer from it";
@@ -37,12 +37,12 @@ impl Desk {
             return Err(with_remedy(problem, Some(remedy)));
         }
         // An HSM that comes again within its epoch gets a seal key of the label that is owed.
-        nothing_else_is_open(papers)?;
-        papers.state.settle().map_err(|doubt| {
+        nothing_else_is_open(desk)?;
+        desk.state.settle().map_err(|doubt| {
             let problem = Problem::new(ProblemType::Conflict, doubt.to_string());
             with_remedy(problem, doubt.remedy())
         })?;
-        let chain = papers.state.chain();
+        let chain = desk.state.chain();
         if self.owed_on(serial).is_empty() {
             let detail = format!("no seal key is owed on an HSM {serial}");
             let remedy = "`dta status` says which HSMs owe what";

@@ -21,29 +21,27 @@
 mod commit;
 mod gone;
 mod prepare;
-mod words;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use audit::Event;
+use audit::{Event, HsmEvent, Participant, Roots};
 use base::Hex;
 use ceremony::approval::Approved;
-use ceremony::hsms::{HsmStep, node_on};
+use ceremony::hsms::{HsmChangeError, HsmStep, HsmTranscript, SignedHsmTranscript, node_on};
 use ceremony::plan::{HsmPlan, PlannedChange};
-use ceremony::reshare::{Minutes, SignedProposal};
-use ceremony::session::UnlockSession;
-use ceremony::transcript::TranscriptToken;
+use ceremony::reshare::{Consenting, Minutes, SignedProposal};
+use ceremony::session::QuorumSession;
+use ceremony::transcript::{CeremonyKind, TranscriptToken};
 use hsm::{HsmClient, HsmError};
 use quorum::{
-    HsmKey, Manifest, ManifestSignature, Name, NodeKey, NodeSignature, Purpose, ShareIndex,
-    SignedManifest,
+    HsmKey, Manifest, ManifestChain, ManifestSignature, Name, NodeKey, NodeSignature, Purpose,
+    ShareIndex, SignedManifest,
 };
 use wire::{Problem, ProblemType};
 
-pub(super) use self::words::hsm_changed_before;
-use super::desk::{Desk, Papers};
+use super::desk::{Desk, DeskState};
 use super::token::{TokenError, with_remedy};
 use crate::authority::desk::now;
 use crate::operator::{
@@ -52,7 +50,7 @@ use crate::operator::{
 
 /// A change that waits for its holders.
 pub(super) struct Changing {
-    session: UnlockSession,
+    session: QuorumSession,
     proposal: SignedProposal,
     node_signature: NodeSignature,
     plan: HsmPlan,
@@ -201,25 +199,25 @@ impl Desk {
     /// Performs one of the operations on HSMs for the user `uid`.
     pub(super) fn manage_hsms(
         &self,
-        papers: &mut Papers,
+        desk: &mut DeskState,
         op: Op,
         uid: u32,
     ) -> Result<Answer, Problem> {
         match op {
-            Op::HsmList {} => return self.list_hsms(papers).map(Answer::from),
-            Op::HsmPapers {} => return self.hsm_papers(papers).map(Answer::from),
+            Op::HsmList {} => return self.list_hsms(desk).map(Answer::from),
+            Op::HsmPapers {} => return self.hsm_papers(desk).map(Answer::from),
             Op::HsmFinish { socket } => {
-                let finished = self.finish_removal(papers, socket.as_deref().map(Path::new));
+                let finished = self.finish_removal(desk, socket.as_deref().map(Path::new));
                 return finished.map(Answer::from);
             }
             Op::HsmGone { serial, socket } => {
                 let sought = (serial.as_str(), socket.as_deref().map(Path::new));
-                let reply = self.give_up_hsm(papers, sought, uid);
+                let reply = self.give_up_hsm(desk, sought, uid);
                 return reply.map(Answer::from);
             }
             _ => {}
         }
-        papers.phase.unlocked()?;
+        desk.phase.unlocked()?;
         match op {
             Op::HsmOpen {
                 plan,
@@ -234,19 +232,19 @@ impl Desk {
                     lifetime: self.lifetime(minutes)?,
                     operator: uid,
                 };
-                let changing = self.prepare_change(papers, order)?;
+                let changing = self.prepare_change(desk, order)?;
                 let reply = changing.describe();
                 if let Err(problem) = self.log(changing.opened()) {
                     changing.take_back();
                     return Err(problem);
                 }
-                papers.changing = Some(Box::new(changing));
+                desk.changing = Some(Box::new(changing));
                 tracing::info!("hsm: opened");
                 Ok(reply.into())
             }
-            Op::HsmGet {} => open(papers).map(|changing| changing.describe().into()),
+            Op::HsmGet {} => open(desk).map(|changing| changing.describe().into()),
             Op::HsmSign { session, signature } => {
-                let changing = open(papers)?;
+                let changing = open(desk)?;
                 // Giving it twice changes nothing.
                 if let Some(signature) = changing.examine(&session, &signature)? {
                     self.log(Event::HsmChangeSigned {
@@ -258,18 +256,18 @@ impl Desk {
                 }
                 Ok(changing.progress().into())
             }
-            Op::HsmCommit {} => self.commit_hsms(papers).map(Answer::from),
+            Op::HsmCommit {} => self.commit_hsms(desk).map(Answer::from),
             _ => {
-                open(papers)?;
-                self.undo_change(papers, "operator");
+                open(desk)?;
+                self.undo_change(desk, "operator");
                 Ok(self.equipment.status.report().into())
             }
         }
     }
 
     /// Ends an open change without effect, if there is one.
-    pub(super) fn undo_change(&self, papers: &mut Papers, reason: &str) {
-        let Some(changing) = papers.changing.take() else {
+    pub(super) fn undo_change(&self, desk: &mut DeskState, reason: &str) {
+        let Some(changing) = desk.changing.take() else {
             return;
         };
         let event = Event::HsmChangeClosed {
@@ -280,7 +278,7 @@ impl Desk {
             tracing::error!(%error, "the log did not take the end of the change of HSMs");
         }
         // A key that the next start may find in the manifest is none to destroy.
-        match papers.state.settle() {
+        match desk.state.settle() {
             Ok(()) => changing.take_back(),
             Err(doubt) => {
                 tracing::warn!(%doubt, "keys of an HSM that may have been added are left on it");
@@ -288,8 +286,8 @@ impl Desk {
         }
     }
 
-    fn list_hsms(&self, papers: &Papers) -> Result<HsmListReply, Problem> {
-        let manifest = papers.state.chain().current();
+    fn list_hsms(&self, desk: &DeskState) -> Result<HsmListReply, Problem> {
+        let manifest = desk.state.chain().current();
         let own = &self.equipment.node.node;
         let report = |key: &HsmKey| {
             let node = node_on(manifest, &key.hsm).map(|node| &node.node);
@@ -307,8 +305,8 @@ impl Desk {
     }
 }
 
-fn open(papers: &mut Papers) -> Result<&mut Changing, Problem> {
-    papers.changing.as_deref_mut().ok_or_else(|| {
+fn open(desk: &mut DeskState) -> Result<&mut Changing, Problem> {
+    desk.changing.as_deref_mut().ok_or_else(|| {
         let problem = Problem::new(ProblemType::NotFound, "no change of the HSMs is open");
         with_remedy(problem, Some("open one with `dta hsm add` or `remove`"))
     })
@@ -316,4 +314,56 @@ fn open(papers: &mut Papers) -> Result<&mut Changing, Problem> {
 
 fn hsm(error: HsmError) -> Problem {
     TokenError::Hsm(error).problem()
+}
+
+fn refusal(error: &HsmChangeError) -> Problem {
+    let kind = match error {
+        HsmChangeError::NotApproved(_) | HsmChangeError::HolderApproves(_) => {
+            ProblemType::NotPermitted
+        }
+        _ => ProblemType::Conflict,
+    };
+    with_remedy(Problem::new(kind, error.to_string()), error.remedy())
+}
+
+/// What the log says once it is done: the transcript tells all of it.
+fn changed(signed: &SignedHsmTranscript, generation: u64, roots: Roots) -> Event {
+    let told: &HsmTranscript = &signed.transcript;
+    let participant = |holder: &Consenting| Participant {
+        index: holder.index.get(),
+        holder: holder.name.to_string(),
+    };
+    let event = HsmEvent {
+        hsm: told.hsm.hsm.to_string(),
+        key: told.hsm.key_label.to_string(),
+        node: told.hsm_node.node.to_string(),
+        manifest: Hex(*told.manifest_hash.as_bytes()),
+        signed: told.signed.iter().map(participant).collect(),
+        transcript: Some(signed.hash()),
+        generation,
+        roots,
+        operator: told.operator,
+    };
+    match told.ceremony {
+        CeremonyKind::HsmRemove => Event::HsmRemoved(event),
+        _ => Event::HsmAdded(event),
+    }
+}
+
+/// The same from what a process that died left behind: `kept` is the transcript of the change that made this generation.
+/// `None` unless it is one of this very manifest, signed by a node of the manifest before it.
+pub(super) fn hsm_changed_before(
+    kept: &str,
+    chain: &ManifestChain,
+    generation: u64,
+    roots: Roots,
+) -> Option<Event> {
+    let signed = SignedHsmTranscript::parse(kept.as_bytes()).ok()?;
+    let [.., before, last] = chain.manifests() else {
+        return None;
+    };
+    let mut nodes = before.manifest.node_keys.iter();
+    let true_to_it = signed.transcript.manifest_hash == last.manifest.hash()
+        && nodes.any(|node| signed.is_signed_by(node));
+    true_to_it.then(|| changed(&signed, generation, roots))
 }

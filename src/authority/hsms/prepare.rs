@@ -11,7 +11,7 @@ use ceremony::hsms::{HsmStep, check_plan, node_name, node_on};
 use ceremony::init::seal_key_label;
 use ceremony::plan::{HsmPlan, PlannedChange, check_hsm};
 use ceremony::reshare::{Minutes, Proposal, SignedProposal};
-use ceremony::session::UnlockSession;
+use ceremony::session::QuorumSession;
 use ceremony::transcript::TranscriptToken;
 use hsm::{HsmClient, HsmError, NodeKeyAlg, Timeouts};
 use quorum::{
@@ -21,9 +21,8 @@ use quorum::{
 use state::{AnchorError, AnchorObject, SealContext};
 use wire::{Problem, ProblemType};
 
-use super::words::refusal;
-use super::{Changing, destroy_new_keys, hsm};
-use crate::authority::desk::{Desk, Papers, now, numbered};
+use super::{Changing, destroy_new_keys, hsm, refusal};
+use crate::authority::desk::{Desk, DeskState, now, numbered};
 use crate::authority::reshare::describe;
 use crate::authority::retire::Retired;
 use crate::authority::shares::opening_problem;
@@ -60,35 +59,35 @@ impl Desk {
     /// Everything up to the question that goes to the holders. A failure leaves no key behind.
     pub(super) fn prepare_change(
         &self,
-        papers: &mut Papers,
+        desk: &mut DeskState,
         order: Order<'_>,
     ) -> Result<Changing, Problem> {
-        nothing_else_is_open(papers)?;
+        nothing_else_is_open(desk)?;
         // What an earlier commit left in doubt is settled first, or a key that counts might be taken for a leftover.
-        papers.state.settle().map_err(|doubt| {
+        desk.state.settle().map_err(|doubt| {
             let problem = Problem::new(ProblemType::Conflict, doubt.to_string());
             with_remedy(problem, doubt.remedy())
         })?;
-        let checked = check_order(papers.state.chain(), &order)?;
+        let checked = check_order(desk.state.chain(), &order)?;
         let approval = checked.plan.approval.as_ref();
-        keep_from_approvers(approval, &papers.state).map_err(|error| {
+        keep_from_approvers(approval, &desk.state).map_err(|error| {
             let problem = Problem::new(ProblemType::NotPermitted, error.to_string());
             with_remedy(problem, error.remedy())
         })?;
         match checked.plan.change {
-            PlannedChange::Add => self.prepare_another(papers, checked, &order),
-            PlannedChange::Remove => self.prepare_less(papers, checked, &order),
+            PlannedChange::Add => self.prepare_another(desk, checked, &order),
+            PlannedChange::Remove => self.prepare_less(desk, checked, &order),
         }
     }
 
     /// Makes the keys on the new token and proposes the manifest that has them.
     fn prepare_another(
         &self,
-        papers: &Papers,
+        desk: &DeskState,
         mut checked: Checked,
         order: &Order<'_>,
     ) -> Result<Changing, Problem> {
-        let chain = papers.state.chain();
+        let chain = desk.state.chain();
         let (current, context) = (chain.current(), SealContext::of(chain));
         let token = &self.equipment.token;
         token.compare(chain).map_err(|error| error.problem())?;
@@ -141,7 +140,7 @@ impl Desk {
             let mut manifest = succeeding(current)?;
             manifest.hsm_keys.push(key.clone());
             manifest.node_keys.push(node_key.clone());
-            self.propose(papers, checked, (manifest, key.clone(), node_key), order)
+            self.propose(desk, checked, (manifest, key.clone(), node_key), order)
         };
         made().inspect_err(|_| destroy_new_keys(&client, &key.key_label, &node))
     }
@@ -175,11 +174,11 @@ impl Desk {
 
     fn prepare_less(
         &self,
-        papers: &Papers,
+        desk: &DeskState,
         checked: Checked,
         order: &Order<'_>,
     ) -> Result<Changing, Problem> {
-        let chain = papers.state.chain();
+        let chain = desk.state.chain();
         let current = chain.current();
         let own = self.equipment.token.compare(chain);
         let own = own.map_err(|error| error.problem())?;
@@ -200,30 +199,25 @@ impl Desk {
         let mut manifest = succeeding(current)?;
         manifest.hsm_keys.retain(|other| other != key);
         manifest.node_keys.retain(|other| other != node);
-        self.propose(
-            papers,
-            checked,
-            (manifest, key.clone(), node.clone()),
-            order,
-        )
+        self.propose(desk, checked, (manifest, key.clone(), node.clone()), order)
     }
 
     /// The question to the holders, signed by the node key.
     fn propose(
         &self,
-        papers: &Papers,
+        desk: &DeskState,
         mut checked: Checked,
         (manifest, hsm, node): (Manifest, HsmKey, NodeKey),
         order: &Order<'_>,
     ) -> Result<Changing, Problem> {
         let purpose = checked.plan.change.purpose();
-        let opening = self.opening(papers, purpose, order.lifetime)?;
+        let opening = self.opening(desk, purpose, order.lifetime)?;
         let token = &self.equipment.token;
         let session =
-            UnlockSession::open(opening, |bytes| token.sign(bytes)).map_err(opening_problem)?;
+            QuorumSession::open(opening, |bytes| token.sign(bytes)).map_err(opening_problem)?;
         checked.note(HsmStep::Manifest {
             hash: &manifest.hash(),
-            predecessor: &papers.state.chain().current().hash(),
+            predecessor: &desk.state.chain().current().hash(),
         })?;
         let signature = self.sign_as_node(&manifest.signed_bytes())?;
         let proposal = Proposal {
@@ -257,10 +251,10 @@ impl Desk {
     }
 }
 
-pub(super) fn nothing_else_is_open(papers: &Papers) -> Result<(), Problem> {
-    let open = if papers.resharing.is_some() {
+pub(super) fn nothing_else_is_open(desk: &DeskState) -> Result<(), Problem> {
+    let open = if desk.resharing.is_some() {
         "a reshare is open; the manifest of one cannot follow the other"
-    } else if papers.changing.is_some() {
+    } else if desk.changing.is_some() {
         "a change of the HSMs is open already"
     } else {
         return Ok(());

@@ -11,9 +11,8 @@ use quorum::HsmKey;
 use state::{SealContext, SealingKey, Wrap, open_k_hsm};
 use wire::{Problem, ProblemType};
 
-use super::words::{refusal, reshared};
-use super::{Resharing, open};
-use crate::authority::desk::{Desk, Papers, RETIRE_PAUSE, now};
+use super::{Resharing, open, refusal, reshared};
+use crate::authority::desk::{Desk, DeskState, RETIRE_PAUSE, now};
 use crate::authority::phase::{Phase, Unlocked};
 use crate::authority::retire::Retired;
 use crate::authority::token::{Token, k_hsm_problem, with_remedy};
@@ -21,11 +20,11 @@ use crate::operator::ReshareDone;
 
 impl Desk {
     /// Goes over to the new set. Up to the transaction a failure leaves everything as it was, the open reshare too.
-    pub(super) fn commit(&self, papers: &mut Papers) -> Result<ReshareDone, Problem> {
-        self.settle(papers)?;
+    pub(super) fn commit(&self, desk: &mut DeskState) -> Result<ReshareDone, Problem> {
+        self.settle(desk)?;
         // One that is away now must not miss the end of its old key.
-        let hsms = self.every_hsm(papers.state.chain())?;
-        let resharing = open(papers)?;
+        let hsms = self.every_hsm(desk.state.chain())?;
+        let resharing = open(desk)?;
         self.log_all(&mut resharing.unlogged)?;
         let session = resharing.id();
         let finished = resharing.reshare.finish(Instant::now());
@@ -35,9 +34,9 @@ impl Desk {
         let transcript = self.close_transcript(resharing, &successor)?;
         let kept = String::from_utf8(transcript.to_bytes()).expect("JSON is UTF-8");
         let signed = successor.chain.manifests().last().cloned();
-        let from = &papers.phase.unlocked()?.key;
+        let from = &desk.phase.unlocked()?.key;
         tracing::info!("reshare: committing");
-        let change = papers
+        let change = desk
             .state
             .reshare(state::Reshare {
                 manifest: signed.expect("a chain has manifests"),
@@ -50,25 +49,25 @@ impl Desk {
                 let told = |detail, remedy| {
                     with_remedy(Problem::new(ProblemType::Conflict, detail), remedy)
                 };
-                match papers.state.settle() {
+                match desk.state.settle() {
                     Ok(()) => told(format!("{error}; the old set is in force"), error.remedy()),
                     Err(doubt) => told(format!("{error}; {doubt}"), doubt.remedy()),
                 }
             })?;
         tracing::info!("reshare: committed");
-        papers.resharing = None;
+        desk.resharing = None;
         // The shares that it waits for open this D-TA no more.
-        self.close_drill(papers, "superseded");
-        papers.phase = Phase::Unlocked(Unlocked { key: to });
+        self.close_drill(desk, "superseded");
+        desk.phase = Phase::Unlocked(Unlocked { key: to });
         self.equipment.status.go_over(successor.chain.clone());
-        self.note(&papers.phase);
-        papers.unlogged = vec![reshared(&session, &successor, &transcript, &change)].into();
-        let logged = self.log_rest(papers);
+        self.note(&desk.phase);
+        desk.unlogged = vec![reshared(&session, &successor, &transcript, &change)].into();
+        let logged = self.log_rest(desk);
         let vault = &self.equipment.vault;
         // If a lock has come in between there is nothing left to change, but an old key to destroy.
         // Under the new key their set hash is another; with the old one every later change of them is refused.
-        let revocations = match papers.phase.unlocked() {
-            Ok(unlocked) => papers.state.revocations(&unlocked.key).ok(),
+        let revocations = match desk.phase.unlocked() {
+            Ok(unlocked) => desk.state.revocations(&unlocked.key).ok(),
             Err(_) => None,
         };
         let replaced = vault.change(|keyring| {
@@ -81,9 +80,9 @@ impl Desk {
             changed.map_err(|error| Problem::new(ProblemType::Internal, error.to_string()))?;
         }
         let retired = match logged {
-            Ok(()) => self.leave_the_old_epoch(papers),
+            Ok(()) => self.leave_the_old_epoch(desk),
             Err(problem) => {
-                papers.retire_again = Some(Instant::now() + RETIRE_PAUSE);
+                desk.retire_again = Some(Instant::now() + RETIRE_PAUSE);
                 Retired {
                     left: vec![problem],
                     ..Retired::default()
@@ -157,15 +156,15 @@ impl Desk {
         })
     }
 
-    fn leave_the_old_epoch(&self, papers: &mut Papers) -> Retired {
-        let (token, chain) = (&self.equipment.token, papers.state.chain());
+    fn leave_the_old_epoch(&self, desk: &mut DeskState) -> Retired {
+        let (token, chain) = (&self.equipment.token, desk.state.chain());
         let anchored = token.compare(chain).map_err(|error| error.problem());
         if anchored.is_ok() {
             tracing::info!("reshare: the token's anchor is at the new epoch");
         }
         // The others are brought up to it as they are compared, each before anything is destroyed on it; that one is away keeps
         // no old key on another.
-        let mut retired = self.retire_keys(papers);
+        let mut retired = self.retire_keys(desk);
         let covered = self.equipment.notary.cover();
         if retired.left.is_empty() {
             retired.left.extend(covered.err());

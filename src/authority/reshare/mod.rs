@@ -17,33 +17,36 @@
 
 mod commit;
 mod open;
-mod words;
 
 use std::time::Instant;
 
-use audit::Event;
+use audit::{Event, Participant, Roots};
+use base::Hex;
 use ceremony::approval::Approved;
 use ceremony::confirmation::SetConfirmation;
-use ceremony::logbook::participant;
+use ceremony::logbook::{audit_set, participant};
 use ceremony::plan::Plan;
-use ceremony::reshare::{Confirmation, Minutes, Missing, Reshare, ReshareStep, Taken, Waiver};
+use ceremony::reshare::{
+    Confirmation, Consenting, Minutes, Missing, Reshare, ReshareError, ReshareStep,
+    SignedReshareTranscript, Successor, Taken, Waiver,
+};
 use ceremony::session::{Envelope, SessionId};
 use ceremony::transcript::{CeremonyKind, TranscriptToken};
-use quorum::{Holder, Manifest, ManifestSignature, SetKind};
+use quorum::{Holder, Manifest, ManifestChain, ManifestSignature, SetKind};
 use serde::de::DeserializeOwned;
-use state::Wrap;
+use state::{Change, Wrap};
 use wire::{Problem, ProblemType};
 
-pub(super) use self::open::describe;
-use self::words::refusal;
-pub(super) use self::words::reshared_before;
 use super::backlog::Backlog;
-use super::desk::{Desk, Papers, now};
+use super::customers::roots;
+use super::desk::{Desk, DeskState, now};
 use super::token::with_remedy;
 use crate::operator::{
-    AcceptedShare, Answer, Op, ResharePapers, ReshareProgress, ReshareReply, SessionReport,
+    AcceptedShare, Answer, Op, ResharePapersReply, ReshareProgress, ReshareReply, SessionReport,
     WaiverReport,
 };
+
+pub(super) use self::open::describe;
 
 /// An open reshare: what its holders have said so far, and the new `k_hsm` under the new seal key.
 pub(super) struct Resharing {
@@ -118,8 +121,13 @@ impl Resharing {
 
 impl Desk {
     /// Performs one of the operations of a reshare for the user `uid`.
-    pub(super) fn reshare(&self, papers: &mut Papers, op: Op, uid: u32) -> Result<Answer, Problem> {
-        papers.phase.unlocked()?;
+    pub(super) fn reshare(
+        &self,
+        desk: &mut DeskState,
+        op: Op,
+        uid: u32,
+    ) -> Result<Answer, Problem> {
+        desk.phase.unlocked()?;
         match op {
             Op::ReshareOpen {
                 plan,
@@ -132,27 +140,25 @@ impl Desk {
                     lifetime: self.lifetime(minutes)?,
                     operator: uid,
                 };
-                self.open_reshare(papers, order).map(Answer::from)
+                self.open_reshare(desk, order).map(Answer::from)
             }
-            Op::ReshareGet {} => open(papers).map(|resharing| resharing.describe().into()),
+            Op::ReshareGet {} => open(desk).map(|resharing| resharing.describe().into()),
             Op::ReshareConsent {
                 envelope,
                 signature,
-            } => self
-                .consent(papers, &envelope, &signature)
-                .map(Answer::from),
+            } => self.consent(desk, &envelope, &signature).map(Answer::from),
             Op::ReshareConfirm { confirmation } => {
-                self.confirm(papers, &confirmation).map(Answer::from)
+                self.confirm(desk, &confirmation).map(Answer::from)
             }
             Op::ReshareConfirmDomain { confirmation } => {
-                self.confirm_domain(papers, &confirmation).map(Answer::from)
+                self.confirm_domain(desk, &confirmation).map(Answer::from)
             }
-            Op::ReshareWaive { waiver } => self.waive(papers, &waiver).map(Answer::from),
-            Op::ReshareCommit {} => self.commit(papers).map(Answer::from),
+            Op::ReshareWaive { waiver } => self.waive(desk, &waiver).map(Answer::from),
+            Op::ReshareCommit {} => self.commit(desk).map(Answer::from),
             _ => {
-                open(papers)?;
-                if let Some(resharing) = papers.resharing.take() {
-                    self.close_reshare(papers, *resharing, "operator");
+                open(desk)?;
+                if let Some(resharing) = desk.resharing.take() {
+                    self.close_reshare(desk, *resharing, "operator");
                 }
                 Ok(self.equipment.status.report().into())
             }
@@ -160,7 +166,7 @@ impl Desk {
     }
 
     /// Ends a reshare without effect; the new seal key goes now, or later.
-    pub(super) fn close_reshare(&self, papers: &mut Papers, resharing: Resharing, reason: &str) {
+    pub(super) fn close_reshare(&self, desk: &mut DeskState, resharing: Resharing, reason: &str) {
         let event = Event::ReshareClosed {
             session: resharing.id(),
             reason: reason.to_owned(),
@@ -170,16 +176,16 @@ impl Desk {
         if let Err(error) = self.equipment.log.append_blocking(event) {
             tracing::error!(%error, "the log did not take the end of the reshare");
         }
-        self.retire_keys(papers);
+        self.retire_keys(desk);
     }
 
     fn consent(
         &self,
-        papers: &mut Papers,
+        desk: &mut DeskState,
         envelope: &Envelope,
         signature: &ManifestSignature,
     ) -> Result<ReshareProgress, Problem> {
-        let resharing = open(papers)?;
+        let resharing = open(desk)?;
         let consented = resharing
             .reshare
             .consent(envelope, signature, Instant::now());
@@ -200,10 +206,10 @@ impl Desk {
 
     fn confirm(
         &self,
-        papers: &mut Papers,
+        desk: &mut DeskState,
         confirmation: &Confirmation,
     ) -> Result<ReshareProgress, Problem> {
-        let resharing = open(papers)?;
+        let resharing = open(desk)?;
         let confirmed = resharing.reshare.confirm(confirmation);
         let taken = confirmed.map_err(|error| refusal(&error))?;
         let event = Event::ReshareConfirmed {
@@ -221,10 +227,10 @@ impl Desk {
 
     fn confirm_domain(
         &self,
-        papers: &mut Papers,
+        desk: &mut DeskState,
         word: &SetConfirmation,
     ) -> Result<ReshareProgress, Problem> {
-        let resharing = open(papers)?;
+        let resharing = open(desk)?;
         let confirmed = resharing.reshare.confirm_domain(word);
         let taken = confirmed.map_err(|error| refusal(&error))?;
         let event = Event::ReshareConfirmed {
@@ -240,8 +246,8 @@ impl Desk {
         self.taken(resharing, &taken, event, &step)
     }
 
-    fn waive(&self, papers: &mut Papers, waiver: &Waiver) -> Result<ReshareProgress, Problem> {
-        let resharing = open(papers)?;
+    fn waive(&self, desk: &mut DeskState, waiver: &Waiver) -> Result<ReshareProgress, Problem> {
+        let resharing = open(desk)?;
         let waived = resharing.reshare.waive(waiver);
         let taken = waived.map_err(|error| refusal(&error))?;
         let event = Event::ReshareWaiver {
@@ -276,23 +282,23 @@ impl Desk {
     }
 
     /// The papers of the last reshare, for whoever did not get them: the process may have ended before it could answer.
-    pub(super) fn reshare_papers(&self, papers: &Papers) -> Result<ResharePapers, Problem> {
-        let kept = papers.last_transcript(&[CeremonyKind::Reshare])?;
+    pub(super) fn reshare_papers(&self, desk: &DeskState) -> Result<ResharePapersReply, Problem> {
+        let kept = desk.last_transcript(&[CeremonyKind::Reshare])?;
         let transcript = kept.ok_or_else(|| {
             // A recovery is an epoch of its own too.
             let reshared = |before: &Manifest, after: &Manifest| {
                 before.unlock != after.unlock && after.authorised_by.is_none()
             };
-            papers.no_transcript(reshared, "this D-TA was never reshared")
+            desk.no_transcript(reshared, "this D-TA was never reshared")
         })?;
-        Ok(ResharePapers {
-            chain: papers.state.chain().manifests().to_vec(),
+        Ok(ResharePapersReply {
+            chain: desk.state.chain().manifests().to_vec(),
             transcript,
         })
     }
 }
 
-impl Papers {
+impl DeskState {
     /// There is no transcript: there never was such a ceremony, or the manifests say that there was.
     pub(super) fn no_transcript(
         &self,
@@ -330,10 +336,98 @@ impl Papers {
     }
 }
 
-fn open(papers: &mut Papers) -> Result<&mut Resharing, Problem> {
-    papers.resharing.as_deref_mut().ok_or_else(|| {
+fn open(desk: &mut DeskState) -> Result<&mut Resharing, Problem> {
+    desk.resharing.as_deref_mut().ok_or_else(|| {
         let problem = Problem::new(ProblemType::NotFound, "no reshare is open");
         let remedy = "open one with `dta ceremony reshare plan.toml --open`";
         with_remedy(problem, Some(remedy))
+    })
+}
+
+fn refusal(error: &ReshareError) -> Problem {
+    let kind = match error {
+        ReshareError::Incomplete(_) | ReshareError::OtherProposal => ProblemType::Conflict,
+        ReshareError::NotApproved(_) => ProblemType::NotPermitted,
+        ReshareError::Chain(_) | ReshareError::NewShare(_) | ReshareError::Combine(_) => {
+            ProblemType::Internal
+        }
+        _ => ProblemType::ShareRefused,
+    };
+    let problem = with_remedy(Problem::new(kind, error.to_string()), error.remedy());
+    match error.verdict() {
+        Some(verdict) => problem.with_verdict(verdict),
+        None => problem,
+    }
+}
+
+fn opened_event(resharing: &Resharing, operator: u32) -> Event {
+    let proposal = &resharing.reshare.proposal().proposal;
+    Event::ReshareOpened {
+        session: resharing.id(),
+        plan: Hex(proposal.plan.0),
+        manifest: Hex(*proposal.manifest.hash().as_bytes()),
+        set: audit_set(&proposal.manifest.unlock),
+        operator,
+    }
+}
+
+/// What the log says once it is done.
+fn reshared(
+    session: &str,
+    successor: &Successor,
+    transcript: &SignedReshareTranscript,
+    change: &Change<()>,
+) -> Event {
+    let participants =
+        |holders: &[Holder]| -> Vec<Participant> { holders.iter().map(participant).collect() };
+    let manifest = successor.chain.current();
+    Event::Reshared {
+        session: session.to_owned(),
+        manifest: Hex(*manifest.hash().as_bytes()),
+        set: audit_set(&manifest.unlock),
+        consented: participants(&successor.consented),
+        waived: participants(&successor.waived),
+        transcript: Some(transcript.hash()),
+        generation: change.generation,
+        roots: roots(change.roots),
+    }
+}
+
+/// The same from what a process that died left behind: `kept` is the transcript of the change that made this generation.
+/// `None` unless it is one of this very manifest, signed by a node that the manifest names.
+pub(super) fn reshared_before(
+    kept: &str,
+    chain: &ManifestChain,
+    generation: u64,
+    roots: Roots,
+) -> Option<Event> {
+    let signed = SignedReshareTranscript::parse(kept.as_bytes()).ok()?;
+    let (told, manifest) = (&signed.transcript, chain.current());
+    let nodes = &manifest.node_keys;
+    if told.manifest_hash != manifest.hash() || !nodes.iter().any(|node| signed.is_signed_by(node))
+    {
+        return None;
+    }
+    let confirmed = |holder: &&Holder| {
+        let mut words = told.confirmations.iter();
+        words.any(|word| word.index == holder.index)
+    };
+    let absent = manifest.unlock.roster().iter();
+    let consented = |old: &Consenting| Participant {
+        index: old.index.get(),
+        holder: old.name.to_string(),
+    };
+    Some(Event::Reshared {
+        session: told.session.to_string(),
+        manifest: Hex(*manifest.hash().as_bytes()),
+        set: audit_set(&manifest.unlock),
+        consented: told.consented.iter().map(consented).collect(),
+        waived: absent
+            .filter(|holder| !confirmed(holder))
+            .map(participant)
+            .collect(),
+        transcript: Some(signed.hash()),
+        generation,
+        roots,
     })
 }

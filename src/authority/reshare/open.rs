@@ -7,7 +7,7 @@ use ceremony::approval::{Approved, SignedApproval};
 use ceremony::init::seal_key_label;
 use ceremony::plan::{self, Plan};
 use ceremony::reshare::{Dealing, Facts, Minutes, ReshareStep, check_plan};
-use ceremony::session::{SessionPurpose, UnlockSession};
+use ceremony::session::{QuorumSession, SessionPurpose};
 use ceremony::transcript::TranscriptToken;
 use getrandom::SysRng;
 use getrandom::rand_core::UnwrapErr;
@@ -16,9 +16,8 @@ use quorum::{AuthorityId, HsmKey, ManifestChain};
 use state::{KHsm, SealContext, wrap_k_hsm};
 use wire::{Problem, ProblemType};
 
-use super::words::{opened_event, refusal};
-use super::{Backlog, Resharing};
-use crate::authority::desk::{Desk, Papers, now, numbered};
+use super::{Backlog, Resharing, opened_event, refusal};
+use crate::authority::desk::{Desk, DeskState, now, numbered};
 use crate::authority::other_hsms::Member;
 use crate::authority::shares::opening_problem;
 use crate::authority::token::{Token, TokenError, with_remedy};
@@ -37,27 +36,27 @@ pub(super) struct Order<'a> {
 impl Desk {
     pub(super) fn open_reshare(
         &self,
-        papers: &mut Papers,
+        desk: &mut DeskState,
         order: Order<'_>,
     ) -> Result<ReshareReply, Problem> {
-        if papers.resharing.is_some() {
+        if desk.resharing.is_some() {
             let problem = Problem::new(ProblemType::Conflict, "a reshare is open already");
             let remedy = "see `dta ceremony reshare --show`, or end it with `--abort`";
             return Err(with_remedy(problem, Some(remedy)));
         }
-        if papers.changing.is_some() {
+        if desk.changing.is_some() {
             let problem = Problem::new(ProblemType::Conflict, "a change of the HSMs is open");
             return Err(with_remedy(
                 problem,
                 Some("finish it, or end it with `dta hsm abort`"),
             ));
         }
-        let (plan, approved) = self.check_order(papers, &order)?;
+        let (plan, approved) = self.check_order(desk, &order)?;
         // Nothing may be left of an earlier one, or there would be two keys and one note.
-        if let Some(problem) = self.retire_keys(papers).left.pop() {
+        if let Some(problem) = self.retire_keys(desk).left.pop() {
             return Err(problem);
         }
-        let opened = self.prepare(papers, plan, approved, &order);
+        let opened = self.prepare(desk, plan, approved, &order);
         let opened = opened.and_then(|resharing| {
             self.log(opened_event(&resharing, order.operator))?;
             Ok(resharing)
@@ -65,12 +64,12 @@ impl Desk {
         match opened {
             Ok(resharing) => {
                 let reply = resharing.describe();
-                papers.resharing = Some(Box::new(resharing));
+                desk.resharing = Some(Box::new(resharing));
                 tracing::info!("reshare: opened");
                 Ok(reply)
             }
             Err(problem) => {
-                self.retire_keys(papers);
+                self.retire_keys(desk);
                 Err(problem)
             }
         }
@@ -80,16 +79,16 @@ impl Desk {
     /// and the admin set.
     pub(in crate::authority) fn check_reshare_plan(
         &self,
-        papers: &Papers,
+        desk: &DeskState,
         text: &str,
     ) -> Result<Plan, Problem> {
         let plan = plan::check(text)
             .map_err(|mistakes| Problem::new(ProblemType::Malformed, mistakes.to_string()))?;
-        check_plan(&plan, papers.state.chain().current()).map_err(|error| {
+        check_plan(&plan, desk.state.chain().current()).map_err(|error| {
             let problem = Problem::new(ProblemType::Conflict, error.to_string());
             with_remedy(problem, error.remedy())
         })?;
-        keep_people_apart(&plan, &papers.state).map_err(|error| {
+        keep_people_apart(&plan, &desk.state).map_err(|error| {
             let problem = Problem::new(ProblemType::Conflict, error.to_string());
             with_remedy(problem, error.remedy())
         })?;
@@ -97,8 +96,12 @@ impl Desk {
     }
 
     /// As [`Desk::check_reshare_plan`], and approved by as many as the plan asks for.
-    fn check_order(&self, papers: &Papers, order: &Order<'_>) -> Result<(Plan, Approved), Problem> {
-        let plan = self.check_reshare_plan(papers, order.text)?;
+    fn check_order(
+        &self,
+        desk: &DeskState,
+        order: &Order<'_>,
+    ) -> Result<(Plan, Approved), Problem> {
+        let plan = self.check_reshare_plan(desk, order.text)?;
         let approvals = numbered(order.approvals);
         let approved = Approved::check(&plan, approvals).map_err(|error| refusal(&error.into()))?;
         Ok((plan, approved))
@@ -107,12 +110,12 @@ impl Desk {
     /// Deals the set, makes the key, writes the manifest.
     fn prepare(
         &self,
-        papers: &Papers,
+        desk: &DeskState,
         plan: Plan,
         approved: Approved,
         order: &Order<'_>,
     ) -> Result<Resharing, Problem> {
-        let (chain, own) = (papers.state.chain(), &self.equipment.token);
+        let (chain, own) = (desk.state.chain(), &self.equipment.token);
         let hsm = |error| TokenError::Hsm(error).problem();
         let hsms = self.every_hsm(chain)?;
         if hsms
@@ -152,9 +155,9 @@ impl Desk {
             set_id,
             epoch,
         };
-        let opening = self.opening(papers, SessionPurpose::Reshare, order.lifetime)?;
+        let opening = self.opening(desk, SessionPurpose::Reshare, order.lifetime)?;
         let session =
-            UnlockSession::open(opening, |bytes| own.sign(bytes)).map_err(opening_problem)?;
+            QuorumSession::open(opening, |bytes| own.sign(bytes)).map_err(opening_problem)?;
         let mut keys = Vec::new();
         for (old, token) in &hsms {
             let key = HsmKey {

@@ -11,7 +11,7 @@ use quorum::{ManifestChain, NodeKey};
 use state::StateDir;
 
 use crate::ceremony_cli::failure::hsm_error;
-use crate::ceremony_cli::run::{spawn_hsm, spawn_officer};
+use crate::ceremony_cli::spawn::{spawn_hsm, spawn_officer};
 use crate::term::{CliError, CliResult, Exit};
 
 /// What the log calls a use of the SO PIN by which the user PIN changes.

@@ -22,8 +22,7 @@ use self::machine::{Machine, open_hsms, open_log, open_state, sign_log};
 use self::people::{People, desk};
 use super::copy_args::{ForCopies, ForCopy, Medium};
 use super::failure::hsm_error;
-use super::plan::read_plan;
-use super::run::read_approvals;
+use super::plan::{read_approvals, read_plan};
 use crate::term::{CliError, CliResult, Exit, print_json};
 
 /// `dta ceremony admin ...`

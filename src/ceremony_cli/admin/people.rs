@@ -5,8 +5,7 @@ use std::path::PathBuf;
 use ceremony::room::{AdminTerminal, Desk, KeysAtHand, screens};
 
 use crate::ceremony_cli::copy_args::{self, Dealt, ForCopies};
-use crate::ceremony_cli::run::open_keys;
-use crate::ceremony_cli::share_args::share_pins;
+use crate::ceremony_cli::share_args::{open_keys, share_pins};
 use crate::term::CliResult;
 
 /// Who is here.

@@ -10,9 +10,9 @@ use ceremony::room::{Judgement, Needed, console, screens};
 use state::backup::Backup;
 
 use super::{DrillArgs, counted, give_text, say};
+use crate::cli::backup::read_backup;
+use crate::cli::new_file::refuse_existing;
 use crate::operator::{Op, StatusReport};
-use crate::operator_cli::read_backup;
-use crate::request::output::refuse_existing;
 use crate::term::{CliError, CliResult, Exit, print_json};
 
 /// The drill of the domain set, offline.

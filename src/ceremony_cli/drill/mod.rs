@@ -10,11 +10,10 @@ use std::path::{Path, PathBuf};
 
 use ceremony::drill;
 use ceremony::files::{self, Privacy};
-use ceremony::holder::{HolderSecrets, seen_path};
+use ceremony::holder::HolderSecrets;
 use ceremony::room::{Needed, console, screens};
 use ceremony::session::{
-    Answerable, Envelope, LONGEST_ARMOUR, Question, Seen, SessionPurpose, SessionRequest,
-    SignedSession, examine,
+    Answerable, Envelope, LONGEST_ARMOUR, SessionPurpose, SessionRequest, SignedSession,
 };
 use ceremony::sharefile::OpenedShare;
 use serde_json::json;
@@ -22,14 +21,14 @@ use serde_json::json;
 use super::answering::ShareHolder;
 use super::asking;
 use super::share_args::{Given, Table};
-use super::unlock::{self, refusal};
+use super::unlock::refusal;
 use crate::ceremony_cli::answering;
+use crate::cli::backup::read_backup;
+use crate::cli::new_file::refuse_existing;
+use crate::cli::socket::{SocketArgs, share_refused};
 use crate::operator::{
     DrillLoaded, DrillOutcome, DrillProgress, DrillReply, Op, PIECE, SessionReply, StatusReport,
 };
-use crate::operator_cli::read_backup;
-use crate::operator_cli::socket::{SocketArgs, share_refused};
-use crate::request::output::refuse_existing;
 use crate::term::{CliError, CliResult, Exit, print_json};
 
 /// Prove that a set still opens a backup, without going live.

@@ -3,29 +3,27 @@
 
 use std::path::Path;
 
-use ceremony::files::{self, Privacy};
 use ceremony::holder::{HolderSecrets, seen_path};
 use ceremony::hsms::{Candidate, HsmAnswer, ReviewedChange, examine};
 use ceremony::plan::{HsmPlan, PlannedChange};
-use ceremony::reshare::ReshareRequest;
+use ceremony::reshare::ChangeRequest;
 use ceremony::room::{console, screens};
 use ceremony::session::{Asked, Recognised, Seen, recognise};
 use ceremony::words;
 use quorum::Version1;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::{ChangeArgs, described, read_plan_of};
-use crate::ceremony_cli::answering::Answering;
-use crate::ceremony_cli::asking::{agree, read_text, tell, tell_lines};
+use super::{described, read_plan_of};
+use crate::ceremony_cli::answering::{self, Answering};
+use crate::ceremony_cli::asking::{agree, tell_lines};
 use crate::ceremony_cli::papers::refuse_existing;
-use crate::ceremony_cli::run::open_keys;
-use crate::ceremony_cli::{answering, unlock};
-use crate::term::{CliError, CliResult, Exit, print_json};
+use crate::ceremony_cli::share_args::open_keys;
+use crate::term::CliResult;
 
 pub(in crate::ceremony_cli) fn run(
     args: &Answering<'_>,
     change: PlannedChange,
-    request: ReshareRequest,
+    request: ChangeRequest,
 ) -> CliResult {
     // The plans are compared first: another one costs nobody a passphrase.
     let (plan, text) = read_plan_of(change, args.plan, args.outbox.json)?;
@@ -61,7 +59,7 @@ pub(in crate::ceremony_cli) fn run(
 /// Everything that a holder's tool checks of what is asked: the chain, what this holder has seen of it, session and purpose,
 /// approvals, and that the proposal is the plan.
 pub(super) fn review<'a>(
-    request: &'a ReshareRequest,
+    request: &'a ChangeRequest,
     plan: &'a HsmPlan,
     seen: &'a Seen,
 ) -> CliResult<(Recognised<'a>, ReviewedChange<'a>)> {

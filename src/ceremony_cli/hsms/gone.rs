@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use ceremony::room::{Needed, console, screens};
 
 use super::papers::say_destroyed;
+use crate::cli::socket::SocketArgs;
 use crate::operator::{HsmGoneReply, Op};
-use crate::operator_cli::socket::SocketArgs;
 use crate::term::{CliError, CliResult, Exit, print_json};
 
 /// Say that an HSM that was removed is there no more.

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use ceremony::hsms::{HsmAnswer, ReviewedChange};
 use ceremony::plan::{HsmPlan, PlannedChange};
-use ceremony::reshare::ReshareRequest;
+use ceremony::reshare::ChangeRequest;
 use ceremony::room::{console, screens};
 use quorum::Holder;
 use serde_json::json;
@@ -21,13 +21,12 @@ use super::answering::{Answering, Outbox};
 use super::asking::{Asking, request_from, write_request_file};
 use super::copy_args::ForCopies;
 use super::modes::ModeArgs;
-use super::plan::{print_notices, read_hsm_plan};
-use super::reshare::{header, read_plan_text, roster};
-use super::run::read_approvals;
+use super::plan::{print_notices, read_approvals, read_hsm_plan, read_plan_text};
+use super::reshare::{header, roster};
 use super::share_args::Given;
 use crate::ceremony_cli::asking::read_text;
+use crate::cli::socket::{SocketArgs, problem_error};
 use crate::operator::{HsmChangeReply, HsmListReply, HsmProgress, Op, StatusReport};
-use crate::operator_cli::socket::{SocketArgs, problem_error};
 use crate::term::{CliError, CliResult, Exit, print_json};
 
 /// `dta hsm ...`
@@ -158,7 +157,7 @@ pub(crate) fn run_hsm(command: HsmCommand) -> CliResult {
 fn change(args: &ChangeArgs, change: PlannedChange) -> CliResult {
     let mode = &args.mode;
     if let Some(request) = &mode.remote {
-        let request = ReshareRequest::from_hsm_armour(&read_text(request)?)?;
+        let request = ChangeRequest::from_hsm_armour(&read_text(request)?)?;
         let holder = Answering {
             plan: args.plan_file()?,
             given: Given {
@@ -281,7 +280,7 @@ fn join(socket: &SocketArgs) -> CliResult<HsmChangeReply> {
 }
 
 /// What is open as it travels, its manifests verified.
-fn request_of(socket: &SocketArgs, reply: &HsmChangeReply) -> CliResult<ReshareRequest> {
+fn request_of(socket: &SocketArgs, reply: &HsmChangeReply) -> CliResult<ChangeRequest> {
     let asking = Asking {
         session: &reply.session,
         proposal: &reply.proposal,
@@ -355,7 +354,7 @@ fn abort(socket: &SocketArgs, json: bool) -> CliResult {
 }
 
 /// The whole board: what is open, who has signed, and how many are missing.
-fn say_progress(request: &ReshareRequest, progress: &HsmProgress) {
+fn say_progress(request: &ChangeRequest, progress: &HsmProgress) {
     for line in header(request, progress.session.left) {
         println!("{line}");
     }

@@ -4,21 +4,21 @@ use std::path::{Path, PathBuf};
 
 use ceremony::hsms::SignedHsmTranscript;
 use ceremony::plan;
-use ceremony::reshare::ReshareRequest;
+use ceremony::reshare::ChangeRequest;
 use ceremony::room::screens;
 use ceremony::verify::{self, HsmPapers};
 use quorum::ManifestChain;
 use serde_json::json;
 
 use super::ChangeArgs;
-use crate::ceremony_cli::asking::verify_chain;
 use crate::ceremony_cli::papers::{self, BACKUP_NEXT, PaperKind, make_directory, remember};
+use crate::cli::socket::verify_chain;
 use crate::operator::{DestroyedKey, HsmDone, HsmFinished, Op};
 use crate::term::{CliError, CliResult, Exit, print_json};
 
 /// Has the authority go over, once it is known that the papers can be written, checks what it says of it and writes them.
 /// Every key that was here remembers the new manifest, so that nobody can show the one before again.
-pub(super) fn commit(args: &ChangeArgs, request: &ReshareRequest, keys: &[&Path]) -> CliResult {
+pub(super) fn commit(args: &ChangeArgs, request: &ChangeRequest, keys: &[&Path]) -> CliResult {
     let out = args.out()?;
     let plan = plan::check_hsm(&request.plan).map_err(|mistakes| {
         let message = format!("the authority has a plan that is none: {mistakes}");
@@ -114,7 +114,7 @@ pub(super) fn finish(args: &ChangeArgs) -> CliResult {
 /// `--papers`: those that the authority kept.
 pub(super) fn write_papers(args: &ChangeArgs) -> CliResult {
     let out = args.out()?;
-    let kept: crate::operator::HsmPapers = args.socket.call(Op::HsmPapers {})?;
+    let kept: crate::operator::HsmPapersReply = args.socket.call(Op::HsmPapers {})?;
     let chain = verify_chain(kept.chain)?;
     let transcript: SignedHsmTranscript = kept.transcript;
     make_directory(out)?;
@@ -134,7 +134,7 @@ fn write(
     transcript: &SignedHsmTranscript,
     verifier_key: &str,
 ) -> CliResult<Vec<PathBuf>> {
-    let papers = papers::Papers {
+    let papers = papers::PublicFiles {
         manifest: transcript.transcript.manifest_hash,
         transcript: transcript.to_bytes(),
         verifier_key: Some(verifier_key),

@@ -6,10 +6,9 @@ use ceremony::plan::{HsmTemplate, PlannedChange, TokenChoice, hsm_template};
 use hsm::{HsmClient, Timeouts};
 use serde_json::json;
 
-use crate::ceremony_cli::asking::manifest_chain;
 use crate::ceremony_cli::failure::hsm_error;
 use crate::ceremony_cli::plan::read_people;
-use crate::operator_cli::socket::SocketArgs;
+use crate::cli::socket::{SocketArgs, manifest_chain};
 use crate::term::{CliError, CliResult, Exit, print_json};
 
 /// Write the plan of a change of HSMs to standard output.

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use ceremony::holder::{HolderSecrets, seen_path};
 use ceremony::hsms::{HsmAnswer, HsmTableStep, check_plan};
 use ceremony::plan::{HsmPlan, PlannedChange};
-use ceremony::reshare::ReshareRequest;
+use ceremony::reshare::ChangeRequest;
 use ceremony::room::screens;
 use ceremony::session::Seen;
 use ceremony::transcript::StepRecord;
@@ -18,13 +18,12 @@ use serde_json::json;
 use super::answer::review;
 use super::papers::commit;
 use super::{ChangeArgs, described, find_open, give, request_of, say_progress};
-use crate::ceremony_cli::asking::manifest_chain;
 use crate::ceremony_cli::papers::{PaperKind, make_directory};
 use crate::ceremony_cli::plan::print_notices;
 use crate::ceremony_cli::reshare::call_signers;
-use crate::ceremony_cli::run::open_keys;
+use crate::ceremony_cli::share_args::open_keys;
+use crate::cli::socket::{SocketArgs, manifest_chain};
 use crate::operator::{HsmChangeReply, HsmProgress, Op, StatusReport};
-use crate::operator_cli::socket::SocketArgs;
 use crate::term::{CliError, CliResult, Exit, print_json};
 
 pub(super) fn run(args: &ChangeArgs, change: PlannedChange) -> CliResult {
@@ -97,7 +96,7 @@ fn abandon(socket: &SocketArgs) {
 struct Ceremony<'a> {
     args: &'a ChangeArgs,
     plan: &'a HsmPlan,
-    request: &'a ReshareRequest,
+    request: &'a ChangeRequest,
     keys: &'a [(PathBuf, HolderSecrets)],
     steps: u32,
 }

@@ -17,8 +17,8 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use super::token::Token;
 use crate::ceremony_cli::again;
-use crate::ceremony_cli::run::this_program;
-use crate::operator_cli::socket::SocketArgs;
+use crate::ceremony_cli::spawn::this_program;
+use crate::cli::socket::SocketArgs;
 use crate::service::process::LIFETIME_VARIABLE;
 use crate::term::{CliError, CliResult, Exit};
 

@@ -17,9 +17,9 @@ use quorum::{Holder, HolderKey, Manifest, SetDescription, SetKind};
 
 use super::room::{Room, failed, within};
 use super::token::Token;
-use crate::ceremony_cli::asking::manifest_chain;
 use crate::ceremony_cli::failure::hsm_error;
 use crate::ceremony_cli::verify::read_manifest_in_force;
+use crate::cli::socket::manifest_chain;
 use crate::operator::{AuthorityState, Op, StatusReport};
 use crate::term::{CliError, CliResult, Exit};
 

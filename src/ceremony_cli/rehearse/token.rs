@@ -9,7 +9,7 @@ use hsm::harness::SoftHsm;
 use hsm::{HsmChild, HsmClient, Pin, PinSource};
 
 use crate::ceremony_cli::failure::hsm_error;
-use crate::ceremony_cli::run::{spawn_hsm_in, spawn_officer};
+use crate::ceremony_cli::spawn::{spawn_hsm_in, spawn_officer};
 use crate::term::{CliError, CliResult, Exit};
 
 /// The token, for as long as the rehearsal's directory is there.

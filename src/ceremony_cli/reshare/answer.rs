@@ -1,14 +1,13 @@
 //! A holder answers a reshare from elsewhere: an old one consents, a new one takes and confirms the own share, whoever is both
 //! does both. Nothing but the request, the reviewed plan and the holder's own files is needed: no socket, no network.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use ceremony::files::{self, Privacy};
 use ceremony::holder::{HolderSecrets, seen_path};
 use ceremony::plan::Plan;
-use ceremony::reshare::{Candidate, Consent, ReshareAnswer, ReshareRequest, Reviewed, examine};
-use ceremony::room::console::Quiet;
-use ceremony::room::{console, screens};
+use ceremony::reshare::{Candidate, ChangeRequest, Consent, ReshareAnswer, Reviewed, examine};
+use ceremony::room::console::{self, Quiet};
+use ceremony::room::screens;
 use ceremony::session::{
     self, Answerable, Asked, Question, Recognised, Seen, SessionPurpose, recognise,
 };
@@ -17,17 +16,15 @@ use quorum::{Holder, SetDescription, SetKind};
 use serde_json::{Value, json};
 
 use super::new_share::{NewHolder, take_share};
-use super::{ReshareArgs, read_plan_text};
-use crate::ceremony_cli::answering::Answering;
-use crate::ceremony_cli::asking::{agree, read_text, tell, tell_lines};
+use crate::ceremony_cli::answering::{self, Answering};
+use crate::ceremony_cli::asking::{agree, tell_lines};
 use crate::ceremony_cli::copy_args::{NewCopies, NewSlot};
 use crate::ceremony_cli::papers::{make_directory, refuse_existing};
-use crate::ceremony_cli::plan::read_plan;
+use crate::ceremony_cli::plan::{read_plan, read_plan_text};
 use crate::ceremony_cli::share_args::Table;
-use crate::ceremony_cli::{answering, unlock};
-use crate::term::{CliError, CliResult, Exit, print_json};
+use crate::term::{CliError, CliResult, Exit};
 
-pub(in crate::ceremony_cli) fn run(args: &Answering<'_>, request: ReshareRequest) -> CliResult {
+pub(in crate::ceremony_cli) fn run(args: &Answering<'_>, request: ChangeRequest) -> CliResult {
     // The plans are compared first: another one costs nobody a passphrase.
     let _quiet = args.asks().then(Quiet::begin);
     let path = args.plan;
@@ -76,7 +73,7 @@ pub(in crate::ceremony_cli) fn run(args: &Answering<'_>, request: ReshareRequest
 
 struct Reply<'a> {
     args: &'a Answering<'a>,
-    request: &'a ReshareRequest,
+    request: &'a ChangeRequest,
     plan: &'a Plan,
     holder: &'a HolderSecrets,
 }

@@ -4,16 +4,15 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use ceremony::reshare::ReshareRequest;
+use ceremony::reshare::ChangeRequest;
 use ceremony::room::console::print_complaint;
 use ceremony::room::screens;
 use ceremony::session::AnswerError;
 use wire::{Problem, ProblemType};
 
 use super::find_open;
-use crate::ceremony_cli::asking::manifest_chain;
+use crate::cli::socket::{SocketArgs, manifest_chain};
 use crate::operator::{Op, StatusReport};
-use crate::operator_cli::socket::SocketArgs;
 use crate::term::{CliError, Exit};
 
 /// Who opened the reshare that is carried out.
@@ -28,7 +27,7 @@ pub(super) enum Opened {
 /// How far it came before it failed.
 pub(super) struct Failed<'a> {
     pub(super) socket: &'a SocketArgs,
-    pub(super) request: &'a ReshareRequest,
+    pub(super) request: &'a ChangeRequest,
     pub(super) opened: Opened,
     /// The authority was asked to go over to the new set.
     pub(super) commit_was_asked: bool,

@@ -6,17 +6,16 @@ use std::path::{Path, PathBuf};
 use ceremony::files::{self, FileError, Privacy};
 use ceremony::paper;
 use ceremony::plan::{self, Plan};
-use ceremony::reshare::{ReshareAnswer, ReshareRequest, SignedReshareTranscript};
+use ceremony::reshare::{ChangeRequest, ReshareAnswer, SignedReshareTranscript};
 use ceremony::room::screens;
 use ceremony::sharefile::ShareFileName;
 use ceremony::verify::{self, ResharePapers};
 use quorum::{Holder, Manifest, ManifestChain, SetDescription, SetKind};
 use serde_json::json;
 
-use crate::ceremony_cli::asking::verify_chain;
 use crate::ceremony_cli::papers::{self, BACKUP_NEXT, DRILL_NEXT, PaperKind};
+use crate::cli::socket::{SocketArgs, verify_chain};
 use crate::operator::{DestroyedKey, Op, ReshareDone, ReshareProgress};
-use crate::operator_cli::socket::SocketArgs;
 use crate::term::{CliError, CliResult, Exit, print_json};
 
 /// Writes the new share of a holder who does not confirm it, as the authority sealed it. One that is there already is as good.
@@ -47,7 +46,7 @@ pub(super) fn keep_share(
 /// Writes the new share of everybody who was waived: once it is done the authority has it no more.
 pub(super) fn keep_waived(
     out: &Path,
-    request: &ReshareRequest,
+    request: &ChangeRequest,
     progress: &ReshareProgress,
 ) -> CliResult<Vec<PathBuf>> {
     let set = &request.proposal.proposal.manifest.unlock;
@@ -93,8 +92,8 @@ pub(super) fn submit(
 }
 
 /// What is written once it is done.
-pub(super) struct Papers<'a> {
-    request: &'a ReshareRequest,
+pub(super) struct Completion<'a> {
+    request: &'a ChangeRequest,
     out: &'a Path,
     plan: Plan,
     done: Option<Done>,
@@ -109,9 +108,9 @@ pub(super) struct Done {
     unfinished: Option<String>,
 }
 
-impl<'a> Papers<'a> {
+impl<'a> Completion<'a> {
     /// Once it is known that they can be written into `out`.
-    pub(super) fn new(request: &'a ReshareRequest, out: &'a Path) -> CliResult<Self> {
+    pub(super) fn new(request: &'a ChangeRequest, out: &'a Path) -> CliResult<Self> {
         PaperKind::Reshare.refuse_existing(out, &request.chain)?;
         let plan = plan::check(&request.plan).map_err(|mistakes| {
             CliError::new(
@@ -236,7 +235,7 @@ fn whose(manifest: &Manifest, file: &Path) -> Option<String> {
 /// Writes the papers that the authority kept.
 pub(super) fn write_kept(
     out: &Path,
-    kept: crate::operator::ResharePapers,
+    kept: crate::operator::ResharePapersReply,
 ) -> CliResult<Vec<PathBuf>> {
     let chain = verify_chain(kept.chain)?;
     write(out, &chain, &kept.transcript)
@@ -247,7 +246,7 @@ fn write(
     chain: &ManifestChain,
     transcript: &SignedReshareTranscript,
 ) -> CliResult<Vec<PathBuf>> {
-    let papers = papers::Papers {
+    let papers = papers::PublicFiles {
         manifest: transcript.transcript.manifest_hash,
         transcript: transcript.to_bytes(),
         verifier_key: None,

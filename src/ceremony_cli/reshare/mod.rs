@@ -11,28 +11,26 @@ mod table;
 
 use std::path::{Path, PathBuf};
 
-use ceremony::files;
-use ceremony::plan::LONGEST_PLAN;
-use ceremony::reshare::{ReshareAnswer, ReshareRequest};
+use ceremony::reshare::{ChangeRequest, ReshareAnswer};
 use ceremony::room::screens;
 use serde_json::json;
 use wire::ProblemType;
 
-pub(super) use self::calling::call_signers;
-use self::hand::Papers;
-pub(super) use self::progress::{header, roster};
+use self::hand::Completion;
 use self::progress::{say_progress, show};
 use super::answering::{Answering, Outbox};
-use super::asking::{Asking, manifest_chain, request_from, write_request_file};
+use super::asking::{Asking, request_from, write_request_file};
 use super::copy_args::{ForCopy, Medium};
 use super::modes::ModeArgs;
 use super::papers::make_directory;
-use super::plan::{print_notices, read_plan};
-use super::run::read_approvals;
+use super::plan::{print_notices, read_approvals, read_plan, read_plan_text};
 use crate::ceremony_cli::asking::read_text;
+use crate::cli::socket::{SocketArgs, manifest_chain, problem_error};
 use crate::operator::{Op, ReshareReply, StatusReport};
-use crate::operator_cli::socket::{SocketArgs, problem_error};
 use crate::term::{CliError, CliResult, Exit, print_json};
+
+pub(super) use self::calling::call_signers;
+pub(super) use self::progress::{header, roster};
 
 /// Give a running, unlocked authority new holders, another M or another N.
 ///
@@ -128,7 +126,7 @@ struct PeopleArgs {
 pub(super) fn run(args: ReshareArgs) -> CliResult {
     let mode = &args.mode;
     if let Some(request) = &mode.remote {
-        let request = ReshareRequest::from_armour(&read_text(request)?)?;
+        let request = ChangeRequest::from_armour(&read_text(request)?)?;
         let holder = Answering {
             plan: args.plan()?,
             given: args.people.given(),
@@ -190,11 +188,6 @@ fn opening(args: &ReshareArgs, path: &Path, minutes: Option<u16>) -> CliResult<O
     })
 }
 
-pub(super) fn read_plan_text(path: &Path) -> CliResult<String> {
-    let text = files::read(path, LONGEST_PLAN)?;
-    Ok(String::from_utf8_lossy(&text).into_owned())
-}
-
 /// What is open, if anything is.
 fn find_open(socket: &SocketArgs) -> CliResult<Option<ReshareReply>> {
     match socket.ask(Op::ReshareGet {})? {
@@ -214,7 +207,7 @@ fn join(socket: &SocketArgs) -> CliResult<ReshareReply> {
 }
 
 /// What is open as it travels, its manifests verified.
-fn request_of(socket: &SocketArgs, reply: &ReshareReply) -> CliResult<ReshareRequest> {
+fn request_of(socket: &SocketArgs, reply: &ReshareReply) -> CliResult<ChangeRequest> {
     let asking = Asking {
         session: &reply.session,
         proposal: &reply.proposal,
@@ -274,7 +267,7 @@ fn commit(args: &ReshareArgs) -> CliResult {
     let out = args.out()?;
     let reply = join(&args.socket)?;
     let request = request_of(&args.socket, &reply)?;
-    let mut papers = Papers::new(&request, out)?;
+    let mut papers = Completion::new(&request, out)?;
     make_directory(out)?;
     // An incomplete one is refused by the authority, which says who is missing.
     let shares = match &reply.progress.missing {

@@ -10,8 +10,8 @@ use quorum::{Collector, HolderKey, ManifestChain, SetKind};
 use super::PeopleArgs;
 use crate::ceremony_cli::copy_args::ForCopies;
 use crate::ceremony_cli::share_args::{Given, Table};
+use crate::cli::socket::share_refused;
 use crate::operator::ReshareProgress;
-use crate::operator_cli::socket::share_refused;
 use crate::term::{CliError, CliResult, Exit};
 
 impl PeopleArgs {

@@ -1,6 +1,6 @@
 //! Who has spoken in an open reshare, and who is missing.
 
-use ceremony::reshare::{ReshareRequest, SetChange, dealt};
+use ceremony::reshare::{ChangeRequest, SetChange, dealt};
 use ceremony::room::{console, screens};
 use quorum::{Holder, SetDescription, SetKind};
 
@@ -19,7 +19,7 @@ pub(super) fn show(args: &ReshareArgs) -> CliResult {
 }
 
 /// The whole board: what is open, each holder's word, and what is missing.
-pub(super) fn say_progress(request: &ReshareRequest, progress: &ReshareProgress) {
+pub(super) fn say_progress(request: &ChangeRequest, progress: &ReshareProgress) {
     for line in board(request, progress) {
         println!("{line}");
     }
@@ -29,7 +29,7 @@ pub(super) fn say_progress(request: &ReshareRequest, progress: &ReshareProgress)
     }
 }
 
-fn board(request: &ReshareRequest, progress: &ReshareProgress) -> Vec<String> {
+fn board(request: &ChangeRequest, progress: &ReshareProgress) -> Vec<String> {
     let proposal = &request.proposal.proposal;
     let (old, new) = (&request.chain.current().unlock, &proposal.manifest.unlock);
     let mut lines = header(request, progress.session.left);
@@ -67,7 +67,7 @@ fn board(request: &ReshareRequest, progress: &ReshareProgress) -> Vec<String> {
 }
 
 /// What is open, and for how many seconds more.
-pub(in crate::ceremony_cli) fn header(request: &ReshareRequest, left: u64) -> Vec<String> {
+pub(in crate::ceremony_cli) fn header(request: &ChangeRequest, left: u64) -> Vec<String> {
     let session = &request.session.session;
     vec![
         format!("session   {}", session.session),

@@ -9,10 +9,10 @@ use std::path::{Path, PathBuf};
 use ceremony::holder::{HolderSecrets, seen_path};
 use ceremony::plan::Plan;
 use ceremony::reshare::{
-    Candidate, Consent, ReshareAnswer, ReshareRequest, Reviewed, TableStep, check_plan, examine,
+    Candidate, ChangeRequest, Consent, ReshareAnswer, Reviewed, TableStep, check_plan, examine,
 };
-use ceremony::room::console::Quiet;
-use ceremony::room::{console, screens};
+use ceremony::room::console::{self, Quiet};
+use ceremony::room::screens;
 use ceremony::session::{self, Question, Seen, SessionPurpose};
 use ceremony::sharefile::OpenedShare;
 use ceremony::transcript::StepRecord;
@@ -21,16 +21,16 @@ use serde_json::json;
 
 use super::calling::{Room, Turns};
 use super::ending::{Failed, Opened};
-use super::hand::{self, Papers};
+use super::hand::{self, Completion};
 use super::new_share::{NewHolder, take_share};
 use super::people::has_confirmed;
 use super::progress::say_progress;
-use super::{ReshareArgs, find_open, opening, read_plan_text, request_of};
-use crate::ceremony_cli::asking::manifest_chain;
+use super::{ReshareArgs, find_open, opening, request_of};
 use crate::ceremony_cli::copy_args::NewCopies;
 use crate::ceremony_cli::papers::{PaperKind, make_directory, remember};
-use crate::ceremony_cli::plan::{print_notices, read_plan};
+use crate::ceremony_cli::plan::{print_notices, read_plan, read_plan_text};
 use crate::ceremony_cli::share_args::Table;
+use crate::cli::socket::manifest_chain;
 use crate::operator::{DestroyedKey, Op, ReshareProgress, ReshareReply, StatusReport};
 use crate::term::{CliError, CliResult, Exit, print_json};
 
@@ -126,7 +126,7 @@ pub(super) fn run(args: &ReshareArgs) -> CliResult {
 
 /// What is open, as the holders are asked it.
 struct Open {
-    request: ReshareRequest,
+    request: ChangeRequest,
     progress: ReshareProgress,
 }
 
@@ -172,7 +172,7 @@ impl Table {
 struct Ceremony<'a> {
     args: &'a ReshareArgs,
     plan: &'a Plan,
-    request: &'a ReshareRequest,
+    request: &'a ChangeRequest,
     /// How far it was when this command came to it.
     before: &'a ReshareProgress,
     table: &'a Table,
@@ -243,7 +243,7 @@ impl Ceremony<'_> {
     }
 
     fn commit(&mut self, progress: &ReshareProgress) -> CliResult {
-        let mut papers = Papers::new(self.request, self.out)?;
+        let mut papers = Completion::new(self.request, self.out)?;
         for path in hand::keep_waived(self.out, self.request, progress)? {
             if !self.files.contains(&path) {
                 self.files.push(path);

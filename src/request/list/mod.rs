@@ -18,8 +18,8 @@ use wire::api::IdentityHex;
 use zeroize::Zeroizing;
 
 use self::part::{Head, Part};
-use super::output::refuse_existing;
 use super::{KeyChoice, Target, failure, wait};
+use crate::cli::new_file::refuse_existing;
 use crate::term::{CliError, CliResult, Exit};
 
 /// What is wanted.

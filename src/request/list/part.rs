@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 use wire::api::{IdentityHex, PermitDate};
 use zeroize::Zeroizing;
 
-use crate::request::output::sync_directory;
+use crate::cli::new_file::sync_directory;
 use crate::term::{CliError, CliResult, Exit};
 
 /// What is fetched.

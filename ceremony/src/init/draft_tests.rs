@@ -47,7 +47,7 @@ fn a_share_read_back_from_another_slot_or_set_is_refused() {
     let opened = crate::sharefile::open(&path, &other.holders[1]).unwrap();
     assert!(matches!(
         genesis.confirm(yours, opened, &holders[1]),
-        Err(GenesisError::ReadBack(_))
+        Err(DraftError::ReadBack(_))
     ));
 }
 

@@ -5,11 +5,12 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use quorum::{ManifestChain, SignedManifest};
 use serde::de::DeserializeOwned;
 use thiserror::Error;
 use wire::{Problem, ProblemType};
 
-use crate::operator::{MAX_REPLY, Op, Reply, Request};
+use crate::operator::{MAX_REPLY, ManifestChainReply, Op, Reply, Request};
 use crate::term::{CliError, CliResult, Exit};
 
 /// Where the authority's operator socket is unless the command line or the environment says otherwise.
@@ -57,6 +58,21 @@ impl SocketArgs {
             }
         }
     }
+}
+
+/// The authority's manifests, verified.
+pub(crate) fn manifest_chain(socket: &SocketArgs) -> CliResult<ManifestChain> {
+    let reply: ManifestChainReply = socket.call(Op::ManifestChain {})?;
+    verify_chain(reply.chain)
+}
+
+/// Manifests as an authority sends them, verified.
+pub(crate) fn verify_chain(manifests: Vec<SignedManifest>) -> CliResult<ManifestChain> {
+    ManifestChain::verify(manifests).map_err(|error| {
+        CliError::new(Exit::Refused, error).with_remedy(Some(
+            "do not answer; this authority cannot prove who its holders are",
+        ))
+    })
 }
 
 #[derive(Debug, Error)]

@@ -1,8 +1,8 @@
 //! The making of a D-TA's first manifest, without I/O: deal, confirm share by share, finish.
 //!
-//! [`Dealing`] splits a fresh secret for each set of the plan and forgets it at once. [`Genesis`] holds the shares until each
+//! [`Dealing`] splits a fresh secret for each set of the plan and forgets it at once. [`ManifestDraft`] holds the shares until each
 //! holder has confirmed the own one: what was read back from the holder's file must be what was dealt, and the holder signs: the
-//! manifest as a holder of the unlock set, a [`SetConfirmation`] as one of a further set. [`Genesis::finish`] then opens every
+//! manifest as a holder of the unlock set, a [`SetConfirmation`] as one of a further set. [`ManifestDraft::finish`] then opens every
 //! set from the shares that were read back, so a D-TA comes into being only if its holders can open it. No state in between is
 //! worth anything: dropped, it is gone.
 
@@ -41,7 +41,7 @@ struct DealtSet {
 
 /// What a genesis manifest says beside its sets.
 #[derive(Clone, Debug)]
-pub struct GenesisFacts {
+pub struct DraftFacts {
     /// What the D-TA is called.
     pub authority: Name,
     /// The seal key of this epoch.
@@ -57,7 +57,7 @@ pub struct GenesisFacts {
 
 /// A manifest that waits for its holders: the first one, or that of a recovery.
 #[derive(Debug)]
-pub struct Genesis {
+pub struct ManifestDraft {
     manifest: Manifest,
     slots: Vec<Slot>,
     /// The chain that it goes on with, at a recovery.
@@ -104,7 +104,7 @@ pub struct Founded {
 /// Why a holder's confirmation does not count, or the genesis cannot be finished.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
-pub enum GenesisError {
+pub enum DraftError {
     #[error("the planned set cannot be described")]
     Set(#[from] SetError),
     #[error("share {0} was read back and is not the share that was written")]
@@ -129,7 +129,7 @@ pub enum GenesisError {
     OtherDomainKey,
 }
 
-impl GenesisError {
+impl DraftError {
     /// What to do about it.
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
@@ -184,8 +184,8 @@ impl Dealing {
     /// Writes the manifest and addresses the shares.
     ///
     /// # Errors
-    /// [`GenesisError::Set`].
-    pub fn into_genesis(self, facts: GenesisFacts) -> Result<Genesis, GenesisError> {
+    /// [`DraftError::Set`].
+    pub fn into_genesis(self, facts: DraftFacts) -> Result<ManifestDraft, DraftError> {
         let mut manifest = facts.manifest(self.unlock.describe()?);
         for dealt in &self.further {
             let set = dealt.describe()?;
@@ -196,7 +196,7 @@ impl Dealing {
         }
         let authority = manifest.hash().into();
         let all = [self.unlock].into_iter().chain(self.further);
-        Ok(Genesis {
+        Ok(ManifestDraft {
             slots: all.flat_map(|dealt| dealt.address(authority)).collect(),
             manifest,
             before: None,
@@ -207,12 +207,12 @@ impl Dealing {
     /// Writes the manifest of a recovery, which goes on with `before` and keeps its other sets, and addresses the shares.
     ///
     /// # Errors
-    /// [`GenesisError::Set`].
+    /// [`DraftError::Set`].
     pub fn into_recovery(
         self,
-        facts: GenesisFacts,
+        facts: DraftFacts,
         before: &ManifestChain,
-    ) -> Result<Genesis, GenesisError> {
+    ) -> Result<ManifestDraft, DraftError> {
         let current = before.current();
         let manifest = Manifest {
             predecessor: Some(current.hash()),
@@ -221,7 +221,7 @@ impl Dealing {
             domain: current.domain.clone(),
             ..facts.manifest(self.unlock.describe()?)
         };
-        Ok(Genesis {
+        Ok(ManifestDraft {
             slots: self.unlock.address(before.authority_id()).collect(),
             manifest,
             before: Some(before.clone()),
@@ -230,7 +230,7 @@ impl Dealing {
     }
 }
 
-impl GenesisFacts {
+impl DraftFacts {
     /// A first manifest with one set.
     fn manifest(self, unlock: SetDescription) -> Manifest {
         Manifest {
@@ -292,7 +292,7 @@ impl DealtSet {
     }
 }
 
-impl Genesis {
+impl ManifestDraft {
     /// The manifest that the holders sign.
     #[must_use]
     pub fn manifest(&self) -> &Manifest {
@@ -311,25 +311,22 @@ impl Genesis {
     /// A holder confirms the share of a set at `index` with what was read back from its file, and signs.
     ///
     /// # Errors
-    /// [`GenesisError::ReadBack`], [`GenesisError::OtherKey`]; the slot is then as before.
+    /// [`DraftError::ReadBack`], [`DraftError::OtherKey`]; the slot is then as before.
     pub fn confirm(
         &mut self,
         (kind, index): (SetKind, ShareIndex),
         read_back: OpenedShare,
         holder: &HolderSecrets,
-    ) -> Result<(), GenesisError> {
-        let set = self
-            .manifest
-            .set(kind)
-            .ok_or(GenesisError::ReadBack(index))?;
+    ) -> Result<(), DraftError> {
+        let set = self.manifest.set(kind).ok_or(DraftError::ReadBack(index))?;
         let mut slots = self.slots.iter_mut();
         let slot = slots
             .find(|slot| slot.is(kind, index))
-            .ok_or(GenesisError::ReadBack(index))?;
+            .ok_or(DraftError::ReadBack(index))?;
         if verify_slices_are_equal(&slot.share.encode(), read_back.encoded()).is_err()
             || !set.commitments().accept(&read_back.share().value)
         {
-            return Err(GenesisError::ReadBack(index));
+            return Err(DraftError::ReadBack(index));
         }
         let signed = match (kind, &self.before) {
             (SetKind::Unlock, None) => {
@@ -342,7 +339,7 @@ impl Genesis {
             }
         };
         if signed.index() != index {
-            return Err(GenesisError::OtherKey {
+            return Err(DraftError::OtherKey {
                 name: holder.name().to_string(),
                 index,
             });
@@ -354,8 +351,8 @@ impl Genesis {
     /// A holder of the domain set before authorises a recovery.
     ///
     /// # Errors
-    /// [`GenesisError::NotAHolder`].
-    pub fn authorise(&mut self, holder: &HolderSecrets) -> Result<(), GenesisError> {
+    /// [`DraftError::NotAHolder`].
+    pub fn authorise(&mut self, holder: &HolderSecrets) -> Result<(), DraftError> {
         let before = self.before.as_ref().map(ManifestChain::current);
         let domain = before.and_then(|manifest| manifest.set(SetKind::Domain));
         let key = holder.signing_key();
@@ -368,12 +365,12 @@ impl Genesis {
     ///
     /// # Errors
     /// When a holder has not confirmed, or a set does not open.
-    pub fn finish(self, node_signature: NodeSignature) -> Result<Founded, GenesisError> {
+    pub fn finish(self, node_signature: NodeSignature) -> Result<Founded, DraftError> {
         let (mut signatures, mut confirmations) = (self.authorised, Vec::new());
         let mut read_back = Vec::new();
         for slot in self.slots {
             let index = slot.share.index();
-            let confirmed = slot.confirmed.ok_or(GenesisError::Unconfirmed(index))?;
+            let confirmed = slot.confirmed.ok_or(DraftError::Unconfirmed(index))?;
             match confirmed.signed {
                 Signed::Manifest(signature) => signatures.push(signature),
                 Signed::Share(confirmation) => confirmations.push((slot.kind, confirmation)),
@@ -400,7 +397,7 @@ impl Genesis {
         if let (Some(domain), Some(secret)) = (&chain.current().domain, open(SetKind::Domain)?)
             && secret.domain_key(&domain.set.set_id()).public() != domain.public_key
         {
-            return Err(GenesisError::OtherDomainKey);
+            return Err(DraftError::OtherDomainKey);
         }
         let collector = collect(Collector::new(&chain), &read_back)?;
         Ok(Founded {
@@ -439,19 +436,19 @@ fn open(
     chain: &ManifestChain,
     kind: SetKind,
     shares: &[ReadBack],
-) -> Option<Result<QuorumSecret, GenesisError>> {
+) -> Option<Result<QuorumSecret, DraftError>> {
     shares.iter().find(|share| share.kind == kind)?;
     let collector = Collector::of_kind(chain, kind)?;
     Some(collect(collector, shares).and_then(|collector| Ok(collector.combine()?)))
 }
 
 /// All shares of the collector's set, every one of which must be accepted.
-fn collect(mut collector: Collector, shares: &[ReadBack]) -> Result<Collector, GenesisError> {
+fn collect(mut collector: Collector, shares: &[ReadBack]) -> Result<Collector, DraftError> {
     let kind = collector.kind();
     for share in shares.iter().filter(|share| share.kind == kind) {
         let verdict = collector.offer(share.index, &share.encoded);
         if !verdict.is_accepted() {
-            return Err(GenesisError::Refused {
+            return Err(DraftError::Refused {
                 index: share.index,
                 verdict: verdict.to_string(),
             });
@@ -461,5 +458,5 @@ fn collect(mut collector: Collector, shares: &[ReadBack]) -> Result<Collector, G
 }
 
 #[cfg(test)]
-#[path = "genesis_tests.rs"]
+#[path = "draft_tests.rs"]
 mod tests;

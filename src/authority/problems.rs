@@ -1,0 +1,56 @@
+//! Turns the errors of log and state directory into problems for operators and customers.
+
+use audit::AppendError;
+use state::{ChangeError, StateError};
+use wire::{Problem, ProblemType};
+
+use super::token::with_remedy;
+use crate::service::fair::NoPlace;
+
+/// What could not be logged does not happen.
+pub(super) fn audit_unavailable(error: AppendError) -> Problem {
+    tracing::error!(%error, "nothing is issued: the audit log did not take an entry");
+    match error {
+        AppendError::QueueFull { .. } => overloaded(NoPlace),
+        error => {
+            let detail = "the audit log did not take the entry, so nothing was issued";
+            let problem = Problem::new(ProblemType::AuditUnavailable, detail);
+            if matches!(error, AppendError::TimedOut { .. }) {
+                problem.with_retry_after(2)
+            } else {
+                problem
+            }
+        }
+    }
+}
+
+pub(super) fn overloaded(error: NoPlace) -> Problem {
+    Problem::new(ProblemType::Overloaded, error.to_string()).with_retry_after(1)
+}
+
+pub(super) fn problem(error: ChangeError) -> Problem {
+    let kind = match &error {
+        ChangeError::UnknownCustomer { .. }
+        | ChangeError::UnknownKey { .. }
+        | ChangeError::UnknownMasterKey { .. } => ProblemType::NotFound,
+        ChangeError::CustomerExists { .. }
+        | ChangeError::StatusAlready { .. }
+        | ChangeError::KeyExists { .. }
+        | ChangeError::AlreadyRevoked { .. }
+        | ChangeError::AlreadyRetired { .. }
+        | ChangeError::LastKey { .. }
+        | ChangeError::TooManyRevocations
+        | ChangeError::TooManyOfCustomer { .. }
+        | ChangeError::NoMoreVersions { .. } => ProblemType::Conflict,
+        ChangeError::NoRole { .. }
+        | ChangeError::NeverValid { .. }
+        | ChangeError::PublicKey(_)
+        | ChangeError::SuiteNotAllowed { .. } => ProblemType::Malformed,
+        ChangeError::State(_) => ProblemType::Internal,
+    };
+    with_remedy(Problem::new(kind, error.to_string()), error.remedy())
+}
+
+pub(super) fn state_problem(error: StateError) -> Problem {
+    problem(error.into())
+}

@@ -1,0 +1,47 @@
+//! Starts the processes that load the PKCS#11 module for a ceremony.
+
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+
+use hsm::{HsmChild, HsmError, Officer, TokenId};
+
+use super::failure::hsm_error;
+use crate::term::CliResult;
+
+/// A private `dta hsm` of this very program. Its log would run across the screen of a ceremony: without `DTA_LOG` it
+/// says only what went wrong, and nothing of the mechanisms that the PKCS#11 binding does not know.
+pub(super) fn spawn_hsm(config: &Path) -> CliResult<HsmChild> {
+    spawn_hsm_in(&std::env::temp_dir(), config, Vec::new()).map_err(hsm_error)
+}
+
+/// The security officer's process in front of `token`, as quiet as the user's.
+pub(super) fn spawn_officer(
+    config: &Path,
+    token: &TokenId,
+    mut environment: Vec<(OsString, OsString)>,
+) -> Result<Officer, HsmError> {
+    if std::env::var_os("DTA_LOG").is_none() {
+        // What it refuses is told at the ceremony itself.
+        environment.push(("DTA_LOG".into(), "error,cryptoki=off".into()));
+    }
+    Officer::spawn(&this_program()?, config, token, &environment)
+}
+
+/// The same with its socket inside `place` and further variables in its environment.
+pub(super) fn spawn_hsm_in(
+    place: &Path,
+    config: &Path,
+    mut environment: Vec<(OsString, OsString)>,
+) -> Result<HsmChild, HsmError> {
+    if std::env::var_os("DTA_LOG").is_none() {
+        environment.push(("DTA_LOG".into(), "warn,cryptoki=off".into()));
+    }
+    HsmChild::spawn_in(place, &this_program()?, config, &environment)
+}
+
+pub(super) fn this_program() -> Result<PathBuf, HsmError> {
+    std::env::current_exe().map_err(|error| HsmError::CannotStart {
+        program: "dta".into(),
+        problem: error.to_string(),
+    })
+}

@@ -1,0 +1,28 @@
+//! A backup that is named on a command line.
+
+use std::path::{Path, PathBuf};
+
+use ceremony::files;
+use state::backup::{Backup, BackupError, LONGEST_BACKUP};
+
+use crate::term::{CliError, CliResult, Exit};
+
+/// Reads and checks a backup; everything but its MAC, which takes a secret.
+pub(crate) fn read_backup(path: &Path) -> CliResult<Backup> {
+    let bytes = files::read(path, LONGEST_BACKUP as u64)?;
+    Backup::parse(&bytes).map_err(|error| refused(path, error))
+}
+
+/// A backup that cannot be used, by the name of its file.
+pub(crate) fn refused(path: &Path, source: BackupError) -> CliError {
+    let remedy = source.remedy();
+    let path = path.to_owned();
+    CliError::new(Exit::Refused, Refused { path, source }).with_remedy(remedy)
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("{} cannot be used as a backup", path.display())]
+struct Refused {
+    path: PathBuf,
+    source: BackupError,
+}

@@ -1,0 +1,6 @@
+//! What the command lines of operators, holders, customers and auditors share, so that none of them imports another.
+
+pub(crate) mod backup;
+pub(crate) mod customers;
+pub(crate) mod new_file;
+pub(crate) mod socket;

@@ -1,0 +1,68 @@
+//! What the commands that change a customer have in common.
+
+use quorum::Timestamp;
+use wire::api::Role;
+
+use crate::cli::socket::SocketArgs;
+use crate::operator::{CustomerReport, MasterKeyReport, Op};
+use crate::term::{CliResult, print_json};
+
+#[derive(Debug, clap::Args)]
+pub(super) struct Common {
+    #[command(flatten)]
+    pub(super) socket: SocketArgs,
+    /// Print one JSON object.
+    #[arg(long)]
+    pub(super) json: bool,
+}
+
+pub(super) fn change(common: &Common, op: Op) -> CliResult {
+    let report: CustomerReport = common.socket.call(op)?;
+    if common.json {
+        return print_json(&report);
+    }
+    print!("{}", describe(&report));
+    Ok(())
+}
+
+pub(super) fn describe(report: &CustomerReport) -> String {
+    let mut text = format!("{}: {}\n", report.name, report.status);
+    for MasterKeyReport { info, state } in &report.keys {
+        text += &format!(
+            "  master key {} {}, {}, commitment\n    {}\n",
+            info.key,
+            info.suite,
+            state.as_str(),
+            info.commitment
+        );
+    }
+    for key in &report.signing_keys {
+        let roles: Vec<_> = key.roles.iter().map(Role::to_string).collect();
+        let state = if key.revoked { ", revoked" } else { "" };
+        let time = |word: &str, seconds: Option<u64>| {
+            let time = seconds.and_then(Timestamp::from_unix_seconds);
+            time.map_or_else(String::new, |time| format!("    {word} {time}\n"))
+        };
+        text += &format!(
+            "  signing key {} {}{state}\n    {}\n",
+            key.keyid,
+            key.alg,
+            roles.join(", ")
+        );
+        text += &time("valid from", key.not_before);
+        text += &time("valid until", key.not_after);
+    }
+    if report.revocations > 0 {
+        text += &format!("  {} revoked identities\n", report.revocations);
+    }
+    if !report.issued.is_empty() {
+        text += "  issued on       client shares  server shares  time permits  refused\n";
+    }
+    for day in &report.issued {
+        text += &format!(
+            "    {}{:>17}{:>15}{:>14}{:>9}\n",
+            day.day, day.client_shares, day.server_shares, day.time_permits, day.refused
+        );
+    }
+    text
+}
