@@ -1,5 +1,6 @@
 # syntax=docker/dockerfile:1
-# One image for every role; the command says which: `docker run IMAGE proxy --config FILE`.
+# One image for every role, each with a user of its own: `docker run --user dta-proxy IMAGE proxy --config FILE`.
+# docs/operations.md says how the containers share /run/dta.
 #
 # The image holds no PKCS#11 library: a role `hsm` in a container gets the vendor's mounted or in an
 # image built FROM this one. Configuration, PIN file and state are mounted, never copied in.
@@ -8,6 +9,8 @@ FROM rust:1.95-bookworm AS build
 # The image has the C compiler that aws-lc, blst and SQLite need; nothing else is installed.
 WORKDIR /src
 COPY . .
+# For `dta --version`: --build-arg DTA_COMMIT=$(git rev-parse --short=12 HEAD)
+ARG DTA_COMMIT
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/src/target \
     cargo build --release --locked --bin dta \
@@ -17,11 +20,19 @@ FROM debian:12-slim
 RUN apt-get update \
  && apt-get install --yes --no-install-recommends ca-certificates \
  && rm -rf /var/lib/apt/lists/* \
- && useradd --system --uid 10001 --user-group --home-dir /nonexistent --no-create-home \
-            --shell /usr/sbin/nologin dta \
- && install -d -o dta -g dta -m 0700 /var/lib/dta /run/dta
+ && groupadd --gid 10001 dta \
+ && for user in 10001:dta-authority 10002:dta-hsm 10003:dta-proxy; do \
+      useradd --uid "${user%:*}" --gid dta --home-dir /nonexistent --no-create-home \
+              --shell /usr/sbin/nologin "${user#*:}" || exit; \
+    done \
+ && useradd --non-unique --uid 10001 --gid dta --home-dir /nonexistent --no-create-home --shell /usr/sbin/nologin dta \
+ && install -d -o dta-authority -g dta -m 0700 /var/lib/dta /var/lib/dta-anchor \
+ && install -d -o root -g dta -m 1771 /run/dta
 COPY --from=build /out/dta /usr/bin/dta
+COPY packaging/healthcheck /usr/lib/dta/healthcheck
 USER 10001:10001
+# A sealed authority is healthy: a restart would not unlock it.
+HEALTHCHECK --interval=30s --timeout=10s --start-period=5m CMD ["/usr/lib/dta/healthcheck"]
 VOLUME ["/var/lib/dta"]
 STOPSIGNAL SIGTERM
 ENTRYPOINT ["/usr/bin/dta"]

@@ -1,7 +1,7 @@
 # The commands of this project. `make help` lists them.
 SHELL := /bin/bash
 .DELETE_ON_ERROR:
-.PHONY: help demo demo-clean test test-long fuzz bench lint docs licences advisories release
+.PHONY: help demo demo-clean test test-long fuzz bench lint docs licences advisories release package
 
 help: ## what each target does
 	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  make %-12s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -10,8 +10,12 @@ release: ## build target/release/dta
 	@scripts/prerequisites.sh
 	cargo build --release --locked
 
+package: ## the Debian package, in target/deb
+	@scripts/prerequisites.sh package
+	@packaging/build.sh
+
 demo: release ## two D-TAs on loopback, from ceremony to login (ONCE=1: do it and leave)
-	@ONCE='$(ONCE)' scripts/demo.sh
+	@target/release/dta demo --dir target/demo $(if $(ONCE),--once)
 
 demo-clean: ## stop the demo and remove all it made
 	@scripts/demo.sh clean
@@ -22,11 +26,13 @@ test: ## every test, and target/release/dta
 	cargo build --release --locked
 	@scripts/test.sh
 
-test-long: ## the same with the long counts (1,000 and more of everything)
+test-long: ## the same with the long counts (1,000 and more of everything), and the package
 	@scripts/prerequisites.sh long-tests
 	@scripts/schemathesis.sh
 	cargo build --release --locked
 	@DTA_TEST_LONG=1 scripts/test.sh
+	@packaging/build.sh
+	@tests/package/run.sh
 
 fuzz: ## every parser of outside bytes for 10 seconds each (SECONDS=60: longer)
 	@scripts/fuzz.sh $(or $(SECONDS),10)

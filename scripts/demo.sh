@@ -1,16 +1,15 @@
 #!/usr/bin/env bash
 # The demo: two D-TAs on loopback, each with its own token, ceremony and master secrets, and a customer of both.
 #
-#   scripts/demo.sh          do it all and stay up until Ctrl-C (ONCE=1: do it, check it, leave)
-#   scripts/demo.sh clean    stop what runs and remove target/demo
+# The program carries this script, and `dta demo` runs it. Started from a checkout, it works in target/demo.
+# It stays up until Ctrl-C (ONCE=1: it leaves at the end). With the argument `clean` it stops what runs and removes all.
 #
-# Every step prints one line why and the command it runs. All state lies in target/demo.
+# Every step prints one line why and the command it runs.
 set -euo pipefail
-cd "$(dirname "$0")/.."
-ROOT=$PWD
-DEMO=target/demo
-export PATH="$ROOT/target/release:$PATH"
-MODULE=/usr/lib/softhsm/libsofthsm2.so
+[ -n "${DTA_DEMO_DIR:-}" ] || cd "$(dirname "$0")/.."
+DEMO=${DTA_DEMO_DIR:-target/demo}
+PROGRAM=${DTA_DEMO_PROGRAM:-$PWD/target/release/dta}
+MODULE=${DTA_DEMO_MODULE:-/usr/lib/softhsm/libsofthsm2.so}
 
 # --- How the demo speaks -------------------------------------------------------------------------
 
@@ -69,14 +68,22 @@ free_port() {
   while port=$((20000 + RANDOM % 20000)); do port_is_open "$port" || { echo "$port"; return; }; done
 }
 
+if [ -n "$(ls -A "$DEMO" 2>/dev/null)" ] && [ ! -e "$DEMO/.dta-demo" ] && [ ! -e "$DEMO/ceremony-two.log" ]; then
+  die "$DEMO holds files that no demo made; name another directory with --dir"
+fi
 if [ "${1:-}" = clean ]; then stop_all; rm -rf "$DEMO"; echo "removed $DEMO"; exit 0; fi
 
 # --- A clean start -------------------------------------------------------------------------------
 
-command -v dta >/dev/null || die "target/release/dta is missing: run \`make demo\`"
-stop_all; rm -rf "$DEMO"; mkdir -p "$DEMO"; chmod 700 "$DEMO"
+[ -x "$PROGRAM" ] || die "$PROGRAM is missing: run \`make demo\`"
+{ [ -e "$MODULE" ] && command -v softhsm2-util && command -v openssl; } >/dev/null ||
+  die "SoftHSM2 or openssl is missing; try: sudo apt-get install softhsm2 openssl"
+stop_all; rm -rf "$DEMO"; mkdir -p "$DEMO"; chmod 700 "$DEMO"; touch "$DEMO/.dta-demo"
+mkdir "$DEMO/bin"; ln -s "$PROGRAM" "$DEMO/bin/dta"
+BIN=$(realpath "$DEMO/bin")
+export PATH="$BIN:$PATH"
 trap stop_all EXIT
-trap 'exit 130' INT TERM
+trap 'exit 130' INT TERM HUP
 umask 077
 START=$SECONDS
 
@@ -95,7 +102,7 @@ prepare() {
   mkdir -p "$dir/tokens" "$dir/anchor"
   pin=$(openssl rand -hex 16) so_pin=$(openssl rand -hex 16)
   printf '%s' "$pin" >"$dir/pin"
-  printf 'directories.tokendir = %s\nobjectstore.backend = file\nlog.level = ERROR\n' "$ROOT/$dir/tokens" >"$dir/softhsm2.conf"
+  printf 'directories.tokendir = %s\nobjectstore.backend = file\nlog.level = ERROR\n' "$(realpath "$dir/tokens")" >"$dir/softhsm2.conf"
   SOFTHSM2_CONF=$dir/softhsm2.conf softhsm2-util --init-token --free --label "dta-$1" --pin "$pin" --so-pin "$so_pin" >/dev/null
   printf 'module = "%s"\ntoken_label = "dta-%s"\npin_file = "pin"\nsocket = "hsm.sock"\n' "$MODULE" "$1" >"$dir/hsm.toml"
   cat >"$dir/authority.toml" <<TOML
@@ -248,7 +255,7 @@ cat <<TEXT
 
 Both D-TAs stay up until Ctrl-C. In another terminal, from this directory:
 
-  export PATH="\$PWD/target/release:\$PATH"
+  export PATH="$BIN:\$PATH"
   # log in by hand, the PIN is 4711
   dta device login --device $DEMO/shop/alice.device --server $SERVER --config $DEMO/shop/customer.toml
   # lock one D-TA: now no share or permit can be had, and nobody can log in tomorrow
@@ -259,6 +266,6 @@ Both D-TAs stay up until Ctrl-C. In another terminal, from this directory:
   # what a holder's share file is
   dta holder inspect $(share one 1) --holder-key $DEMO/one/one-alice.holder --passphrase-file $DEMO/one/alice.passphrase
 
-\`make demo-clean\` removes everything.
+\`dta demo --clean --dir $DEMO\` removes everything.
 TEXT
 while :; do sleep 3600 & wait $!; done

@@ -19,7 +19,10 @@ if [ "${1:-}" = tests ] || [ "${1:-}" = long-tests ]; then
   needs+=("nodejs:node")
 fi
 if [ "${1:-}" = long-tests ]; then
-  needs+=("chromium:chromium")
+  needs+=("chromium:chromium" "debootstrap:/usr/sbin/debootstrap" "iproute2:ip")
+fi
+if [ "${1:-}" = package ] || [ "${1:-}" = long-tests ]; then
+  needs+=("git:git" "jq:jq")
 fi
 
 missing=()
@@ -51,7 +54,17 @@ signatures() {
   fi
   cp "$pinned" "$root/target/signatures/requirements.txt"
 }
-finish() { if [ -n "$1" ]; then signatures; fi; exit 0; }
+
+# Debian's Prometheus and promtool, unpacked and not installed: the package would start a server on this machine.
+prometheus() (
+  cd "$(dirname "$0")/.."
+  [ -x target/prometheus/usr/bin/promtool ] && return
+  echo "unpacking: prometheus into target/prometheus"
+  mkdir -p target/prometheus && cd target/prometheus && rm -f ./*.deb
+  apt-get download -qq prometheus 2>/dev/null || { apt-get update -qq && apt-get download -qq prometheus; }
+  dpkg-deb --extract ./*.deb .
+)
+finish() { case $1 in *tests) signatures; prometheus ;; esac; exit 0; }
 
 [ ${#missing[@]} -eq 0 ] && finish "${1:-}"
 

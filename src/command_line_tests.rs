@@ -9,7 +9,9 @@ use super::*;
 
 /// What has no JSON form: processes, and commands whose output is itself a file (a plan, a script) or was JSON or bare
 /// hex from the beginning.
-const WITHOUT_JSON: [&str; 6] = [
+const WITHOUT_JSON: [&str; 8] = [
+    "dta demo",
+    "dta manual",
     "dta hsm",
     "dta hsm plan",
     "dta authority",

@@ -10,12 +10,15 @@ mod ceremony_cli;
 mod cli;
 mod device;
 mod help;
+mod install;
 mod operator;
 mod operator_cli;
+mod owner;
 mod proxy;
 mod request;
 mod service;
 mod term;
+mod version;
 
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
@@ -30,7 +33,7 @@ const EXIT_CODES: &str = "Exit codes: 0 done, 1 failed, 2 usage, 3 sealed, 4 ref
 
 /// An HSM-backed Distributed Trusted Authority for M-Pin.
 #[derive(Debug, Parser)]
-#[command(name = "dta", version, after_help = EXIT_CODES, max_term_width = 80)]
+#[command(name = "dta", version = version::VERSION, after_help = EXIT_CODES, max_term_width = 80)]
 struct Cli {
     /// Never ask anything: what is missing is a usage error that names its flag.
     #[arg(long, global = true)]
@@ -41,6 +44,9 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
+    Demo(install::DemoArgs),
+    Setup(install::SetupArgs),
+    Doctor(install::DoctorArgs),
     /// Run the process around the PKCS#11 module.
     Hsm(HsmArgs),
     /// Run the private authority process.
@@ -63,6 +69,10 @@ enum Command {
     Lock(operator_cli::LockArgs),
     /// Say whether the authority is sealed, and how its parts are.
     Status(operator_cli::StatusArgs),
+    /// Tell the authority that a clock which jumped is right.
+    #[command(subcommand)]
+    Clock(operator_cli::ClockCommand),
+    Ping(install::PingArgs),
     /// Add, list and suspend customers and their keys.
     #[command(subcommand)]
     Customer(operator_cli::CustomerCommand),
@@ -77,6 +87,8 @@ enum Command {
     /// Verify and read the audit log.
     #[command(subcommand)]
     Audit(audit_cli::AuditCommand),
+    #[command(hide = true)]
+    Manual(install::ManualArgs),
 }
 
 /// Run the process around the PKCS#11 module; or list, add and remove the HSMs of a running D-TA.
@@ -100,7 +112,12 @@ fn main() -> ExitCode {
         ceremony::room::console::never_ask();
     }
     if cli.command.serves() {
-        term::finish(run(cli.command))
+        let error = run(cli.command).err();
+        let code = error
+            .as_ref()
+            .map_or(ExitCode::SUCCESS, CliError::exit_code);
+        service::logs::finish(move || error.iter().for_each(CliError::print));
+        code
     } else {
         term::finish_for_a_reader(|| run(cli.command))
     }
@@ -150,6 +167,12 @@ fn run(command: Command) -> CliResult {
             None => run_hsm(&args.config),
             Some(command) => ceremony_cli::run_hsm(command),
         },
+        Command::Demo(args) => install::demo(&args),
+        Command::Setup(args) => install::setup(args),
+        Command::Doctor(args) => install::doctor(&args),
+        Command::Ping(args) => install::ping(&args),
+        Command::Manual(args) => install::manual(&args, Cli::command()),
+        Command::Clock(command) => operator_cli::run_clock(command),
         Command::Authority(args) => authority::run(args),
         Command::Proxy(args) => proxy::run(args),
         Command::Ceremony(command) => ceremony_cli::run_ceremony(command),
@@ -168,7 +191,7 @@ fn run(command: Command) -> CliResult {
 }
 
 fn run_hsm(config: &Path) -> CliResult {
-    service::process::init_logs();
+    service::process::begin(service::process::carry_on)?;
     hsm::run_process(config).map_err(|error| {
         let remedy = error.remedy();
         CliError::new(Exit::Hsm, error).with_remedy(remedy)

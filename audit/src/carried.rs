@@ -57,7 +57,7 @@ impl Carried {
                 set, outcome, held, ..
             }) if outcome == GOOD => {
                 let last = self.drills.entry(set.set.to_string()).or_default();
-                *last = held.unwrap_or(entry.time.unix_seconds()).max(*last);
+                *last = held.unwrap_or(entry.wall().unix_seconds()).max(*last);
             }
             Ok(Event::SealKeyDestroyed { hsm, key, reason }) => {
                 self.destroyed.insert((hsm, key), reason);

@@ -1,37 +1,88 @@
-//! Whether the wall clock can be right: not before the last entry, and not five minutes or more away
-//! from where the monotonic clock says it should be.
+//! Whether the wall clock can be right.
+//!
+//! It is compared with the monotonic clock. Small differences are ordinary: NTP makes a step, or the machine stood still for a
+//! snapshot. They are taken over, up to five minutes a day in sum. Anything more needs an operator's word.
+
+use std::collections::VecDeque;
 
 use crate::{AppendError, Event, Reading, Timestamp};
 
-/// How far the wall clock may leave the monotonic clock, in milliseconds.
-const MAX_JUMP_MILLIS: u64 = 5 * 60 * 1000;
+/// The sum of a day's steps stays below this.
+const ALLOWANCE_MILLIS: u64 = 5 * 60 * 1000;
+const DAY_MILLIS: u64 = 24 * 60 * 60 * 1000;
+/// A smaller difference is left to add up: the two clocks are not read in the same instant.
+const STEP_MILLIS: u64 = 1000;
 
-/// Both clocks as they were when the log was opened.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct ClockWatch(pub(crate) Reading);
+#[derive(Debug)]
+pub(crate) struct ClockWatch {
+    /// Both clocks, when the wall clock was last believed.
+    base: Reading,
+    /// The steps of the last day: when, by the monotonic clock, and how large.
+    steps: VecDeque<(u64, u64)>,
+    /// The time of the log's last entry, if the clock was far before it at the start and has not reached it yet.
+    floor: Option<Timestamp>,
+}
 
 impl ClockWatch {
-    /// What is wrong with a reading, given the time of the last entry.
-    pub(crate) fn fault(self, reading: Reading, last: Timestamp) -> Option<ClockFault> {
-        let elapsed = reading
-            .monotonic_millis
-            .saturating_sub(self.0.monotonic_millis);
-        let expected = self.0.wall.unix_millis().saturating_add(elapsed);
-        let wall = reading.wall;
-        if wall.unix_millis().abs_diff(expected) >= MAX_JUMP_MILLIS {
-            let expected = Timestamp::from_unix_millis(expected);
-            return Some(ClockFault {
-                kind: ClockFaultKind::Jumped,
+    /// For a log that is opened `now`, and whose last entry was written at `last`.
+    pub(crate) fn new(now: Reading, last: Timestamp) -> Self {
+        let mut watch = Self::believing(now);
+        match last.unix_millis().saturating_sub(now.wall.unix_millis()) {
+            behind @ ..ALLOWANCE_MILLIS => watch.steps.push_back((now.monotonic_millis, behind)),
+            _ => watch.floor = Some(last),
+        }
+        watch
+    }
+
+    /// After an operator said that this reading is right.
+    pub(crate) fn believing(base: Reading) -> Self {
+        Self {
+            base,
+            steps: VecDeque::new(),
+            floor: None,
+        }
+    }
+
+    /// Another thread may have taken a step over since this reading, which would then look like a step back.
+    pub(crate) fn has_seen_later(&self, reading: Reading) -> bool {
+        self.base.monotonic_millis > reading.monotonic_millis
+    }
+
+    /// Takes a reading over, or says what is wrong with it.
+    pub(crate) fn judge(&mut self, reading: Reading) -> Option<ClockFault> {
+        let Reading {
+            wall,
+            monotonic_millis: now,
+        } = reading;
+        let fault = |kind, expected| {
+            Some(ClockFault {
+                kind,
                 wall,
                 expected,
-            });
-        }
-        let behind = ClockFault {
-            kind: ClockFaultKind::Behind,
-            wall,
-            expected: last,
+            })
         };
-        (wall < last).then_some(behind)
+        let elapsed = now.saturating_sub(self.base.monotonic_millis);
+        let expected = self.base.wall.unix_millis().saturating_add(elapsed);
+        let step = wall.unix_millis().abs_diff(expected);
+        if step >= STEP_MILLIS {
+            self.steps
+                .retain(|(then, _)| now.saturating_sub(*then) < DAY_MILLIS);
+            let taken: u64 = self.steps.iter().map(|(_, step)| step).sum();
+            if taken.saturating_add(step) >= ALLOWANCE_MILLIS {
+                return fault(
+                    ClockFaultKind::Jumped,
+                    Timestamp::from_unix_millis(expected),
+                );
+            }
+            tracing::info!(
+                millis = step,
+                "the clock made a small step, which is taken over"
+            );
+            self.steps.push_back((now, step));
+            self.base = reading;
+        }
+        self.floor.take_if(|floor| *floor <= wall);
+        fault(ClockFaultKind::Behind, self.floor?)
     }
 }
 
@@ -81,31 +132,50 @@ impl ClockFault {
 mod tests {
     use super::*;
 
-    #[test]
-    fn a_clock_before_the_last_entry_or_five_minutes_off_is_at_fault() {
-        let at = |millis| Timestamp::from_unix_millis(millis);
-        let read = |wall, monotonic_millis| Reading {
-            wall: at(wall),
-            monotonic_millis,
-        };
-        let watch = ClockWatch(read(1_000_000, 50));
-        let kind = |reading, last| watch.fault(reading, at(last)).map(|fault| fault.kind);
+    const START: u64 = 1_795_200_000_000;
 
-        assert_eq!(kind(read(1_000_000, 50), 1_000_000), None);
-        assert_eq!(kind(read(1_299_999, 50), 1_000_000), None);
+    /// So long after the start, with a wall clock that is `off` seconds ahead.
+    fn reading(millis: u64, off: i64) -> Reading {
+        Reading {
+            wall: Timestamp::from_unix_millis((START + millis).saturating_add_signed(off * 1000)),
+            monotonic_millis: millis,
+        }
+    }
+
+    fn kind(watch: &mut ClockWatch, millis: u64, off: i64) -> Option<ClockFaultKind> {
+        watch.judge(reading(millis, off)).map(|fault| fault.kind)
+    }
+
+    #[test]
+    fn a_pause_every_night_never_adds_up() {
+        let mut watch = ClockWatch::believing(reading(0, 0));
+        for night in 1..1_000 {
+            assert_eq!(
+                kind(&mut watch, night * DAY_MILLIS, 13 * night.cast_signed()),
+                None
+            );
+        }
+    }
+
+    #[test]
+    fn steps_in_both_directions_count_towards_five_minutes_a_day() {
+        let mut watch = ClockWatch::believing(reading(0, 0));
+        assert_eq!(kind(&mut watch, 1, 200), None);
+        assert_eq!(kind(&mut watch, 2, 101), None);
+        assert_eq!(kind(&mut watch, 3, 102), Some(ClockFaultKind::Jumped));
+        assert_eq!(kind(&mut watch, DAY_MILLIS + 2, 102), None);
         assert_eq!(
-            kind(read(1_300_000, 50), 1_000_000),
+            kind(&mut watch, 9 * DAY_MILLIS, 402),
             Some(ClockFaultKind::Jumped)
         );
-        assert_eq!(kind(read(1_300_000, 60), 1_000_000), None);
-        assert_eq!(
-            kind(read(999_999, 50), 1_000_000),
-            Some(ClockFaultKind::Behind)
-        );
-        assert_eq!(kind(read(700_001, 50), 600_000), None);
-        assert_eq!(
-            kind(read(700_000, 50), 600_000),
-            Some(ClockFaultKind::Jumped)
-        );
+    }
+
+    #[test]
+    fn a_start_far_before_the_last_entry_waits_until_the_clock_is_there() {
+        let mut watch = ClockWatch::new(reading(0, 0), reading(0, 300).wall);
+        assert_eq!(kind(&mut watch, 299_999, 0), Some(ClockFaultKind::Behind));
+        assert_eq!(kind(&mut watch, 300_000, 0), None);
+        let mut watch = ClockWatch::new(reading(0, 0), reading(0, 299).wall);
+        assert_eq!(kind(&mut watch, 0, 0), None);
     }
 }

@@ -40,6 +40,13 @@ impl Entry<'_> {
         decode(bytes).map(|_| ())
     }
 
+    /// When it was really written. That is [`Entry::time`], except while the log's time stands still after the clock went back.
+    pub fn wall(&self) -> Timestamp {
+        // There `wall` is the reading that was not believed.
+        let wall = quoted(self.envelope.get(Field::Wall)).filter(|_| self.event != "clock-fault");
+        wall.and_then(|text| text.parse().ok()).unwrap_or(self.time)
+    }
+
     /// The registry's generation, on entries that have one.
     pub fn generation(&self) -> Option<u64> {
         self.envelope.get(Field::Generation)?.parse().ok()
@@ -99,6 +106,8 @@ pub(crate) struct Draft {
     /// Where the index is to stand, and behind it the time.
     index: Range<usize>,
     time: Range<usize>,
+    /// Whether `wall` can be appended as the last member. Events about the clock have their own.
+    takes_wall: bool,
 }
 
 /// An entry would have this many bytes, more than [`MAX_ENTRY_BYTES`].
@@ -126,17 +135,37 @@ impl Draft {
             _ => {}
         })
         .map_err(|_| NotRepresentable)?;
-        Ok(Self { text, index, time })
+        let takes_wall = fields.keys().all(|name| name.as_str() < "wall");
+        Ok(Self {
+            text,
+            index,
+            time,
+            takes_wall,
+        })
     }
 
     /// The bytes of the entry with this index and time.
     pub(crate) fn entry(&self, index: u64, time: Timestamp) -> Result<Vec<u8>, TooLong> {
+        self.entry_with(index, time, None)
+    }
+
+    /// The same, with the true time beside a `time` that stands still.
+    pub(crate) fn entry_with(
+        &self,
+        index: u64,
+        time: Timestamp,
+        wall: Option<Timestamp>,
+    ) -> Result<Vec<u8>, TooLong> {
         let mut bytes = Vec::with_capacity(self.text.len() + 48);
         bytes.extend_from_slice(&self.text[..self.index.start]);
         write!(bytes, "{index}").expect(TO_MEMORY);
         bytes.extend_from_slice(&self.text[self.index.end..self.time.start]);
         write!(bytes, "\"{time}\"").expect(TO_MEMORY);
         bytes.extend_from_slice(&self.text[self.time.end..]);
+        if let Some(wall) = wall.filter(|_| self.takes_wall) {
+            bytes.pop();
+            write!(bytes, ",\"wall\":\"{wall}\"}}").expect(TO_MEMORY);
+        }
         match bytes.len() {
             0..=MAX_ENTRY_BYTES => Ok(bytes),
             length => Err(TooLong(length)),
@@ -232,6 +261,9 @@ pub(crate) enum Field {
     Nonce,
     Expires,
     Ticket,
+    Wall,
+    Customer,
+    Chunk,
 }
 
 impl Field {
@@ -248,6 +280,9 @@ impl Field {
             "nonce" => Self::Nonce,
             "expires" => Self::Expires,
             "ticket" => Self::Ticket,
+            "wall" => Self::Wall,
+            "customer" => Self::Customer,
+            "chunk" => Self::Chunk,
             _ => return None,
         })
     }
@@ -255,7 +290,7 @@ impl Field {
 
 /// The raw JSON text of these fields.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Envelope<'a>([Option<&'a str>; 10]);
+pub(crate) struct Envelope<'a>([Option<&'a str>; 13]);
 
 impl<'a> Envelope<'a> {
     pub(crate) fn get(&self, field: Field) -> Option<&'a str> {

@@ -18,7 +18,7 @@ use crate::{BadEntry, Hash, HeaderFault, Latch, ShardGap, TileError, Timestamp};
 /// harmless, a reply without its entry never leaves.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum AppendError {
-    /// Writing or syncing failed, now or earlier; the log stays blocked until it is opened anew.
+    /// Writing or syncing failed, now or earlier; unless the disk was only full, the log stays blocked until it is opened anew.
     #[error("the audit log is blocked: {operation} entry {index} failed")]
     Blocked {
         /// `writing`, `syncing` or `rotating`.
@@ -28,6 +28,8 @@ pub enum AppendError {
         #[source]
         source: Arc<io::Error>,
     },
+    #[error("the audit log is blocked: its journal was removed, moved or cut")]
+    Displaced,
     #[error("the audit log did not become durable within {} ms", after.as_millis())]
     TimedOut { after: Duration },
     #[error("{waiting} events are waiting for the audit log already")]
@@ -39,7 +41,7 @@ pub enum AppendError {
         /// The time of the last entry.
         last: Timestamp,
     },
-    /// The wall clock left the monotonic clock by five minutes or more; nothing is issued.
+    /// The wall clock left the monotonic clock by more than is taken over; nothing is issued.
     #[error("the clock jumped to {wall}, expected about {expected}")]
     ClockJumped {
         wall: Timestamp,
@@ -61,7 +63,7 @@ impl AppendError {
             Self::Blocked {
                 operation, source, ..
             } if shows_itself(operation, source) => {
-                Some("free space on the disk of the audit log, then restart the authority")
+                Some("free space on the disk of the audit log: it goes on by itself")
             }
             Self::Blocked { .. } => Some(
                 "see to the disk of the audit log, run `dta audit verify`, then `dta audit unblock`, and restart the authority",
@@ -69,9 +71,9 @@ impl AppendError {
             Self::TimedOut { .. } | Self::QueueFull { .. } => {
                 Some("look at the load and the health of the disk of the audit log")
             }
-            Self::ClockBehind { .. } => Some("set the machine's clock; issuing resumes by itself"),
-            Self::ClockJumped { .. } => {
-                Some("set the machine's clock; if it is right now, restart the authority")
+            Self::Displaced => Some("put `audit/journal` back; `dta status` says how"),
+            Self::ClockBehind { .. } | Self::ClockJumped { .. } => {
+                Some("set the machine's clock; if it is right, say so with `dta clock confirm`")
             }
             Self::TooLong { .. } | Self::NotRepresentable | Self::Closed => None,
         }
@@ -236,9 +238,9 @@ impl OpenError {
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
             Self::Exists { .. } => Some("choose another directory; a log is never overwritten"),
-            Self::Missing { .. } => {
-                Some("mount or restore the directory that holds the log; it is never recreated")
-            }
+            Self::Missing { .. } => Some(
+                "mount or restore the directory that holds the log, or rename a `journal.rescued` there to `journal`; it is never recreated",
+            ),
             Self::Latched { .. } => Some(
                 "see to the disk of the audit log, run `dta audit verify`, then `dta audit unblock`",
             ),
@@ -320,7 +322,7 @@ impl OpenError {
 /// Whether what blocks the log shows by itself for as long as it lasts: a disk that is too full to write to. A failed sync does
 /// not, whatever its reason: the kernel tells it once.
 pub(crate) fn shows_itself(operation: &str, source: &io::Error) -> bool {
-    operation != "syncing" && is_disk_full(source)
+    operation == "writing" && is_disk_full(source)
 }
 
 /// Whether an error means that there is no space left.

@@ -627,6 +627,21 @@ pub enum Event {
         /// `behind` (before the last entry) or `jumped` (against the monotonic clock).
         fault: String,
     },
+    /// An operator said that the wall clock is right.
+    ClockConfirmed {
+        wall: Timestamp,
+        /// What the log had expected instead.
+        expected: Timestamp,
+        /// The numeric user id that said so.
+        operator: u32,
+    },
+    /// Nothing could be issued for a while, and the authority went on by itself.
+    Outage {
+        /// As `dta status` said it, such as `disk-full`.
+        reason: String,
+        since: Timestamp,
+        seconds: u64,
+    },
 }
 
 /// How an event is treated when the log is in trouble.
@@ -657,6 +672,7 @@ impl Event {
             | Self::Unlocked { .. }
             | Self::UnlockFailed { .. }
             | Self::Locked { .. }
+            | Self::ClockConfirmed { .. }
             | Self::ClockFault { .. } => Class::Reserved,
             _ => Class::Ordinary,
         }

@@ -60,11 +60,13 @@ impl Event {
             Self::ShardOpened { .. } => "shard-opened",
             Self::LogUnblocked { .. } => "log-unblocked",
             Self::ClockFault { .. } => "clock-fault",
+            Self::ClockConfirmed { .. } => "clock-confirmed",
+            Self::Outage { .. } => "outage",
         }
     }
 
     /// The names of all events, in the order of their definition.
-    pub const NAMES: [&str; 54] = [
+    pub const NAMES: [&str; 56] = [
         "ceremony-init",
         "ceremony-recover",
         "start",
@@ -119,6 +121,8 @@ impl Event {
         "shard-opened",
         "log-unblocked",
         "clock-fault",
+        "clock-confirmed",
+        "outage",
     ];
 }
 

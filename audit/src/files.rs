@@ -10,6 +10,8 @@ use crate::{Checkpoint, CheckpointError, Origin};
 
 /// The journal's name in the log's directory.
 pub(crate) const JOURNAL: &str = "journal";
+/// The copy of a journal that was removed under its writer.
+pub(crate) const RESCUED: &str = "journal.rescued";
 /// The latest checkpoint's name in the log's directory.
 pub(crate) const CHECKPOINT: &str = "checkpoint";
 /// The file that holds space for the last words of a full disk.
@@ -50,6 +52,13 @@ fn write_draft(path: &Path, content: &[u8]) -> io::Result<(PathBuf, File)> {
         .mode(0o600)
         .open(&draft)?;
     file.write_all(content)?;
+    // A ceremony may run as root, and the service must read the file afterwards.
+    if rustix::process::geteuid().is_root()
+        && let Ok(directory) = fs::metadata(path.with_file_name("."))
+        && directory.uid() != 0
+    {
+        std::os::unix::fs::fchown(&file, Some(directory.uid()), Some(directory.gid()))?;
+    }
     Ok((draft, file))
 }
 

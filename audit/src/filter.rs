@@ -29,7 +29,7 @@ impl Outcome {
             "unlock-share" if text("verdict") != "accepted" => Self::Refused,
             "drill" if text("outcome") != "good" => Self::Failed,
             "unlock-failed" | "session-closed" | "reshare-closed" | "hsm-change-closed"
-            | "drill-overdue" | "clock-fault" | "log-repaired" | "log-unblocked"
+            | "drill-overdue" | "clock-fault" | "outage" | "log-repaired" | "log-unblocked"
             | "change-recovered" => Self::Failed,
             _ => Self::Good,
         }
@@ -85,15 +85,15 @@ pub struct Filter {
 impl Filter {
     /// Whether it wants to see this entry.
     pub fn admits(&self, entry: &Entry<'_>) -> bool {
-        self.since.is_none_or(|since| entry.time >= since)
-            && self.until.is_none_or(|until| entry.time < until)
+        self.since.is_none_or(|since| entry.wall() >= since)
+            && self.until.is_none_or(|until| entry.wall() < until)
             && (self.events.is_empty() || self.events.iter().any(|event| event == entry.event))
             && self.admits_fields(entry)
     }
 
-    /// Whether no later entry can be one that it wants to see.
+    /// Whether the time that it wants to see has passed by this entry. Earlier ones can follow if the clock was set back.
     pub fn is_over(&self, entry: &Entry<'_>) -> bool {
-        self.until.is_some_and(|until| entry.time >= until)
+        self.until.is_some_and(|until| entry.wall() >= until)
     }
 
     /// The conditions for which an entry must be taken apart.

@@ -16,7 +16,7 @@ use crate::files;
 use crate::{Event, Log, OpenError, Options, Timestamp, VerifierKey};
 
 /// The latch's name in the log's directory.
-const BLOCKED: &str = "blocked";
+pub(crate) const BLOCKED: &str = "blocked";
 
 /// How long clearing it waits for the log's tiles; the next start goes on with those that are still missing.
 const TILES_WAIT: Duration = Duration::from_secs(60);

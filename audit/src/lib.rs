@@ -29,6 +29,8 @@ mod files;
 mod filter;
 mod frame;
 mod generation;
+mod history;
+mod journal;
 mod keepsake;
 mod latch;
 mod lock;
@@ -80,6 +82,7 @@ pub use files::read_regular;
 pub use filter::{Filter, Outcome, UnknownOutcome, holders};
 pub use frame::{FrameFault, HeaderFault};
 pub use generation::LoggedRegistry;
+pub use history::Impossible;
 pub use latch::Latch;
 pub use log::{
     Handed, Log, LogState, Options, Period, Receipt, RotateError, ShardPolicy, Statistics,

@@ -28,15 +28,18 @@ use tokio::sync::oneshot;
 
 use crate::carried::Carried;
 use crate::checkpoint::body;
+use crate::clock_watch::ClockFault;
 use crate::entry::Draft;
+use crate::error::is_disk_full;
 use crate::files::{self, CHECKPOINT, CheckpointFiles, JOURNAL};
+use crate::journal::Journal;
 use crate::lock::take_lock;
 use crate::reader::{JournalReader, ReadError, Step};
 use crate::shards::shard_directory;
 use crate::tiler::Tiler;
 use crate::tree::Tree;
 use crate::weight::{Outline, Weights};
-use crate::writer::{Answer, Gate, NextShard, PAUSE, Pause, Shared};
+use crate::writer::{Answer, Gate, Inspection, NextShard, PAUSE, Pause, Shared};
 use crate::{
     AppendError, Checkpoint, CheckpointError, Clock, Event, SystemClock, Timestamp, TreeHead,
     VerifierKey, frame,
@@ -125,6 +128,8 @@ pub enum LogState {
     ClockFault,
     /// The disk is full: only lock, unlock and stop events are written, into the reserve.
     DiskFull,
+    /// The journal was removed, moved or cut: nothing is written until it is back.
+    Displaced,
     /// A write or a sync failed: nothing is written until the log is opened anew.
     Failed,
     /// The disk has not answered for half as long as an append waits, or longer.
@@ -132,12 +137,13 @@ pub enum LogState {
 }
 
 impl LogState {
-    /// The word in `dta status`: `good`, `clock-fault`, `disk-full`, `failed` or `stalled`.
+    /// The word in `dta status`.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Good => "good",
             Self::ClockFault => "clock-fault",
             Self::DiskFull => "disk-full",
+            Self::Displaced => "journal-displaced",
             Self::Failed => "failed",
             Self::Stalled => "stalled",
         }
@@ -151,6 +157,10 @@ pub struct Statistics {
     pub entries: u64,
     /// How many times the disk was synced for them.
     pub syncs: u64,
+    /// How many entries no checkpoint covers yet.
+    pub unsigned: u64,
+    /// The time since the last checkpoint, or since the log was opened.
+    pub checkpoint_age: Duration,
 }
 
 /// The audit log of a running authority. One process at a time; made by [`Log::create`] and
@@ -182,6 +192,7 @@ pub struct Log {
 pub(crate) struct Latest {
     pub(crate) checkpoint: Checkpoint,
     pub(crate) tried: Option<Instant>,
+    pub(crate) kept: Instant,
 }
 
 impl Log {
@@ -347,14 +358,23 @@ impl Log {
         let size = checkpoint.head().size;
         self.tiler.want(size);
         self.tiler.wait(size, TILES_WAIT);
-        files.store(&checkpoint)?;
+        files.store(&checkpoint).inspect_err(|error| {
+            if let CheckpointError::Write { path, source } = error
+                && is_disk_full(source)
+                && *path == self.directory.join(CHECKPOINT)
+            {
+                self.shared.inspect(Inspection::DiskFull);
+            }
+        })?;
         self.set_latest(&checkpoint, now);
         Ok(checkpoint)
     }
 
     /// Takes note of a checkpoint that is kept. Entries that it does not cover came after `signed_at`.
     pub(crate) fn set_latest(&self, checkpoint: &Checkpoint, signed_at: Instant) {
-        lock(&self.latest).checkpoint = checkpoint.clone();
+        let mut latest = lock(&self.latest);
+        (latest.checkpoint, latest.kept) = (checkpoint.clone(), signed_at);
+        drop(latest);
         let mut committed = self.shared.committed();
         let all_signed = committed.tree.size() == checkpoint.head().size;
         committed.unsigned_since = (!all_signed).then_some(signed_at);
@@ -378,22 +398,60 @@ impl Log {
             .map_or(Duration::ZERO, |since| since.elapsed())
     }
 
-    /// How the log is, as of the last append.
+    /// How the log is: the clock now, the disk as of the last append or [`Log::inspect`].
     pub fn state(&self) -> LogState {
+        let (_, fault) = self.shared.read_clock();
         let committed = self.shared.committed();
-        let since = committed.writing_since.map(|since| since.elapsed());
-        match since.is_some_and(|since| since >= self.max_wait / 2) {
-            true => LogState::Stalled,
-            false => committed.state,
+        let waited = committed.writing_since.map(|since| since.elapsed());
+        match committed.state {
+            LogState::Good if fault.is_some() => LogState::ClockFault,
+            LogState::Good if waited.is_some_and(|waited| waited >= self.max_wait / 2) => {
+                LogState::Stalled
+            }
+            state => state,
         }
+    }
+
+    /// The time of the last entry. Unlike the clock, it never goes back.
+    pub fn time(&self) -> Timestamp {
+        self.shared.committed().last
+    }
+
+    /// Has the writer look at journal, disk and clock, and go on if what blocked it is mended. Does not wait.
+    pub fn inspect(&self) {
+        self.shared.inspect(Inspection::Routine);
+    }
+
+    /// Believes the wall clock from now on, and logs who said so. Returns the time that was expected instead; none if the clock
+    /// was not in doubt.
+    ///
+    /// # Errors
+    /// As [`Log::append`]. The clock then stays in doubt.
+    pub fn confirm_clock(&self, operator: u32) -> Result<Option<Timestamp>, AppendError> {
+        let (reading, Some(ClockFault { expected, .. })) = self.shared.read_clock() else {
+            return Ok(None);
+        };
+        self.append_blocking(Event::ClockConfirmed {
+            wall: reading.wall,
+            expected,
+            operator,
+        })?;
+        self.shared.believe_clock(reading);
+        Ok(Some(expected))
     }
 
     /// Counters since the log was opened.
     pub fn statistics(&self) -> Statistics {
+        let latest = lock(&self.latest);
         let committed = self.shared.committed();
         Statistics {
             entries: committed.tree.size(),
             syncs: committed.syncs,
+            unsigned: committed
+                .tree
+                .size()
+                .saturating_sub(latest.checkpoint.head().size),
+            checkpoint_age: latest.kept.elapsed(),
         }
     }
 }
@@ -531,7 +589,10 @@ impl Log {
         let committed = self.shared.committed();
         let (first, bytes) = (committed.shard_began, committed.length);
         drop(committed);
-        self.policy.is_due(first, bytes, self.clock.now().wall)
+        // The log's time may stand still in a month that has not come yet.
+        let now = self.clock.now().wall;
+        self.policy
+            .is_due(first, bytes, first.map_or(now, |first| first.max(now)))
     }
 
     /// Closes the shard that is being written and goes on in the next. Blocks on the signer and on the disk; appends wait for
@@ -747,11 +808,11 @@ fn begin(
         take_lock(&journal)?;
         journal.write_all(&bytes)?;
         journal.sync_all()?;
-        Ok(journal)
+        Journal::new(directory, journal, bytes.len() as u64)
     };
     Ok(NextShard {
         journal: write().map_err(RotateError::io(&path))?,
-        length: bytes.len() as u64,
+
         tree,
         time,
     })

@@ -1,6 +1,7 @@
 //! The nonces that a log shows to have been burnt lately, collected in flat memory.
 
-use crate::{Entry, Hash, Timestamp};
+use crate::reader::Step;
+use crate::{Entry, Hash, Log, OpenError, Timestamp, shards};
 
 /// A nonce is kept if it expires no earlier than this many seconds before the last entry.
 const MARGIN_SECONDS: u64 = 600;
@@ -61,5 +62,36 @@ impl RecentNonces {
             .unix_seconds()
             .saturating_sub(MARGIN_SECONDS);
         self.nonces.retain(|nonce| nonce.expires >= since);
+    }
+}
+
+impl Log {
+    /// Shows `burn` every logged nonce that expires at `since` (unix seconds) or later. After the clock went back, their requests
+    /// are in time again.
+    ///
+    /// # Errors
+    /// When a shard cannot be read.
+    pub fn visit_nonces(
+        &self,
+        since: u64,
+        mut burn: impl FnMut(&BurntNonce),
+    ) -> Result<(), OpenError> {
+        for shard in shards::find(&self.directory, &[])
+            .map_err(OpenError::at)?
+            .into_iter()
+            .rev()
+        {
+            let (path, began) = (shard.path(), shard.first_time().map_err(OpenError::at)?);
+            let mut reader = shard.read().map_err(OpenError::at)?;
+            while let Step::Entry(entry) = reader.step().map_err(OpenError::read(&path))? {
+                if let Some(nonce) = entry.nonce().filter(|nonce| nonce.expires >= since) {
+                    burn(&nonce);
+                }
+            }
+            if began.unix_seconds() + MARGIN_SECONDS < since {
+                break;
+            }
+        }
+        Ok(())
     }
 }

@@ -17,6 +17,7 @@ use crate::carried::Carried;
 use crate::clock_watch::ClockWatch;
 use crate::earlier::{earlier_heads, visit_earlier};
 use crate::files::{self, CHECKPOINT, CheckpointFiles, JOURNAL, RESERVE};
+use crate::journal::Journal;
 use crate::latch::Latch;
 use crate::lock::lock_journal;
 use crate::log::{Latest, seal_checkpoint};
@@ -212,6 +213,8 @@ struct Found {
     synced: u64,
     torn: Option<BadEntry>,
     last: Timestamp,
+    /// What the clock said then, as far as a signed entry tells.
+    last_wall: Timestamp,
     /// The time of the first entry of the shard.
     first: Option<Timestamp>,
     carried: Carried,
@@ -265,6 +268,7 @@ impl Found {
         };
         let weights = outline.weights(signed);
         let (mut story, shard) = (Story::default(), tree.size());
+        let (mut previous, mut last_wall) = (reader.last_time(), reader.last_time());
         let torn = loop {
             if sizes.contains(&tree.size()) {
                 heads.push(tree.head());
@@ -294,6 +298,12 @@ impl Found {
                     }
                     tree.push(entry.bytes);
                     let weight = weights.of(entry.index);
+                    if weight.is_signed() && !begins {
+                        last_wall = entry.wall();
+                    } else if entry.time > previous {
+                        last_wall = entry.time;
+                    }
+                    previous = entry.time;
                     carried.note(&entry, weight);
                     nonces.note(&entry);
                     if entry.event == "restored" {
@@ -315,6 +325,7 @@ impl Found {
             synced,
             torn,
             last,
+            last_wall,
             first,
             carried,
             restored,
@@ -366,30 +377,30 @@ fn start(
         unsigned_since: unsigned.then(Instant::now),
         state: LogState::Good,
         syncs: 0,
+        last: found.last,
         writing_since: None,
         length: found.good,
         shard_began: found.first,
     };
-    let shared = Arc::new(Shared::new(committed, options.max_waiting));
+    let watch = ClockWatch::new(options.clock.now(), found.last_wall);
+    let shared = Arc::new(Shared::new(
+        committed,
+        options.max_waiting,
+        Arc::clone(&options.clock),
+        watch,
+    ));
     // A full disk leaves the space of the reserve to the last entries.
     let has_space = {
         let shared = Arc::clone(&shared);
-        move || {
-            matches!(
-                shared.committed().state,
-                LogState::Good | LogState::ClockFault
-            )
-        }
+        move || shared.committed().state == LogState::Good
     };
     let tiler = Tiler::start(directory, has_space).map_err(OpenError::io(directory))?;
     let writer = Writer {
         shared: Arc::clone(&shared),
-        journal,
-        length: found.good,
+        journal: Journal::new(directory, journal, found.good).map_err(OpenError::io(directory))?,
         tree: found.tree.clone(),
         last: found.last,
-        clock: Arc::clone(&options.clock),
-        watch: ClockWatch(options.clock.now()),
+        reserve_bytes: options.reserve_bytes,
         reserve: directory.join(RESERVE),
         trouble: Trouble::default(),
         tiles: tiler.orders(),
@@ -408,6 +419,7 @@ fn start(
         latest: Mutex::new(Latest {
             checkpoint,
             tried: None,
+            kept: Instant::now(),
         }),
         tiler,
         directory: directory.to_owned(),

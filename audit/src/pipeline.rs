@@ -12,6 +12,7 @@ use std::sync::{Mutex, PoisonError, mpsc};
 use std::thread;
 
 use crate::frame::{RECORD_HEAD, RecordHead};
+use crate::history::Act;
 use crate::reader::{Block, Fault, Step, check_entry};
 use crate::shape::Shapes;
 use crate::shards::LogReader;
@@ -34,6 +35,7 @@ pub(crate) struct Leaf<'a> {
     pub(crate) journal: &'a Path,
     pub(crate) hash: [u8; 32],
     pub(crate) place: Place,
+    pub(crate) act: Act,
     pub(crate) entry: &'a [u8],
 }
 
@@ -89,7 +91,7 @@ fn work(waiting: &Mutex<mpsc::Receiver<Job>>) {
 /// A block whose entries were checked, up to the first bad one.
 struct Checked {
     block: Block,
-    leaves: Vec<([u8; 32], Place, Range<usize>)>,
+    leaves: Vec<([u8; 32], Place, Act, Range<usize>)>,
     times: Option<(Timestamp, Timestamp)>,
     fault: Option<Fault>,
 }
@@ -119,19 +121,20 @@ impl Checked {
                 .map_or(Timestamp::from_unix_millis(0), |(_, last)| last);
             let checked = check_entry(entry, index, last, shapes)?;
             let (time, place) = (checked.time, Place::of(checked.event));
+            let act = Act::of(checked.event, time, &checked.envelope);
             self.times = Some((self.times.map_or(time, |(first, _)| first), time));
             let entry = at + RECORD_HEAD..at + RECORD_HEAD + head.length;
             // The last byte of the checksum is not needed any more.
             let hash = leaf_hash_behind(&mut records[entry.start - 1..entry.end]);
             at = entry.end;
-            self.leaves.push((hash, place, entry));
+            self.leaves.push((hash, place, act, entry));
         }
         Ok(())
     }
 
     /// Where the first bad record would be, which is where the last good one ends.
     fn good(&self) -> (u64, u64) {
-        let end = self.leaves.last().map_or(0, |(_, _, entry)| entry.end);
+        let end = self.leaves.last().map_or(0, |(.., entry)| entry.end);
         let index = self.block.first + self.leaves.len() as u64;
         (index, self.block.offset + end as u64)
     }
@@ -213,13 +216,14 @@ impl<T: FnMut(&Leaf<'_>) -> Result<(), VerifyError>> Collector<'_, T> {
             self.read.first.get_or_insert(time);
             self.last = last;
         }
-        for (index, (hash, place, entry)) in (*first..).zip(&checked.leaves) {
+        for (index, (hash, place, act, entry)) in (*first..).zip(&checked.leaves) {
             (self.take)(&Leaf {
                 index,
                 offset: offset + (entry.start - RECORD_HEAD) as u64,
                 journal,
                 hash: *hash,
                 place: *place,
+                act: *act,
                 entry: &bytes[entry.clone()],
             })?;
         }
@@ -266,6 +270,7 @@ impl<T: FnMut(&Leaf<'_>) -> Result<(), VerifyError>> Collector<'_, T> {
                         journal: &journal,
                         hash: leaf_hash(entry.bytes),
                         place: Place::of(entry.event),
+                        act: Act::of(entry.event, entry.time, &entry.envelope),
                         entry: entry.bytes,
                     })?;
                     continue;

@@ -36,6 +36,8 @@ pub(crate) struct Tiles {
     pub(crate) underived: Option<PathBuf>,
     /// One that belongs to the largest log, and how many entries that has.
     pub(crate) largest: Option<(PathBuf, u64)>,
+    /// Files whose names are those of no tile.
+    pub(crate) strays: Vec<PathBuf>,
 }
 
 impl TileCheck {
@@ -104,7 +106,7 @@ impl TileCheck {
                 self.compare(Content::Hashes(level as u8), index, &Known::Hashes(&edge))?;
             }
         }
-        self.tiles.largest = largest(&self.directory, size)?;
+        self.tiles.largest = largest(&self.directory, &mut self.tiles.strays)?;
         match &self.tiles.largest {
             Some((path, needed)) if *needed > size && !has_grown() => Err(TileError::Stray {
                 path: path.clone(),
@@ -275,9 +277,11 @@ pub(crate) fn widths(folder: &Path) -> Result<Vec<u64>, TileError> {
     Ok(items(folder)?.iter().filter_map(width).collect())
 }
 
-/// The tile that needs the most entries, and how many. A file that is no tile belongs to no log, however much this one of `size`
-/// entries grows.
-fn largest(directory: &Path, size: u64) -> Result<Option<(PathBuf, u64)>, TileError> {
+/// The tile that needs the most entries, and how many. Files that are no tiles go into `strays`.
+fn largest(
+    directory: &Path,
+    strays: &mut Vec<PathBuf>,
+) -> Result<Option<(PathBuf, u64)>, TileError> {
     let mut folders = vec![directory.join(TILES)];
     let mut largest: Option<(PathBuf, u64)> = None;
     while let Some(folder) = folders.pop() {
@@ -292,7 +296,8 @@ fn largest(directory: &Path, size: u64) -> Result<Option<(PathBuf, u64)>, TileEr
                 continue;
             }
             let Some(tile) = path.strip_prefix(directory).ok().and_then(Tile::at) else {
-                return Err(TileError::Stray { path, size });
+                strays.push(path);
+                continue;
             };
             let needed = tile.needs();
             if largest.as_ref().is_none_or(|(_, most)| needed > *most) {

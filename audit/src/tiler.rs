@@ -176,6 +176,11 @@ impl Worker {
         }
         let mut failed: Option<Instant> = None;
         while let Some(order) = self.next() {
+            if !(self.has_space)() {
+                // It begins again as soon as the log does.
+                failed = None;
+                continue;
+            }
             if failed.is_some_and(|at| at.elapsed() < PAUSE) {
                 continue;
             }

@@ -8,7 +8,9 @@ use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 
-use crate::files::{CHECKPOINT, RESERVE};
+use crate::files::{self, CHECKPOINT, JOURNAL, RESERVE};
+use crate::history::{History, Impossible};
+use crate::latch::BLOCKED;
 use crate::pipeline::{self, Watch};
 use crate::shards::{self, LogReader, SHARD_STAYS_DAYS, SHARDS, Shard};
 use crate::tile::TILES;
@@ -42,7 +44,7 @@ pub struct VerifyOptions<'a> {
     pub progress: Option<&'a mut dyn FnMut(Progress)>,
 }
 
-/// A log that verified.
+/// A log whose form and signatures verified.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct VerifyReport {
     /// The log's name.
@@ -58,6 +60,13 @@ pub struct VerifyReport {
     /// Entries that a start found without a checkpoint. A later one covers them, but anybody may have written them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub found_unsigned: Vec<Range<u64>>,
+    /// The first entries that cannot follow from those before them, and how many there are in all.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub impossible: Vec<Impossible>,
+    pub impossible_count: u64,
+    /// Files in the directory that are no part of a log.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub passed_over: Vec<String>,
     /// Bytes after the last entry: a record being written, or what a crash left.
     pub torn_bytes: u64,
     /// The first entry that was read: earlier ones are in shards that are not here, or were verified before.
@@ -242,8 +251,10 @@ impl Reading<'_> {
         let call = progress.as_deref_mut();
         let watch = Watch::new(call.map(|call| call as &mut dyn FnMut(Progress)), total);
         let mut outline = Outline::default();
+        let mut history = History::default();
         let read = pipeline::run(&mut reader, watch, |leaf| {
             outline.note(leaf.index, leaf.entry);
+            history.take(leaf.index, leaf.act, leaf.entry);
             state.push(self.key, leaf)
         })?;
         let (size, signed) = (state.size(), self.latest().1.head());
@@ -272,6 +283,9 @@ impl Reading<'_> {
             tiles => tiles.unwrap_or_default(),
         };
         let first = read.first;
+        let mut strays = strays(directory);
+        strays.extend(tiles.strays);
+        strays.sort();
         let last = reader.journal().last_time();
         Ok(Some(VerifyReport {
             origin: self.key.origin().to_string(),
@@ -280,6 +294,9 @@ impl Reading<'_> {
             root: signed.root,
             unsigned_tail: size - signed.size,
             found_unsigned: outline.weights(signed.size).unsigned,
+            impossible: history.found,
+            impossible_count: history.count,
+            passed_over: strays.iter().map(|path| files::shown(path)).collect(),
             torn_bytes: reader.journal().length() - reader.journal().offset(),
             begin,
             shards: count,
@@ -345,4 +362,32 @@ fn read_checkpoint(path: PathBuf, key: &VerifierKey) -> Result<(PathBuf, Checkpo
         Ok(checkpoint) => Ok((path, checkpoint)),
         Err(error) => Err(VerifyError::checkpoint(path)(error)),
     }
+}
+
+/// What lies beside the log's own files, outside `tile`.
+fn strays(directory: &Path) -> Vec<PathBuf> {
+    let list = |folder: &Path| {
+        std::fs::read_dir(folder)
+            .into_iter()
+            .flatten()
+            .flatten()
+            .map(|item| item.path())
+    };
+    // A draft is what is being written, or what a crash left.
+    let name = |path: &Path| {
+        path.file_name()
+            .unwrap_or_default()
+            .to_string_lossy()
+            .trim_end_matches(".new")
+            .to_owned()
+    };
+    let own = [JOURNAL, CHECKPOINT, RESERVE, BLOCKED, TILES, SHARDS];
+    let (shards, mut strays): (Vec<_>, Vec<_>) = list(&directory.join(SHARDS))
+        .partition(|path| name(path).bytes().all(|byte| byte.is_ascii_digit()));
+    let files = shards
+        .iter()
+        .flat_map(|shard| list(shard))
+        .chain(list(directory));
+    strays.extend(files.filter(|path| !own.contains(&name(path).as_str())));
+    strays
 }

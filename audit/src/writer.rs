@@ -3,40 +3,44 @@
 //! It takes whatever is waiting, writes it as one batch, syncs once, and only then answers. A failed
 //! write or sync blocks the log until it is opened anew; what was written of that batch is cut off
 //! again, since a page whose sync failed cannot be trusted to reach the disk later.
+//!
+//! A full disk and a journal that left its place lose no byte. The writer goes on once they are mended, and logs the outage.
 
-use std::fs::{self, File};
-use std::io;
-use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, mpsc};
 use std::time::{Duration, Instant};
+use std::{fs, io};
 
 use base::sync::lock;
+use rustix::fs::StatVfs;
 use tokio::sync::oneshot;
 
 use crate::clock_watch::{ClockFault, ClockWatch};
 use crate::entry::{Draft, TooLong};
-use crate::error::{is_disk_full, shows_itself};
+use crate::error::shows_itself;
 use crate::event::Class;
+use crate::journal::{CLAIM_BYTES, Journal};
 use crate::latch::Latch;
 use crate::tiler::Orders;
 use crate::tree::Tree;
-use crate::{AppendError, Clock, Event, LogState, Reading, Receipt, Timestamp, frame};
+use crate::{AppendError, Clock, Event, LogState, Reading, Receipt, Timestamp, files, frame};
 
 /// What the writer and the callers of the log share.
-#[derive(Debug)]
 pub(crate) struct Shared {
     queue: Mutex<Queue>,
     wake: Condvar,
     capacity: usize,
     committed: Mutex<Committed>,
+    clock: Arc<dyn Clock>,
+    watch: Mutex<ClockWatch>,
 }
 
 #[derive(Debug, Default)]
 struct Queue {
     waiting: Vec<Pending>,
     pause: Option<Pause>,
+    inspection: Option<Inspection>,
     closed: bool,
     /// The last event of this process was handed over.
     ended: bool,
@@ -46,6 +50,48 @@ struct Queue {
 enum Work {
     Batch(Vec<Pending>),
     Pause(Pause),
+    Inspect(Inspection),
+}
+
+/// Why the writer is to look at its file, its disk and the clock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Inspection {
+    Routine,
+    /// The checkpoint found no space. The journal would notice only when its claimed space is used up.
+    DiskFull,
+}
+
+/// How long the writer stands still at most, while it waits for the HSM and the disk.
+pub(crate) const PAUSE: Duration = Duration::from_secs(1);
+
+/// The writer is asked to stand still between two batches.
+#[derive(Debug)]
+pub(crate) struct Pause {
+    /// Where it says that it does, with the tree and the time of an entry that would be written now. It says nothing when the
+    /// log is not in order.
+    pub(crate) ready: mpsc::SyncSender<(Tree, Timestamp)>,
+    /// Where it goes on, if that comes in time; whoever sends nothing lets it go on as it was.
+    pub(crate) order: mpsc::Receiver<io::Result<NextShard>>,
+    pub(crate) gate: Arc<Gate>,
+}
+
+/// The next journal, with its first entry.
+#[derive(Debug)]
+pub(crate) struct NextShard {
+    pub(crate) journal: Journal,
+    pub(crate) tree: Tree,
+    pub(crate) time: Timestamp,
+}
+
+/// Who is first: the writer that has waited long enough, or the caller that has everything ready.
+#[derive(Debug, Default)]
+pub(crate) struct Gate(AtomicBool);
+
+impl Gate {
+    /// Whether the caller of this was the first.
+    pub(crate) fn close(&self) -> bool {
+        !self.0.swap(true, Ordering::SeqCst)
+    }
 }
 
 /// What is durable.
@@ -56,6 +102,8 @@ pub(crate) struct Committed {
     pub(crate) unsigned_since: Option<Instant>,
     pub(crate) state: LogState,
     pub(crate) syncs: u64,
+    /// The time of the last entry.
+    pub(crate) last: Timestamp,
     /// Since when the writer waits for the disk, while it does.
     pub(crate) writing_since: Option<Instant>,
     /// The journal's length, in bytes.
@@ -102,12 +150,19 @@ impl Answer {
 }
 
 impl Shared {
-    pub(crate) fn new(committed: Committed, capacity: usize) -> Self {
+    pub(crate) fn new(
+        committed: Committed,
+        capacity: usize,
+        clock: Arc<dyn Clock>,
+        watch: ClockWatch,
+    ) -> Self {
         Self {
             queue: Mutex::default(),
             wake: Condvar::new(),
             capacity,
             committed: Mutex::new(committed),
+            clock,
+            watch: Mutex::new(watch),
         }
     }
 
@@ -152,6 +207,27 @@ impl Shared {
         self.wake.notify_one();
     }
 
+    pub(crate) fn inspect(&self, why: Inspection) {
+        let mut queue = lock(&self.queue);
+        queue.inspection = queue.inspection.max(Some(why));
+        drop(queue);
+        self.wake.notify_one();
+    }
+
+    /// Reads the clock, and says what is wrong with it.
+    pub(crate) fn read_clock(&self) -> (Reading, Option<ClockFault>) {
+        let mut reading = self.clock.now();
+        let mut watch = lock(&self.watch);
+        if watch.has_seen_later(reading) {
+            reading = self.clock.now();
+        }
+        (reading, watch.judge(reading))
+    }
+
+    pub(crate) fn believe_clock(&self, reading: Reading) {
+        *lock(&self.watch) = ClockWatch::believing(reading);
+    }
+
     /// Lets the writer finish what is waiting and end.
     pub(crate) fn close(&self) {
         lock(&self.queue).closed = true;
@@ -167,11 +243,21 @@ impl Shared {
         let mut queue = self
             .wake
             .wait_while(lock(&self.queue), |queue| {
-                queue.waiting.is_empty() && queue.pause.is_none() && !queue.closed
+                // It may write an entry, and none follows the last one.
+                if queue.ended {
+                    queue.inspection = None;
+                }
+                queue.waiting.is_empty()
+                    && queue.pause.is_none()
+                    && !queue.closed
+                    && queue.inspection.is_none()
             })
             .unwrap_or_else(PoisonError::into_inner);
         if let Some(pause) = queue.pause.take() {
             return Some(Work::Pause(pause));
+        }
+        if let Some(why) = queue.inspection.take() {
+            return Some(Work::Inspect(why));
         }
         let batch = std::mem::take(&mut queue.waiting);
         (!batch.is_empty()).then_some(Work::Batch(batch))
@@ -181,19 +267,17 @@ impl Shared {
 /// The writer's own view of the journal; it ends with the last durable entry.
 pub(crate) struct Writer {
     pub(crate) shared: Arc<Shared>,
-    pub(crate) journal: File,
-    pub(crate) length: u64,
+    pub(crate) journal: Journal,
     pub(crate) tree: Tree,
     pub(crate) last: Timestamp,
-    pub(crate) clock: Arc<dyn Clock>,
-    pub(crate) watch: ClockWatch,
     pub(crate) reserve: PathBuf,
+    pub(crate) reserve_bytes: u64,
     pub(crate) trouble: Trouble,
     /// Who derives the tiles.
     pub(crate) tiles: Arc<Orders>,
     /// Where the latch is kept.
     pub(crate) latches: Vec<PathBuf>,
-    /// Whether a torn tail stands behind `length`. It stays until the entry that says so stands in its place, durable: whoever cut
+    /// Whether a torn tail stands behind the last entry. It stays until the entry that says so stands in its place, durable: whoever cut
     /// it first and died then would have taken it away without a word.
     pub(crate) torn: bool,
 }
@@ -201,17 +285,23 @@ pub(crate) struct Writer {
 /// What keeps the writer from writing everything.
 #[derive(Default)]
 pub(crate) struct Trouble {
-    /// The error that every refused event is answered with.
     block: Option<Block>,
     /// Whether the present clock fault has its entry.
     clock_fault_logged: bool,
 }
 
-#[derive(Clone)]
-pub(crate) struct Block {
+struct Block {
     error: AppendError,
-    /// Reserved events still fit into the space of the reserve.
-    reserve_open: bool,
+    state: LogState,
+    since: Reading,
+}
+
+/// The times of an entry.
+#[derive(Clone, Copy)]
+struct Stamp {
+    time: Timestamp,
+    /// The true time, where it is believed and earlier.
+    wall: Option<Timestamp>,
 }
 
 /// A batch being put together: nothing of it counts before it is durable.
@@ -243,47 +333,28 @@ impl Writer {
             match work {
                 Work::Batch(pending) => self.commit(pending),
                 Work::Pause(pause) => self.stand_still(pause),
+                Work::Inspect(why) => self.inspect(why),
             }
-        }
-        // Closing the file is not enough while a child process that is being spawned still holds it.
-        if let Err(error) = rustix::fs::flock(&self.journal, rustix::fs::FlockOperation::Unlock) {
-            tracing::warn!(%error, "the audit log's lock could not be released");
         }
     }
 
     fn commit(&mut self, pending: Vec<Pending>) {
-        let reading = self.clock.now();
-        let fault = self.watch.fault(reading, self.last);
+        self.shared.committed().writing_since = Some(Instant::now());
+        self.check_place();
+        let (reading, fault) = self.shared.read_clock();
+        let stamp = self.stamp(reading, fault);
         let mut batch = self.new_batch();
-        let time = self.entry_time(reading, fault);
-        match fault {
-            None => self.trouble.clock_fault_logged = false,
-            Some(fault) if !self.trouble.clock_fault_logged => {
-                tracing::error!(error = %fault.error(), "issuing stops until the clock is right");
-                self.trouble.clock_fault_logged = true;
-                // A log that is blocked takes nothing, nor this.
-                if let Ok(pending) = Pending::new(&fault.event(), Answer::Nobody)
-                    && self.refusal(pending.class, None).is_none()
-                {
-                    self.stage(&mut batch, pending, time);
-                }
-            }
-            Some(_) => {}
-        }
-        // Before anybody is refused for it.
-        let state = self.state(fault.is_some());
-        let mut committed = self.shared.committed();
-        (committed.state, committed.writing_since) = (state, Some(Instant::now()));
-        drop(committed);
-        for pending in pending {
+        let was_logged = std::mem::replace(&mut self.trouble.clock_fault_logged, fault.is_some());
+        let news = fault
+            .filter(|_| !was_logged)
+            .and_then(|fault| Pending::new(&fault.event(), Answer::Nobody).ok());
+        for pending in news.into_iter().chain(pending) {
             match self.refusal(pending.class, fault) {
                 Some(error) => pending.answer.give(Err(error)),
-                None => self.stage(&mut batch, pending, time),
+                None => self.stage(&mut batch, pending, stamp),
             }
         }
-        if !batch.staged.is_empty() {
-            self.write(batch, time);
-        }
+        self.write(batch, stamp);
         self.shared.committed().writing_since = None;
     }
 
@@ -296,28 +367,29 @@ impl Writer {
         }
     }
 
-    /// The time of the next entries: never before the last one, and not a wall clock that jumped,
-    /// which would keep the log from going on once the clock is set right.
-    fn entry_time(&self, reading: Reading, fault: Option<ClockFault>) -> Timestamp {
-        fault
+    /// Never before the last entry, and not a wall clock that jumped: the log's time would have to wait for that moment.
+    fn stamp(&self, reading: Reading, fault: Option<ClockFault>) -> Stamp {
+        let time = fault
             .map_or(reading.wall, |fault| fault.expected)
-            .max(self.last)
+            .max(self.last);
+        let wall = (fault.is_none() && reading.wall < time).then_some(reading.wall);
+        Stamp { time, wall }
     }
 
     fn refusal(&self, class: Class, clock: Option<ClockFault>) -> Option<AppendError> {
         match &self.trouble.block {
-            Some(block) if block.reserve_open && class == Class::Reserved => None,
+            Some(block) if block.state == LogState::DiskFull && class == Class::Reserved => None,
             Some(block) => Some(block.error.clone()),
             None if class == Class::Issuing => clock.map(ClockFault::error),
             None => None,
         }
     }
 
-    fn stage(&self, batch: &mut Batch, pending: Pending, time: Timestamp) {
+    fn stage(&self, batch: &mut Batch, pending: Pending, Stamp { time, wall }: Stamp) {
         let index = batch.tree.size();
-        match pending.draft.entry(index, time) {
+        match pending.draft.entry_with(index, time, wall) {
             Ok(bytes) => {
-                frame::push_record(&mut batch.bytes, self.length, &bytes);
+                frame::push_record(&mut batch.bytes, self.journal.length, &bytes);
                 batch.tree.push(&bytes);
                 batch.last = time;
                 batch.staged.push((pending, Receipt { index, time }));
@@ -326,26 +398,23 @@ impl Writer {
         }
     }
 
-    fn write(&mut self, batch: Batch, time: Timestamp) {
-        if let Err(error) = self.journal.write_all_at(&batch.bytes, self.length) {
-            return self.write_failed(batch, time, error);
+    fn write(&mut self, batch: Batch, stamp: Stamp) {
+        if batch.staged.is_empty() {
+            return;
         }
-        let end = self.length + batch.bytes.len() as u64;
-        if let Err(error) = self
-            .journal
-            .sync_data()
-            .and_then(|()| self.cut_torn_tail(end))
-        {
-            let error = self.block("syncing", error);
-            return batch.fail(&error);
+        if let Err(error) = self.journal.write(&batch.bytes) {
+            return self.write_failed(batch, stamp, error);
         }
-        self.length = end;
+        let end = self.journal.length + batch.bytes.len() as u64;
+        if let Err(error) = self.journal.sync().and_then(|()| self.cut_torn_tail(end)) {
+            return batch.fail(&self.fail("syncing", error));
+        }
         let before = self.tree.size();
-        self.tree = batch.tree;
-        self.last = batch.last;
+        (self.journal.length, self.tree, self.last) = (end, batch.tree, batch.last);
         let mut committed = self.shared.committed();
         committed.tree = self.tree.clone();
-        committed.length = self.length;
+        committed.length = end;
+        committed.last = self.last;
         committed.shard_began.get_or_insert(self.last);
         committed.unsigned_since.get_or_insert_with(Instant::now);
         committed.syncs += 1;
@@ -361,137 +430,179 @@ impl Writer {
     /// Cuts off what is left of a torn tail behind the entry that says so, which ends at `end` and is durable.
     fn cut_torn_tail(&mut self, end: u64) -> io::Result<()> {
         if self.torn {
-            self.journal.set_len(end)?;
-            self.journal.sync_all()?;
+            self.journal.cut(end)?;
+            self.journal.sync()?;
             self.torn = false;
         }
         Ok(())
     }
 
-    /// A full disk blocks the log too, but the reserve makes room for the events that say so.
-    fn write_failed(&mut self, batch: Batch, time: Timestamp, error: io::Error) {
-        let first_time = self.trouble.block.is_none() && is_disk_full(&error);
-        let error = self.block("writing", error);
-        let block = self
-            .trouble
-            .block
-            .as_mut()
-            .expect("the log was just blocked");
-        let cut = match self.torn {
-            true => Ok(()),
-            false => self.journal.set_len(self.length),
-        };
-        block.reserve_open = first_time && cut.is_ok() && fs::remove_file(&self.reserve).is_ok();
-        let reserve_open = block.reserve_open;
-        self.shared.committed().state = self.state(false);
-        if !reserve_open {
+    /// On a full disk the reserve makes room for the events that lock, unlock and stop.
+    fn write_failed(&mut self, batch: Batch, stamp: Stamp, error: io::Error) {
+        let error = self.fail("writing", error);
+        if !self.open_reserve() {
             return batch.fail(&error);
         }
         let mut retry = self.new_batch();
         for (pending, _) in batch.staged {
             match pending.class {
-                Class::Reserved => self.stage(&mut retry, pending, time),
+                Class::Reserved => self.stage(&mut retry, pending, stamp),
                 _ => pending.answer.give(Err(error.clone())),
             }
         }
-        if !retry.staged.is_empty() {
-            self.write(retry, time);
-        }
+        self.write(retry, stamp);
     }
 
-    /// Latches. What was written after the last durable entry is cut off as far as the disk allows;
-    /// opening the log anew repairs the rest.
-    fn block(&mut self, operation: &'static str, source: io::Error) -> AppendError {
-        tracing::error!(operation, error = %source, "the audit log is blocked");
-        if !self.torn
-            && let Err(error) = self.journal.set_len(self.length)
-        {
+    fn open_reserve(&self) -> bool {
+        self.state() == LogState::DiskFull && fs::remove_file(&self.reserve).is_ok()
+    }
+
+    /// Blocks the log, and latches it unless the disk is only full. What was written after the last durable entry is cut off as far
+    /// as the disk allows; opening the log anew repairs the rest.
+    fn fail(&mut self, operation: &'static str, source: io::Error) -> AppendError {
+        let cut = if self.torn {
+            Ok(())
+        } else {
+            self.journal.cut(self.journal.length)
+        };
+        if let Err(error) = &cut {
             tracing::error!(%error, "the journal's unfinished end could not be cut off");
         }
-        let latch = (!shows_itself(operation, &source)).then(|| Latch {
+        let is_full = shows_itself(operation, &source);
+        let state = if is_full && cut.is_ok() {
+            LogState::DiskFull
+        } else {
+            LogState::Failed
+        };
+        if self.state() != state {
+            tracing::error!(operation, error = %source, "the audit log is blocked");
+        }
+        let index = self.tree.size();
+        let latch = Latch {
             operation: operation.to_owned(),
-            entry: self.tree.size(),
+            entry: index,
             error: source.to_string(),
-            failed: self.clock.now().wall,
-        });
-        let (index, source) = (self.tree.size(), Arc::new(source));
+            failed: self.shared.clock.now().wall,
+        };
         let error = AppendError::Blocked {
             operation,
             index,
-            source,
+            source: Arc::new(source),
         };
-        self.trouble.block = Some(Block {
-            error: error.clone(),
-            reserve_open: false,
-        });
-        self.shared.committed().state = self.state(false);
-        if let Some(latch) = latch {
+        self.block(state, error.clone());
+        if !is_full {
             latch.set(&self.latches);
         }
         error
     }
 
-    fn state(&self, clock_is_wrong: bool) -> LogState {
-        match &self.trouble.block {
-            Some(block) if block.reserve_open => LogState::DiskFull,
-            Some(_) => LogState::Failed,
-            None if clock_is_wrong => LogState::ClockFault,
-            None => LogState::Good,
+    fn block(&mut self, state: LogState, error: AppendError) {
+        let since = self
+            .trouble
+            .block
+            .as_ref()
+            .map_or_else(|| self.shared.clock.now(), |block| block.since);
+        self.trouble.block = Some(Block {
+            error,
+            state,
+            since,
+        });
+        self.shared.committed().state = state;
+    }
+
+    fn state(&self) -> LogState {
+        self.trouble
+            .block
+            .as_ref()
+            .map_or(LogState::Good, |block| block.state)
+    }
+
+    /// An entry in a file that no start finds is not durable.
+    fn check_place(&mut self) {
+        if self.state() != LogState::Failed && !self.journal.is_in_place() {
+            self.block(LogState::Displaced, AppendError::Displaced);
+            self.journal.rescue();
         }
     }
-}
 
-impl Batch {
-    fn fail(self, error: &AppendError) {
-        for (pending, _) in self.staged {
-            pending.answer.give(Err(error.clone()));
+    /// Notices trouble while nobody appends, and goes on once it is mended.
+    fn inspect(&mut self, why: Inspection) {
+        self.commit(Vec::new());
+        match self.state() {
+            LogState::Good | LogState::DiskFull if self.journal.was_emptied() => {
+                self.block(LogState::Displaced, AppendError::Displaced)
+            }
+            LogState::Good if why == Inspection::DiskFull => {
+                self.fail("writing", io::ErrorKind::StorageFull.into());
+                self.open_reserve();
+            }
+            LogState::DiskFull if self.take_space() => self.resume(),
+            LogState::Displaced if self.journal.take_back(&self.tree) => {
+                // The disk may have been full before. If it still is, the entry finds that out.
+                self.take_space();
+                self.resume();
+            }
+            _ => {}
         }
     }
-}
 
-/// How long the writer stands still at most, while it waits for the HSM and the disk.
-pub(crate) const PAUSE: Duration = Duration::from_secs(1);
-
-/// The writer is asked to stand still between two batches.
-#[derive(Debug)]
-pub(crate) struct Pause {
-    /// Where it says that it does, with the tree and the time of an entry that would be written now. It says nothing when the
-    /// log is not in order.
-    pub(crate) ready: mpsc::SyncSender<(Tree, Timestamp)>,
-    /// Where it goes on, if that comes in time; whoever sends nothing lets it go on as it was.
-    pub(crate) order: mpsc::Receiver<io::Result<NextShard>>,
-    pub(crate) gate: Arc<Gate>,
-}
-
-/// The next journal, with its first entry.
-#[derive(Debug)]
-pub(crate) struct NextShard {
-    pub(crate) journal: File,
-    pub(crate) length: u64,
-    pub(crate) tree: Tree,
-    pub(crate) time: Timestamp,
-}
-
-/// Who is first: the writer that has waited long enough, or the caller that has everything ready.
-#[derive(Debug, Default)]
-pub(crate) struct Gate(AtomicBool);
-
-impl Gate {
-    /// Whether the caller of this was the first.
-    pub(crate) fn close(&self) -> bool {
-        !self.0.swap(true, Ordering::SeqCst)
+    /// Fills the reserve again. It wants room beyond that, or the log would stop and go with every few entries.
+    fn take_space(&mut self) -> bool {
+        let disk = rustix::fs::statvfs(self.reserve.with_file_name("."));
+        let wanted = self.reserve_bytes + 3 * CLAIM_BYTES;
+        let is_tight = |disk: StatVfs| {
+            disk.f_bavail.saturating_mul(disk.f_frsize) < wanted
+                || (disk.f_files > 0 && disk.f_favail < 16)
+        };
+        if disk.is_ok_and(is_tight) {
+            return false;
+        }
+        let taken = files::fill_reserve(&self.reserve, self.reserve_bytes)
+            .and_then(|()| self.journal.claim(CLAIM_BYTES));
+        if taken.is_err() {
+            self.open_reserve();
+        }
+        taken.is_ok()
     }
-}
 
-impl Writer {
+    /// Logs the outage. The log is open again only if that entry is durable.
+    fn resume(&mut self) {
+        let Some(Block { state, since, .. }) = self.trouble.block else {
+            return;
+        };
+        let (reading, fault) = self.shared.read_clock();
+        let outage = Event::Outage {
+            reason: state.as_str().to_owned(),
+            since: since.wall,
+            seconds: reading
+                .monotonic_millis
+                .saturating_sub(since.monotonic_millis)
+                .div_ceil(1000),
+        };
+        let Ok(pending) = Pending::new(&outage, Answer::Nobody) else {
+            return;
+        };
+        let (mut batch, stamp, before) = (
+            self.new_batch(),
+            self.stamp(reading, fault),
+            self.tree.size(),
+        );
+        self.stage(&mut batch, pending, stamp);
+        self.write(batch, stamp);
+        if self.tree.size() > before {
+            self.trouble.block = None;
+            self.shared.committed().state = LogState::Good;
+        }
+    }
+
     /// Between two batches: everything so far is durable, and goes on here or in the next shard.
     fn stand_still(&mut self, pause: Pause) {
-        let reading = self.clock.now();
-        let fault = self.watch.fault(reading, self.last);
+        self.check_place();
+        let (reading, fault) = self.shared.read_clock();
         if self.trouble.block.is_some() || fault.is_some() || self.tree.size() == 0 {
             return;
         }
-        let time = self.entry_time(reading, fault);
+        let time = self.stamp(reading, fault).time;
         if pause.ready.send((self.tree.clone(), time)).is_err() {
             return;
         }
@@ -502,22 +613,26 @@ impl Writer {
         };
         match order {
             Some(Ok(next)) => self.go_on_in(next),
-            Some(Err(error)) => drop(self.block("rotating", error)),
+            Some(Err(error)) => drop(self.fail("rotating", error)),
             None => {}
         }
     }
 
     fn go_on_in(&mut self, next: NextShard) {
-        let closed = std::mem::replace(&mut self.journal, next.journal);
-        if let Err(error) = rustix::fs::flock(&closed, rustix::fs::FlockOperation::Unlock) {
-            tracing::warn!(%error, "the lock of the closed shard could not be released");
-        }
-        (self.length, self.tree, self.last) = (next.length, next.tree, next.time);
+        (self.journal, self.tree, self.last) = (next.journal, next.tree, next.time);
         let mut committed = self.shared.committed();
         committed.tree = self.tree.clone();
-        committed.length = self.length;
+        committed.length = self.journal.length;
         committed.shard_began = Some(next.time);
         // The one entry that there is after the checkpoint.
         committed.unsigned_since = Some(Instant::now());
+    }
+}
+
+impl Batch {
+    fn fail(self, error: &AppendError) {
+        for (pending, _) in self.staged {
+            pending.answer.give(Err(error.clone()));
+        }
     }
 }

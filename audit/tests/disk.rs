@@ -139,3 +139,29 @@ fn the_latch_in_the_anchor_directory_counts_when_the_logs_own_disk_takes_none() 
     assert!(!anchored.exists());
     drop(place.open().unwrap());
 }
+
+#[test]
+fn a_log_goes_on_by_itself_once_its_disk_has_room_and_tells_of_the_outage() {
+    let (mut place, clock) = (Place::new(), HandClock::at(NOON));
+    let Some(disk) = Disk::mount(&place.dir(), "512k") else {
+        return;
+    };
+    place.options.clock = clock.clone();
+    let log = place.create();
+    let issued = (0..)
+        .take_while(|number| log.append_blocking(client_share(*number)).is_ok())
+        .count();
+    log.inspect();
+    assert!(log.append_blocking(client_share(0)).is_err());
+    clock.pass(754_000);
+    disk.again("size=8m");
+    log.inspect();
+    log.append_blocking(client_share(issued as u64)).unwrap();
+    assert!(place.path("reserve").exists());
+    let outage = audit::Event::Outage {
+        reason: "disk-full".to_owned(),
+        since: audit::Timestamp::from_unix_millis(NOON),
+        seconds: 754,
+    };
+    assert_eq!(entries(&place.dir())[issued].event, outage);
+}

@@ -390,7 +390,7 @@ fn a_full_disk_stops_issuing_and_still_takes_the_lock_event() {
     assert_eq!(faulty.ask("issue"), "0 good");
     faulty.fail("n");
     let said = "disk-full; the audit log is blocked: writing entry 1 failed: No space left on device \
-        (os error 28); try: free space on the disk of the audit log, then restart the authority";
+        (os error 28); try: free space on the disk of the audit log: it goes on by itself";
     assert_eq!(faulty.ask("issue"), said);
     assert!(!place.path("reserve").exists(), "its space was given back");
     assert_eq!(faulty.ask("lock"), "1 disk-full");
@@ -399,7 +399,7 @@ fn a_full_disk_stops_issuing_and_still_takes_the_lock_event() {
     faulty.fail("N");
     let said = faulty.ask("lock");
     assert!(
-        said.starts_with("failed; the audit log is blocked: writing entry 3 failed: No"),
+        said.starts_with("disk-full; the audit log is blocked: writing entry 3 failed: No"),
         "{said}"
     );
     faulty.stop();

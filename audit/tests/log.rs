@@ -485,7 +485,7 @@ fn opening_tells_the_highest_generation_and_the_recent_nonces() {
 }
 
 #[test]
-fn a_clock_before_the_last_entry_stops_issuing_and_nothing_else() {
+fn a_start_long_before_the_last_entry_stops_issuing_and_nothing_else() {
     let clock = HandClock::at(NOON);
     let place = Place {
         options: at(Arc::clone(&clock)),
@@ -493,12 +493,14 @@ fn a_clock_before_the_last_entry_stops_issuing_and_nothing_else() {
     };
     let log = place.create();
     log.append_blocking(client_share(0)).unwrap();
-    clock.set(NOON - 1000);
+    drop(log);
+    clock.set(NOON - 600_000);
+    let (log, _) = place.open().unwrap();
 
     let error = log.append_blocking(client_share(1)).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "the clock says 2026-11-20T18:47:59.123Z, which is before the last audit entry, \
+        "the clock says 2026-11-20T18:38:00.123Z, which is before the last audit entry, \
          2026-11-20T18:48:00.123Z"
     );
     assert_eq!(log.state(), LogState::ClockFault);
@@ -507,7 +509,7 @@ fn a_clock_before_the_last_entry_stops_issuing_and_nothing_else() {
         log.append_blocking(client_share(1)),
         Err(AppendError::ClockBehind { .. })
     ));
-    clock.set(NOON + 5);
+    clock.pass(600_005);
     log.append_blocking(client_share(1)).unwrap();
     assert_eq!(log.state(), LogState::Good);
     drop(log);
@@ -650,4 +652,60 @@ fn a_copy_that_was_written_although_that_failed_is_known_again_and_one_that_is_g
     );
     fs::rename(&aside, &anchored).unwrap();
     log.checkpoint(sign).unwrap();
+}
+
+#[test]
+fn after_a_step_back_the_time_stands_still_and_only_a_signed_wall_lets_a_start_go_on() {
+    for (is_signed, state) in [(true, LogState::Good), (false, LogState::ClockFault)] {
+        let clock = HandClock::at(NOON);
+        let place = Place {
+            options: at(Arc::clone(&clock)),
+            ..Place::new()
+        };
+        let log = place.create();
+        log.append_blocking(client_share(0)).unwrap();
+        clock.set(NOON - 40 * 86_400_000);
+        assert!(log.append_blocking(client_share(1)).is_err());
+        assert_eq!(
+            log.confirm_clock(1000).unwrap().unwrap().unix_millis(),
+            NOON
+        );
+        assert_eq!(log.confirm_clock(1000).unwrap(), None);
+        log.append_blocking(client_share(1)).unwrap();
+        assert!(!log.rotation_due(), "no new month has begun");
+        if is_signed {
+            place.checkpoint(&log);
+        }
+        drop(log);
+        let last = String::from_utf8(entries(&place.dir()).pop().unwrap().bytes).unwrap();
+        assert!(
+            last.ends_with(
+                r#""time":"2026-11-20T18:48:00.123Z","v":1,"wall":"2026-10-11T18:48:00.123Z"}"#
+            ),
+            "{last}"
+        );
+        assert_eq!(place.open().unwrap().0.state(), state);
+    }
+}
+
+#[test]
+fn a_file_with_other_entries_is_not_taken_for_the_journal() {
+    let place = Place::filled(3, 0);
+    let (log, _) = place.open().unwrap();
+    let (journal, moved) = (place.path("journal"), place.path("journal.1"));
+    fs::rename(&journal, &moved).unwrap();
+    fs::copy(&moved, &journal).unwrap();
+    common::rewrite(&journal, 1);
+    log.inspect();
+    assert!(matches!(
+        log.append_blocking(client_share(3)),
+        Err(AppendError::Displaced)
+    ));
+    fs::rename(&moved, &journal).unwrap();
+    log.inspect();
+    assert_eq!(
+        log.append_blocking(client_share(3)).unwrap().index,
+        4,
+        "after the entry `outage`"
+    );
 }

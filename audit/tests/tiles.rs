@@ -189,14 +189,9 @@ fn start_again(place: &Place) {
 }
 
 #[test]
-fn a_file_of_a_larger_log_or_of_none_is_named() {
+fn a_file_of_a_larger_log_is_named() {
     let (place, _) = grown(&[300]);
-    for stray in [
-        "tile/0/002",
-        "tile/entries/001.p/45",
-        "tile/1/000.p/2",
-        "tile/0/README",
-    ] {
+    for stray in ["tile/0/002", "tile/entries/001.p/45", "tile/1/000.p/2"] {
         let path = place.path(stray);
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         fs::write(&path, "x").unwrap();
@@ -228,12 +223,8 @@ fn a_file_that_is_no_tile_is_named_while_the_log_grows_too() {
         progress: Some(&mut grow),
         ..VerifyOptions::default()
     };
-    let said = verify(&place.dir(), &place.node.key, options).unwrap_err();
-    assert!(
-        said.to_string()
-            .contains("tile/0/README is no tile of a log of "),
-        "{said}"
-    );
+    let report = verify(&place.dir(), &place.node.key, options).unwrap();
+    assert_eq!(report.passed_over, [stray.display().to_string()]);
     assert!(size > 5);
 }
 
@@ -464,4 +455,33 @@ fn what_was_verified_before_is_not_read_again() {
         error.to_string().starts_with("entry 100 at byte "),
         "everything is read instead: {error}"
     );
+}
+
+#[test]
+fn what_file_managers_and_editors_leave_is_named_and_passed_over() {
+    let place = Place::of_two_shards();
+    let strays = [
+        ".DS_Store",
+        "checkpoint~",
+        "journal (1)",
+        "shards/.DS_Store",
+        "shards/000000000000/Thumbs.db",
+        "shards/000000000000 copy",
+        "tile/.DS_Store",
+        "tile/0/._000",
+        "tile/0/000 (1)",
+        "tile/0/001.p/144.bak",
+        "tile/0 (1)/009",
+    ]
+    .map(|name| place.path(name));
+    for path in &strays {
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, "x").unwrap();
+    }
+    let report = verify(&place.dir(), &place.node.key, VerifyOptions::default()).unwrap();
+    assert_eq!(
+        report.passed_over,
+        strays.map(|path| path.display().to_string())
+    );
+    assert_eq!(place.open().unwrap().1.size, 400);
 }

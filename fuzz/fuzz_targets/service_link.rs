@@ -6,7 +6,7 @@
 mod link;
 
 use libfuzzer_sys::fuzz_target;
-use link::{RefusalReport, Snapshot};
+use link::{ClockReport, Health, RefusalReport, Snapshot};
 use wire::keys::VerifyingKey;
 
 fuzz_target!(|bytes: &[u8]| {
@@ -19,6 +19,8 @@ fuzz_target!(|bytes: &[u8]| {
             let _ = VerifyingKey::from_pem(&key.pem);
         }
     }
+    let _ = serde_json::from_slice::<ClockReport>(bytes);
+    let _ = serde_json::from_slice::<Health>(bytes);
     if let Ok(report) = serde_json::from_slice::<RefusalReport>(bytes) {
         let json = serde_json::to_vec(&report).expect("a report is plain JSON");
         assert_eq!(

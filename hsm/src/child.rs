@@ -7,12 +7,13 @@
 use std::ffi::OsString;
 use std::fs;
 use std::io::Read;
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use crate::PinSource;
 use crate::client::HsmClient;
 use crate::config::Config;
 use crate::error::HsmError;
@@ -66,13 +67,19 @@ impl HsmChild {
         config: &Path,
         environment: &[(OsString, OsString)],
     ) -> Result<Self, HsmError> {
+        let mut command = like_the_service(exe, config)?;
         let config = Config::read(config)?;
         let directory = private_directory(place)?;
         let socket = directory.path().join("hsm.sock");
         let file = directory.path().join("hsm.toml");
         fs::write(&file, config.to_private_toml(&socket)).map_err(|e| io_error(&file, &e))?;
-        let mut command = Command::new(exe);
-        command.arg("hsm").arg("--config").arg(&file);
+        if let Some((uid, gid)) = service_user(&config) {
+            for path in [&file, directory.path()] {
+                std::os::unix::fs::chown(path, Some(uid), Some(gid))
+                    .map_err(|e| io_error(path, &e))?;
+            }
+        }
+        command.arg(&file);
         // The interrupt key and a hang-up of the terminal are for whoever asked; it still needs the HSM to take back what it made.
         command.process_group(0);
         command.envs(environment.iter().map(|(name, value)| (name, value)));
@@ -99,6 +106,33 @@ impl Drop for HsmChild {
     fn drop(&mut self) {
         stop(&mut self.process);
     }
+}
+
+/// `exe hsm --config`, with the variables of `hsm.env` beside `config`, and as the user who runs the service.
+pub(crate) fn like_the_service(exe: &Path, config: &Path) -> Result<Command, HsmError> {
+    let mut command = Command::new(exe);
+    command.args(["hsm", "--config"]);
+    let variables = fs::read_to_string(config.with_file_name("hsm.env")).unwrap_or_default();
+    let lines = variables
+        .lines()
+        .map(str::trim)
+        .filter(|line| !line.starts_with(['#', ';']));
+    for (name, value) in lines.filter_map(|line| line.split_once('=')) {
+        command.env(name.trim(), value.trim().trim_matches(['"', '\'']));
+    }
+    if let Some((uid, gid)) = service_user(&Config::read(config)?) {
+        command.uid(uid).gid(gid);
+    }
+    Ok(command)
+}
+
+/// Root loads the module as the owner of the PIN file: a software token keeps its keys in files, which the service must read.
+fn service_user(config: &Config) -> Option<(u32, u32)> {
+    let PinSource::File(pin) = &config.pin_file else {
+        return None;
+    };
+    let found = fs::metadata(pin).ok()?;
+    (rustix::process::geteuid().is_root() && found.uid() != 0).then(|| (found.uid(), found.gid()))
 }
 
 /// Starts `command` as a process that ends with its standard input, and waits until it greets on

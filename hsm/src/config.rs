@@ -165,6 +165,21 @@ fn absolute_parent(path: &Path) -> std::io::Result<PathBuf> {
         .map_or_else(|| PathBuf::from("/"), Path::to_path_buf))
 }
 
+impl User {
+    /// Its name and group id in `/etc/passwd`.
+    pub fn account(&self) -> Option<(String, u32)> {
+        fs::read_to_string("/etc/passwd")
+            .ok()?
+            .lines()
+            .find_map(|line| {
+                let [name, _, uid, gid, ..] = line.split(':').collect::<Vec<_>>()[..] else {
+                    return None;
+                };
+                (uid.parse() == Ok(self.uid)).then_some((name.to_owned(), gid.parse().ok()?))
+            })
+    }
+}
+
 impl TryFrom<String> for User {
     type Error = String;
 

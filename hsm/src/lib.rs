@@ -26,6 +26,7 @@ mod config;
 mod error;
 #[cfg(feature = "harness")]
 pub mod harness;
+mod new_token;
 mod officer;
 mod pin;
 pub mod protocol;
@@ -37,6 +38,7 @@ pub use child::HsmChild;
 pub use client::{HsmClient, Timeouts};
 pub use config::{Config, User};
 pub use error::HsmError;
+pub use new_token::make_software_token;
 pub use officer::{LastTry, Officer, OfficerSession};
 pub use pin::{Pin, PinSource};
 pub use server::run_process;

@@ -31,6 +31,14 @@ impl PinSource {
     /// `text` as in `pin_file`; a relative path counts from `directory`.
     pub(crate) fn parse(text: &str, directory: &Path) -> Self {
         match text.strip_prefix("$CREDENTIALS_DIRECTORY/") {
+            // A ceremony is no service. It reads the file beside hsm.toml that the unit hands to the service.
+            Some(name)
+                if std::env::var_os(CREDENTIALS).is_none()
+                    && !name.contains('/')
+                    && directory.join(name).exists() =>
+            {
+                Self::File(directory.join(name))
+            }
             Some(name) => Self::Credential(name.to_owned()),
             None => Self::File(directory.join(text)),
         }

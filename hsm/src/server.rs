@@ -20,18 +20,24 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rustix::event::{PollFd, PollFlags};
+use rustix::event::{PollFd, PollFlags, Timespec};
 
+use self::connection::Connections;
 use crate::child::LIFETIME_VARIABLE;
 use crate::config::Config;
 use crate::error::HsmError;
+use crate::new_token;
 use crate::officer::{self, ROLE, ROLE_VARIABLE};
 use crate::token::Token;
 
-use self::connection::Connections;
-
 /// The most connections at a time; each costs a thread.
 pub const MAX_CONNECTIONS: usize = 64;
+/// How often it looks whether its socket is still there.
+const LOOK_AGAIN: Timespec = Timespec {
+    tv_sec: 0,
+    tv_nsec: 500_000_000,
+};
+
 /// How long the requests in hand may take after the order to stop.
 const DRAIN_WITHIN: Duration = Duration::from_secs(10);
 
@@ -51,6 +57,9 @@ pub fn run_process(config_path: &Path) -> Result<(), HsmError> {
         // ends with its parent.
         return officer::serve(&config);
     }
+    if std::env::var_os(ROLE_VARIABLE).is_some_and(|role| role == new_token::ROLE) {
+        return new_token::serve(&config);
+    }
     if std::env::var_os(LIFETIME_VARIABLE).is_some_and(|value| value == "stdin") {
         shutdown.also_when_stdin_closes()?;
     }
@@ -62,7 +71,7 @@ pub fn run_process(config_path: &Path) -> Result<(), HsmError> {
 /// # Errors
 /// [`HsmError::AlreadyRunning`], [`HsmError::Io`].
 pub fn run(config: &Config, shutdown: &Shutdown) -> Result<(), HsmError> {
-    let listener = listener::bind(config)?;
+    let mut listener = listener::bind(config)?;
     let token = Token::new(config.clone());
     match token.ping() {
         Ok(id) => tracing::info!(token = %id, "logged in to the token"),
@@ -73,6 +82,9 @@ pub fn run(config: &Config, shutdown: &Shutdown) -> Result<(), HsmError> {
     supervisor::tell("READY=1");
     while shutdown.wait_for(listener.as_fd()) {
         accept(&listener, &connections);
+        if let Err(error) = listener.renew(config) {
+            tracing::error!(%error, "the socket was removed, and cannot be made again");
+        }
     }
     supervisor::tell("STOPPING=1");
     tracing::info!("dta hsm is stopping");
@@ -164,7 +176,7 @@ impl Shutdown {
         Ok(())
     }
 
-    /// Waits until `listener` has a caller (true) or the order to stop has come (false).
+    /// Waits until `listener` has a caller or a moment has passed (true), or the order to stop has come (false).
     fn wait_for(&self, listener: BorrowedFd<'_>) -> bool {
         let mut all: Vec<PollFd<'_>> = self
             .sources
@@ -173,7 +185,7 @@ impl Shutdown {
             .collect();
         all.push(PollFd::from_borrowed_fd(listener, PollFlags::IN));
         loop {
-            match rustix::event::poll(&mut all, None) {
+            match rustix::event::poll(&mut all, Some(&LOOK_AGAIN)) {
                 Ok(_) => {
                     return all[..self.sources.len()]
                         .iter()

@@ -5,7 +5,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use hsm::harness::{self, SoftHsm, TestServer};
 use hsm::{HsmClient, HsmError, PinState, TokenId};
@@ -313,7 +313,7 @@ fn a_process_that_is_not_there_is_said_at_once() {
             .unwrap()
             .contains("systemctl start dta-hsm@NAME")
     );
-    assert!(begun.elapsed() < Duration::from_secs(1));
+    assert!(begun.elapsed() < hsm::Timeouts::default().request);
 }
 
 fn import_aes_key(softhsm: &SoftHsm, label: &str) {

@@ -8,6 +8,7 @@ use serde_json::json;
 use super::input;
 use super::out::{as_text, print_json, say};
 use super::reading::Bar;
+use crate::owner::GiveBack;
 use crate::term::{CliError, CliResult, Exit};
 
 /// What `dta audit archive` takes.
@@ -42,6 +43,9 @@ pub(super) fn archive(args: ArchiveArgs) -> CliResult {
     let outcome = audit::archive(&args.log, &key, &args.out, before, Some(&mut progress));
     bar.clear();
     let mut shards = outcome.map_err(refusal)?;
+    for shard in &shards {
+        drop(GiveBack::part(&shard.path, &args.out));
+    }
     if args.json {
         for shard in &mut shards {
             shard.path = as_text(&shard.path);

@@ -1,7 +1,7 @@
 //! `dta audit`: what an auditor does with a log, offline, from the files and the public key alone.
 //!
 //! Nothing here locks or changes the log, and nothing here needs the authority: but for `unblock`, which clears the latch,
-//! and `export-key`, which asks the authority for the key that only it has.
+//! and `export-key` and `vkey`, which ask the authority for a key.
 
 mod archive;
 mod csv;
@@ -19,6 +19,7 @@ mod seen;
 mod show;
 mod unblock;
 mod verify;
+mod vkey;
 mod witness;
 mod words;
 
@@ -71,6 +72,10 @@ pub(crate) enum AuditCommand {
     ///
     /// Example: dta audit report --log /var/lib/dta/audit --vkey authority.vkey --from 2026-11-01 --to 2026-11-30 --out november.html
     Report(report::ReportArgs),
+    /// Print the verifier key of a running authority. An auditor takes it from the ceremony's papers instead.
+    ///
+    /// Example: dta audit vkey > authority.vkey
+    Vkey(vkey::VkeyArgs),
     /// Cosign checkpoints as a witness, and make a witness's key.
     #[command(subcommand)]
     Witness(witness::WitnessCommand),
@@ -90,6 +95,7 @@ pub(crate) fn run(command: AuditCommand) -> CliResult {
         AuditCommand::ExportKey(args) => export_key::export_key(args),
         AuditCommand::Find(args) => find::find(args),
         AuditCommand::Report(args) => report::report(args),
+        AuditCommand::Vkey(args) => vkey::vkey(&args),
         AuditCommand::Witness(command) => witness::run(command),
     })
 }

@@ -184,3 +184,13 @@ impl Bar {
         }
     }
 }
+
+/// Fails for a log that tells an impossible history.
+pub(super) fn refuse_impossible(count: u64) -> CliResult {
+    if count == 0 {
+        return Ok(());
+    }
+    let what = format!("the log tells an impossible history, in {}", entries(count));
+    let remedy = "keep these files as evidence, and have the operators lock the D-TA: somebody else wrote this, or another program ran";
+    Err(CliError::new(Exit::Refused, what).with_remedy(Some(remedy)))
+}

@@ -8,6 +8,7 @@ use serde_json::json;
 use super::input;
 use super::out::{print_json, say};
 use super::reading::Bar;
+use crate::owner::refuse_root_in;
 use crate::term::{CliError, CliResult, Exit};
 
 /// What `dta audit restore-tiles` takes.
@@ -31,6 +32,7 @@ pub(crate) struct RestoreTilesArgs {
 pub(super) fn restore_tiles(args: RestoreTilesArgs) -> CliResult {
     let key = input::verifier_key(&args.vkey)?;
     input::log_and_shards(&args.log, &args.shard)?;
+    refuse_root_in(&args.log)?;
     let mut bar = Bar::default();
     let mut progress = |progress: Progress| bar.at(progress);
     let outcome = audit::restore_tiles(&args.log, &key, &args.shard, Some(&mut progress));

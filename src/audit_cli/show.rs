@@ -175,9 +175,7 @@ fn print(
         let mut is_over = false;
         while let Some(entry) = source.next_entry()? {
             is_over = filter.is_over(&entry);
-            if is_over {
-                break;
-            }
+
             read += 1;
             if filter.admits(&entry) {
                 shown += 1;

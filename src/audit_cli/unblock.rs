@@ -7,6 +7,7 @@ use serde_json::json;
 
 use super::input;
 use super::out::{print_json, say};
+use crate::owner::refuse_root_in;
 use crate::term::{CliError, CliResult, Exit};
 
 /// What `dta audit unblock` takes.
@@ -30,6 +31,7 @@ pub(crate) struct UnblockArgs {
 pub(super) fn unblock(args: UnblockArgs) -> CliResult {
     let key = input::verifier_key(&args.vkey)?;
     input::log(&args.log)?;
+    refuse_root_in(&args.log)?;
     let options = Options {
         anchor_dir: Some(args.anchor),
         ..Options::default()

@@ -3,12 +3,15 @@
 use std::path::{Path, PathBuf};
 
 use audit::{
-    Checkpoint, CosignatureError, Progress, Timestamp, VerifyError, VerifyOptions, WitnessKey,
+    Checkpoint, CosignatureError, Impossible, Progress, Timestamp, VerifyError, VerifyOptions,
+    WitnessKey,
 };
 use serde_json::{Value, json};
 
 use super::out::{as_text, print_json, say};
-use super::reading::{Bar, OUTDATED, is_of_the_log, missing, refusal_with, said_of};
+use super::reading::{
+    Bar, OUTDATED, is_of_the_log, missing, refusal_with, refuse_impossible, said_of,
+};
 use super::words::{counted, entries, which_are_signed};
 use super::{input, seen, witness};
 use crate::term::{CliError, CliResult, Exit};
@@ -85,14 +88,20 @@ pub(super) fn verify(args: VerifyArgs) -> CliResult {
         }
         let mut fields =
             serde_json::to_value(&report).map_err(|error| CliError::new(Exit::Failed, error))?;
-        fields["verified"] = true.into();
+        fields["verified"] = report.impossible.is_empty().into();
         if !witnessed.is_empty() {
             fields["witnessed"] = witnessed.iter().map(Witnessed::to_json).collect();
         }
-        return print_json(&fields);
+        print_json(&fields)?;
+        return refuse_impossible(report.impossible_count);
     }
     let read = entries(report.size - report.begin);
-    say!("verified: {read} of {}", report.origin);
+    let verdict = if report.impossible.is_empty() {
+        "verified:"
+    } else {
+        "read:"
+    };
+    say!("{verdict:<9} {read} of {}", report.origin);
     if let (Some(first), Some(last)) = (report.first, report.last) {
         say!("from {first} to {last}");
     }
@@ -155,7 +164,13 @@ pub(super) fn verify(args: VerifyArgs) -> CliResult {
             counted(report.torn_bytes, "byte", "bytes")
         );
     }
-    Ok(())
+    for path in &report.passed_over {
+        say!("ignored:  {path} is no part of a log");
+    }
+    for Impossible { index, time, what } in &report.impossible {
+        say!("IMPOSSIBLE: entry {index}, {time}: {what}");
+    }
+    refuse_impossible(report.impossible_count)
 }
 
 /// The most that a witness cosigned.

@@ -18,6 +18,7 @@ use super::input;
 use super::out::{as_text, print_json, say};
 use super::prove::cannot;
 use crate::cli::new_file::refuse_existing;
+use crate::owner::GiveBack;
 use crate::term::{CliError, CliResult, Exit};
 
 /// The private key's name in a witness's directory.
@@ -110,6 +111,9 @@ fn new_key(args: NewKeyArgs) -> CliResult {
     let public = secret.public().to_string();
     let file = format!("{public}\n");
     files::create(&args.out.join(PUBLIC), file.as_bytes(), Privacy::Public)?;
+    for name in [SECRET, PUBLIC] {
+        drop(GiveBack::part(&args.out.join(name), &args.out));
+    }
     if args.json {
         return print_json(&json!({ "witness": as_text(&args.out), "vkey": public }));
     }
@@ -142,6 +146,7 @@ fn cosign(args: CosignArgs) -> CliResult {
         })?;
     let note = cosigned.note().as_bytes();
     files::replace(&kept, note, Privacy::Secret)?;
+    drop(GiveBack::part(&kept, &args.witness));
     files::create(&args.out, note, Privacy::Public)?;
     let head = cosigned.head();
     if args.json {

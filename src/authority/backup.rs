@@ -4,6 +4,7 @@
 
 use audit::Event;
 use base::Hex;
+use base::time::unix_seconds;
 use state::backup::{Backup, BackupFacts, MakeBackupError};
 use wire::{Problem, ProblemType};
 
@@ -38,6 +39,7 @@ impl Desk {
             generation: backup.generation(),
             operator: uid,
         })?;
+        self.equipment.status.note_backup(Some(unix_seconds()));
         reply(&backup)
     }
 }

@@ -159,7 +159,7 @@ impl Work {
 
     /// One chunk, its entry durable.
     async fn chunk(&self, number: u32, form: Form) -> Result<Zeroizing<Vec<u8>>, Problem> {
-        self.issuer.check_checkpoints()?;
+        self.issuer.check_issuing()?;
         let turn = self.place.turn().await;
         let (bytes, durable) = if self.order.permits_in(number) <= FEW {
             let computed = self.issuer.compute(&self.order, number, form);
@@ -211,7 +211,7 @@ impl Issuer {
                 Form::Part => body,
                 Form::Line => order.line(number, &body, &keyring.response.key)?,
             };
-            Ok((bytes, self.log().append(event)))
+            Ok((bytes, self.record(event)))
         })?
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use audit::{Period, ShardPolicy};
 use serde::Deserialize;
 
-use crate::service::config::PublicAuthority;
+use crate::service::config::{Loopback, PublicAuthority};
 
 /// `authority.toml`; `docs/samples/authority.toml` says what each key is for.
 #[derive(Clone, Debug, Deserialize)]
@@ -37,6 +37,11 @@ pub(crate) struct Config {
     /// Users besides root and the own one that may use the operator socket.
     #[serde(default)]
     pub(crate) operator_users: Vec<hsm::User>,
+    /// Users that may ask for the status, and for nothing else.
+    #[serde(default)]
+    pub(crate) monitor_users: Vec<hsm::User>,
+    /// Where `/health` and `/metrics` are served, unless systemd hands a listener over.
+    pub(crate) monitor_listen: Option<Loopback>,
     /// Users besides root and the own one that may be the proxy.
     #[serde(default)]
     pub(crate) proxy_users: Vec<hsm::User>,

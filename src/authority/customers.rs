@@ -347,7 +347,7 @@ fn made_and_not_logged(problem: &Problem) -> Problem {
     with_remedy(
         Problem::new(problem.kind(), detail),
         Some(
-            "check the disk under `audit/`, restart the authority and unlock it, which logs the change; look at it with \
+            "do what `dta status` says: the change is logged once the log goes on; look at it with \
              `dta customer show` instead of giving the command again",
         ),
     )

@@ -7,7 +7,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, TryLockError};
 use std::time::{Duration, Instant};
 
-use audit::{Event, Log};
+use audit::{Clock, Event, Log, SystemClock};
 use base::sync::lock;
 use base::time::unix_seconds;
 use ceremony::approval::SignedApproval;
@@ -27,14 +27,14 @@ use super::notary::Notary;
 use super::other_hsms::OtherHsms;
 use super::phase::{Phase, Sealed};
 use super::plan_book::PlanBook;
-use super::problems::audit_unavailable;
+use super::problems::{audit_unavailable, hindered};
 use super::reshare::Resharing;
 use super::seen::Seen;
 use super::start::{Digests, Unlogged};
 use super::status::StatusSource;
-use super::token::Token;
+use super::token::{Token, with_remedy};
 use super::vault::Vault;
-use crate::operator::{Answer, ManifestChainReply, Op, StatusReport};
+use crate::operator::{Answer, ClockReply, Hindrance, ManifestChainReply, Op, StatusReport};
 use crate::service::link::{PublicKeyRow, Snapshot};
 
 /// What the desk works with.
@@ -166,7 +166,17 @@ impl Desk {
         }
         let mut desk = self.occupy();
         self.expire(&mut desk);
-        match op {
+        // A backup is what saves a database that was removed.
+        if !matches!(
+            op,
+            Op::Lock {} | Op::Backup {} | Op::ManifestChain {} | Op::ClockConfirm {}
+        ) {
+            self.check_files(&mut desk).map_err(|problem| {
+                with_remedy(problem, Some(Hindrance::StateDisplaced.remedy()))
+            })?;
+        }
+        let answer = match op {
+            Op::ClockConfirm {} => self.confirm_clock(uid).map(Answer::from),
             Op::Status {} => Ok(self.equipment.status.report().into()),
             Op::ManifestChain {} => Ok(manifest_chain(&desk.state).into()),
             Op::SessionOpen { purpose, minutes } => self
@@ -210,7 +220,33 @@ impl Desk {
             | Op::HsmGone { .. }
             | Op::HsmAbort {}) => self.manage_hsms(&mut desk, op, uid),
             op => self.manage_customers(&mut desk, op, uid),
-        }
+        };
+        // Notes how long the files are now.
+        let _ = self.check_files(&mut desk);
+        answer
+    }
+
+    /// Refuses to work on a database that the next start would not find.
+    pub(super) fn check_files(&self, desk: &mut DeskState) -> Result<(), Problem> {
+        let displaced = desk.state.displaced_file();
+        self.equipment
+            .status
+            .note_state_displaced(displaced.is_some());
+        let Some(file) = displaced else { return Ok(()) };
+        tracing::error!(file = %file.display(), "removed, moved or cut");
+        Err(hindered(Hindrance::StateDisplaced))
+    }
+
+    fn confirm_clock(&self, uid: u32) -> Result<ClockReply, Problem> {
+        let expected = self
+            .equipment
+            .log
+            .confirm_clock(uid)
+            .map_err(audit_unavailable)?;
+        Ok(ClockReply {
+            now: SystemClock.now().wall,
+            expected,
+        })
     }
 
     /// Ends a session whose time is over, and destroys what a reshare left to be destroyed.
@@ -221,6 +257,12 @@ impl Desk {
             return;
         }
         self.expire(&mut desk);
+        // A change that met a blocked log is logged and served once the log goes on.
+        if self.equipment.status.hindrance().is_none()
+            && let Err(problem) = self.settle(&mut desk)
+        {
+            tracing::warn!(%problem, "the last change is not logged yet");
+        }
         self.look_after_drills(&mut desk);
         let due = |time: &Instant| *time <= Instant::now();
         // An HSM that was removed while nobody reached it.

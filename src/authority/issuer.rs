@@ -7,8 +7,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use audit::{AppendError, BurntNonce, Event, Log, Receipt, Timestamp};
+use audit::{AppendError, BurntNonce, Event, Log, LogState, Receipt, Timestamp};
 use base::Hex;
+use base::sync::lock;
 use base::time::unix_seconds;
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -17,6 +18,7 @@ use http_body_util::Either;
 use hyper::Response;
 use hyper::body::Body;
 use hyper::http::request::Parts;
+use prometheus::IntCounterVec;
 use quorum::NodeKey;
 use state::CustomerId;
 use wire::api::{AuthorityInfo, CustomerInfo, NodeKeyInfo};
@@ -31,14 +33,17 @@ use super::keyring::Keyring;
 use super::late_refusal;
 use super::ledger::Ledger;
 use super::node::ThisNode;
-use super::problems::{audit_unavailable, overloaded};
-use super::replay::Once;
+use super::problems::{audit_unavailable, hindered, overloaded};
+use super::replay::{Once, ReplayCache};
 use super::reply::Draft;
 use super::revoke::{Order, What, desk_is_busy};
+use super::status::StatusSource;
 use super::vault::Vault;
+use crate::operator::Hindrance;
 use crate::service::fair::{Fair, Limits, Place};
-use crate::service::http::{Reply, ReplyBody, problem_reply, read_body, request_parts};
+use crate::service::http::{Reply, ReplyBody, is_signed, problem_reply, read_body, request_parts};
 use crate::service::link::RefusalReport;
+use crate::service::monitor::{RequestMeters, counter};
 use crate::service::process::cores;
 use crate::service::refusals::RefusalCounter;
 use crate::service::routes::{Call, Claim};
@@ -70,8 +75,6 @@ pub(super) struct Setup {
     pub(super) identification: Identification,
     /// Makes the changes that customers ask for. Vault, log and ledger are shared with it.
     pub(super) desk: Arc<Desk>,
-    /// How long issuing goes on while no checkpoint is signed.
-    pub(super) max_unsigned: Duration,
 }
 
 /// Who shares the authority with whom. A request counts as from the customer whose key it names, before its
@@ -91,6 +94,8 @@ pub(super) struct Issuer {
     setup: Setup,
     memory: Memory,
     pub(super) refusals: RefusalCounter,
+    pub(super) meters: RequestMeters,
+    pub(super) issued: IntCounterVec,
     /// A turn is a core to compute with.
     requests: Arc<Fair<Party>>,
     /// A turn is one of the few cores that are given to work of many milliseconds.
@@ -105,18 +110,22 @@ impl Issuer {
         let mut memory = Memory::default();
         let replay = memory.replay.get_mut().expect("nobody else has it yet");
         for one in burnt {
-            let once = Once {
-                keyid: &one.keyid,
-                nonce: &one.nonce,
-                ticket: one.ticket.as_ref().map(|Hex(tag)| tag),
-                customer: None,
-            };
-            replay.burn(once, one.expires.saturating_add(SKEW_SECONDS), 0);
+            recall(replay, one);
+        }
+        let issued = counter(
+            "dta_issued_total",
+            "Shares and single permits that were issued.",
+            &["operation"],
+        );
+        for call in [Call::ClientShare, Call::ServerShare, Call::TimePermits] {
+            issued.with_label_values(&[call.operation()]);
         }
         Self {
             setup,
             memory,
             refusals: RefusalCounter::default(),
+            meters: RequestMeters::default(),
+            issued,
             requests: Fair::of_cores(limits(MAX_REQUESTS, cores())),
             bulk: Fair::new(limits(MAX_BULK, (cores() / 2).max(1))),
             changes: Fair::new(limits(MAX_CHANGES, 1)),
@@ -134,10 +143,39 @@ impl Issuer {
         B: Body<Data = Bytes> + Unpin,
         B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
     {
-        match self.try_answer(call, head, body).await {
-            Ok(reply) => reply,
-            Err(problem) => self.refuse_unsigned(&problem).map(Either::Left),
+        let arrived = Instant::now();
+        let reply = self
+            .try_answer(call, head, body)
+            .await
+            .unwrap_or_else(|problem| {
+                self.meters.refused(Some(call), &problem);
+                self.refuse_unsigned(&problem).map(Either::Left)
+            });
+        self.meters.answered(call, arrived);
+        reply
+    }
+
+    /// After the clock went back, fresh requests look as old as nonces that were forgotten. Reads those from the log again. Blocks.
+    pub(super) fn follow_clock(&self) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+        let (now, horizon) = (unix_seconds(), lock(&self.memory.replay).horizon());
+        if horizon <= now + SKEW_SECONDS || self.log().state() == LogState::ClockFault {
+            return Ok(());
         }
+        let mut all_fit = true;
+        self.log()
+            .visit_nonces(now.saturating_sub(SKEW_SECONDS), |one| {
+                if one.expires.saturating_add(SKEW_SECONDS) < horizon {
+                    all_fit &= recall(&mut lock(&self.memory.replay), one);
+                }
+            })?;
+        if !all_fit {
+            return Err("there are more than the memory for nonces holds".into());
+        }
+        let mut replay = lock(&self.memory.replay);
+        if replay.horizon() == horizon {
+            replay.rewind(now);
+        }
+        Ok(())
     }
 
     /// Refuses without a signature, and counts it.
@@ -201,10 +239,7 @@ impl Issuer {
             .map_err(|_| {
                 Problem::new(ProblemType::Malformed, "the body did not arrive in time")
             })??;
-        // Who shuts a device out is not kept waiting for the HSM.
-        if !matches!(call, Call::Authority | Call::Revoke | Call::Revocations) {
-            self.check_checkpoints()?;
-        }
+        self.admit(call, &head)?;
         let arrived = arrived(call, &head, &body);
         // Before anything is charged.
         let further = match call {
@@ -316,17 +351,51 @@ impl Issuer {
         &self.setup.desk.equipment.ledger
     }
 
-    /// Nothing is issued that no checkpoint will cover for long.
-    pub(super) fn check_checkpoints(&self) -> Result<(), Problem> {
-        let unsigned = self.log().unsigned_for();
-        if unsigned <= self.setup.max_unsigned {
-            return Ok(());
+    pub(super) fn status(&self) -> &StatusSource {
+        &self.setup.desk.equipment.status
+    }
+
+    fn admit(&self, call: Call, head: &Parts) -> Result<(), Problem> {
+        match call {
+            // Whoever shuts a device out does not wait for the HSM or the clock.
+            Call::Revoke | Call::Revocations => Ok(()),
+            Call::Authority => match self.status().hindrance() {
+                // Nor does the response key that a client needs for that. The crate `client` fetches it without any header field.
+                Some(Hindrance::Unsigned | Hindrance::ClockFault | Hindrance::Stalled)
+                    if head.headers.is_empty() || is_signed(head) =>
+                {
+                    Ok(())
+                }
+                None | Some(Hindrance::Sealed) => Ok(()),
+                Some(blocked) => Err(hindered(blocked)),
+            },
+            _ => self.check_issuing(),
         }
-        let detail = format!(
-            "no checkpoint of the audit log has been made for {} s",
-            unsigned.as_secs()
-        );
-        Err(Problem::new(ProblemType::AuditUnavailable, detail).with_retry_after(5))
+    }
+
+    pub(super) fn check_issuing(&self) -> Result<(), Problem> {
+        match self.status().hindrance() {
+            // The vault refuses by itself while it is sealed, and a slow disk gets its two seconds.
+            None | Some(Hindrance::Sealed | Hindrance::Stalled) => Ok(()),
+            Some(blocked) => Err(hindered(blocked)),
+        }
+    }
+
+    /// Hands an entry over at once. What it says was issued is counted once it is durable.
+    pub(super) fn record(&self, event: Event) -> impl Future<Output = Appended> + Send + use<> {
+        let count = match &event {
+            Event::TimePermits {
+                identities, days, ..
+            } => Some(identities.len() as u64 * u64::from(*days)),
+            Event::ClientShare { .. } | Event::ServerShare { .. } => Some(1),
+            _ => None,
+        };
+        let issued = count.map(|count| (self.issued.with_label_values(&[event.name()]), count));
+        self.log().append(event).inspect(|outcome| {
+            if let (Ok(_), Some((counter, count))) = (outcome, issued) {
+                counter.inc_by(count);
+            }
+        })
     }
 
     /// Decides a request, and returns what is left to wait for. A reply is signed and its entry handed over while the vault is
@@ -345,6 +414,9 @@ impl Issuer {
         self.vault().with(|keyring| {
             let Decided { decision, standing } =
                 decide(arrived, &self.setup.names, keyring, &self.memory);
+            if let Decision::Refused(problem, _) | Decision::Limited(problem) = &decision {
+                self.meters.refused(Some(arrived.call), problem);
+            }
             let draft = match decision {
                 Decision::Unproven(problem) | Decision::Failed(problem) => return Err(problem),
                 Decision::Refused(problem, event) => Draft::refusal(&problem, Some(event)),
@@ -374,7 +446,7 @@ impl Issuer {
             let (reply, event) = draft.sign(arrived, &checkpoint, &keyring.response.key)?;
             let durable = event.map(|event| {
                 self.ledger().count(&event, arrived.now);
-                self.log().append(event)
+                self.record(event)
             });
             Ok(holding(place, async move {
                 if let Some(durable) = durable {
@@ -400,6 +472,17 @@ impl Issuer {
             customer,
         }
     }
+}
+
+/// Burns a nonce from the log. Says whether there was room.
+fn recall(replay: &mut ReplayCache, one: &BurntNonce) -> bool {
+    let once = Once {
+        keyid: &one.keyid,
+        nonce: &one.nonce,
+        ticket: one.ticket.as_ref().map(|Hex(tag)| tag),
+        customer: None,
+    };
+    replay.recall(once, one.expires.saturating_add(SKEW_SECONDS))
 }
 
 fn node_key_info(node: &NodeKey) -> NodeKeyInfo {

@@ -68,6 +68,7 @@ impl Issuer {
         request: RefusedRequest,
         problem: &Problem,
     ) -> Result<(), Problem> {
+        self.meters.refused(Some(call), problem);
         let customer = request.customer.parse();
         if !customer.is_ok_and(|customer| self.logs_refusal(&customer)) {
             self.refusals.count(problem.kind());

@@ -134,7 +134,7 @@ impl Ledger {
             "ceremony-recover",
         ];
         let written = match weight {
-            Weight::Signed => entry.time.unix_seconds(),
+            Weight::Signed => entry.wall().unix_seconds(),
             Weight::Unsigned => entry.time.unix_seconds().min(now),
         };
         // What was issued so long ago counts no more, and neither do permits of then.

@@ -17,6 +17,7 @@ use hyper::service::service_fn;
 use hyper::{Method, Request, Response};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::graceful::{GracefulShutdown, Watcher};
+use serde::de::DeserializeOwned;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use wire::api::JSON_MEDIA_TYPE;
@@ -27,8 +28,10 @@ use super::remote::RemoteProxies;
 use super::seen::{Follower, Seen};
 use crate::service::http::{Frames, ReplyBody, problem_reply, read_body, reply};
 use crate::service::link::{
-    INTERNAL_PREFIX, REFUSALS_PATH, REGISTRY_PATH, RefusalReport, SEEN_PATH, SeenReport, Snapshot,
+    CLOCK_PATH, HEALTH_PATH, INTERNAL_PREFIX, REFUSALS_PATH, REGISTRY_PATH, SEEN_PATH, SeenReport,
+    Snapshot,
 };
+use crate::service::monitor::health_reply;
 use crate::service::process::Shutdown;
 use crate::service::routes::Call;
 use crate::service::unix::{AllowedUsers, BoundSocket};
@@ -83,22 +86,15 @@ impl Proxies {
 
     async fn serve_local(
         &self,
-        socket: BoundSocket,
+        mut socket: BoundSocket,
         users: AllowedUsers,
         graceful: &GracefulShutdown,
     ) {
         let places = Places::new();
         loop {
-            let accepted = tokio::select! {
-                accepted = socket.accept() => accepted,
+            let stream = tokio::select! {
+                stream = socket.accept() => stream,
                 () = self.shutdown.requested() => return,
-            };
-            let stream = match accepted {
-                Ok(stream) => stream,
-                Err(error) => {
-                    not_accepted(&error).await;
-                    continue;
-                }
             };
             if let Err(error) = users.admit(&stream) {
                 tracing::warn!(%error, "a proxy's connection is refused");
@@ -142,12 +138,6 @@ impl Places {
         }
         place
     }
-}
-
-/// Waits a while after a failed `accept`, which mostly means that file descriptors have run out.
-pub(super) async fn not_accepted(error: &std::io::Error) {
-    tracing::warn!(%error, "cannot accept a proxy's connection");
-    tokio::time::sleep(Duration::from_millis(50)).await;
 }
 
 /// One proxy's connection.
@@ -210,19 +200,34 @@ impl Connection {
     }
 
     async fn answer_internal(&self, request: Request<Incoming>) -> Response<ReplyBody> {
+        let issuer = &self.proxies.issuer;
         match (request.method(), request.uri().path()) {
             (&Method::GET, REGISTRY_PATH) => match self.snapshots() {
                 Ok(stream) => Response::new(Either::Right(StreamBody::new(stream))),
                 Err(problem) => problem_reply(&problem).map(Either::Left),
             },
-            (&Method::POST, REFUSALS_PATH) => match self.take_report(request).await {
-                Ok(()) => reply(204, JSON_MEDIA_TYPE, Vec::new(), None).map(Either::Left),
-                Err(problem) => problem_reply(&problem).map(Either::Left),
-            },
-            (&Method::POST, SEEN_PATH) => match self.take_seen(request).await {
-                Ok(()) => reply(204, JSON_MEDIA_TYPE, Vec::new(), None).map(Either::Left),
-                Err(problem) => problem_reply(&problem).map(Either::Left),
-            },
+            (&Method::GET, HEALTH_PATH) => {
+                health_reply(&issuer.status().health()).map(Either::Left)
+            }
+            (&Method::POST, REFUSALS_PATH) => {
+                take(request, |report| issuer.take_refusals(report)).await
+            }
+            (&Method::POST, CLOCK_PATH) => {
+                take(request, |report| {
+                    issuer.status().note_clocks(report);
+                    Ok(())
+                })
+                .await
+            }
+            (&Method::POST, SEEN_PATH) => {
+                take(request, |SeenReport { number }| {
+                    if let Some(follower) = self.follower.get() {
+                        follower.note(number);
+                    }
+                    Ok(())
+                })
+                .await
+            }
             _ => {
                 let problem = Problem::new(ProblemType::NotFound, "there is nothing at this path");
                 problem_reply(&problem).map(Either::Left)
@@ -254,23 +259,26 @@ impl Connection {
         });
         Ok(Box::pin(until))
     }
+}
 
-    async fn take_seen(&self, request: Request<Incoming>) -> Result<(), Problem> {
-        let body = read_body(request.into_body(), REPORT_LIMIT).await?;
-        let report: SeenReport = serde_json::from_slice(&body)
-            .map_err(|error| Problem::new(ProblemType::Malformed, error.to_string()))?;
-        if let Some(follower) = self.follower.get() {
-            follower.note(report.number);
-        }
-        Ok(())
-    }
-
-    async fn take_report(&self, request: Request<Incoming>) -> Result<(), Problem> {
-        let body = read_body(request.into_body(), REPORT_LIMIT).await?;
-        let report: RefusalReport = serde_json::from_slice(&body)
-            .map_err(|error| Problem::new(ProblemType::Malformed, error.to_string()))?;
-        self.proxies.issuer.take_refusals(report)
-    }
+/// Reads a proxy's report and hands it to `note`.
+async fn take<T: DeserializeOwned>(
+    request: Request<Incoming>,
+    note: impl FnOnce(T) -> Result<(), Problem>,
+) -> Response<ReplyBody> {
+    let parse = |body: Bytes| {
+        serde_json::from_slice(&body)
+            .map_err(|error| Problem::new(ProblemType::Malformed, error.to_string()))
+    };
+    let reply = match read_body(request.into_body(), REPORT_LIMIT)
+        .await
+        .and_then(parse)
+        .and_then(note)
+    {
+        Ok(()) => reply(204, JSON_MEDIA_TYPE, Vec::new(), None),
+        Err(problem) => problem_reply(&problem),
+    };
+    reply.map(Either::Left)
 }
 
 /// Waits for a moment; for ever without one.

@@ -10,7 +10,7 @@
 //! | `drill`, `drill_book` | proof that a set opens a backup, and when it is due |
 //! | `link`, `remote`, `issuer`, `decide`, `issue`, `permits`, `bulk`, `reply` | the proxies' sockets, and one request from arrival to reply |
 //! | `replay`, `window` | pure rules |
-//! | `token`, `node`, `other_hsms`, `notary`, `status`, `upkeep` | the HSM and the further ones, checkpoints, `dta status`, and what happens by the clock |
+//! | `token`, `node`, `other_hsms`, `notary`, `status`, `probe`, `metrics`, `upkeep` | the HSM and the further ones, checkpoints, `dta status`, and what happens by the clock |
 //!
 //! It speaks to nobody but operators on its own machine and proxies, loads no vendor code, and writes no
 //! secret anywhere but sealed into the state directory.
@@ -35,6 +35,7 @@ mod late_refusal;
 mod ledger;
 mod link;
 mod log_key;
+mod metrics;
 mod node;
 mod notary;
 mod operator;
@@ -45,6 +46,7 @@ mod phase;
 mod pins;
 mod plan_book;
 mod policy;
+mod probe;
 mod problems;
 mod rates;
 mod remote;
@@ -72,16 +74,17 @@ mod window;
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use base::time::unix_seconds;
 use tokio::sync::watch;
 use wire::api::AuthorityIdHex;
 
-pub(crate) use self::config::Config;
 use self::decide::Names;
 use self::desk::{Desk, Equipment};
 use self::issuer::{Identification, Issuer, Setup};
 use self::link::Proxies;
+use self::metrics::Metrics;
 use self::notary::Notary;
 use self::operator::OperatorSocket;
 use self::other_hsms::OtherHsms;
@@ -91,10 +94,18 @@ use self::status::StatusSource;
 use self::token::Token;
 use self::upkeep::Upkeep;
 use self::vault::Vault;
+use crate::owner::refuse_root_in;
+use crate::service::certificates::Certificate;
+use crate::service::config::Loopback;
 use crate::service::link::Snapshot;
+use crate::service::listen::Inherited;
+use crate::service::monitor;
 use crate::service::process::{self, Shutdown};
 use crate::service::unix::{AllowedUsers, BoundSocket};
 use crate::term::{CliError, CliResult, Exit};
+
+pub(crate) use self::config::Config;
+pub(crate) use self::metrics::NEEDED_FILES;
 
 /// `dta authority`
 #[derive(Debug, clap::Args)]
@@ -107,28 +118,69 @@ pub(crate) struct AuthorityArgs {
 
 /// Runs the process until it is told to stop.
 pub(crate) fn run(args: AuthorityArgs) -> CliResult {
-    process::init_logs();
+    let inherited = Inherited::take();
+    process::begin(process::carry_on)?;
     let config: Config = crate::service::config::load(&args.config)?;
+    refuse_root_in(&config.state_dir)?;
+    process::check_file_limit(NEEDED_FILES);
+    state::try_locking(1).map_err(|error| {
+        let remedy = error.remedy();
+        CliError::new(Exit::Failed, error).with_remedy(Some(remedy))
+    })?;
     let remote = remote::Setup::configured(&config)?;
     let found = start::open(&config, start::digests(&args.config)?)?;
     let runtime = process::runtime().map_err(|error| CliError::new(Exit::Failed, error))?;
-    runtime.block_on(serve(config, remote, found))
+    let served = runtime.block_on(serve(config, remote, found, inherited));
+    // A thread may still wait for a disk that hangs.
+    runtime.shutdown_timeout(Duration::from_secs(5));
+    served
 }
 
-async fn serve(config: Config, remote: Option<remote::Setup>, found: Found) -> CliResult {
+/// Reads the files of the link to proxies on other hosts, as a start does.
+pub(crate) fn certificates(config: &Config) -> CliResult<Vec<Certificate>> {
+    Ok(remote::Setup::configured(config)?
+        .map(|setup| setup.tls.certificates())
+        .unwrap_or_default())
+}
+
+async fn serve(
+    config: Config,
+    remote: Option<remote::Setup>,
+    found: Found,
+    inherited: Inherited,
+) -> CliResult {
     let shutdown = Shutdown::on_signals().map_err(|error| CliError::new(Exit::Failed, error))?;
-    let operator_socket = BoundSocket::bind(&config.operator_socket)?;
+    // A monitoring user is not in the authority's group. The kernel says who calls in either case.
+    let mode = if config.monitor_users.is_empty() {
+        0o660
+    } else {
+        0o666
+    };
+    let operator_socket = BoundSocket::bind_with(&config.operator_socket, mode)?;
     let proxy_socket = BoundSocket::bind(&config.proxy_socket)?;
+    let link = remote.as_ref().map(|setup| Arc::clone(&setup.tls));
     let remote = match remote {
         Some(setup) => Some(setup.bind().await?),
         None => None,
     };
     let parts = assemble(&config, found);
+    let metrics = Metrics::new(
+        &config,
+        Arc::clone(&parts.issuer),
+        &parts.desk.equipment.node,
+        link,
+    );
+    tokio::spawn(monitor::serve(
+        inherited,
+        config.monitor_listen.map(Loopback::get),
+        metrics,
+    ));
 
     let operators = OperatorSocket {
         desk: Arc::clone(&parts.desk),
-        status: Arc::clone(&parts.status),
-        users: AllowedUsers::own_and(&config.operator_users),
+        issuer: Arc::clone(&parts.issuer),
+        users: AllowedUsers::own_and(&[&config.operator_users[..], &config.monitor_users].concat()),
+        operators: AllowedUsers::own_and(&config.operator_users),
     };
     let proxies = Proxies {
         issuer: Arc::clone(&parts.issuer),
@@ -164,7 +216,6 @@ async fn serve(config: Config, remote: Option<remote::Setup>, found: Found) -> C
 /// Everything that runs, put together.
 struct Parts {
     desk: Arc<Desk>,
-    status: Arc<StatusSource>,
     issuer: Arc<Issuer>,
     snapshots: watch::Receiver<Arc<Snapshot>>,
     seen: Arc<Seen>,
@@ -185,6 +236,7 @@ fn assemble(config: &Config, found: Found) -> Parts {
         keys,
         plans,
         revocations,
+        last_backup,
     } = found;
     let chain = state.chain().clone();
     let authority_id = chain.authority_id().to_string();
@@ -198,6 +250,7 @@ fn assemble(config: &Config, found: Found) -> Parts {
         config.unsigned_time(),
     );
     let status = Arc::new(status.with_books(drills, keys));
+    status.note_backup(last_backup);
     let sealed = Snapshot {
         authority_id: authority_id.clone(),
         public_authority: config.public_authority.as_str().to_owned(),
@@ -248,7 +301,6 @@ fn assemble(config: &Config, found: Found) -> Parts {
         names,
         identification,
         desk: Arc::clone(&desk),
-        max_unsigned: config.unsigned_time(),
     };
     let still_valid = unix_seconds().saturating_sub(wire::signature::SKEW_SECONDS);
     let issuer = Arc::new(Issuer::new(setup, recovered.recent_nonces(still_valid)));
@@ -261,7 +313,6 @@ fn assemble(config: &Config, found: Found) -> Parts {
     };
     Parts {
         desk,
-        status,
         issuer,
         snapshots,
         seen,

@@ -3,50 +3,58 @@
 //! This file moves lines; what an operation does is the [`Desk`]'s business. Operations are done one
 //! after another on a blocking thread; a status is given beside them, so that it never waits for a slow HSM.
 
-use std::sync::Arc;
+use std::collections::HashMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
-use tokio::sync::Semaphore;
+use tokio::sync::Notify;
 use wire::{Problem, ProblemType};
 
 use super::desk::Desk;
-use super::status::StatusSource;
+use super::issuer::Issuer;
+use super::token::with_remedy;
 use crate::operator::{Answer, MAX_LINE, Op, Reply, Request};
 use crate::service::process::Shutdown;
 use crate::service::unix::{AllowedUsers, BoundSocket};
 
-/// The most connections at once: 16 holders and some operators.
+/// The most connections of one user at once. One more ends that user's oldest idle one.
 const MAX_CONNECTIONS: usize = 64;
 /// A connection on which nothing is said is closed after this.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(15 * 60);
+
+/// Time for the caller to take a reply.
+const SEND_TIMEOUT: Duration = Duration::from_secs(90);
+
+/// The place of one connection.
+#[derive(Default)]
+struct Seat {
+    is_working: AtomicBool,
+    leave: Notify,
+}
 
 /// What every connection needs.
 #[derive(Clone)]
 pub(crate) struct OperatorSocket {
     pub(crate) desk: Arc<Desk>,
-    pub(crate) status: Arc<StatusSource>,
+    pub(crate) issuer: Arc<Issuer>,
+    /// Who may connect.
     pub(crate) users: AllowedUsers,
+    /// Which of them may do more than look.
+    pub(crate) operators: AllowedUsers,
 }
 
 impl OperatorSocket {
     /// Serves until shutdown is requested.
-    pub(crate) async fn serve(self, socket: BoundSocket, shutdown: Shutdown) {
-        let slots = Arc::new(Semaphore::new(MAX_CONNECTIONS));
+    pub(crate) async fn serve(self, mut socket: BoundSocket, shutdown: Shutdown) {
+        let mut seats = HashMap::<u32, Vec<Weak<Seat>>>::new();
         loop {
-            let accepted = tokio::select! {
-                accepted = socket.accept() => accepted,
+            let mut stream = tokio::select! {
+                stream = socket.accept() => stream,
                 () = shutdown.requested() => return,
-            };
-            let stream = match accepted {
-                Ok(stream) => stream,
-                Err(error) => {
-                    tracing::warn!(%error, "cannot accept an operator's connection");
-                    tokio::time::sleep(Duration::from_millis(50)).await;
-                    continue;
-                }
             };
             let uid = match self.users.admit(&stream) {
                 Ok(uid) => uid,
@@ -55,32 +63,42 @@ impl OperatorSocket {
                     continue;
                 }
             };
-            let Ok(slot) = Arc::clone(&slots).try_acquire_owned() else {
-                tracing::warn!("too many operators' connections");
+            if let Some(seat) = take_seat(seats.entry(uid).or_default()) {
+                tokio::spawn(self.clone().converse(stream, uid, seat));
                 continue;
+            }
+            let detail = format!("user {uid} has {MAX_CONNECTIONS} operations under way");
+            tracing::warn!("{detail}");
+            let refusal = Reply::<Answer> {
+                id: 0,
+                result: Err(Problem::new(ProblemType::Overloaded, detail)),
             };
-            let this = self.clone();
-            tokio::spawn(async move {
-                this.converse(stream, uid).await;
-                drop(slot);
-            });
+            // One line fits into the buffer of a new socket.
+            let _ = stream.write_all(&refusal.to_line()).await;
         }
     }
 
-    async fn converse(self, stream: UnixStream, uid: u32) {
+    async fn converse(self, stream: UnixStream, uid: u32, seat: Arc<Seat>) {
         let (read, mut write) = stream.into_split();
         let mut lines = BufReader::new(read);
-        while let Some(line) = next_line(&mut lines).await {
+        loop {
+            let line = tokio::select! {
+                line = next_line(&mut lines) => line,
+                () = seat.leave.notified() => None,
+            };
+            seat.is_working.store(true, Ordering::Relaxed);
             let reply = match line {
-                Ok(line) => self.answer(&line, uid).await,
-                Err(problem) => Reply {
+                Some(Ok(line)) => self.answer(&line, uid).await,
+                Some(Err(problem)) => Reply {
                     id: 0,
                     result: Err(problem),
                 },
+                None => return,
             };
             if send(&mut write, &reply).await.is_err() {
                 return;
             }
+            seat.is_working.store(false, Ordering::Relaxed);
         }
     }
 
@@ -94,10 +112,22 @@ impl OperatorSocket {
                 };
             }
         };
-        let (desk, status) = (Arc::clone(&self.desk), Arc::clone(&self.status));
+        let (desk, issuer) = (Arc::clone(&self.desk), Arc::clone(&self.issuer));
+        let may_act = self.operators.has(uid);
         let work = tokio::task::spawn_blocking(move || match op {
-            Op::Status {} => Ok(status.report().into()),
-            op => desk.perform(op, uid),
+            Op::Status {} => Ok(issuer.status().report().into()),
+            // So the first request after the answer is served. If this fails, upkeep tries again and says why.
+            Op::ClockConfirm {} if may_act => desk
+                .perform(op, uid)
+                .inspect(|_| drop(issuer.follow_clock())),
+            op if may_act => desk.perform(op, uid),
+            _ => Err(with_remedy(
+                Problem::new(
+                    ProblemType::NotPermitted,
+                    format!("user {uid} may only ask for the status"),
+                ),
+                Some("run it as root or as one of `operator_users`"),
+            )),
         });
         let result = work.await.unwrap_or_else(|panic| {
             tracing::error!(%panic, "an operation failed within");
@@ -108,6 +138,23 @@ impl OperatorSocket {
         });
         Reply { id, result }
     }
+}
+
+/// A place among those of one user; none while all of them are working.
+fn take_seat(seats: &mut Vec<Weak<Seat>>) -> Option<Arc<Seat>> {
+    seats.retain(|seat| seat.strong_count() > 0);
+    if seats.len() >= MAX_CONNECTIONS {
+        let idle = seats.iter().position(|seat| {
+            seat.upgrade()
+                .is_none_or(|seat| !seat.is_working.load(Ordering::Relaxed))
+        })?;
+        if let Some(seat) = seats.remove(idle).upgrade() {
+            seat.leave.notify_one();
+        }
+    }
+    let seat = Arc::default();
+    seats.push(Arc::downgrade(&seat));
+    Some(seat)
 }
 
 /// The next line, `None` at the end; a line beyond the limit ends the connection after its refusal.
@@ -127,5 +174,5 @@ async fn next_line(lines: &mut BufReader<OwnedReadHalf>) -> Option<Result<Vec<u8
 }
 
 async fn send(write: &mut OwnedWriteHalf, reply: &Reply<Answer>) -> std::io::Result<()> {
-    write.write_all(&reply.to_line()).await
+    tokio::time::timeout(SEND_TIMEOUT, write.write_all(&reply.to_line())).await?
 }

@@ -5,11 +5,18 @@ use state::{ChangeError, StateError};
 use wire::{Problem, ProblemType};
 
 use super::token::with_remedy;
+use crate::operator::Hindrance;
 use crate::service::fair::NoPlace;
 
 /// What could not be logged does not happen.
 pub(super) fn audit_unavailable(error: AppendError) -> Problem {
-    tracing::error!(%error, "nothing is issued: the audit log did not take an entry");
+    // Upkeep says once why the log is blocked.
+    if matches!(
+        error,
+        AppendError::TooLong { .. } | AppendError::NotRepresentable
+    ) {
+        tracing::error!(%error, "nothing is issued: the audit log did not take an entry");
+    }
     match error {
         AppendError::QueueFull { .. } => overloaded(NoPlace),
         error => {
@@ -53,4 +60,12 @@ pub(super) fn problem(error: ChangeError) -> Problem {
 
 pub(super) fn state_problem(error: StateError) -> Problem {
     problem(error.into())
+}
+
+/// What a caller is told while nothing is issued.
+pub(super) fn hindered(hindrance: Hindrance) -> Problem {
+    match hindrance {
+        Hindrance::Sealed => super::vault::sealed(),
+        blocked => Problem::new(ProblemType::AuditUnavailable, blocked.what()).with_retry_after(5),
+    }
 }

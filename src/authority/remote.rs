@@ -11,7 +11,6 @@ use std::time::{Duration, Instant};
 
 use base::time::unix_seconds;
 use hyper_util::server::graceful::GracefulShutdown;
-use rustls::ServerConfig;
 use sha2::{Digest, Sha256};
 use thiserror::Error;
 use tokio::net::{TcpListener, TcpStream};
@@ -20,8 +19,10 @@ use tokio_rustls::server::TlsStream;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 use super::config::Config;
-use super::link::{Places, Proxies, not_accepted};
+use super::link::{Places, Proxies};
+use crate::service::certificates::Renewed;
 use crate::service::fair::{Fair, Limits};
+use crate::service::listen::not_accepted;
 use crate::service::seldom::Seldom;
 use crate::service::tls::{self, Identity, PeerError, Pem, TlsError};
 use crate::term::{CliError, Exit};
@@ -40,7 +41,7 @@ const LONGEST: Duration = Duration::from_secs(86_400);
 /// What the configuration says of proxies on other hosts.
 pub(super) struct Setup {
     listen: SocketAddr,
-    tls: Arc<ServerConfig>,
+    pub(super) tls: Arc<Renewed<TlsAcceptor>>,
 }
 
 impl Setup {
@@ -63,11 +64,13 @@ impl Setup {
         if let Some((key, _)) = files.iter().find(|(_, path)| path.is_none()) {
             return Err(SetupError::Missing(key));
         }
-        let [chain, private_key, ca] = files.map(|(key, path)| Pem {
+        let files = files.map(|(key, path)| Pem {
             key,
             path: path.as_deref().unwrap_or("".as_ref()),
         });
-        let tls = tls::link_server(Identity::read(chain, private_key)?, ca)?;
+        let tls = Renewed::read(&files, None, |files| {
+            Ok(tls::link_server(Identity::read(files[0], files[1])?, files[2])?.into())
+        })?;
         Ok(Some(Self { listen, tls }))
     }
 
@@ -82,7 +85,7 @@ impl Setup {
         tracing::info!(%address, "listening for proxies on other hosts");
         Ok(RemoteProxies {
             listener,
-            tls: self.tls.into(),
+            tls: self.tls,
             refused: Arc::default(),
         })
     }
@@ -91,7 +94,7 @@ impl Setup {
 /// Where proxies on other hosts connect.
 pub(super) struct RemoteProxies {
     listener: TcpListener,
-    tls: TlsAcceptor,
+    tls: Arc<Renewed<TlsAcceptor>>,
     refused: Arc<Seldom>,
 }
 
@@ -112,7 +115,7 @@ impl RemoteProxies {
                     continue;
                 }
             };
-            let (tls, refused) = (self.tls.clone(), Arc::clone(&self.refused));
+            let (tls, refused) = (self.tls.get(), Arc::clone(&self.refused));
             let Ok(shaking) = handshakes.enter(peer.ip(), 1) else {
                 if let Some(count) = refused.count() {
                     tracing::warn!(%peer, count, "a proxy's connection is refused: too many are shaking hands");

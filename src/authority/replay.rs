@@ -138,6 +138,24 @@ impl ReplayCache {
         }
     }
 
+    /// Up to which time nonces were forgotten.
+    pub(super) fn horizon(&self) -> u64 {
+        self.forgotten_before
+    }
+
+    /// After the clock went back: takes a forgotten nonce in again. Says whether there was room.
+    pub(super) fn recall(&mut self, once: Once<'_>, deadline: u64) -> bool {
+        let horizon = std::mem::take(&mut self.forgotten_before);
+        let burnt = self.burn(once, deadline, 0);
+        self.forgotten_before = horizon;
+        burnt != Burn::Full
+    }
+
+    /// Accepts deadlines from `now` on again. Every nonce that was used with one must have been recalled.
+    pub(super) fn rewind(&mut self, now: u64) {
+        self.forgotten_before = now;
+    }
+
     fn forget_before(&mut self, now: u64) {
         self.forgotten_before = self.forgotten_before.max(now);
         while let Some(bucket) = self.by_deadline.first_entry() {

@@ -95,6 +95,7 @@ impl Desk {
     ) -> Result<RevocationInfo, Problem> {
         let mut desk = self.occupy_by(deadline).ok_or_else(desk_is_busy)?;
         desk.phase.unlocked()?;
+        self.check_files(&mut desk)?;
         in_time(order)?;
         if desk.unread {
             let found = read(&desk)?;

@@ -4,6 +4,7 @@
 //! answers, the token's own record must agree. An older copy of anything is refused; a change that was
 //! committed and not logged when the process died is logged as recovered once its MACs could be checked.
 
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -51,6 +52,8 @@ pub(super) struct Found {
     pub(super) plans: PlanBook,
     /// What the log knows of revocations, if there was a restore lately.
     pub(super) revocations: RevocationBook,
+    /// Unix seconds.
+    pub(super) last_backup: Option<u64>,
 }
 
 /// Changes of the registry that were committed, and that no signed entry of the log tells of: their generations.
@@ -94,6 +97,7 @@ pub(super) fn open(config: &Config, digests: Digests) -> Result<Found, StartErro
     let (ledger, plans, now) = (Ledger::default(), PlanBook::default(), unix_seconds());
     let directory = config.state_dir.join(AUDIT_DIR);
     let (mut is_restored, mut patience) = (false, Patience::default());
+    let mut last_backup = None;
     let (log, recovered) = Log::open_with(&directory, &key, options, |entry, weight| {
         patience.ask(entry);
         ledger.read(entry, weight, now);
@@ -106,6 +110,9 @@ pub(super) fn open(config: &Config, digests: Digests) -> Result<Found, StartErro
             }
             return;
         }
+        if entry.event == "backup-made" {
+            last_backup = Some(entry.wall().unix_seconds());
+        }
         if PlanBook::NOTED.contains(&entry.event)
             && let Ok(event) = entry.event()
         {
@@ -114,7 +121,7 @@ pub(super) fn open(config: &Config, digests: Digests) -> Result<Found, StartErro
         if NOTED.contains(&entry.event)
             && let Ok(event) = entry.event()
         {
-            drills.note(&event, entry.time.unix_seconds());
+            drills.note(&event, entry.wall().unix_seconds());
             keys.note(&event);
         }
     })?;
@@ -172,6 +179,7 @@ pub(super) fn open(config: &Config, digests: Digests) -> Result<Found, StartErro
         keys,
         plans,
         revocations,
+        last_backup,
     })
 }
 
@@ -299,9 +307,9 @@ fn refuse_destroyed(
 pub(super) fn digests(config_path: &Path) -> Result<Digests, StartError> {
     let binary = PathBuf::from("/proc/self/exe");
     let digest = |path: &Path| {
-        let bytes = std::fs::read(path);
-        bytes
-            .map(|bytes| Sha256::digest(bytes).into())
+        let mut hash = Sha256::new();
+        let read = File::open(path).and_then(|mut file| std::io::copy(&mut file, &mut hash));
+        read.map(|_| hash.finalize().into())
             .map_err(|source| StartError::Read {
                 path: path.to_owned(),
                 source,

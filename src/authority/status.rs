@@ -1,7 +1,9 @@
-//! `dta status`: what stands on the board, and what HSM and log say at this moment.
+//! How the authority is. [`StatusSource::hindrance`] alone decides whether it issues; requests, `dta status`, `/health` and the
+//! metrics all ask there.
 //!
 //! Nothing here waits for the desk, where an operation may be waiting for a slow HSM.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -10,16 +12,22 @@ use base::sync::lock;
 use base::time::unix_seconds;
 use ceremony::session::QuorumSession;
 use quorum::ManifestChain;
+use wire::signature::SKEW_SECONDS;
 
 use super::drill_book::DrillBook;
 use super::other_hsms::Member;
 use super::owed::KeyBook;
 use super::phase::Phase;
+use super::probe::Probe;
 use super::token::Token;
 use crate::operator::{
-    AcceptedShare, AuditReport, AuditState, AuthorityState, HsmState, OpenDrill, SessionReport,
-    SetReport, StatusReport, UNSIGNED,
+    AcceptedShare, AuditReport, AuditState, AuthorityState, Hindrance, HsmState, OpenDrill,
+    SessionReport, SetReport, StatusReport,
 };
+use crate::service::link::{ClockReport, Health};
+
+/// A proxy reports the customers' time every second, for as long as it knows it.
+const CLOCK_REPORT_LASTS: Duration = Duration::from_secs(3);
 
 /// What the desk last wrote down.
 #[derive(Clone, Debug)]
@@ -31,7 +39,7 @@ struct Board {
 /// Where a status comes from.
 pub(super) struct StatusSource {
     chain: Mutex<ManifestChain>,
-    token: Token,
+    pub(super) hsm: Probe,
     log: Arc<Log>,
     /// For how long entries may be without a checkpoint before nothing more is issued.
     max_unsigned: Duration,
@@ -39,6 +47,11 @@ pub(super) struct StatusSource {
     drills: Mutex<DrillBook>,
     drilling: Mutex<Option<Session>>,
     keys: Mutex<KeyBook>,
+    state_displaced: AtomicBool,
+    /// Unix seconds.
+    last_backup: Mutex<Option<u64>>,
+    /// How far a clock here is ahead of the customers', and when a proxy said so.
+    clock_difference: Mutex<Option<(i64, Instant)>>,
 }
 
 /// Whose shares an open session has, and its deadline by the monotonic clock.
@@ -91,7 +104,10 @@ impl StatusSource {
         });
         Self {
             chain: Mutex::new(chain),
-            token,
+            hsm: Probe::new(token),
+            state_displaced: AtomicBool::new(false),
+            last_backup: Mutex::default(),
+            clock_difference: Mutex::default(),
             log,
             max_unsigned,
             board,
@@ -153,16 +169,61 @@ impl StatusSource {
         lock(&self.drills).warnings(&chain, now)
     }
 
-    /// The status now. Asks the HSM, for some seconds at most.
-    pub(super) fn report(&self) -> StatusReport {
-        let chain = lock(&self.chain).clone();
-        match self.token.check_key(&chain) {
-            Ok(_) => self.with_hsm(HsmState::Ready, None),
-            Err(error) => self.with_hsm(HsmState::Unavailable, Some(error.to_string())),
+    /// Why nothing is issued right now. What an unlock would not mend comes first.
+    pub(super) fn hindrance(&self) -> Option<Hindrance> {
+        Some(match self.log.state() {
+            LogState::Failed => Hindrance::Failed,
+            LogState::Displaced => Hindrance::JournalDisplaced,
+            _ if self.state_displaced.load(Ordering::Relaxed) => Hindrance::StateDisplaced,
+            LogState::DiskFull => Hindrance::DiskFull,
+            LogState::ClockFault => Hindrance::ClockFault,
+            _ if self.log.unsigned_for() > self.max_unsigned => Hindrance::Unsigned,
+            LogState::Stalled => Hindrance::Stalled,
+            LogState::Good if lock(&self.board).state != AuthorityState::Unlocked => {
+                Hindrance::Sealed
+            }
+            LogState::Good => return None,
+        })
+    }
+
+    pub(super) fn health(&self) -> Health {
+        Health::unless(self.hindrance().map(Hindrance::word))
+    }
+
+    pub(super) fn note_state_displaced(&self, is_displaced: bool) {
+        self.state_displaced.store(is_displaced, Ordering::Relaxed);
+    }
+
+    pub(super) fn note_backup(&self, time: Option<u64>) {
+        *lock(&self.last_backup) = time;
+    }
+
+    /// Of this clock and those of the proxies, the one that is furthest off counts.
+    pub(super) fn note_clocks(&self, report: ClockReport) {
+        let [own, proxy] = [unix_seconds().cast_signed(), report.proxy]
+            .map(|now| now.saturating_sub(report.customers));
+        let worst = std::cmp::max_by_key(own, proxy, |ahead| ahead.unsigned_abs());
+        if self
+            .clock_difference()
+            .is_none_or(|known| known.unsigned_abs() <= worst.unsigned_abs())
+        {
+            *lock(&self.clock_difference) = Some((worst, Instant::now()));
         }
     }
 
-    fn with_hsm(&self, hsm: HsmState, hsm_reason: Option<String>) -> StatusReport {
+    pub(super) fn clock_difference(&self) -> Option<i64> {
+        let (ahead, said) = (*lock(&self.clock_difference))?;
+        (said.elapsed() < CLOCK_REPORT_LASTS).then_some(ahead)
+    }
+
+    /// The status now. Waits two seconds at most for the HSM.
+    pub(super) fn report(&self) -> StatusReport {
+        self.with_hsm(self.hsm.ask(self.manifests()).wait().err())
+    }
+
+    /// The same for a caller that has asked the HSM.
+    pub(super) fn with_hsm(&self, hsm_reason: Option<String>) -> StatusReport {
+        let blocked = self.hindrance().filter(|one| *one != Hindrance::Sealed);
         let chain = lock(&self.chain).clone();
         let unlock = &chain.current().unlock;
         let Board { state, session } = lock(&self.board).clone();
@@ -180,9 +241,21 @@ impl StatusSource {
                 .as_ref()
                 .map_or_else(Vec::new, |(accepted, _)| accepted.clone()),
             session: session.map(|(_, report)| report),
-            hsm,
+            hsm: if hsm_reason.is_none() {
+                HsmState::Ready
+            } else {
+                HsmState::Unavailable
+            },
             hsm_reason,
-            audit: describe_log(&self.log, self.max_unsigned),
+            audit: AuditReport {
+                size: self.log.statistics().entries,
+                state: blocked.map_or(AuditState::Ready, |_| AuditState::Blocked),
+                reason: blocked.map(|one| one.word().to_owned()),
+            },
+            clock_difference: self
+                .clock_difference()
+                .filter(|ahead| ahead.unsigned_abs() > SKEW_SECONDS),
+            last_backup: *lock(&self.last_backup),
             drills: lock(&self.drills).report(&chain, unix_seconds()),
             drilling: drilling.map(|(accepted, session)| OpenDrill { session, accepted }),
             owed: lock(&self.keys).report(&chain),
@@ -215,24 +288,5 @@ impl StatusSource {
     /// The manifests as they are now.
     pub(super) fn manifests(&self) -> ManifestChain {
         lock(&self.chain).clone()
-    }
-}
-
-fn describe_log(log: &Log, max_unsigned: Duration) -> AuditReport {
-    let (state, reason) = match log.state() {
-        LogState::Good if log.unsigned_for() > max_unsigned => {
-            (AuditState::Blocked, Some(UNSIGNED.to_owned()))
-        }
-        LogState::Good => (AuditState::Ready, None),
-        trouble @ (LogState::ClockFault
-        | LogState::DiskFull
-        | LogState::Failed
-        | LogState::Stalled) => (AuditState::Blocked, Some(trouble.as_str().to_owned())),
-    };
-    let size = log.statistics().entries;
-    AuditReport {
-        size,
-        state,
-        reason,
     }
 }

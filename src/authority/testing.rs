@@ -210,7 +210,6 @@ impl World {
                 node: node.clone(),
             },
             desk: Arc::clone(&desk),
-            max_unsigned: Duration::from_secs(60),
         };
         let issuer = Arc::new(Issuer::new(setup, std::iter::empty()));
         Office {
@@ -255,7 +254,7 @@ impl Office {
     }
 }
 
-/// The system's clock, which whoever reads it waits for while it is held.
+/// The system's clock, for which the log's writer waits while it is held.
 #[derive(Default)]
 pub(super) struct Held(Mutex<()>);
 
@@ -267,7 +266,9 @@ impl Held {
 
 impl Clock for Held {
     fn now(&self) -> Reading {
-        drop(self.hold());
+        if std::thread::current().name() == Some("audit-log") {
+            drop(self.hold());
+        }
         SystemClock.now()
     }
 }

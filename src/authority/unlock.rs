@@ -4,7 +4,6 @@
 
 use audit::{Event, LogKey, Roots};
 use base::Hex;
-use base::time::unix_seconds;
 use ceremony::session::{Envelope, QuorumSession, SessionPurpose, SignedSession};
 use quorum::CombineError;
 use state::{
@@ -107,7 +106,14 @@ impl Desk {
     fn finish(&self, desk: &mut DeskState) -> Result<(), Problem> {
         let unlocking = desk.phase.unlocking()?;
         let session = unlocking.id();
-        let opened = open_keyring(&unlocking.session, &desk.state, &self.equipment.token);
+        // Clients refuse a response key that is older than one they have seen, so it is dated by the log and not by the clock.
+        let created = self.equipment.log.time().unix_seconds();
+        let opened = open_keyring(
+            &unlocking.session,
+            &desk.state,
+            &self.equipment.token,
+            created,
+        );
         let (key, mut keyring) = match opened {
             Ok(opened) => opened,
             Err(error) => {
@@ -220,12 +226,13 @@ fn open_keyring(
     session: &QuorumSession,
     state: &StateDir,
     token: &Token,
+    created: u64,
 ) -> Result<(SealingKey, Keyring), UnlockError> {
     let key = open_both_locks(session, state, token)?;
     let registry = state.unlock(&key)?;
     let masters = open_masters(&registry, &key)?;
     let log_key = LogKey::from_bytes(&*state.log_key(&key)?);
-    let response = make_response_key(state, token)?;
+    let response = make_response_key(state, token, created)?;
     let keyring = Keyring::new(registry, masters, log_key, response)?
         .with_revocations(state.revocations(&key)?);
     Ok((key, keyring))
@@ -258,17 +265,17 @@ fn open_both_locks(
     Ok(SealingKey::derive(&k_hsm, &k_quorum, context)?)
 }
 
-fn make_response_key(state: &StateDir, token: &Token) -> Result<ResponseKey, UnlockError> {
+fn make_response_key(
+    state: &StateDir,
+    token: &Token,
+    created: u64,
+) -> Result<ResponseKey, UnlockError> {
     let chain = state.chain();
     let authority = AuthorityIdHex::from_bytes(*chain.authority_id().as_bytes());
     let key = SigningKey::generate(Algorithm::Ed25519)?;
     let node = token.node();
-    let statement = ResponseStatement::new(
-        authority,
-        node.node.as_str(),
-        key.verifying_key(),
-        unix_seconds(),
-    );
+    let statement =
+        ResponseStatement::new(authority, node.node.as_str(), key.verifying_key(), created);
     let signature = token.sign(&statement.message())?;
     let signature = signature
         .try_into()

@@ -4,12 +4,13 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use audit::{Event, Log};
+use audit::{Clock, Event, Log, Reading, SystemClock};
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::desk::Desk;
 use super::issuer::Issuer;
 use super::notary::Notary;
+use crate::operator::Hindrance;
 use crate::service::process::{Shutdown, causes};
 
 /// How often it looks whether a checkpoint is due; the log itself says when one is.
@@ -20,6 +21,11 @@ const ROTATION_PAUSE: Duration = Duration::from_secs(60);
 const DESK_TICK: Duration = Duration::from_secs(1);
 /// How often finished minutes of refusals are logged; no flood makes it more often.
 const REFUSALS_TICK: Duration = Duration::from_secs(60);
+
+/// A disk that is slow for less than this makes no entry `outage`.
+const LONG_STALL: Duration = Duration::from_secs(10);
+/// How long it waits after nonces could not be read back: each try reads whole shards.
+const RECALL_PAUSE: Duration = Duration::from_secs(60);
 
 /// What is looked after.
 #[derive(Clone)]
@@ -37,6 +43,8 @@ impl Upkeep {
             () = self.checkpoints() => {}
             () = self.look_at_desk() => {}
             () = self.refusals() => {}
+            () = self.look_out() => {}
+            () = self.follow_clock() => {}
             () = shutdown.requested() => {}
         }
     }
@@ -104,6 +112,75 @@ impl Upkeep {
                 let error = causes(&error);
                 tracing::warn!(error, remedy, "the audit log goes on in the same shard");
             }
+        }
+    }
+
+    /// Notices trouble while nobody asks, and says once when issuing stops and when it goes on.
+    async fn look_out(&self) {
+        let mut last: Option<(Hindrance, Reading)> = None;
+        loop {
+            self.log.inspect();
+            in_background(self.clone(), |this| {
+                this.desk
+                    .occupy_by(std::time::Instant::now())
+                    .map(|mut desk| this.desk.check_files(&mut desk))
+            })
+            .await;
+            let now = self
+                .issuer
+                .status()
+                .hindrance()
+                .filter(|one| *one != Hindrance::Sealed);
+            if now != last.map(|(blocked, _)| blocked) {
+                match now {
+                    Some(blocked) => tracing::error!(
+                        reason = blocked.word(),
+                        remedy = blocked.remedy(),
+                        "issuing is blocked: {}",
+                        blocked.what()
+                    ),
+                    None => tracing::info!("issuing is no longer blocked"),
+                }
+                if let Some((blocked, since)) = last {
+                    self.log_outage(blocked, since).await;
+                }
+                last = now.map(|blocked| (blocked, SystemClock.now()));
+            }
+            tokio::time::sleep(CHECKPOINT_TICK).await;
+        }
+    }
+
+    async fn log_outage(&self, blocked: Hindrance, since: Reading) {
+        let seconds = SystemClock
+            .now()
+            .monotonic_millis
+            .saturating_sub(since.monotonic_millis)
+            .div_ceil(1000);
+        match blocked {
+            Hindrance::StateDisplaced | Hindrance::Unsigned => {}
+            Hindrance::Stalled if seconds >= LONG_STALL.as_secs() => {}
+            // The log tells of the others by itself.
+            _ => return,
+        }
+        let outage = Event::Outage {
+            reason: blocked.word().to_owned(),
+            since: since.wall,
+            seconds,
+        };
+        if let Err(error) = self.log.append(outage).await {
+            tracing::warn!(%error, "an outage is not in the audit log");
+        }
+    }
+
+    async fn follow_clock(&self) {
+        loop {
+            if let Some(Err(error)) =
+                in_background(self.clone(), |this| this.issuer.follow_clock()).await
+            {
+                tracing::error!(%error, "the clock went back and the nonces of that time cannot be read; requests are refused as expired");
+                tokio::time::sleep(RECALL_PAUSE).await;
+            }
+            tokio::time::sleep(CHECKPOINT_TICK).await;
         }
     }
 

@@ -79,7 +79,7 @@ into_cli_error! {
 }
 
 /// An error of the HSM, which has no `From` of its own here: other commands map it differently.
-pub(super) fn hsm_error(error: HsmError) -> CliError {
+pub(crate) fn hsm_error(error: HsmError) -> CliError {
     let remedy = error.remedy();
     CliError::new(Exit::Hsm, error).with_remedy(remedy)
 }

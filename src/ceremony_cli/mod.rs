@@ -33,6 +33,7 @@ mod verify;
 mod watch;
 
 pub(crate) use answer::{AnswerArgs, run_answer};
+pub(crate) use failure::hsm_error;
 pub(crate) use hsms::{HsmCommand, run_hsm};
 pub(crate) use session::{SessionCommand, run_session};
 pub(crate) use unlock::{UnlockArgs, run_unlock};

@@ -20,6 +20,7 @@ use super::run::{TOOL, print_dealt};
 use super::share_args::share_pins;
 use super::spawn::spawn_hsm;
 use crate::cli::backup::read_backup;
+use crate::owner::GiveBack;
 use crate::term::{CliError, CliResult, Exit, print_json};
 
 /// Let a D-TA that has lost its HSM go on with another, out of a backup and with M holders of its domain set.
@@ -79,6 +80,7 @@ pub(crate) struct RecoverArgs {
 
 /// Runs `dta ceremony recover`.
 pub(super) fn run(args: RecoverArgs) -> CliResult {
+    let _owner = GiveBack::state_in(&args.state_dir);
     if args.pins.is_empty() && !args.without_pins {
         return Err(nothing_vouches());
     }

@@ -8,6 +8,7 @@ use serde_json::json;
 
 use super::spawn::spawn_hsm;
 use crate::cli::backup::read_backup;
+use crate::owner::GiveBack;
 use crate::term::{CliError, CliResult, print_json};
 
 /// Make the state directory anew out of a backup, when the disk is lost and HSM and unlock set remain.
@@ -54,6 +55,7 @@ pub(crate) struct RestoreArgs {
 
 /// Runs `dta ceremony restore`.
 pub(super) fn run(args: RestoreArgs) -> CliResult {
+    let _owner = GiveBack::state_in(&args.state_dir);
     let backup = read_backup(&args.backup)?;
     let child = spawn_hsm(&args.hsm_config)?;
     let hsm = child.client();

@@ -18,6 +18,7 @@ use super::failure::hsm_error;
 use super::plan::{print_notices, read_approvals, read_plan};
 use super::spawn::{spawn_hsm, spawn_officer};
 use super::{admin, again};
+use crate::owner::GiveBack;
 use crate::term::{CliError, CliResult, print_json};
 
 /// The program and its version, for transcripts.
@@ -58,6 +59,7 @@ pub(crate) struct RunArgs {
 
 /// Runs `dta ceremony run`.
 pub(super) fn run(args: RunArgs) -> CliResult {
+    let _owner = GiveBack::state_in(&args.state_dir);
     let plan = read_plan(&args.plan, args.json)?;
     let approved = read_approvals(&args.deal.approvals, &plan)?;
     let mut desk = desk(&args, &plan)?;

@@ -2,5 +2,6 @@
 
 pub(crate) mod backup;
 pub(crate) mod customers;
+pub(crate) mod installed;
 pub(crate) mod new_file;
 pub(crate) mod socket;

@@ -1,16 +1,19 @@
 //! The client's end of the operator socket: one request, one reply, then the connection closes.
 
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use quorum::{ManifestChain, SignedManifest};
+use rustix::net::{self, AddressFamily, SocketAddrUnix, SocketFlags, SocketType};
 use serde::de::DeserializeOwned;
 use thiserror::Error;
 use wire::{Problem, ProblemType};
 
-use crate::operator::{MAX_REPLY, ManifestChainReply, Op, Reply, Request};
+use super::installed::installed;
+use crate::operator::{MAX_REPLY, ManifestChainReply, Op, Reply, Request, StatusReport};
 use crate::term::{CliError, CliResult, Exit};
 
 /// Where the authority's operator socket is unless the command line or the environment says otherwise.
@@ -21,10 +24,13 @@ const SOCKET_VARIABLE: &str = "DTA_SOCKET";
 /// Longer than any operation takes with a slow HSM behind it.
 const TIMEOUT: Duration = Duration::from_secs(90);
 
+/// A status comes within 3 seconds. The authority gives its HSM less than this.
+const STATUS_TIMEOUT: Duration = Duration::from_millis(2_700);
+
 /// `--socket`, common to every command that talks to a running authority.
 #[derive(Debug, clap::Args)]
 pub(crate) struct SocketArgs {
-    /// The authority's operator socket. The variable DTA_SOCKET names another default.
+    /// The authority's operator socket. By default that of the one installed D-TA, or what the variable DTA_SOCKET names.
     #[arg(long, value_name = "PATH", default_value_os_t = usual_socket())]
     pub(crate) socket: PathBuf,
 }
@@ -32,8 +38,41 @@ pub(crate) struct SocketArgs {
 /// A default rather than a value of the environment, so that it conflicts with no flag that excludes `--socket`.
 fn usual_socket() -> PathBuf {
     let named = std::env::var_os(SOCKET_VARIABLE).filter(|path| !path.is_empty());
-    named.map_or_else(|| DEFAULT_SOCKET.into(), PathBuf::from)
+    match (named, INSTALLED.as_slice()) {
+        (Some(named), _) => named.into(),
+        (None, [(_, only)]) if !Path::new(DEFAULT_SOCKET).exists() => only.clone(),
+        (None, _) => DEFAULT_SOCKET.into(),
+    }
 }
+
+/// Name and operator socket of each D-TA on this machine.
+static INSTALLED: LazyLock<Vec<(String, PathBuf)>> = LazyLock::new(|| {
+    let socket = |(name, directory): (String, PathBuf)| {
+        let text = std::fs::read_to_string(directory.join("authority.toml"));
+        if text
+            .as_ref()
+            .is_err_and(|error| error.kind() == ErrorKind::NotFound)
+        {
+            return None;
+        }
+        let named = || {
+            Some(
+                text.ok()?
+                    .parse::<toml::Table>()
+                    .ok()?
+                    .get("operator_socket")?
+                    .as_str()?
+                    .into(),
+            )
+        };
+        let socket = named().unwrap_or_else(|| format!("/run/dta/{name}/operator.sock").into());
+        Some((name, socket))
+    };
+    installed(Path::new("/"))
+        .into_iter()
+        .filter_map(socket)
+        .collect()
+});
 
 impl SocketArgs {
     /// Asks the authority to do `op` and reads the reply that belongs to it.
@@ -41,15 +80,22 @@ impl SocketArgs {
         self.ask(op)?.map_err(problem_error)
     }
 
+    /// Does not wait long for an authority that is frozen.
+    pub(crate) fn status(&self) -> CliResult<StatusReport> {
+        exchange(&self.socket, Op::Status {}, STATUS_TIMEOUT)?
+            .result
+            .map_err(problem_error)
+    }
+
     /// As [`SocketArgs::call`], but a refusal by the authority is a problem to look into.
     pub(crate) fn ask<T: DeserializeOwned>(&self, op: Op) -> CliResult<Result<T, Problem>> {
-        Ok(exchange(&self.socket, op)?.result)
+        Ok(exchange(&self.socket, op, TIMEOUT)?.result)
     }
 
     /// As [`SocketArgs::call`], for an operation after which other shares or another HSM are right: if the authority ends
     /// before it answers, `unsure` says how to find out whether it was done, and what not to throw away until then.
     pub(crate) fn commit<T: DeserializeOwned>(&self, op: Op, unsure: String) -> CliResult<T> {
-        match exchange(&self.socket, op) {
+        match exchange(&self.socket, op, TIMEOUT) {
             Ok(reply) => reply.result.map_err(problem_error),
             Err(error @ SocketError::Connect { .. }) => Err(error.into()),
             Err(_) => {
@@ -89,6 +135,8 @@ enum SocketError {
     },
     #[error("the authority closed the connection: this user may not use {}", .0.display())]
     Closed(PathBuf),
+    #[error("the authority on {} did not answer in time", .0.display())]
+    Silent(PathBuf),
     #[error("the authority's answer is none")]
     NoReply(Problem),
 }
@@ -96,6 +144,19 @@ enum SocketError {
 impl From<SocketError> for CliError {
     fn from(error: SocketError) -> Self {
         let remedy = match &error {
+            SocketError::Connect { path, .. }
+                if path == Path::new(DEFAULT_SOCKET) && INSTALLED.len() > 1 =>
+            {
+                let (names, flags): (Vec<_>, Vec<_>) = INSTALLED
+                    .iter()
+                    .map(|(name, socket)| (name.as_str(), format!("--socket {}", socket.display())))
+                    .unzip();
+                let what = format!("this machine has several D-TAs: {}", names.join(", "));
+                return Self::new(Exit::Failed, what).with_remedy(Some(flags.join(" or ")));
+            }
+            SocketError::Silent(_) => {
+                "it is frozen or overloaded: look at its state with `ps`, and at its disks. A restart seals it"
+            }
             SocketError::Connect { .. } => {
                 "check that `dta authority` runs, and name its `operator_socket` with --socket"
             }
@@ -150,27 +211,56 @@ pub(crate) fn share_refused(verdict: &str, why: impl std::fmt::Display) -> CliEr
     CliError::new(Exit::Refused, format!("share refused, {verdict}: {why}"))
 }
 
-fn exchange<T: DeserializeOwned>(path: &Path, op: Op) -> Result<Reply<T>, SocketError> {
-    let broken = |source| SocketError::Broken {
-        path: path.to_owned(),
-        source,
+fn exchange<T: DeserializeOwned>(
+    path: &Path,
+    op: Op,
+    patience: Duration,
+) -> Result<Reply<T>, SocketError> {
+    let broken = |source: std::io::Error| match source.kind() {
+        ErrorKind::WouldBlock => SocketError::Silent(path.to_owned()),
+        _ => SocketError::Broken {
+            path: path.to_owned(),
+            source,
+        },
     };
-    let mut stream = UnixStream::connect(path).map_err(|source| SocketError::Connect {
+    let mut stream = connect(path, patience).map_err(|source| SocketError::Connect {
         path: path.to_owned(),
         source,
     })?;
-    stream.set_read_timeout(Some(TIMEOUT)).map_err(broken)?;
     // A refused peer finds the connection closed, at the write or at the read.
     let sent = stream.write_all(&Request { id: 1, op }.to_line());
     let mut line = Vec::new();
     let read = BufReader::new(stream.take(MAX_REPLY as u64 + 1)).read_until(b'\n', &mut line);
-    if line.is_empty() && (sent.is_err() || matches!(read, Ok(0))) {
+    let is_closed = |error: &std::io::Error| {
+        matches!(
+            error.kind(),
+            ErrorKind::BrokenPipe | ErrorKind::ConnectionReset
+        )
+    };
+    if line.is_empty()
+        && (sent.as_ref().is_err_and(is_closed)
+            || read.as_ref().is_err_and(is_closed)
+            || matches!(read, Ok(0)))
+    {
         return Err(SocketError::Closed(path.to_owned()));
     }
     read.map_err(broken)?;
     Reply::parse(&line).map_err(SocketError::NoReply)
 }
 
+/// Connecting waits too, once the backlog of a frozen process is full.
+fn connect(path: &Path, patience: Duration) -> std::io::Result<UnixStream> {
+    let stream = UnixStream::from(net::socket_with(
+        AddressFamily::UNIX,
+        SocketType::STREAM,
+        SocketFlags::CLOEXEC,
+        None,
+    )?);
+    stream.set_write_timeout(Some(patience))?;
+    stream.set_read_timeout(Some(patience))?;
+    net::connect(&stream, &SocketAddrUnix::new(path)?)?;
+    Ok(stream)
+}
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {

@@ -6,6 +6,7 @@
 
 mod backup;
 mod customer;
+mod hindrance;
 mod hsm;
 mod op;
 mod reshare;
@@ -18,6 +19,7 @@ use ceremony::session::Envelope;
 pub(crate) use customer::{
     CustomerListReply, CustomerReport, DayReport, MasterKeyReport, MasterKeyState, SigningKeyReport,
 };
+pub(crate) use hindrance::Hindrance;
 pub(crate) use hsm::{
     HsmChangeReply, HsmDone, HsmFinished, HsmGoneReply, HsmListReply, HsmPapersReply, HsmProgress,
     HsmReport,
@@ -31,8 +33,8 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 pub(crate) use status::{
-    AcceptedShare, AuditReport, AuditState, AuthorityState, HsmState, OpenDrill, OwedKey,
-    SessionReply, SessionReport, SetReport, ShareReply, StatusReport, UNSIGNED,
+    AcceptedShare, AuditReport, AuditState, AuthorityState, ClockReply, HsmState, OpenDrill,
+    OwedKey, SessionReply, SessionReport, SetReport, ShareReply, StatusReport,
 };
 use wire::api::{Fields, RevocationList};
 use wire::problem::{Problem, ProblemType};
@@ -117,6 +119,7 @@ macro_rules! answers {
 }
 
 answers!(
+    ClockReply,
     BackupReply,
     CustomerListReply,
     CustomerReport,

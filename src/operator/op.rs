@@ -36,6 +36,8 @@ pub(crate) enum Op {
     },
     /// Wipes the unlocked secrets: [`StatusReport`](super::StatusReport).
     Lock {},
+    /// Says that the wall clock is right: [`ClockReply`](super::ClockReply).
+    ClockConfirm {},
     /// The manifest chain: [`ManifestChainReply`](super::ManifestChainReply).
     ManifestChain {},
     /// Deals a new set as a plan says and asks the holders for it: [`ReshareReply`](super::ReshareReply).

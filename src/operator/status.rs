@@ -1,10 +1,12 @@
 //! The state of an authority, and its unlock session.
 
+use base::time::Timestamp;
 use ceremony::session::SignedSession;
 use quorum::{Name, ShareIndex};
 use serde::{Deserialize, Serialize};
 
 use super::DrillStatus;
+use super::Hindrance;
 
 /// `dta status --json`, and the reply to `status` and `lock`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,8 +36,40 @@ pub(crate) struct StatusReport {
     /// copy of the state directory open what that holds.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) owed: Vec<OwedKey>,
+    /// How many seconds the clock is ahead of those of the customers, where that is more than a signed request allows.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) clock_difference: Option<i64>,
+    /// When the last backup was made, unix seconds, if that was in the last month.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) last_backup: Option<u64>,
     /// The version of the running `dta`.
     pub(crate) version: String,
+}
+
+impl StatusReport {
+    /// What the authority found in the way of issuing.
+    pub(crate) fn hindrance(&self) -> Option<Hindrance> {
+        match self.audit.state {
+            AuditState::Blocked => Some(
+                self.audit
+                    .reason
+                    .as_deref()
+                    .and_then(Hindrance::named)
+                    .unwrap_or(Hindrance::Failed),
+            ),
+            AuditState::Ready => {
+                (self.state != AuthorityState::Unlocked).then_some(Hindrance::Sealed)
+            }
+        }
+    }
+}
+
+/// The reply to `clock-confirm`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ClockReply {
+    pub(crate) now: Timestamp,
+    /// What the authority had expected; none if it did not doubt its clock.
+    pub(crate) expected: Option<Timestamp>,
 }
 
 /// A seal key that must be destroyed, and is not yet.
@@ -128,13 +162,10 @@ pub(crate) struct AuditReport {
     pub(crate) size: u64,
     /// Whether entries can be written.
     pub(crate) state: AuditState,
-    /// Why they cannot: `clock-fault`, `disk-full`, `failed` or [`UNSIGNED`].
+    /// Why they cannot: the word of a [`Hindrance`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) reason: Option<String>,
 }
-
-/// The reason of a log that takes entries, of which nothing more is issued until a checkpoint covers those it has.
-pub(crate) const UNSIGNED: &str = "unsigned";
 
 /// Whether entries can be written to the audit log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -154,6 +154,8 @@ fn a_reply_carries_either_a_value_or_a_problem() {
         drills: Vec::new(),
         drilling: None,
         owed: Vec::new(),
+        clock_difference: None,
+        last_backup: None,
         version: "0.1.0".into(),
     };
     let reply = Reply {
@@ -207,6 +209,8 @@ fn the_status_report_has_the_documented_members() {
         drills: Vec::new(),
         drilling: None,
         owed: Vec::new(),
+        clock_difference: None,
+        last_backup: None,
         version: "0.1.0".into(),
     };
     assert_eq!(

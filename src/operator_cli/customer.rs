@@ -75,6 +75,12 @@ pub(crate) struct AddArgs {
     /// A second public key, which may lift revocations and nothing else: keep it elsewhere than the first.
     #[arg(long, value_name = "FILE")]
     lift_key: Option<PathBuf>,
+    /// Print a whole customer.toml, which names this file as the customer's private key. It is not read.
+    #[arg(long, value_name = "FILE")]
+    key_file: Option<String>,
+    /// Name this CA in what is printed, for a certificate that is not of the web's CAs.
+    #[arg(long, value_name = "FILE")]
+    ca_file: Option<String>,
     #[command(flatten)]
     common: Common,
 }
@@ -175,7 +181,17 @@ fn add(args: AddArgs) -> CliResult {
         roles: args.roles,
         lift_key_pem: args.lift_key.as_deref().map(read_key).transpose()?,
     };
-    let report: CustomerReport = args.common.socket.call(op)?;
+    let mut report: CustomerReport = args.common.socket.call(op)?;
+    let line = |key, file: Option<String>| {
+        file.map(|file| format!("{key} = {}\n", toml::Value::from(file)))
+            .unwrap_or_default()
+    };
+    let head = format!(
+        "{}[[dta]]\n{}",
+        line("key_file", args.key_file),
+        line("ca_file", args.ca_file)
+    );
+    report.customer_toml = report.customer_toml.replacen("[[dta]]\n", &head, 1);
     hand_out(&args.common, &report)
 }
 

@@ -4,11 +4,13 @@
 
 mod backup;
 mod change;
+mod clock;
 mod customer;
 mod key;
 mod policy;
 mod status;
 
 pub(crate) use backup::{BackupArgs, run_backup};
+pub(crate) use clock::{ClockCommand, run_clock};
 pub(crate) use customer::{CustomerCommand, run_customer};
 pub(crate) use status::{LockArgs, StatusArgs, run_lock, run_status};

@@ -4,9 +4,10 @@ use quorum::Timestamp;
 
 use crate::cli::socket::SocketArgs;
 use crate::operator::{
-    AuditState, AuthorityState, DrillStatus, HsmState, Op, OpenDrill, OwedKey, StatusReport,
-    UNSIGNED,
+    AuditState, AuthorityState, DrillStatus, Hindrance, HsmState, Op, OpenDrill, OwedKey,
+    StatusReport,
 };
+use crate::service::link::{Health, clock_warning};
 use crate::term::{CliError, CliResult, Exit, print_json};
 
 /// Say whether the authority is sealed, and how its parts are.
@@ -34,11 +35,23 @@ pub(crate) struct LockArgs {
     json: bool,
 }
 
+/// `dta status --json`.
+#[derive(serde::Serialize)]
+struct Shown<'a> {
+    #[serde(flatten)]
+    report: &'a StatusReport,
+    #[serde(flatten)]
+    health: Health,
+}
+
 /// Runs `dta status`.
 pub(crate) fn run_status(args: StatusArgs) -> CliResult {
-    let report: StatusReport = args.socket.call(Op::Status {})?;
+    let report = args.socket.status()?;
     if args.json {
-        print_json(&report)?;
+        print_json(&Shown {
+            report: &report,
+            health: Health::unless(report.hindrance().map(Hindrance::word)),
+        })?;
     } else {
         print!("{}", describe(&report));
     }
@@ -98,6 +111,9 @@ fn describe(report: &StatusReport) -> String {
     }
     for owed in &report.owed {
         lines.push(("owed", describe_owed(owed)));
+    }
+    if let Some(seconds) = report.clock_difference {
+        lines.push(("clock", clock_warning(seconds)));
     }
     lines.push(("version", report.version.clone()));
     lines
@@ -165,33 +181,12 @@ fn verdict(report: &StatusReport) -> CliResult {
     let failed = |exit, what: &str, remedy: &str| {
         Err(CliError::new(exit, what.to_owned()).with_remedy(Some(remedy)))
     };
-    if report.audit.reason.as_deref() == Some(UNSIGNED) {
+    if let Some(blocked) = report.hindrance().filter(|one| *one != Hindrance::Sealed) {
         return failed(
             Exit::AuditBlocked,
-            "no checkpoint of the audit log has been made for too long, so nothing is issued",
-            "the HSM signs it: check `dta hsm`; if that is well, the authority's log says what is in the way, and what to do where it does not go on by itself",
+            &format!("{}, so nothing is issued", blocked.what()),
+            blocked.remedy(),
         );
-    }
-    if report.audit.state == AuditState::Blocked {
-        let (what, remedy) = match report.audit.reason.as_deref() {
-            Some("clock-fault") => (
-                "the machine's clock is wrong, so nothing is issued",
-                "set the clock right: issuing goes on by itself. Do not restart before, for the log would take the wrong time over",
-            ),
-            Some("stalled") => (
-                "the disk of the audit log does not answer, so nothing is issued",
-                "look at that disk: issuing goes on by itself once it answers",
-            ),
-            Some("disk-full") => (
-                "the disk of the audit log is full, so nothing is issued",
-                "free space there, then restart the authority",
-            ),
-            _ => (
-                "the audit log cannot be written, so nothing is issued",
-                "see to the disk of the audit log, run `dta audit verify`, then `dta audit unblock`, and restart the authority",
-            ),
-        };
-        return failed(Exit::AuditBlocked, what, remedy);
     }
     if report.hsm == HsmState::Unavailable {
         return failed(
@@ -243,6 +238,8 @@ mod tests {
             drills: Vec::new(),
             drilling: None,
             owed: Vec::new(),
+            clock_difference: None,
+            last_backup: None,
             version: "0.1.0".into(),
         }
     }

@@ -5,6 +5,12 @@ use std::time::{Duration, Instant};
 
 use base::sync::lock;
 
+/// At a stop: the time for a new connection to bring its first request, and for a stranger to take a reply.
+pub(super) const GRACE: Duration = Duration::from_secs(2);
+/// At a stop: the time for bytes that are on their way.
+const LINGER: Duration = Duration::from_millis(300);
+const LOOK_AGAIN: Duration = Duration::from_millis(10);
+
 /// What happens on a connection.
 #[derive(Debug)]
 pub(super) struct Activity(Mutex<Doing>);
@@ -13,7 +19,11 @@ pub(super) struct Activity(Mutex<Doing>);
 struct Doing {
     /// Requests in work.
     requests: usize,
+    /// Replies whose last piece has not left.
+    replies: usize,
     spoken: bool,
+    /// Whether a signature or a ticket has held on it.
+    is_proven: bool,
     /// When it opened, or when the last piece of an answer left.
     since: Instant,
 }
@@ -23,6 +33,8 @@ impl Activity {
         Self(Mutex::new(Doing {
             requests: 0,
             spoken: false,
+            replies: 0,
+            is_proven: false,
             since: Instant::now(),
         }))
     }
@@ -42,6 +54,41 @@ impl Activity {
                 Some(left) => tokio::time::sleep(left.min(opening).min(idle)).await,
             }
         }
+    }
+
+    /// At a stop: resolves once the first request is here, or has had its time.
+    pub(super) async fn has_spoken(&self) {
+        self.until(|doing| doing.spoken || doing.since.elapsed() >= GRACE)
+            .await;
+    }
+
+    /// At a stop: resolves once nothing is left that is worth waiting for.
+    pub(super) async fn is_drained(&self) {
+        let begun = Instant::now();
+        tokio::time::sleep(LINGER).await;
+        self.until(|doing| {
+            let is_idle = doing.requests + doing.replies == 0 && doing.since.elapsed() >= GRACE;
+            is_idle || (!doing.is_proven && begun.elapsed() >= GRACE)
+        })
+        .await;
+    }
+
+    async fn until(&self, holds: impl Fn(&Doing) -> bool) {
+        while !holds(&lock(&self.0)) {
+            tokio::time::sleep(LOOK_AGAIN).await;
+        }
+    }
+
+    pub(super) fn prove(&self) {
+        lock(&self.0).is_proven = true;
+    }
+
+    pub(super) fn reply_begins(&self) {
+        lock(&self.0).replies += 1;
+    }
+
+    pub(super) fn reply_ends(&self) {
+        lock(&self.0).replies -= 1;
     }
 
     /// Something of an answer leaves.

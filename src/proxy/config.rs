@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use serde::Deserialize;
 
-use crate::service::config::{HostPort, PublicAuthority, UpTo};
+use crate::service::config::{HostPort, Loopback, PublicAuthority, UpTo};
 
 /// `proxy.toml`; `docs/samples/proxy.toml` says what each key is for.
 #[derive(Clone, Debug, Deserialize)]
@@ -26,6 +26,8 @@ pub(crate) struct Config {
     pub(crate) authority_ca: Option<PathBuf>,
     pub(crate) authority_cert: Option<PathBuf>,
     pub(crate) authority_key: Option<PathBuf>,
+    /// Where `/health` and `/metrics` are served.
+    pub(crate) monitor_listen: Option<Loopback>,
     /// The most TLS connections open at once.
     #[serde(default = "max_connections")]
     pub(crate) max_connections: UpTo<1_000_000>,
@@ -47,6 +49,15 @@ pub(crate) struct Config {
     /// How long a connection stays on which nothing goes on.
     #[serde(default = "idle_seconds")]
     pub(crate) idle_seconds: UpTo<3_600>,
+}
+
+/// Open files beside the public connections: listeners, the link, scrapes, certificates.
+pub(crate) const OTHER_FILES: u64 = 64;
+
+impl Config {
+    pub(crate) fn needed_files(&self) -> u64 {
+        u64::from(self.max_connections.get()) + OTHER_FILES
+    }
 }
 
 const fn max_connections() -> UpTo<1_000_000> {

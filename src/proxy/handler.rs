@@ -9,7 +9,7 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use base::time::unix_seconds;
 use bytes::Bytes;
@@ -22,17 +22,19 @@ use hyper::header::{
 use hyper::http::request::Parts;
 use hyper::{Request, Response};
 use tokio::sync::watch;
-use wire::signature::{Content, Expected, VerifiedHead, verify_head};
+use wire::signature::{Content, Expected, VerifiedHead, signers_time, verify_head};
 use wire::ticket::verify_ticket;
 use wire::{Problem, ProblemType};
 
 use super::activity::Activity;
+use super::clocks::Clocks;
 use super::party::Party;
 use super::sent::Sent;
 use super::upstream::{Link, Registry, View, internal_uri, unavailable};
 use super::{cors, documents};
 use crate::service::fair::{Fair, Limits, NoPlace, Place};
 use crate::service::http::{discard_body, is_signed, problem_reply, read_body, request_parts};
+use crate::service::monitor::RequestMeters;
 use crate::service::refusals::RefusalCounter;
 use crate::service::routes::{Call, Claim};
 
@@ -73,14 +75,22 @@ const FORWARDED: usize = 256;
 pub(super) struct Proxy {
     pub(super) public_authority: String,
     pub(super) views: watch::Receiver<Arc<View>>,
-    pub(super) refusals: Arc<RefusalCounter>,
+    pub(super) tallies: Arc<Tallies>,
     pub(super) memory: Memory,
     /// The time for the body of one request to arrive.
     pub(super) body_time: Duration,
 }
 
+/// What is counted over all connections, for the audit log and for the metrics.
+#[derive(Debug, Default)]
+pub(super) struct Tallies {
+    pub(super) refusals: RefusalCounter,
+    pub(super) meters: RequestMeters,
+    pub(super) clocks: Clocks,
+}
+
 /// The memory for requests in work, in KiB, and the turns to be with the authority.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Memory {
     strangers: Arc<Fair<Party>>,
     customers: Arc<Fair<Party>>,
@@ -124,9 +134,10 @@ impl Proxy {
         let activity = || Arc::clone(&visitor.activity);
         let (method, path) = (request.method(), request.uri().path());
         if let Some(document) = documents::find(method, path, request.headers()) {
-            let reply = document.unwrap_or_else(|problem| self.refuse(&problem));
+            let reply = document.unwrap_or_else(|problem| self.refuse(None, &problem));
             return reply.map(|body| Sent::new(Either::Left(body), activity(), None));
         }
+        let (call, arrived) = (Call::find(method, path).ok(), Instant::now());
         let strangers = &self.memory.strangers;
         let mut place = strangers
             .enter(visitor.place.party().clone(), HEAD_KIB)
@@ -142,7 +153,11 @@ impl Proxy {
         } else {
             self.answer(request, &view, visitor, &mut place).await
         };
-        let mut reply = answered.unwrap_or_else(|problem| self.refuse(&problem).map(Either::Left));
+        let mut reply =
+            answered.unwrap_or_else(|problem| self.refuse(call, &problem).map(Either::Left));
+        if let Some(call) = call {
+            self.tallies.meters.answered(call, arrived);
+        }
         if let Some(origin) = origin {
             cors::allow(&mut reply, origin);
         }
@@ -216,6 +231,7 @@ impl Proxy {
             Admitted::Ticket { keyid } => Party::Tickets(registry.owner(keyid)),
             Admitted::Stranger => return Ok(verified),
         };
+        visitor.activity.prove();
         *place = None;
         let taken = self.memory.customers.enter(party, HEAD_KIB + body_kib);
         *place = Some(taken.map_err(overloaded)?);
@@ -238,10 +254,23 @@ impl Proxy {
             _ => Content::Present,
         };
         let parts = request_parts(head);
-        let signed = verify_head(&parts, content, &self.expected(registry), |id| {
+        let (expected, key) = (self.expected(registry), |id: &str| {
             registry.key(id).cloned()
-        })?;
-        Ok(Admitted::Signature(Box::new(signed)))
+        });
+        let verified = verify_head(&parts, content, &expected, key);
+        let clock = match &verified {
+            Ok(signed) => Some((signed.keyid(), signed.created())),
+            Err(problem)
+                if matches!(problem.kind(), ProblemType::TooEarly | ProblemType::Expired) =>
+            {
+                signers_time(&parts, content, &expected, key)
+            }
+            Err(_) => None,
+        };
+        if let Some((keyid, created)) = clock {
+            self.tallies.clocks.note(registry.owner(&keyid), created);
+        }
+        Ok(Admitted::Signature(Box::new(verified?)))
     }
 
     fn expected<'a>(&'a self, registry: &'a Registry) -> Expected<'a> {
@@ -252,8 +281,9 @@ impl Proxy {
         }
     }
 
-    fn refuse(&self, problem: &Problem) -> Response<Full<Bytes>> {
-        self.refusals.count(problem.kind());
+    fn refuse(&self, call: Option<Call>, problem: &Problem) -> Response<Full<Bytes>> {
+        self.tallies.refusals.count(problem.kind());
+        self.tallies.meters.refused(call, problem);
         tracing::debug!(problem = problem.kind().name(), "refused");
         let mut reply = problem_reply(problem);
         if let Some(allow) = problem.extension("allow").and_then(|allow| allow.as_str())

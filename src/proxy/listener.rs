@@ -5,34 +5,38 @@
 //! where a peer that answers pings would else keep it for ever. No address can take all places.
 
 use std::convert::Infallible;
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::{join, select};
 use futures_util::poll;
+use hyper::Request;
 use hyper::body::Incoming;
 use hyper::service::service_fn;
-use hyper::{Request, Version};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
-use hyper_util::server::graceful::{GracefulShutdown, Watcher};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
 use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::server::TlsStream;
 
-use super::activity::{Activity, Work};
+use super::activity::{Activity, GRACE, Work};
 use super::config::Config;
-use super::handler::{MAX_HEADER_BYTES, Proxy, Visitor};
+use super::handler::{MAX_HEADER_BYTES, Proxy, Tallies, Visitor};
 use super::party::Party;
-use crate::service::fair::{Fair, Limits, Place};
-use crate::service::process::{Shutdown, cores};
+use super::settings::Settings;
+use super::upstream::View;
+use crate::service::fair::Place;
+use crate::service::listen::Listeners;
+use crate::service::process::Shutdown;
 use crate::service::seldom::Seldom;
 use crate::service::tls::PublicServer;
 
 /// Time that requests in flight get when the process is told to stop.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(20);
-/// The pause after a failed `accept`, which mostly means that file descriptors have run out.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// Header fields of one request.
 const MAX_HEADERS: usize = 64;
 /// HTTP/2 streams at once on one connection.
@@ -44,133 +48,91 @@ const MAX_RESETS_UNSEEN: usize = 20;
 /// HTTP/2 streams that had to be reset for what the peer did on them; one more ends the connection.
 const MAX_RESETS_EARNED: usize = 100;
 
-/// How much time a peer gets for what.
-#[derive(Clone, Copy, Debug)]
-struct Patience {
-    handshake: Duration,
-    header: Duration,
-    idle: Duration,
-}
-
 /// The public side before it runs.
 pub(super) struct Door {
-    pub(super) listener: TcpListener,
-    pub(super) tls: Arc<PublicServer>,
-    pub(super) proxy: Arc<Proxy>,
+    pub(super) listeners: Listeners,
+    pub(super) settings: watch::Receiver<Arc<Settings>>,
+    pub(super) views: watch::Receiver<Arc<View>>,
+    pub(super) tallies: Arc<Tallies>,
 }
 
 impl Door {
     /// Serves until shutdown is requested, then lets what is in flight finish.
-    pub(super) async fn serve(self, config: &Config, shutdown: Shutdown) {
-        let Self {
-            listener,
-            tls,
-            proxy,
-        } = self;
-        let connections = Fair::of_cores(Limits {
-            places: config.max_connections.get(),
-            places_each: config.max_connections_per_address.get(),
-            turns: cores(),
-        });
-        let patience = Patience {
-            handshake: config.handshake_seconds.seconds(),
-            header: config.header_seconds.seconds(),
-            idle: config.idle_seconds.seconds(),
-        };
-        let graceful = GracefulShutdown::new();
-        let protocols = Arc::new(Protocols::new(patience));
-        let refused = Seldom::default();
+    pub(super) async fn serve(mut self, shutdown: Shutdown) {
+        let (mut open, refused) = (JoinSet::new(), Seldom::default());
         loop {
             let (stream, peer) = tokio::select! {
-                accepted = accept(&listener) => accepted,
+                biased;
                 () = shutdown.requested() => break,
+                Some(_) = open.join_next() => continue,
+                accepted = self.listeners.accept() => accepted,
             };
-            let party = Party::Network(peer.ip().into());
-            let Ok(place) = connections.enter(party, 1) else {
+            let settings = Arc::clone(&self.settings.borrow());
+            let Ok(place) = settings
+                .connections
+                .enter(Party::Network(peer.ip().into()), 1)
+            else {
                 if let Some(count) = refused.count() {
                     tracing::warn!(%peer, count, "connections are refused: there are too many");
                 }
                 continue;
             };
+            let proxy = Proxy {
+                public_authority: settings.target.public_authority.clone(),
+                views: self.views.clone(),
+                tallies: Arc::clone(&self.tallies),
+                memory: settings.memory.clone(),
+                body_time: settings.config.body_seconds.seconds(),
+            };
             let connection = Connection {
-                tls: Arc::clone(&tls),
-                proxy: Arc::clone(&proxy),
-                protocols: Arc::clone(&protocols),
-                patience,
-                watcher: graceful.watcher(),
+                settings,
+                proxy: Arc::new(proxy),
+                shutdown: shutdown.clone(),
                 from: peer.ip(),
                 place,
             };
-            tokio::spawn(connection.run(stream));
+            open.spawn(connection.run(stream));
         }
-        drop(listener);
-        if tokio::time::timeout(DRAIN_TIMEOUT, graceful.shutdown())
-            .await
-            .is_err()
-        {
+        drop(self.listeners);
+        let drained = async { while open.join_next().await.is_some() {} };
+        if tokio::time::timeout(DRAIN_TIMEOUT, drained).await.is_err() {
             tracing::warn!("some requests did not finish in time and are cut off");
         }
     }
 }
 
-async fn accept(listener: &TcpListener) -> (TcpStream, SocketAddr) {
-    loop {
-        match listener.accept().await {
-            Ok(accepted) => return accepted,
-            Err(error) => {
-                tracing::warn!(%error, "cannot accept a connection");
-                tokio::time::sleep(ACCEPT_PAUSE).await;
-            }
-        }
-    }
-}
-
-/// How each protocol is spoken; chosen by ALPN, never by guessing.
-struct Protocols {
-    http1: auto::Builder<TokioExecutor>,
-    http2: auto::Builder<TokioExecutor>,
-}
-
-impl Protocols {
-    fn new(patience: Patience) -> Self {
+/// How a protocol is spoken; chosen by ALPN, never by guessing.
+fn speaking(protocol: Option<&[u8]>, config: &Config) -> auto::Builder<TokioExecutor> {
+    if protocol != Some(b"h2") {
         let mut http1 = auto::Builder::new(TokioExecutor::new()).http1_only();
         http1
             .http1()
             .timer(TokioTimer::new())
-            .header_read_timeout(patience.header)
+            .header_read_timeout(config.header_seconds.seconds())
             .max_headers(MAX_HEADERS)
             .max_buf_size(MAX_HEADER_BYTES as usize);
-        let mut http2 = auto::Builder::new(TokioExecutor::new()).http2_only();
-        http2
-            .http2()
-            .timer(TokioTimer::new())
-            .max_concurrent_streams(MAX_STREAMS)
-            .max_header_list_size(MAX_HEADER_BYTES)
-            .initial_stream_window_size(WINDOW)
-            .initial_connection_window_size(WINDOW)
-            .max_send_buf_size(WINDOW as usize)
-            .max_pending_accept_reset_streams(MAX_RESETS_UNSEEN)
-            .max_local_error_reset_streams(MAX_RESETS_EARNED)
-            .keep_alive_interval(patience.header)
-            .keep_alive_timeout(patience.handshake);
-        Self { http1, http2 }
+        return http1;
     }
-
-    fn speaking(&self, version: Version) -> &auto::Builder<TokioExecutor> {
-        if version == Version::HTTP_2 {
-            &self.http2
-        } else {
-            &self.http1
-        }
-    }
+    let mut http2 = auto::Builder::new(TokioExecutor::new()).http2_only();
+    http2
+        .http2()
+        .timer(TokioTimer::new())
+        .max_concurrent_streams(MAX_STREAMS)
+        .max_header_list_size(MAX_HEADER_BYTES)
+        .initial_stream_window_size(WINDOW)
+        .initial_connection_window_size(WINDOW)
+        .max_send_buf_size(WINDOW as usize)
+        .max_pending_accept_reset_streams(MAX_RESETS_UNSEEN)
+        .max_local_error_reset_streams(MAX_RESETS_EARNED)
+        .keep_alive_interval(config.header_seconds.seconds())
+        .keep_alive_timeout(config.handshake_seconds.seconds());
+    http2
 }
 
 struct Connection {
-    tls: Arc<PublicServer>,
+    settings: Arc<Settings>,
     proxy: Arc<Proxy>,
-    protocols: Arc<Protocols>,
-    patience: Patience,
-    watcher: Watcher,
+    shutdown: Shutdown,
     from: IpAddr,
     place: Place<Party>,
 }
@@ -179,16 +141,23 @@ impl Connection {
     async fn run(self, stream: TcpStream) {
         // Replies are small; waiting to fill a packet would only delay them.
         let _ = stream.set_nodelay(true);
-        let shaken = handshake(stream, self.tls, &self.place);
-        let shaken = tokio::time::timeout(self.patience.handshake, shaken);
-        let Ok(Ok(stream)) = shaken.await else {
+        let config = &self.settings.config;
+        let opening = config.handshake_seconds.seconds();
+        let shaken = tokio::time::timeout(
+            opening,
+            handshake(stream, self.settings.tls.get(), &self.place),
+        );
+        let given_up = join(self.shutdown.requested(), tokio::time::sleep(GRACE));
+        let shaken = tokio::select! {
+            biased;
+            shaken = shaken => shaken,
+            _ = given_up => return,
+        };
+        let Ok(Ok(stream)) = shaken else {
             tracing::debug!("a TLS handshake failed or took too long");
             return;
         };
-        let version = match stream.get_ref().1.alpn_protocol() {
-            Some(b"h2") => Version::HTTP_2,
-            _ => Version::HTTP_11,
-        };
+        let protocol = speaking(stream.get_ref().1.alpn_protocol(), config);
         let activity = Arc::new(Activity::new());
         let visitor = Arc::new(Visitor {
             from: self.from,
@@ -205,18 +174,29 @@ impl Connection {
                 Ok::<_, Infallible>(reply)
             }
         });
-        let connection = self
-            .protocols
-            .speaking(version)
-            .serve_connection(TokioIo::new(stream), service);
+        let mut connection = pin!(
+            protocol
+                .serve_connection(TokioIo::new(stream), service)
+                .into_owned()
+        );
+        // Whoever was accepted just before a stop is served: the next process will never see that connection.
+        let stopping = async {
+            self.shutdown.requested().await;
+            activity.has_spoken().await;
+        };
         tokio::select! {
-            result = self.watcher.watch(connection.into_owned()) => {
+            biased;
+            result = &mut connection => {
                 if let Err(error) = result {
                     tracing::debug!(error, "a connection ended badly");
                 }
             }
-            () = activity.ends(self.patience.handshake, self.patience.idle) => {
+            () = activity.ends(opening, config.idle_seconds.seconds()) => {
                 tracing::debug!("a connection on which nothing goes on is closed");
+            }
+            () = stopping => {
+                connection.as_mut().graceful_shutdown();
+                select(connection, pin!(activity.is_drained())).await;
             }
         }
     }

@@ -5,39 +5,53 @@
 //! nothing that the authority does not decide again, and logs neither bodies nor shares.
 
 mod activity;
+mod clocks;
 mod config;
 mod cors;
 mod documents;
 mod handler;
 mod listener;
+mod metrics;
 mod party;
 mod remote;
 mod sent;
+mod settings;
 mod upstream;
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use bytes::Bytes;
-use http_body_util::Full;
-use hyper::{Method, Request};
+use base::time::unix_seconds;
 use thiserror::Error;
-use tokio::net::TcpListener;
 use tokio::sync::watch;
+use wire::signature::SKEW_SECONDS;
+
+use self::handler::Tallies;
+use self::listener::Door;
+use self::metrics::Metrics;
+use self::settings::Settings;
+use self::upstream::{Target, View};
+use crate::service::config::{Loopback, load};
+use crate::service::link::{CLOCK_PATH, ClockReport, REFUSALS_PATH, clock_warning};
+use crate::service::listen::Inherited;
+use crate::service::monitor;
+use crate::service::process::{self, Shutdown, causes};
+use crate::term::{CliError, CliResult, Exit};
 
 pub(crate) use self::config::Config;
-use self::handler::{Memory, Proxy};
-use self::listener::Door;
-use self::upstream::{Target, View, Way, internal_uri};
-use crate::service::link::{REFUSALS_PATH, RefusalReport};
-use crate::service::process::{self, Shutdown};
-use crate::service::refusals::RefusalCounter;
-use crate::service::tls::{Identity, Pem, PublicServer};
-use crate::term::{CliError, CliResult, Exit};
+pub(crate) use self::settings::certificates;
 
 /// How often finished minutes of refusals are looked for.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
+
+/// How often the authority is told what time the customers have.
+const CLOCK_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a new proxy keeps callers waiting for an authority that is there and slow.
+const FIRST_VIEW: Duration = Duration::from_secs(10);
+/// How long the end waits for the authority to take the last counters.
+const LAST_REPORT: Duration = Duration::from_secs(2);
 
 /// `dta proxy`
 #[derive(Debug, clap::Args)]
@@ -50,20 +64,19 @@ pub(crate) struct ProxyArgs {
 
 /// Runs the process until it is told to stop.
 pub(crate) fn run(args: ProxyArgs) -> CliResult {
-    process::init_logs();
-    let config: Config = crate::service::config::load(&args.config)?;
-    let way = Way::configured(&config)?;
-    let chain = Pem {
-        key: "tls_cert",
-        path: &config.tls_cert,
+    let inherited = Inherited::take();
+    let (hangup, hangups) = watch::channel(());
+    process::begin(move || hangup.send_replace(()))?;
+    let settings = Settings::new(load(&args.config)?)?;
+    let reloader = Reloader {
+        path: args.config,
+        hangups,
+        targets: watch::Sender::new(Arc::clone(&settings.target)),
+        settings: watch::Sender::new(Arc::new(settings)),
+        has_failed: Arc::default(),
     };
-    let key = Pem {
-        key: "tls_key",
-        path: &config.tls_key,
-    };
-    let tls = PublicServer::new(&Identity::read(chain, key)?)?;
     let runtime = process::runtime().map_err(|error| CliError::new(Exit::Failed, error))?;
-    runtime.block_on(serve(config, way, Arc::new(tls)))
+    runtime.block_on(serve(reloader, inherited))
 }
 
 #[derive(Debug, Error)]
@@ -85,68 +98,146 @@ impl From<ServeError> for CliError {
     }
 }
 
-async fn serve(config: Config, way: Way, tls: Arc<PublicServer>) -> CliResult {
+async fn serve(reloader: Reloader, mut inherited: Inherited) -> CliResult {
     let shutdown = Shutdown::on_signals().map_err(ServeError::Signals)?;
-    let listen = |source| ServeError::Listen {
-        address: config.listen,
-        source,
-    };
-    let listener = TcpListener::bind(config.listen).await.map_err(listen)?;
-    let address = listener.local_addr().map_err(listen)?;
-    let public_authority = config.public_authority.as_str().to_owned();
-    let views = upstream::connect(Target {
-        way,
-        public_authority: public_authority.clone(),
-    });
-    let refusals = Arc::new(RefusalCounter::default());
-    tokio::spawn(report_refusals(Arc::clone(&refusals), views.clone()));
-    let proxy = Proxy {
-        public_authority,
-        views: views.clone(),
-        refusals: Arc::clone(&refusals),
-        memory: Memory::of_mib(config.request_memory_mib.get()),
-        body_time: config.body_seconds.seconds(),
-    };
-    tracing::info!(%address, "listening");
-    process::notify_ready();
-    let door = Door {
-        listener,
-        tls,
-        proxy: Arc::new(proxy),
-    };
-    door.serve(&config, shutdown).await;
-    process::notify_stopping();
-    for report in refusals.take_all() {
-        deliver(&views, &report).await;
+    let settings = reloader.settings.subscribe();
+    let Config {
+        listen,
+        monitor_listen,
+        ..
+    } = settings.borrow().config;
+    let monitor_listen = monitor_listen.map(Loopback::get);
+    let for_monitor = inherited.at(monitor_listen);
+    let listeners = inherited
+        .or_bind(Some(listen))
+        .await
+        .map_err(|source| ServeError::Listen {
+            address: listen,
+            source,
+        })?;
+    for address in listeners.addresses() {
+        tracing::info!(%address, "listening");
+        if ![0, address.port()].contains(&listen.port()) {
+            tracing::warn!(%listen, "the socket unit names another port than `listen`; the unit counts");
+        }
     }
+    let mut views = upstream::connect(reloader.targets.subscribe());
+    let tallies = Arc::<Tallies>::default();
+    let metrics = Metrics {
+        settings: settings.clone(),
+        views: views.clone(),
+        tallies: Arc::clone(&tallies),
+        reload_failed: Arc::clone(&reloader.has_failed),
+    };
+    tokio::spawn(monitor::serve(for_monitor, monitor_listen, metrics));
+    tokio::spawn(reloader.run());
+    tokio::spawn(report_refusals(Arc::clone(&tallies), views.clone()));
+    tokio::spawn(report_clocks(Arc::clone(&tallies), views.clone()));
+    // Callers wait in the backlog until the registry is here, or the authority is known to be away.
+    tokio::select! {
+        _ = tokio::time::timeout(FIRST_VIEW, views.changed()) => process::notify_ready(),
+        () = shutdown.requested() => {}
+    }
+    let door = Door {
+        listeners,
+        settings,
+        views: views.clone(),
+        tallies: Arc::clone(&tallies),
+    };
+    door.serve(shutdown).await;
+    process::notify_stopping();
+    let last = async {
+        for report in tallies.refusals.take_all() {
+            tell(&views, REFUSALS_PATH, report).await;
+        }
+    };
+    let _ = tokio::time::timeout(LAST_REPORT, last).await;
     tracing::info!("stopped");
     Ok(())
 }
 
-/// Hands every finished minute to the authority, for its audit log.
-async fn report_refusals(refusals: Arc<RefusalCounter>, views: watch::Receiver<Arc<View>>) {
-    let mut ticks = tokio::time::interval(REPORT_INTERVAL);
-    loop {
-        ticks.tick().await;
-        for report in refusals.take_finished() {
-            if !deliver(&views, &report).await {
-                refusals.put_back(report);
+/// Reads the configuration again at each SIGHUP.
+struct Reloader {
+    path: PathBuf,
+    hangups: watch::Receiver<()>,
+    settings: watch::Sender<Arc<Settings>>,
+    targets: watch::Sender<Arc<Target>>,
+    has_failed: Arc<AtomicBool>,
+}
+
+impl Reloader {
+    async fn run(mut self) {
+        while self.hangups.changed().await.is_ok() {
+            let read = tokio::task::block_in_place(|| Settings::new(load(&self.path)?));
+            self.has_failed.store(read.is_err(), Ordering::Relaxed);
+            match read {
+                Ok(new) => {
+                    self.targets.send_replace(Arc::clone(&new.target));
+                    self.settings
+                        .send_modify(|old| *old = Arc::new(new.after(old)));
+                    tracing::info!("SIGHUP received: configuration and certificate are read again");
+                }
+                Err(error) => tracing::error!(
+                    error = causes(error.source()),
+                    remedy = error.remedy(),
+                    "SIGHUP received: the old configuration stays in use"
+                ),
             }
         }
     }
 }
 
+/// Hands every finished minute to the authority, for its audit log.
+async fn report_refusals(tallies: Arc<Tallies>, views: watch::Receiver<Arc<View>>) {
+    loop {
+        tokio::time::sleep(REPORT_INTERVAL).await;
+        for report in tallies.refusals.take_finished() {
+            if !tell(&views, REFUSALS_PATH, &report).await {
+                tallies.refusals.put_back(report);
+            }
+        }
+    }
+}
+
+/// Tells the authority what time the customers have, and the log when this clock leaves theirs or comes back.
+async fn report_clocks(tallies: Arc<Tallies>, views: watch::Receiver<Arc<View>>) {
+    let mut is_off = false;
+    loop {
+        tokio::time::sleep(CLOCK_INTERVAL).await;
+        let now = unix_seconds();
+        let Some(ahead) = tallies.clocks.difference(now) else {
+            continue;
+        };
+        // Two thresholds, so that a clock at the edge is not said every second.
+        if !is_off && ahead.unsigned_abs() > SKEW_SECONDS {
+            is_off = true;
+            tracing::error!("the clock is {}", clock_warning(ahead));
+        } else if is_off && ahead.unsigned_abs() <= SKEW_SECONDS / 2 {
+            is_off = false;
+            tracing::info!("the clock agrees with those of the customers again");
+        }
+        let proxy = now.cast_signed();
+        tell(
+            &views,
+            CLOCK_PATH,
+            ClockReport {
+                customers: proxy.saturating_sub(ahead),
+                proxy,
+            },
+        )
+        .await;
+    }
+}
+
 /// Whether the authority took the report.
-async fn deliver(views: &watch::Receiver<Arc<View>>, report: &RefusalReport) -> bool {
-    let link = match &**views.borrow() {
-        View::Unreachable => return false,
-        View::Sealed(link) | View::Unlocked(link, _) => link.clone(),
-    };
-    let body = serde_json::to_vec(report).expect("a report is plain JSON");
-    let mut request = Request::new(Full::new(Bytes::from(body)));
-    *request.method_mut() = Method::POST;
-    *request.uri_mut() = internal_uri(REFUSALS_PATH);
-    link.send(request)
-        .await
-        .is_ok_and(|reply| reply.status().is_success())
+async fn tell(
+    views: &watch::Receiver<Arc<View>>,
+    path: &str,
+    report: impl serde::Serialize,
+) -> bool {
+    let link = views.borrow().link();
+    match link {
+        Some(link) => link.tell(path, report).await,
+        None => false,
+    }
 }

@@ -1,6 +1,7 @@
 //! The authority on another host: TCP, TLS 1.3, and a certificate of the link's own CA on both sides.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use rustls_pki_types::ServerName;
@@ -11,6 +12,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use super::config::Config;
+use crate::service::certificates::Renewed;
 use crate::service::config::HostPort;
 use crate::service::tls::{self, Identity, PeerError, Pem, TlsError};
 use crate::term::{CliError, Exit};
@@ -22,7 +24,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) struct Remote {
     address: HostPort,
     name: ServerName<'static>,
-    tls: TlsConnector,
+    pub(super) tls: Arc<Renewed<TlsConnector>>,
 }
 
 impl Remote {
@@ -38,7 +40,9 @@ impl Remote {
         Ok(Self {
             name: name.map_err(|_| WayError::Name(address.host.clone()))?,
             address: address.clone(),
-            tls: tls::link_client(Identity::read(chain, key)?, ca)?.into(),
+            tls: Renewed::read(&[chain, key, ca], None, |files| {
+                Ok(tls::link_client(Identity::read(files[0], files[1])?, files[2])?.into())
+            })?,
         })
     }
 
@@ -57,7 +61,7 @@ impl Remote {
         let stream = stream.map_err(RemoteError::Connect)?;
         let _ = stream.set_nodelay(true);
         let peer = |error: std::io::Error| RemoteError::Peer(PeerError::of(&error));
-        let shaken = self.tls.connect(self.name.clone(), stream);
+        let shaken = self.tls.get().connect(self.name.clone(), stream);
         let mut stream = BufReader::new(shaken.await.map_err(peer)?);
         // In TLS 1.3 the client is done before the server has looked at its certificate. What the server
         // says first, its settings or an alert, tells what it thinks of ours.

@@ -35,6 +35,7 @@ impl Sent {
         activity: Arc<Activity>,
         place: Option<Place<Party>>,
     ) -> Self {
+        activity.reply_begins();
         Self {
             body,
             rest: Bytes::new(),
@@ -47,6 +48,12 @@ impl Sent {
         self.activity.goes_on();
         let length = self.rest.len().min(PIECE);
         Frame::data(self.rest.split_to(length))
+    }
+}
+
+impl Drop for Sent {
+    fn drop(&mut self) {
+        self.activity.reply_ends();
     }
 }
 

@@ -100,6 +100,17 @@ impl Registry {
 pub(crate) struct Link(SendRequest<Full<Bytes>>);
 
 impl Link {
+    /// Sends one of the proxy's own reports. Says whether the authority took it.
+    pub(super) async fn tell(self, path: &str, report: impl serde::Serialize) -> bool {
+        let body = serde_json::to_vec(&report).expect("a report is plain JSON");
+        let mut request = Request::new(Full::new(Bytes::from(body)));
+        *request.method_mut() = Method::POST;
+        *request.uri_mut() = internal_uri(path);
+        self.send(request)
+            .await
+            .is_ok_and(|reply| reply.status().is_success())
+    }
+
     /// Sends a request and returns the authority's reply as it came: a short one once all of it is here, so that
     /// a connection that breaks in the middle is still a refusal that can be told, a long one from its head on.
     ///
@@ -189,13 +200,19 @@ impl std::fmt::Display for Way {
 
 /// Keeps a connection to the authority for as long as the runtime lives; the receiver always holds the
 /// present view.
-pub(crate) fn connect(target: Target) -> watch::Receiver<Arc<View>> {
+pub(crate) fn connect(mut targets: watch::Receiver<Arc<Target>>) -> watch::Receiver<Arc<View>> {
     let (views, receiver) = watch::channel(Arc::new(View::Unreachable));
     tokio::spawn(async move {
         let mut last_said = String::new();
         let mut pause = RETRY;
         while !views.is_closed() {
-            let error = follow(&target, &views).await;
+            let target = Arc::clone(&targets.borrow());
+            let is_elsewhere = |new: &Arc<Target>| new.way.to_string() != target.way.to_string();
+            let moved = async { targets.wait_for(is_elsewhere).await.is_ok() };
+            let error = tokio::select! {
+                error = follow(&target, &views) => error,
+                true = moved => LinkError::Moved,
+            };
             let was = views.send_replace(Arc::new(View::Unreachable));
             if !matches!(*was, View::Unreachable) {
                 (last_said, pause) = (String::new(), RETRY);
@@ -224,6 +241,8 @@ enum LinkError {
     Refused(u16),
     #[error("the authority ended the snapshot stream")]
     Ended,
+    #[error("the configuration names another way to it now")]
+    Moved,
     #[error("the authority sent a snapshot longer than {MAX_SNAPSHOT} bytes")]
     TooLong,
     #[error("the authority sent a snapshot that cannot be read: {0}")]
@@ -284,7 +303,8 @@ async fn read_on(
             let view = read_snapshot(snapshot, Link(sender.clone()), &target.public_authority)?;
             tracing::info!(state = view.state(), "the authority pushed its registry");
             views.send_replace(Arc::new(view));
-            tokio::spawn(acknowledge(Link(sender.clone()), number));
+            // An operator may be waiting for this.
+            tokio::spawn(Link(sender.clone()).tell(SEEN_PATH, SeenReport { number }));
         }
         if buffer.len() > MAX_SNAPSHOT {
             return Err(LinkError::TooLong);
@@ -294,23 +314,19 @@ async fn read_on(
 }
 
 impl View {
+    pub(super) fn link(&self) -> Option<Link> {
+        match self {
+            Self::Unreachable => None,
+            Self::Sealed(link) | Self::Unlocked(link, _) => Some(link.clone()),
+        }
+    }
+
     fn state(&self) -> &'static str {
         match self {
             Self::Unreachable => "unreachable",
             Self::Sealed(_) => "sealed",
             Self::Unlocked(..) => "unlocked",
         }
-    }
-}
-
-/// Says which snapshot is gone by from now on: an operator may be waiting for it.
-async fn acknowledge(link: Link, number: u64) {
-    let body = serde_json::to_vec(&SeenReport { number }).expect("a report is plain JSON");
-    let mut request = Request::new(Full::new(Bytes::from(body)));
-    *request.method_mut() = Method::POST;
-    *request.uri_mut() = internal_uri(SEEN_PATH);
-    if let Err(problem) = link.send(request).await {
-        tracing::debug!(%problem, "the authority does not know that its registry has come");
     }
 }
 

@@ -3,6 +3,7 @@
 //! The known names are the fields of the role's own struct, asked of serde itself, so that no second
 //! list can drift away from the code. Secrets never stand in a configuration file; only paths do.
 
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -32,6 +33,13 @@ impl PublicAuthority {
     /// The text.
     pub(crate) fn as_str(&self) -> &str {
         &self.0
+    }
+
+    /// Without the port.
+    pub(crate) fn host(&self) -> String {
+        client::Endpoint::parse(&format!("https://{}", self.0))
+            .expect("it was parsed before")
+            .host
     }
 }
 
@@ -80,6 +88,31 @@ impl std::fmt::Display for HostPort {
             write!(f, "[{}]:{}", self.host, self.port)
         } else {
             write!(f, "{}:{}", self.host, self.port)
+        }
+    }
+}
+
+/// An address that only this machine reaches.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(try_from = "SocketAddr")]
+pub(crate) struct Loopback(SocketAddr);
+
+impl Loopback {
+    pub(crate) fn get(self) -> SocketAddr {
+        self.0
+    }
+}
+
+impl TryFrom<SocketAddr> for Loopback {
+    type Error = String;
+
+    fn try_from(address: SocketAddr) -> Result<Self, String> {
+        match address.ip().is_loopback() {
+            true => Ok(Self(address)),
+            false => Err(format!(
+                "expected a loopback address such as 127.0.0.1:{}, since nothing guards it",
+                address.port()
+            )),
         }
     }
 }

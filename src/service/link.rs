@@ -1,7 +1,7 @@
-//! The protocol between proxy and authority: HTTP/2 with prior knowledge, over a Unix socket now and
-//! mTLS later.
+//! The protocol between proxy and authority: HTTP/2 with prior knowledge, over a Unix socket or
+//! mutual TLS.
 //!
-//! Customers' requests travel as they came. Beside them stand three internal calls: the authority
+//! Customers' requests travel as they came. Beside them stand internal calls: the authority
 //! streams [`Snapshot`]s, one JSON object per line; the proxy says by which it goes, and reports the [`RefusalReport`] of a minute.
 //! The snapshot lets a proxy refuse early; it authorises nothing, since the authority decides again.
 
@@ -16,6 +16,10 @@ pub(crate) const REFUSALS_PATH: &str = "/internal/v1/refusals";
 /// `POST`: by which snapshot the proxy goes from now on.
 pub(crate) const SEEN_PATH: &str = "/internal/v1/seen";
 
+/// `GET`: the authority's [`Health`]. An earlier release answers 404.
+pub(crate) const HEALTH_PATH: &str = "/internal/v1/health";
+/// `POST`: a [`ClockReport`]. An earlier release answers 404.
+pub(crate) const CLOCK_PATH: &str = "/internal/v1/clock";
 /// The prefix of what only a proxy may call, and what no customer may reach through one.
 pub(crate) const INTERNAL_PREFIX: &str = "/internal/";
 
@@ -69,4 +73,37 @@ pub(crate) struct RefusalReport {
     pub(crate) minute: u64,
     /// Problem type name to number of refusals.
     pub(crate) counts: std::collections::BTreeMap<String, u64>,
+}
+
+/// Whether it issues right now, and if not, why. Also the body of `/health`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Health {
+    pub(crate) issuing: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) reason: Option<String>,
+}
+
+impl Health {
+    pub(crate) fn unless(reason: Option<&str>) -> Self {
+        Self {
+            issuing: reason.is_none(),
+            reason: reason.map(str::to_owned),
+        }
+    }
+}
+
+/// What time it is, in unix seconds: by the customers' signed requests, and at the proxy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ClockReport {
+    pub(crate) customers: i64,
+    pub(crate) proxy: i64,
+}
+
+/// What to tell an operator whose clock is so many seconds ahead of the customers'.
+pub(crate) fn clock_warning(ahead: i64) -> String {
+    let side = if ahead > 0 { "ahead of" } else { "behind" };
+    format!(
+        "{} s {side} the clocks of most customers: check NTP on every host of this D-TA",
+        ahead.unsigned_abs()
+    )
 }

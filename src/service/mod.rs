@@ -3,10 +3,14 @@
 //!
 //! Nothing here knows a secret, a customer or a share.
 
+pub(crate) mod certificates;
 pub(crate) mod config;
 pub(crate) mod fair;
 pub(crate) mod http;
 pub(crate) mod link;
+pub(crate) mod listen;
+pub(crate) mod logs;
+pub(crate) mod monitor;
 pub(crate) mod openapi;
 mod pace;
 pub(crate) mod process;

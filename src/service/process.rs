@@ -3,37 +3,80 @@
 use std::io;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::path::Path;
+use std::time::Duration;
 
+use rustix::process::{
+    DumpableBehavior, Resource, Rlimit, getrlimit, set_dumpable_behavior, setrlimit,
+};
+use signal_hook::consts::{SIGALRM, SIGHUP, SIGUSR1, SIGUSR2, SIGXFSZ};
+use signal_hook::iterator::Signals;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{oneshot, watch};
-use tracing_subscriber::EnvFilter;
 
-/// Sends logs to standard error: JSON when `DTA_LOG_FORMAT=json`, filtered by `DTA_LOG` (default `info`).
-///
-/// A second call in one process changes nothing.
-pub(crate) fn init_logs() {
-    let filter = EnvFilter::try_from_env("DTA_LOG").unwrap_or_else(|_| EnvFilter::new("info"));
-    // It logs an error for each mechanism of the vendor that it has no name for.
-    let quiet = "cryptoki=off".parse().expect("a directive of this form");
-    let filter = filter.add_directive(quiet);
-    let logs = tracing_subscriber::fmt()
-        .with_env_filter(filter)
-        .with_writer(io::stderr);
-    let json = std::env::var_os("DTA_LOG_FORMAT").is_some_and(|format| format == "json");
-    let _ = if json {
-        logs.json()
-            .flatten_event(true)
-            .with_target(false)
-            .try_init()
-    } else {
-        logs.with_target(false).with_ansi(false).try_init()
-    };
+use crate::term::{CliError, CliResult, Exit};
+
+/// What a server does first: starts its log, takes the signals that would end it, and raises its limit of open files.
+pub(crate) fn begin(on_hangup: impl Fn() + Send + 'static) -> CliResult {
+    let failed = |error| CliError::new(Exit::Failed, error);
+    super::logs::start().map_err(failed)?;
+    let mut signals = Signals::new([SIGHUP, SIGUSR1, SIGUSR2, SIGALRM, SIGXFSZ]).map_err(failed)?;
+    std::thread::spawn(move || {
+        for signal in &mut signals {
+            match signal {
+                SIGHUP => on_hangup(),
+                // The write that caused it fails by itself. It may be the log's, so a line would cause the next one.
+                SIGXFSZ => {}
+                _ => tracing::info!(signal, "a signal without a meaning here; carrying on"),
+            }
+        }
+    });
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    if let Err(error) = setrlimit(
+        Resource::Nofile,
+        Rlimit {
+            current: maximum,
+            maximum,
+        },
+    ) {
+        tracing::warn!(%error, "the limit of open files cannot be raised");
+    }
+    Ok(())
+}
+
+/// What a process does on SIGHUP if it has nothing to read again.
+pub(crate) fn carry_on() {
+    tracing::info!(
+        "SIGHUP received, carrying on: this process reads its configuration only at its start"
+    );
+}
+
+/// How many files this process may have open.
+pub(crate) fn file_limit() -> u64 {
+    getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
+}
+
+/// Says so if that is fewer than `needed`.
+pub(crate) fn check_file_limit(needed: u64) {
+    let limit = file_limit();
+    if limit < needed {
+        tracing::warn!(
+            limit,
+            needed,
+            "too few open files are allowed: raise LimitNOFILE in the unit, or ulimit -Hn"
+        );
+    }
+}
+
+/// The space that this user has left on the disk of `path`, in bytes.
+pub(crate) fn free_bytes(path: &Path) -> io::Result<u64> {
+    let disk = rustix::fs::statvfs(path)?;
+    Ok(disk.f_bavail.saturating_mul(disk.f_frsize))
 }
 
 /// Makes sure that no memory of this process ends up in a core file or is read by a debugger of the
 /// same user.
 pub(crate) fn forbid_core_dumps() -> io::Result<()> {
-    use rustix::process::{DumpableBehavior, Resource, Rlimit, set_dumpable_behavior, setrlimit};
     setrlimit(
         Resource::Core,
         Rlimit {
@@ -89,7 +132,9 @@ fn notify_to(address: &std::ffi::OsStr, state: &str) -> io::Result<()> {
         [b'@', name @ ..] => SocketAddr::from_abstract_name(name)?,
         path => SocketAddr::from_pathname(std::ffi::OsStr::from_bytes(path))?,
     };
-    UnixDatagram::unbound()?.send_to_addr(state.as_bytes(), &target)?;
+    let socket = UnixDatagram::unbound()?;
+    socket.set_write_timeout(Some(Duration::from_secs(5)))?;
+    socket.send_to_addr(state.as_bytes(), &target)?;
     Ok(())
 }
 

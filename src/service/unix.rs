@@ -4,13 +4,19 @@
 //! mistake is refused instead of stealing the first one's place.
 
 use std::io;
-use std::os::unix::fs::{FileTypeExt, PermissionsExt};
+use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use thiserror::Error;
 use tokio::net::{UnixListener, UnixStream};
 
+use super::listen::not_accepted;
+use super::process::causes;
 use crate::term::{CliError, Exit};
+
+/// How often a socket that nobody calls looks whether its file is still there.
+const LOOK_AGAIN: Duration = Duration::from_millis(500);
 
 /// The users that may connect: root, the process's own user and those the configuration names.
 #[derive(Clone, Debug)]
@@ -28,10 +34,14 @@ impl AllowedUsers {
         )
     }
 
+    pub(crate) fn has(&self, uid: u32) -> bool {
+        self.0.contains(&uid)
+    }
+
     /// The user id at the other end, if it may connect.
     pub(crate) fn admit(&self, stream: &UnixStream) -> Result<u32, PeerRefused> {
         let uid = stream.peer_cred().map_err(PeerRefused::Unknown)?.uid();
-        if self.0.contains(&uid) {
+        if self.has(uid) {
             Ok(uid)
         } else {
             Err(PeerRefused::NotAllowed(uid))
@@ -75,16 +85,22 @@ impl From<BindError> for CliError {
     }
 }
 
-/// A listening socket that removes its file when it is dropped.
+/// A listening socket that makes its file again when somebody removes it, and removes it when it is dropped.
 #[derive(Debug)]
 pub(crate) struct BoundSocket {
     listener: UnixListener,
     path: PathBuf,
+    mode: u32,
+    inode: u64,
 }
 
 impl BoundSocket {
     /// Binds `path` with mode 0660, replacing a socket file that nobody listens on any more.
     pub(crate) fn bind(path: &Path) -> Result<Self, BindError> {
+        Self::bind_with(path, 0o660)
+    }
+
+    pub(crate) fn bind_with(path: &Path, mode: u32) -> Result<Self, BindError> {
         let io = |source| BindError::Io {
             path: path.to_owned(),
             source,
@@ -101,23 +117,47 @@ impl BoundSocket {
             Err(error) => return Err(io(error)),
         }
         let listener = UnixListener::bind(path).map_err(io)?;
-        std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o660)).map_err(io)?;
+        std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode)).map_err(io)?;
         Ok(Self {
             listener,
+            mode,
+            inode: std::fs::symlink_metadata(path).map_err(io)?.ino(),
             path: path.to_owned(),
         })
     }
 
     /// The next connection.
-    pub(crate) async fn accept(&self) -> io::Result<UnixStream> {
-        self.listener.accept().await.map(|(stream, _)| stream)
+    pub(crate) async fn accept(&mut self) -> UnixStream {
+        loop {
+            match tokio::time::timeout(LOOK_AGAIN, self.listener.accept()).await {
+                Ok(Ok((stream, _))) => return stream,
+                Ok(Err(error)) => not_accepted(&error).await,
+                Err(_) if self.is_in_place() => {}
+                Err(_) => match Self::bind_with(&self.path, self.mode) {
+                    Ok(again) => {
+                        *self = again;
+                        tracing::info!(socket = %self.path.display(), "the socket was removed, and is made again");
+                    }
+                    Err(error) => tracing::error!(
+                        error = causes(&error),
+                        "the socket was removed, and cannot be made again"
+                    ),
+                },
+            }
+        }
+    }
+
+    fn is_in_place(&self) -> bool {
+        std::fs::symlink_metadata(&self.path).is_ok_and(|found| found.ino() == self.inode)
     }
 }
 
 impl Drop for BoundSocket {
     fn drop(&mut self) {
         // Nothing depends on it: a stale socket is replaced at the next start.
-        let _ = std::fs::remove_file(&self.path);
+        if self.is_in_place() {
+            let _ = std::fs::remove_file(&self.path);
+        }
     }
 }
 

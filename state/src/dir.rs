@@ -18,6 +18,7 @@ use crate::files::{
     DATABASE, Lock, UNFINISHED, check_private, exists, io_error, lock, make_directory,
     private_file, remove_unfinished, sync,
 };
+use crate::in_place::Watched;
 use crate::khsm::Wrap;
 use crate::mac::{self, Macs, Rows};
 use crate::origin::{SessionId, check_session};
@@ -48,6 +49,8 @@ pub struct StateDir {
     pub(crate) has_old_pages: bool,
     /// The unlock session in which changes are made.
     pub(crate) session: Option<SessionId>,
+    pub(crate) database_file: Watched,
+    pub(crate) log_file: Watched,
     // Released last.
     _lock: Lock,
 }
@@ -255,6 +258,8 @@ impl StateDir {
             wraps,
             in_doubt: false,
             has_old_pages: false,
+            database_file: Watched::new(path.join(DATABASE)),
+            log_file: Watched::new(path.join(format!("{DATABASE}-wal"))),
             session: None,
             _lock: lock,
         })

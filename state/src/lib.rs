@@ -24,6 +24,7 @@ mod error;
 mod escrow;
 mod files;
 mod hsms;
+mod in_place;
 mod khsm;
 #[cfg(test)]
 mod kill_tests;
@@ -55,7 +56,7 @@ pub use error::{ChangeError, StateError};
 pub use escrow::{EscrowedSecret, open_escrow};
 pub use hsms::HsmChange;
 pub use khsm::{KHsm, OpenKHsmError, Wrap, open_k_hsm, wrap_k_hsm};
-pub use locked::LockMemoryError;
+pub use locked::{LockMemoryError, try_locking};
 pub use names::{
     CustomerId, CustomerIdError, KeyId, KeyIdError, KeyVersion, KeyVersionError, UnknownName,
 };

@@ -48,6 +48,17 @@ impl Drop for LockedKey {
     }
 }
 
+/// Tries whether this process may lock the memory for so many keys at once.
+///
+/// # Errors
+/// What the system says.
+pub fn try_locking(keys: usize) -> Result<(), LockMemoryError> {
+    (0..keys)
+        .map(|_| LockedKey::new(|_| ()))
+        .collect::<Result<Vec<_>, _>>()
+        .map(drop)
+}
+
 /// The system does not let this process lock memory.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("cannot lock memory for the sealing key: {0}")]

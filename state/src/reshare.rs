@@ -12,7 +12,6 @@ use rusqlite::{Connection, OptionalExtension, TransactionBehavior, params};
 
 use crate::change::Change;
 use crate::customer::MasterKey;
-use crate::db::empty_log;
 use crate::dir::{
     StateDir, check_sealing_key, check_wraps, escrow, insert_manifest, insert_sealed, insert_wraps,
 };
@@ -140,14 +139,14 @@ impl StateDir {
     /// [`StateError::InDoubt`]: only the next start will tell.
     pub fn settle(&mut self) -> Result<(), StateError> {
         if self.has_old_pages && !self.in_doubt {
-            empty_log(&self.db)?;
+            self.empty_log()?;
             self.has_old_pages = false;
         }
         if !self.in_doubt {
             return Ok(());
         }
         let doubt = |reason: String| StateError::InDoubt { reason };
-        empty_log(&self.db).map_err(|error| doubt(error.to_string()))?;
+        self.empty_log().map_err(|error| doubt(error.to_string()))?;
         let path = self.path().join(format!("{DATABASE}-wal"));
         let synced = File::open(path).and_then(|log| {
             log.sync_all()?;

@@ -10,7 +10,6 @@ use quorum::Timestamp;
 
 use crate::change::{Change, NewMasterKey, NewVersion, known, master_key};
 use crate::customer::{Customer, KeyState, MasterKey};
-use crate::db;
 use crate::dir::StateDir;
 use crate::error::ChangeError;
 use crate::names::{CustomerId, KeyVersion};
@@ -109,7 +108,7 @@ impl StateDir {
         })?;
         // It is retired, and an error would say that it is not. Should this fail, what lies in the write-ahead log is sealed, and
         // opening the database empties it.
-        let _ = db::empty_log(&self.db);
+        let _ = self.empty_log();
         Ok(change)
     }
 }

@@ -404,3 +404,62 @@ impl audit::Clock for MonthClock {
         }
     }
 }
+
+#[test]
+fn a_share_after_a_lock_fails_verify_and_heads_the_report() {
+    let mut dta = Dta::unlocked("story");
+    assert_eq!(
+        Customer::of(&[&dta], "acme")
+            .client_share(&dta, &new_identity())
+            .status,
+        200
+    );
+    dta.operator(&["lock"]).ok();
+    dta.authority.as_mut().unwrap().kill();
+    let share = dta
+        .audit_entries()
+        .into_iter()
+        .find(|entry| entry["event"] == "client-share")
+        .unwrap();
+    let vkey = std::fs::read_to_string(dta.path("out/authority.vkey")).unwrap();
+    let (log, _) = audit::Log::open(
+        &dta.path("state/audit"),
+        &vkey.trim().parse().unwrap(),
+        audit::Options::default(),
+    )
+    .unwrap();
+    let index = log
+        .append_blocking(serde_json::from_value(share.clone()).unwrap())
+        .unwrap()
+        .index;
+    drop(log);
+    // The next run signs it.
+    dta.start_authority();
+    dta.authority.as_mut().unwrap().terminate();
+
+    let verified = dta.audit_verify();
+    assert!(
+        verified
+            .stdout
+            .contains(&format!("IMPOSSIBLE: entry {index}, "))
+            && !verified.stdout.contains("verified"),
+        "{verified:?}"
+    );
+    verified.failed(4);
+    let day = &share["time"].as_str().unwrap()[..10];
+    let [log, key, out] =
+        ["state/audit", "out/authority.vkey", "page.html"].map(|name| dta.arg(name));
+    dta.dta(&[
+        "audit", "report", "--log", &log, "--vkey", &key, "--from", day, "--to", day, "--out", &out,
+    ])
+    .failed(4);
+    let page = std::fs::read_to_string(out).unwrap();
+    for said in [
+        "an IMPOSSIBLE history",
+        "the authority was sealed",
+        vkey.trim(),
+        dta.dta(&["--version"]).ok().trim(),
+    ] {
+        assert!(page.contains(said), "{said}");
+    }
+}

@@ -133,7 +133,7 @@ fn made_up_permits_put_no_revocation_off_and_the_auditor_hears_of_them() {
     wait_for("a checkpoint", || signed_size(&dta) > index);
     dta.authority.as_mut().unwrap().kill();
     let first = signed_size(&dta);
-    let permits = json!({ "event": "time-permits", "identities": [entry["identity"]], "from": "2099-12-31", "days": 1, "chunk": 0 });
+    let permits = json!({ "event": "time-permits", "identities": [entry["identity"]], "from": "2099-12-31", "days": 1, "chunk": 0, "nonce": "made-up" });
     entry
         .as_object_mut()
         .unwrap()

@@ -20,13 +20,13 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::child::{drain_errors, errors_of, stop};
+use self::protocol::{Reply, Request};
+use crate::child::{drain_errors, errors_of, like_the_service, stop};
 use crate::error::HsmError;
 use crate::pin::Pin;
 use crate::protocol::{Broken, receive, send};
 use crate::types::{OfficerInfo, TokenId};
 
-use self::protocol::{Reply, Request};
 pub(crate) use self::serve::serve;
 
 /// Set to `security-officer` in the environment of the process that [`Officer`] starts.
@@ -68,8 +68,8 @@ impl Officer {
         token: &TokenId,
         environment: &[(OsString, OsString)],
     ) -> Result<Self, HsmError> {
-        let mut command = Command::new(exe);
-        command.arg("hsm").arg("--config").arg(config);
+        let mut command = like_the_service(exe, config)?;
+        command.arg(config);
         command.envs(environment.iter().map(|(name, value)| (name, value)));
         Self::launch(command, token)
     }

@@ -187,7 +187,7 @@ fn answer(token: &Token<'_>, request: &Request, body: &Body) -> (Reply, Zeroizin
                 (Request::GetData { .. }, HsmError::KeyMissing { .. }) => {
                     tracing::debug!(doing, microseconds, %error, "answered");
                 }
-                _ => tracing::warn!(doing, microseconds, %error, "refused or failed"),
+                _ => tracing::warn!(doing, %error, "refused or failed"),
             }
             (Reply::Failed { error }, Zeroizing::default())
         }

@@ -14,7 +14,7 @@ use crate::error::HsmError;
 /// A listening socket, together with the lock that keeps a second process away from its path.
 pub(super) struct Listener {
     pub(super) socket: UnixListener,
-    _lock: std::os::fd::OwnedFd,
+    lock: fs::File,
 }
 
 impl std::ops::Deref for Listener {
@@ -31,8 +31,30 @@ impl std::ops::Deref for Listener {
 /// # Errors
 /// [`HsmError::AlreadyRunning`] when a live process listens there, [`HsmError::Io`].
 pub(super) fn bind(config: &Config) -> Result<Listener, HsmError> {
+    let lock = lock_beside(&config.socket)?;
+    Ok(Listener {
+        socket: listen(config)?,
+        lock,
+    })
+}
+
+impl Listener {
+    /// Makes the socket again if somebody removed it.
+    pub(super) fn renew(&mut self, config: &Config) -> Result<(), HsmError> {
+        if fs::symlink_metadata(&config.socket).is_ok() {
+            return Ok(());
+        }
+        if self.lock.metadata().is_ok_and(|lock| lock.nlink() == 0) {
+            self.lock = lock_beside(&config.socket)?;
+        }
+        self.socket = listen(config)?;
+        tracing::info!(socket = %config.socket.display(), "the socket was removed, and is made again");
+        Ok(())
+    }
+}
+
+fn listen(config: &Config) -> Result<UnixListener, HsmError> {
     let path = &config.socket;
-    let lock = lock_beside(path)?;
     remove_stale(path)?;
     let mode = if config.allow_users.is_empty() {
         0o600
@@ -47,15 +69,12 @@ pub(super) fn bind(config: &Config) -> Result<Listener, HsmError> {
     socket
         .set_nonblocking(true)
         .map_err(|e| io_error(path, "cannot listen on the socket", &e))?;
-    Ok(Listener {
-        socket,
-        _lock: lock,
-    })
+    Ok(socket)
 }
 
 /// Two processes that start together would both find no live socket: only the holder of this lock
 /// may look. It lasts as long as the process.
-fn lock_beside(socket: &Path) -> Result<std::os::fd::OwnedFd, HsmError> {
+fn lock_beside(socket: &Path) -> Result<fs::File, HsmError> {
     let mut name = socket.as_os_str().to_owned();
     name.push(".lock");
     let path = PathBuf::from(name);
@@ -63,8 +82,16 @@ fn lock_beside(socket: &Path) -> Result<std::os::fd::OwnedFd, HsmError> {
     let mode = Mode::RUSR | Mode::WUSR;
     let fd = rustix::fs::open(&path, flags, mode)
         .map_err(|e| io_error(&path, "cannot be made", &e.into()))?;
+    // The file outlives this process. After a start by root, the directory's owner must still be able to open it.
+    if rustix::process::geteuid().is_root()
+        && let Ok(directory) = fs::metadata(socket.with_file_name("."))
+        && directory.uid() != 0
+        && rustix::fs::fstat(&fd).is_ok_and(|lock| lock.st_nlink == 1)
+    {
+        let _ = std::os::unix::fs::fchown(&fd, Some(directory.uid()), Some(directory.gid()));
+    }
     match rustix::fs::flock(&fd, FlockOperation::NonBlockingLockExclusive) {
-        Ok(()) => Ok(fd),
+        Ok(()) => Ok(fd.into()),
         Err(rustix::io::Errno::WOULDBLOCK) => Err(HsmError::AlreadyRunning {
             socket: socket.to_path_buf(),
         }),

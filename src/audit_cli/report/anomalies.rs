@@ -10,7 +10,11 @@ use super::html::moment;
 use super::uptime::{Gap, GapKind};
 
 /// The rules, each with what it means. The page ends with them, docs/audit.md has them too.
-pub(super) const RULES: [(&str, &str); 12] = [
+pub(super) const RULES: [(&str, &str); 13] = [
+    (
+        "impossible",
+        "an entry cannot follow from those before it, such as a share while sealed; this rule looks at the whole log",
+    ),
     (
         "refused-start",
         "the authority was started and refused to go on",
@@ -37,7 +41,7 @@ pub(super) const RULES: [(&str, &str); 12] = [
     ),
     (
         "log-trouble",
-        "the log was repaired or let go on after a failed write, a change was found without its entry, the clock was wrong, or the log key is another one",
+        "the log was blocked, repaired or let go on after a failed write, a change was found without its entry, the clock was wrong, or the log key is another one",
     ),
     (
         "recovery",
@@ -166,6 +170,22 @@ impl Watch {
                 );
                 say("log-trouble", what);
             }
+            "clock-confirmed" => say(
+                "log-trouble",
+                format!(
+                    "user {} said that {} is right",
+                    said("operator"),
+                    said("wall")
+                ),
+            ),
+            "outage" => say(
+                "log-trouble",
+                format!(
+                    "nothing was issued for {} s: {}",
+                    said("seconds"),
+                    said("reason")
+                ),
+            ),
             "change-recovered" => say(
                 "log-trouble",
                 format!("found after a crash: {}", said("change")),

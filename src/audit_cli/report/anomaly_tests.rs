@@ -187,7 +187,7 @@ fn each_rule_of_what_happened_finds_just_what_it_says() {
         .map(|(name, _)| *name)
         .filter(|name| !tested.contains(name))
         .collect();
-    assert_eq!(rest, ["many-refused", "burst"]);
+    assert_eq!(rest, ["impossible", "many-refused", "burst"]);
 }
 
 #[test]

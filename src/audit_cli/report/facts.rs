@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use audit::{Entry, Timestamp};
+use audit::{Entry, Impossible, Timestamp};
 use serde_json::{Map, Value};
 
 use super::anomalies::{Anomaly, Watch};
@@ -203,7 +203,7 @@ impl Facts {
     pub(super) fn take(&mut self, entry: &Entry<'_>) {
         self.begin.get_or_insert((entry.index, entry.time));
         self.end = Some(entry.time);
-        let day = self.period.day_of(entry.time);
+        let day = self.period.day_of(entry.wall());
         // What was before the period says what is unusual in it.
         let gap = self.uptime.take(entry.event, entry.time);
         // One that began before the period, or ended after it, is one of the period, too.
@@ -231,6 +231,18 @@ impl Facts {
         self.range = Some((first, entry.index));
         self.count(day, entry.event, &fields);
         self.list(entry, &fields);
+    }
+
+    /// What the verification found, within the period or not: `count` entries, of which these are the first.
+    pub(super) fn notice_impossible(&mut self, first: &[Impossible], count: u64) {
+        let anomaly = |found: &Impossible| Anomaly {
+            rule: "impossible",
+            index: Some(found.index),
+            time: moment(found.time),
+            what: found.what.clone(),
+        };
+        self.notice(first.iter().map(anomaly).collect());
+        self.more_anomalies += count - first.len() as u64;
     }
 
     /// Everything was read.
@@ -371,7 +383,7 @@ impl Facts {
         let row = |details: String| {
             vec![
                 entry.index.to_string(),
-                moment(entry.time),
+                moment(entry.wall()),
                 entry.event.to_owned(),
                 audit::holders(fields).join(", "),
                 details,

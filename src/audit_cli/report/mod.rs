@@ -13,8 +13,8 @@ mod uptime;
 use std::path::PathBuf;
 
 use audit::{
-    Checkpoint, Entries, Progress, SignedEntries, Timestamp, VerifierKey, VerifyError,
-    VerifyOptions, VerifyReport,
+    Checkpoint, Clock, Entries, Progress, SignedEntries, SystemClock, Timestamp, VerifierKey,
+    VerifyError, VerifyOptions, VerifyReport,
 };
 use ceremony::files::{self, Privacy};
 use serde_json::json;
@@ -25,7 +25,8 @@ use self::page::{Heading, Verdict};
 use super::filter::{parse_first_day, parse_last_day};
 use super::out::{as_text, print_json, say};
 use super::reading::{
-    Bar, OUTDATED, is_of_the_log, missing, outdated_fields, refusal, refusal_with, said_of,
+    Bar, OUTDATED, is_of_the_log, missing, outdated_fields, refusal, refusal_with,
+    refuse_impossible, said_of,
 };
 use super::{input, seen, words};
 use crate::cli::new_file::refuse_existing;
@@ -72,6 +73,7 @@ pub(super) fn report(args: ReportArgs) -> CliResult {
     let known = seen::read(&args.seen, &key)?;
     let mut facts = Facts::of(period);
     let mut fields = json!({});
+    let mut impossible = 0;
     let (verdict, failure) = match verified(&args, &key, known, &mut facts) {
         Ok((report, told)) => {
             fields = json!({
@@ -83,7 +85,11 @@ pub(super) fn report(args: ReportArgs) -> CliResult {
             }
             let missing = report.lacks_shards.then(|| missing(&report).join("; "));
             let checked = checked(&report, told);
-            (Verdict::Verified { checked, missing }, None)
+            impossible = report.impossible_count;
+            match impossible {
+                0 => (Verdict::Verified { checked, missing }, None),
+                _ => (Verdict::Impossible, None),
+            }
         }
         Err(error) if is_of_the_log(&error, &args.shard) => {
             facts = Facts::of(period);
@@ -96,13 +102,15 @@ pub(super) fn report(args: ReportArgs) -> CliResult {
     let heading = Heading {
         origin: key.origin().to_string(),
         days: period.days(),
+        made: SystemClock.now().wall,
+        verifier_key: key.to_file(),
         verdict,
     };
     let page = page::write(&heading, &facts);
     files::create(&args.out, page.as_bytes(), Privacy::Secret)?;
     if args.json {
         fields["out"] = json!(as_text(&args.out));
-        fields["verified"] = failure.is_none().into();
+        fields["verified"] = (failure.is_none() && impossible == 0).into();
         fields["entries"] = facts.entries.into();
         fields["anomalies"] = facts.to_look_at().into();
         print_json(&fields)?;
@@ -114,7 +122,10 @@ pub(super) fn report(args: ReportArgs) -> CliResult {
             facts.to_look_at()
         );
     }
-    failure.map_or(Ok(()), |error| Err(refusal(error)))
+    failure.map_or_else(
+        || refuse_impossible(impossible),
+        |error| Err(refusal(error)),
+    )
 }
 
 /// Verifies all of the log, tiles and all, then reads again just what was signed. Returns how many entries those are, too.
@@ -135,6 +146,7 @@ fn verified(
     let report = audit::verify(&args.log, key, options);
     bar.clear();
     let report = report?;
+    facts.notice_impossible(&report.impossible, report.impossible_count);
     let mut entries = SignedEntries::open(&args.log, key, &args.shard)?.with_seen(known);
     while let Some(entry) = entries.next_entry()? {
         facts.take(&entry);
@@ -182,6 +194,9 @@ fn checked(report: &VerifyReport, told: u64) -> Vec<(&'static str, String)> {
     if let Some(outdated) = &report.outdated {
         let said = format!("{}: {OUTDATED}", said_of(outdated));
         lines.push(("older checkpoint", said));
+    }
+    if !report.passed_over.is_empty() {
+        lines.push(("ignored, no part of a log", report.passed_over.join(", ")));
     }
     if told < report.size {
         let said = format!(

@@ -2,11 +2,14 @@
 
 use std::fmt::Write;
 
+use audit::Timestamp;
+
 use super::anomalies::RULES;
 use super::chart::{PATTERNS, Series, bars};
 use super::facts::{Days, Facts, Issued, Rows, sum};
-use super::html::{escape, section, table};
+use super::html::{escape, moment, section, table};
 use super::place::Place;
+use crate::version::VERSION;
 
 /// How many customers have a chart of their own.
 const MAX_CHARTS: usize = 12;
@@ -56,6 +59,9 @@ pub(super) struct Heading {
     /// The log's name.
     pub(super) origin: String,
     pub(super) days: Vec<String>,
+    pub(super) made: Timestamp,
+    /// The text of `authority.vkey`.
+    pub(super) verifier_key: String,
     pub(super) verdict: Verdict,
 }
 
@@ -68,6 +74,8 @@ pub(super) enum Verdict {
         /// What of the log should be here and is not.
         missing: Option<String>,
     },
+    /// Formally sound, with entries that cannot have happened.
+    Impossible,
     /// Why not.
     Refused(String),
 }
@@ -91,6 +99,12 @@ pub(super) fn write(heading: &Heading, facts: &Facts) -> String {
          <meta name=\"viewport\" content=\"width=device-width, initial-scale=1\"/>\n<title>{title}</title>\n<style>{STYLE}</style>\n\
          </head>\n<body>\n{PATTERNS}<header>\n<h1>{title}</h1>\n<p class=\"origin\">{}</p>\n",
         escape(&heading.origin)
+    );
+    let _ = writeln!(
+        out,
+        "<p class=\"made\">Made {} UTC by dta {VERSION}, with the verifier key <span class=\"origin\">{}</span></p>",
+        moment(heading.made),
+        escape(&heading.verifier_key.trim().replace('\n', " "))
     );
     out.push_str(&verdict(&heading.verdict));
     for lack in facts.lacks() {
@@ -184,7 +198,9 @@ fn verdict(verdict: &Verdict) -> String {
             out.push_str("</dl></div>\n");
             out
         }
-        Verdict::Refused(why) => format!(
+        Verdict::Impossible => "<div class=\"verdict refused\"><strong>The log tells an IMPOSSIBLE history.</strong>\n<p>Its form and \
+             signatures are good. <a href=\"#anomalies\">What to look at</a> names the entries.</p></div>\n".to_owned(),
+Verdict::Refused(why) => format!(
             "<div class=\"verdict refused\"><strong>The log does NOT verify.</strong>\n<p>{}</p>\n<p>What follows was read up to \
              there and proves nothing.</p></div>\n",
             escape(why)

@@ -54,6 +54,8 @@ fn every_event_of_the_schema_is_told_in_its_section() {
     let facts = november(events.into_values().map(|event| (0, event)));
     assert_eq!(facts.entries, all.len() as u64);
     let heading = Heading {
+        made: Timestamp::from_unix_millis(0),
+        verifier_key: "dta/07+0a1b2c3d+key".to_owned(),
         origin: "dta/07".to_owned(),
         days: vec!["2026-11-01".to_owned(); 30],
         verdict: Verdict::Verified {
@@ -89,6 +91,8 @@ fn every_event_of_the_schema_is_told_in_its_section() {
 
 fn page_of(facts: &Facts) -> String {
     let heading = Heading {
+        made: Timestamp::from_unix_millis(0),
+        verifier_key: "dta/07+0a1b2c3d+key".to_owned(),
         origin: "dta/07".to_owned(),
         days: vec!["2026-11-01".to_owned(); 30],
         verdict: Verdict::Verified {

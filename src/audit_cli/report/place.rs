@@ -41,7 +41,7 @@ impl Place {
             | "change-recovered" => Self::Changes,
             "start" | "start-refused" | "stop" | "anchor-added" | "log-repaired"
             | "log-unblocked" | "unsigned-found" | "log-key-exported" | "shard-opened"
-            | "clock-fault" => Self::Service,
+            | "clock-fault" | "clock-confirmed" | "outage" => Self::Service,
             _ => Self::Unknown,
         }
     }
@@ -59,7 +59,7 @@ enum Form {
 }
 
 /// The fields that say most, in the order in which they are told, each with its words; the log has the others.
-const SAID: [(&str, &str, Form); 43] = [
+const SAID: [(&str, &str, Form); 44] = [
     ("customer", "customer", Form::Plain),
     ("name", "called", Form::Plain),
     ("purpose", "to", Form::Plain),
@@ -75,6 +75,7 @@ const SAID: [(&str, &str, Form); 43] = [
     ("kind", "set:", Form::Plain),
     ("outcome", "outcome:", Form::Plain),
     ("reason", "reason:", Form::Plain),
+    ("seconds", "seconds:", Form::Plain),
     ("epoch", "epoch", Form::Plain),
     ("hsm", "HSM", Form::Plain),
     ("hsms", "HSMs", Form::Plain),
@@ -112,6 +113,10 @@ pub(super) fn details(fields: &Map<String, Value>) -> String {
         let Some(value) = fields.get(name).filter(|value| !is_empty(value)) else {
             continue;
         };
+        // Elsewhere it is the time of the row.
+        if name == "wall" && !fields.contains_key("expected") {
+            continue;
+        }
         said.push(match (form, value.as_u64()) {
             (Form::Time, Some(seconds)) => {
                 format!(

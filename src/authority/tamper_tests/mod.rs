@@ -125,7 +125,7 @@ fn no_mix_of_changes_to_a_stopped_d_ta_gives_anything() {
 
 #[test]
 fn a_new_domain_set_owes_a_drill_at_once() {
-    let status = Site::found().unlocked().unwrap().status.report();
+    let status = Site::found().unlocked().unwrap().issuer.status().report();
     let drills = status
         .drills
         .iter()

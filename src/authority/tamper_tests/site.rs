@@ -102,7 +102,7 @@ impl Site {
                 .desk
                 .perform(Op::KeyRevoke { name, keyid }, 0)
                 .unwrap();
-            let chain = parts.status.manifests();
+            let chain = parts.issuer.status().manifests();
             site.kept.0 = state::checkpoint_label(&chain.authority_id());
             site.known["set"] = json!(chain.current().unlock.set_id());
             let read = parts.upkeep.log.read_back(|entry, _| {
@@ -162,7 +162,10 @@ impl Site {
             &about(FRESH),
         );
         grants.extend(again.map(|_| "a request is answered twice".to_owned()));
-        let drill = parts.status.last_drill(self.known["set"].as_str().unwrap());
+        let drill = parts
+            .issuer
+            .status()
+            .last_drill(self.known["set"].as_str().unwrap());
         grants.extend(drill.map(|_| "a drill counts".to_owned()));
         let transcript = parts.desk.equipment.plans.transcript();
         grants.extend(transcript.map(|hash| format!("the approvers of {hash} count")));
@@ -204,7 +207,7 @@ impl Site {
         };
         let question = Question {
             session: &opened.session,
-            chain: &parts.status.manifests(),
+            chain: &parts.issuer.status().manifests(),
             purpose: SessionPurpose::Unlock,
             now: wall_clock(),
             // A holder who remembers nothing: the authority must notice by itself.
@@ -225,7 +228,7 @@ impl Site {
     }
 
     fn sign(&self, parts: &Parts, customer: usize, call: Call, body: &Bytes) -> request::Parts {
-        let id = parts.status.manifests().authority_id();
+        let id = parts.issuer.status().manifests().authority_id();
         let names = Names {
             public_authority: "dta.example".to_owned(),
             authority_id: AuthorityIdHex::from_bytes(*id.as_bytes()),

@@ -22,7 +22,7 @@ const RESET_PIN: &str = "reset-pin";
 pub(super) struct Machine {
     /// The state directory. The authority must be stopped: only one process may use it.
     #[arg(long, value_name = "DIR")]
-    state_dir: PathBuf,
+    pub(super) state_dir: PathBuf,
     /// The hsm.toml of the HSM.
     #[arg(long, value_name = "FILE")]
     hsm_config: PathBuf,

@@ -23,6 +23,7 @@ use self::people::{People, desk};
 use super::copy_args::{ForCopies, ForCopy, Medium};
 use super::failure::hsm_error;
 use super::plan::{read_approvals, read_plan};
+use crate::owner::GiveBack;
 use crate::term::{CliError, CliResult, Exit, print_json};
 
 /// `dta ceremony admin ...`
@@ -156,6 +157,13 @@ pub(crate) struct FinishArgs {
 
 /// Runs `dta ceremony admin`.
 pub(super) fn run(command: AdminCommand) -> CliResult {
+    let machine = match &command {
+        AdminCommand::Status(args) => &args.machine,
+        AdminCommand::ResetPin(args) => &args.machine,
+        AdminCommand::Renew(args) => &args.machine,
+        AdminCommand::Finish(args) => &args.machine,
+    };
+    let _owner = GiveBack::state_in(&machine.state_dir);
     match command {
         AdminCommand::Status(args) => run_status(&args),
         AdminCommand::ResetPin(args) => run_reset(&args),

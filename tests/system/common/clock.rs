@@ -35,12 +35,23 @@ impl Clock {
         clock
     }
 
+    /// One that the audit log sees too, as if the machine's clock was set. It cannot stand still.
+    pub fn of_the_machine(file: &Path) -> Self {
+        let library = file.with_extension("so");
+        super::faulty_hsm::compile("tests/system/faults/clock.c", &library);
+        Self {
+            library: library.display().to_string(),
+            ..Self::new(file, Monotonic::Stays)
+        }
+    }
+
     /// What a process needs to go by it.
     pub fn environment(&self) -> Vec<(String, String)> {
         let file = self.file.display().to_string();
         let stays = self.monotonic == Monotonic::Stays;
         [
             ("LD_PRELOAD", self.library.clone()),
+            ("DTA_CLOCK", file.clone()),
             ("FAKETIME_TIMESTAMP_FILE", file),
             ("FAKETIME_FMT", "%s".to_owned()),
             ("FAKETIME_NO_CACHE", "1".to_owned()),

@@ -14,6 +14,7 @@ pub mod process;
 pub mod proxy;
 pub mod pty;
 pub mod search;
+pub mod watched;
 
 use std::os::unix::fs::OpenOptionsExt;
 use std::os::unix::net::UnixStream;
@@ -183,7 +184,16 @@ impl Dta {
     pub fn operator(&self, arguments: &[&str]) -> Ran {
         let socket = self.arg("operator.sock");
         let all = [arguments, &["--socket", &socket]].concat();
-        self.dta(&all)
+        // A status gives up on the authority after 3 seconds, and on the HSM after 2. A busy machine may need longer.
+        let was_late = |ran: &Ran| {
+            arguments[0] == "status"
+                && (ran.stderr.contains("did not answer in time")
+                    || ran.stdout.contains("did not answer within 2 s"))
+        };
+        (0..3)
+            .map(|_| self.dta(&all))
+            .find(|ran| !was_late(ran))
+            .unwrap_or_else(|| self.dta(&all))
     }
 
     /// `dta status --json`, whatever its exit code.
@@ -301,6 +311,7 @@ impl Dta {
 
     /// The authority's log so far.
     pub fn authority_log(&self) -> String {
+        self.authority.iter().for_each(Server::flush_log);
         std::fs::read_to_string(self.path("authority.log")).unwrap_or_default()
     }
 

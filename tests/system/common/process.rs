@@ -110,6 +110,34 @@ impl Server {
         }
     }
 
+    /// For a process whose standard streams the test sets itself.
+    pub fn spawn(command: &mut Command, log: &Path) -> Self {
+        Self {
+            child: command.spawn().expect("the binary under test can be run"),
+            log: log.to_owned(),
+        }
+    }
+
+    pub fn signal(&self, signal: rustix::process::Signal) {
+        rustix::process::kill_process(rustix::process::Pid::from_child(&self.child), signal)
+            .expect("our own child");
+    }
+
+    /// Waits until its thread `log` has nothing left to write.
+    pub fn flush_log(&self) {
+        let is_writing = |task: std::fs::DirEntry| {
+            let stat = std::fs::read_to_string(task.path().join("stat")).unwrap_or_default();
+            stat.contains("(log) R") || stat.contains("(log) D")
+        };
+        let tasks = || {
+            std::fs::read_dir(format!("/proc/{}/task", self.id()))
+                .into_iter()
+                .flatten()
+                .flatten()
+        };
+        wait_for("the end of the log", || !tasks().any(is_writing));
+    }
+
     /// Its process id.
     pub fn id(&self) -> u32 {
         self.child.id()
@@ -117,6 +145,7 @@ impl Server {
 
     /// What it has logged so far.
     pub fn log(&self) -> String {
+        self.flush_log();
         std::fs::read_to_string(&self.log).unwrap_or_default()
     }
 

@@ -68,6 +68,9 @@ impl Dta {
 
     /// The proxy's log so far.
     pub fn proxy_log(&self) -> String {
+        self.proxy
+            .iter()
+            .for_each(super::process::Server::flush_log);
         std::fs::read_to_string(self.path("proxy.log")).unwrap_or_default()
     }
 }

@@ -30,7 +30,7 @@ pub use certificate::{CertificateError, ResponseCertificate, ResponseStatement};
 pub use claimed::claimed_keyid;
 pub use request::{
     Expected, RequestToSign, SignedRequest, Stamp, VerifiedHead, VerifiedRequest, request_keyid,
-    sign_request, verify_head, verify_request,
+    sign_request, signers_time, verify_head, verify_request,
 };
 pub use response::{
     CHECKPOINT, Credential, RequestBinding, ResponseError, ResponseParts, ResponseToSign,

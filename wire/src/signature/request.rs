@@ -60,6 +60,7 @@ pub fn verify_request(
     key: impl FnOnce(&str) -> Option<VerifyingKey>,
 ) -> Result<VerifiedRequest, Problem> {
     let claim = Claim::read(parts, Content::of(body), expected, key)?;
+    claim.shape.check_time(expected.now_unix)?;
     claim.check_digest(body)?;
     claim.check_signature()?;
     Ok(claim.into_request())
@@ -80,14 +81,32 @@ pub fn verify_head(
     key: impl FnOnce(&str) -> Option<VerifyingKey>,
 ) -> Result<VerifiedHead, Problem> {
     let claim = Claim::read(parts, content, expected, key)?;
+    claim.shape.check_time(expected.now_unix)?;
     claim.check_signature()?;
     Ok(VerifiedHead(claim))
+}
+
+/// Key id and `created` of a request whose signature holds, in time or not. It tells what the signer's clock said, and allows nothing.
+pub fn signers_time(
+    parts: &RequestParts<'_>,
+    content: Content,
+    expected: &Expected<'_>,
+    key: impl FnOnce(&str) -> Option<VerifyingKey>,
+) -> Option<(String, u64)> {
+    let claim = Claim::read(parts, content, expected, key).ok()?;
+    claim.check_signature().ok()?;
+    Some((claim.shape.keyid, claim.shape.created))
 }
 
 /// A request whose signature holds, and whose body is still to come.
 pub struct VerifiedHead(Claim);
 
 impl VerifiedHead {
+    /// When it was signed, unix seconds.
+    pub fn created(&self) -> u64 {
+        self.0.shape.created
+    }
+
     /// The id of the key that signed.
     pub fn keyid(&self) -> String {
         self.0.key.keyid()
@@ -102,7 +121,7 @@ impl VerifiedHead {
     }
 }
 
-/// A request of a good shape for this verifier, from a known key, in time. Digest and signature are
+/// A request of a good shape for this verifier, from a known key. Time, digest and signature are
 /// still to be compared.
 struct Claim {
     shape: Shape,
@@ -135,7 +154,7 @@ impl Claim {
             );
             return Err(claim.bad(&detail));
         }
-        claim.shape.check_time(expected.now_unix)?;
+
         Ok(claim)
     }
 

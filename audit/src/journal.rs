@@ -1,0 +1,180 @@
+//! The journal as its writer holds it: the open file, the space claimed for it, and whether it is still at its path.
+
+use std::fs::{self, File, Metadata};
+use std::io::{self, Read, Seek};
+use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+
+use rustix::fs::{FallocateFlags, FlockOperation};
+use rustix::io::Errno;
+
+use crate::files::{self, JOURNAL, RESCUED};
+use crate::lock::lock_journal;
+use crate::reader::{JournalReader, Step};
+use crate::tree::Tree;
+
+/// Space is claimed in steps of this size: one system call for some 700 entries.
+pub(crate) const CLAIM_BYTES: u64 = 256 << 10;
+
+/// The locked journal of the shard that is being written.
+#[derive(Debug)]
+pub(crate) struct Journal {
+    file: File,
+    path: PathBuf,
+    /// Device and inode.
+    identity: (u64, u64),
+    /// Where the last durable entry ends.
+    pub(crate) length: u64,
+    claimed: u64,
+    /// Inode and change time of a file at `path` that was read and is not this journal.
+    refused: Option<(u64, i64, i64)>,
+    rescue_tried: bool,
+}
+
+impl Journal {
+    pub(crate) fn new(directory: &Path, file: File, length: u64) -> io::Result<Self> {
+        Ok(Self {
+            identity: identity(&file.metadata()?),
+            file,
+            path: directory.join(JOURNAL),
+            length,
+            claimed: length,
+            refused: None,
+            rescue_tried: false,
+        })
+    }
+
+    /// Writes behind the last durable entry.
+    pub(crate) fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
+        let needed = bytes.len() as u64;
+        if self.length + needed > self.claimed {
+            self.claim(needed + CLAIM_BYTES)
+                .or_else(|_| self.claim(needed))?;
+        }
+        self.file.write_all_at(bytes, self.length)
+    }
+
+    /// Without this a full disk may show only at the sync, and after a failed sync nobody knows what is on the disk.
+    pub(crate) fn claim(&mut self, bytes: u64) -> io::Result<()> {
+        if let Err(error @ (Errno::NOSPC | Errno::DQUOT)) =
+            rustix::fs::fallocate(&self.file, FallocateFlags::KEEP_SIZE, self.length, bytes)
+        {
+            return Err(error.into());
+        }
+        // Some file systems cannot claim space. Any other trouble shows at the write.
+        self.claimed = self.length + bytes;
+        Ok(())
+    }
+
+    pub(crate) fn sync(&self) -> io::Result<()> {
+        self.file.sync_data()
+    }
+
+    /// Cuts off everything behind `end`, claimed space too.
+    pub(crate) fn cut(&mut self, end: u64) -> io::Result<()> {
+        self.claimed = end;
+        self.file.set_len(end)
+    }
+
+    /// Whether the next start would find this file, at its full length.
+    pub(crate) fn is_in_place(&self) -> bool {
+        fs::symlink_metadata(&self.path)
+            .is_ok_and(|found| identity(&found) == self.identity && found.len() >= self.length)
+    }
+
+    /// A file that was emptied just before a write has its length again, and begins with a hole.
+    pub(crate) fn was_emptied(&self) -> bool {
+        let mut first = [0];
+        self.file.read_at(&mut first, 0).is_ok() && first == [0]
+    }
+
+    /// Copies a journal that has no name any more. It would vanish with this process.
+    pub(crate) fn rescue(&mut self) {
+        let is_nameless = |own: Metadata| own.nlink() == 0 && own.len() >= self.length;
+        if self.rescue_tried || !self.file.metadata().is_ok_and(is_nameless) {
+            return;
+        }
+        self.rescue_tried = true;
+        let path = self.path.with_file_name(RESCUED);
+        match self.copy_to(&path) {
+            Ok(()) => {
+                tracing::warn!(copy = %path.display(), "the removed journal is saved; rename the copy to `journal`")
+            }
+            Err(error) => {
+                tracing::error!(%error, "the removed journal cannot be saved; before this process ends, root can copy it from /proc/{}/fd", std::process::id())
+            }
+        }
+    }
+
+    fn copy_to(&self, path: &Path) -> io::Result<()> {
+        let draft = path.with_extension("rescued.new");
+        let _ = fs::remove_file(&draft);
+        let mut copy = File::options()
+            .write(true)
+            .create_new(true)
+            .mode(0o600)
+            .open(&draft)?;
+        (&self.file).rewind()?;
+        io::copy(&mut (&self.file).take(self.length), &mut copy)?;
+        copy.sync_all()?;
+        fs::rename(draft, path)?;
+        files::sync_parent(path)
+    }
+
+    /// Goes on in the file that is at the path now, if it has exactly the entries of `tree`.
+    pub(crate) fn take_back(&mut self, tree: &Tree) -> bool {
+        let Ok(found) = fs::symlink_metadata(&self.path) else {
+            return false;
+        };
+        let stamp = Some((found.ino(), found.ctime(), found.ctime_nsec()));
+        if found.len() != self.length || self.refused == stamp {
+            return false;
+        }
+        let taken = self.reopen(&found, tree);
+        if let Err(error) = &taken {
+            tracing::warn!(%error, "the file in the journal's place is not taken");
+            self.refused = stamp;
+        }
+        taken.is_ok()
+    }
+
+    fn reopen(&mut self, found: &Metadata, tree: &Tree) -> Result<(), Box<dyn std::error::Error>> {
+        let copy = (identity(found) != self.identity)
+            .then(|| lock_journal(&self.path))
+            .transpose()?;
+        let mut file = copy
+            .as_ref()
+            .map_or(&self.file, |copy| copy.file())
+            .try_clone()?;
+        file.rewind()?;
+        let mut reader = JournalReader::new(self.path.clone(), file.try_clone()?)?;
+        let mut read = reader.before().clone();
+        while let Step::Entry(entry) = reader.step()? {
+            read.push(entry.bytes);
+        }
+        if read != *tree {
+            return Err("it has other entries".into());
+        }
+        file.sync_all()?;
+        files::sync_parent(&self.path)?;
+        self.identity = identity(&file.metadata()?);
+        if let Some(copy) = copy {
+            self.file = copy.keep();
+        }
+        (self.claimed, self.rescue_tried) = (self.length, false);
+        Ok(())
+    }
+}
+
+impl Drop for Journal {
+    /// Closing the file is not enough while a child process that is being spawned still holds it.
+    fn drop(&mut self) {
+        if let Err(error) = rustix::fs::flock(&self.file, FlockOperation::Unlock) {
+            tracing::warn!(%error, "the audit log's lock could not be released");
+        }
+    }
+}
+
+fn identity(file: &Metadata) -> (u64, u64) {
+    (file.dev(), file.ino())
+}

@@ -1,0 +1,33 @@
+//! Tells the program which commit it is built from. Outside a checkout, `DTA_COMMIT` names it.
+
+use std::path::Path;
+use std::process::Command;
+
+fn main() {
+    println!("cargo::rerun-if-env-changed=DTA_COMMIT");
+    let commit = std::env::var("DTA_COMMIT").ok().or_else(checked_out);
+    println!(
+        "cargo::rustc-env=DTA_COMMIT={}",
+        commit.as_deref().unwrap_or("unknown commit")
+    );
+}
+
+fn checked_out() -> Option<String> {
+    // Otherwise git would answer for a repository further up.
+    Path::new(".git").exists().then_some(())?;
+    for name in ["HEAD", "logs/HEAD"] {
+        let path = git(&["rev-parse", "--git-path", name])?;
+        if Path::new(&path).exists() {
+            println!("cargo::rerun-if-changed={path}");
+        }
+    }
+    git(&["rev-parse", "--short=12", "HEAD"])
+}
+
+fn git(arguments: &[&str]) -> Option<String> {
+    let output = Command::new("git").args(arguments).output().ok()?;
+    output
+        .status
+        .success()
+        .then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
+}

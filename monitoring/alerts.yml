@@ -1,0 +1,161 @@
+# Alert rules for Prometheus. They expect the scrape job `dta` of docs/monitoring.md.
+groups:
+  - name: dta
+    rules:
+      - alert: DtaDown
+        expr: up{job="dta"} == 0
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "A process of the D-TA has ended, does not start, or is frozen."
+          remedy: "Run dta doctor, and read its journal."
+
+      - alert: DtaSealed
+        expr: dta_not_issuing{role="authority", reason="sealed"}
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "The authority is sealed."
+          remedy: "Call the holders: dta unlock."
+
+      - alert: DtaAuthorityUnreachable
+        expr: dta_not_issuing{reason="authority-unavailable"}
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "A proxy gets no answer from its authority."
+          remedy: "Run dta status, and read the proxy's journal."
+
+      - alert: DtaClockJumped
+        expr: dta_not_issuing{role="authority", reason="clock-fault"}
+        labels: {severity: page}
+        annotations:
+          summary: "The clock jumped, and nothing is issued."
+          remedy: "If date -u is right, run dta clock confirm. If not, set the clock."
+
+      - alert: DtaClockOff
+        expr: abs(dta_clock_difference_seconds) > 5
+        for: 2m
+        labels: {severity: page}
+        annotations:
+          summary: "The clock differs from those of most customers."
+          remedy: "Check NTP on every host of this D-TA."
+
+      - alert: DtaFileDisplaced
+        expr: dta_not_issuing{role="authority", reason=~"journal-displaced|state-displaced"}
+        labels: {severity: page}
+        annotations:
+          summary: "The journal or state.db was removed, moved or cut."
+          remedy: "Do not restart. dta status says how to put it back."
+
+      - alert: DtaDiskFull
+        expr: dta_not_issuing{role="authority", reason="disk-full"}
+        labels: {severity: page}
+        annotations:
+          summary: "The disk of the audit log is full."
+          remedy: "Free space there; issuing goes on by itself."
+
+      - alert: DtaLogBlocked
+        expr: dta_not_issuing{role="authority", reason=~"failed|stalled|unsigned"}
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "The audit log cannot be written or signed."
+          remedy: "dta status says what to do."
+
+      - alert: DtaCheckpointLate
+        expr: dta_audit_unsigned_seconds > 20
+        labels: {severity: page}
+        annotations:
+          summary: "No checkpoint is made, and issuing will stop."
+          remedy: "Look at the HSM and at the disk of anchor_dir."
+
+      - alert: DtaHsmDown
+        expr: dta_hsm_up{duty="active"} == 0
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "The HSM in use does not answer."
+          remedy: "Read the journal of dta-hsm. Leave the authority running."
+
+      - alert: DtaCertificateInvalid
+        expr: dta_certificate_valid == 0
+        labels: {severity: page}
+        annotations:
+          summary: "A certificate has expired, is not valid yet, or is for another name."
+          remedy: "Put a new one in its place."
+
+      - alert: DtaCertificateEnding
+        expr: dta_certificate_left_seconds / 86400 < 14
+        labels: {severity: ticket}
+        annotations:
+          summary: "A certificate ends within 14 days."
+          remedy: "Put a new one in its place."
+
+      - alert: DtaReloadFailed
+        expr: dta_reload_failed == 1
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "A changed file was refused, and the next start will fail on it."
+          remedy: "Run dta doctor."
+
+      - alert: DtaRestarting
+        expr: resets(dta_uptime_seconds[30m]) >= 3
+        labels: {severity: ticket}
+        annotations:
+          summary: "A process starts again and again."
+          remedy: "Read its journal."
+
+      - alert: DtaLogLinesLost
+        expr: increase(dta_log_lines_lost_total[15m]) > 0
+        labels: {severity: ticket}
+        annotations:
+          summary: "Lines of the process log are lost. The audit log is not affected."
+          remedy: "Look at whatever reads its standard error."
+
+      - alert: DtaDiskLow
+        expr: dta_disk_free_bytes{disk!="anchor"} < 2^30 or dta_disk_free_bytes < 2^20
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "A disk is running out of space."
+          remedy: "Free space; dta audit archive --remove moves old shards away."
+
+      - alert: DtaLimitTooLow
+        expr: dta_limit_too_low == 1
+        labels: {severity: ticket}
+        annotations:
+          summary: "A process may open too few files, or lock too little memory."
+          remedy: "Run dta doctor."
+
+      - alert: DtaOverloaded
+        expr: rate(dta_refused_total{problem="overloaded"}[5m]) > 1
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: "Requests are refused for lack of room."
+          remedy: "See Limits in the operations guide."
+
+      - alert: DtaBackupOld
+        expr: dta_backup_age_seconds > 2 * 86400
+        for: 1h
+        labels: {severity: ticket}
+        annotations:
+          summary: "No backup was made for two days."
+          remedy: "Run dta backup, and look at its timer."
+
+      - alert: DtaDrillOverdue
+        expr: dta_drill_overdue == 1
+        labels: {severity: ticket}
+        annotations:
+          summary: "A set has not proved for too long that it opens a backup."
+          remedy: "Hold dta ceremony drill."
+
+      - alert: DtaSealKeyOwed
+        expr: dta_seal_keys_owed > 0
+        for: 1h
+        labels: {severity: ticket}
+        annotations:
+          summary: "An old seal key is not destroyed yet."
+          remedy: "dta status names the HSM; connect it."

@@ -1,0 +1,52 @@
+# For `promtool test rules`. All is well for 40 minutes and nothing fires. Then everything goes wrong, and every alert fires.
+rule_files: [alerts.yml]
+tests:
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="dta"}', values: '1x39 0x80'}
+      - {series: 'dta_not_issuing{role="authority", reason="sealed"}', values: '_x40 1x80'}
+      - {series: 'dta_not_issuing{reason="authority-unavailable"}', values: '_x40 1x80'}
+      - {series: 'dta_not_issuing{role="authority", reason="clock-fault"}', values: '_x40 1x80'}
+      - {series: 'dta_clock_difference_seconds', values: '1x39 -90x80'}
+      - {series: 'dta_not_issuing{role="authority", reason="journal-displaced"}', values: '_x40 1x80'}
+      - {series: 'dta_not_issuing{role="authority", reason="disk-full"}', values: '_x40 1x80'}
+      - {series: 'dta_not_issuing{role="authority", reason="failed"}', values: '_x40 1x80'}
+      - {series: 'dta_audit_unsigned_seconds', values: '1x39 30x80'}
+      - {series: 'dta_hsm_up{duty="active"}', values: '1x39 0x80'}
+      - {series: 'dta_certificate_valid', values: '1x39 0x80'}
+      - {series: 'dta_certificate_left_seconds', values: '1296000x39 1123200x80'}
+      - {series: 'dta_reload_failed', values: '0x39 1x80'}
+      - {series: 'dta_uptime_seconds', values: '0+60x100 5 65 5 65 5+60x20'}
+      - {series: 'dta_log_lines_lost_total', values: '0x39 1+1x80'}
+      - {series: 'dta_disk_free_bytes{disk="log"}', values: '9000000000x39 900000000x80'}
+      - {series: 'dta_limit_too_low', values: '0x39 1x80'}
+      - {series: 'dta_refused_total{problem="overloaded"}', values: '0x39 0+600x80'}
+      - {series: 'dta_backup_age_seconds', values: '80000x39 200000x80'}
+      - {series: 'dta_drill_overdue', values: '0x39 1x80'}
+      - {series: 'dta_seal_keys_owed', values: '0x39 1x80'}
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 35m, exp_samples: []}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 115m
+        exp_samples:
+          - {labels: '{alertname="DtaDown"}', value: 1}
+          - {labels: '{alertname="DtaSealed"}', value: 1}
+          - {labels: '{alertname="DtaAuthorityUnreachable"}', value: 1}
+          - {labels: '{alertname="DtaClockJumped"}', value: 1}
+          - {labels: '{alertname="DtaClockOff"}', value: 1}
+          - {labels: '{alertname="DtaFileDisplaced"}', value: 1}
+          - {labels: '{alertname="DtaDiskFull"}', value: 1}
+          - {labels: '{alertname="DtaLogBlocked"}', value: 1}
+          - {labels: '{alertname="DtaCheckpointLate"}', value: 1}
+          - {labels: '{alertname="DtaHsmDown"}', value: 1}
+          - {labels: '{alertname="DtaCertificateInvalid"}', value: 1}
+          - {labels: '{alertname="DtaCertificateEnding"}', value: 1}
+          - {labels: '{alertname="DtaReloadFailed"}', value: 1}
+          - {labels: '{alertname="DtaRestarting"}', value: 1}
+          - {labels: '{alertname="DtaLogLinesLost"}', value: 1}
+          - {labels: '{alertname="DtaDiskLow"}', value: 1}
+          - {labels: '{alertname="DtaLimitTooLow"}', value: 1}
+          - {labels: '{alertname="DtaOverloaded"}', value: 1}
+          - {labels: '{alertname="DtaBackupOld"}', value: 1}
+          - {labels: '{alertname="DtaDrillOverdue"}', value: 1}
+          - {labels: '{alertname="DtaSealKeyOwed"}', value: 1}

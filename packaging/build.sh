@@ -1,0 +1,51 @@
+#!/usr/bin/env bash
+# Builds target/deb/dta_VERSION_ARCHITECTURE.deb, and beside it SHA256SUMS with the hashes of package and program.
+# One commit gives the same bytes in any directory, with the same Rust and the same Debian.
+set -euo pipefail
+cd -P "$(dirname "$0")/.."
+umask 022
+SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)
+DTA_COMMIT=$(git rev-parse --short=12 HEAD)$(git diff --quiet HEAD || echo -modified)
+export SOURCE_DATE_EPOCH DTA_COMMIT LC_ALL=C TZ=UTC
+
+# Messages of panics and assertions name their source files. A mirror has a directory of its own.
+cargo fetch --locked
+export RUSTFLAGS="--remap-path-prefix=$PWD=/dta" CFLAGS="-ffile-prefix-map=$PWD=/dta"
+for crates in "${CARGO_HOME:-$HOME/.cargo}"/registry/src/*; do
+  RUSTFLAGS+=" --remap-path-prefix=$crates=/crates" CFLAGS+=" -ffile-prefix-map=$crates=/crates"
+done
+cargo build --release --locked --bin dta --target-dir target/reproducible
+
+out=target/deb root=target/deb/root
+doc=$root/usr/share/doc/dta
+rm -rf "$out"
+install -Dt "$root/usr/bin" target/reproducible/release/dta
+install -Dt "$root/usr/lib/dta" packaging/chore
+install -Dt "$root/DEBIAN" packaging/{postinst,prerm}
+install -Dm644 -t "$root/lib/systemd/system" systemd/*.{service,socket,target,timer}
+install -Dm644 systemd/dta.sysusers "$root/usr/lib/sysusers.d/dta.conf"
+install -Dm644 systemd/dta.tmpfiles "$root/usr/lib/tmpfiles.d/dta.conf"
+install -Dm644 packaging/needrestart.conf "$root/etc/needrestart/conf.d/dta.conf"
+echo /etc/needrestart/conf.d/dta.conf >"$root/DEBIAN/conffiles"
+install -Dm644 -t "$root/usr/share/dta" monitoring/{alerts.yml,dashboard.json}
+install -Dm644 -t "$doc" docs/*.md docs/openapi.json CHANGELOG.md
+install -Dm644 -t "$doc/samples" docs/samples/*
+install -Dm644 LICENSE "$doc/copyright"
+"$root/usr/bin/dta" manual --out "$root/usr/share"
+gzip -9n "$root"/usr/share/man/man1/*
+
+sha256=$(sha256sum <"$root/usr/bin/dta" | cut -d' ' -f1)
+linked=$(cargo tree --locked --package dta --edges normal --prefix none | cut -d' ' -f1,2)
+cargo metadata --locked --format-version 1 |
+  jq --arg linked "$linked" --arg sha256 "$sha256" -f packaging/parts.jq >"$root/usr/share/dta/dta.cdx.json"
+
+version=$("$root/usr/bin/dta" --version | cut -d' ' -f2)+$(date -d "@$SOURCE_DATE_EPOCH" +%Y%m%d%H%M%S)
+architecture=$(dpkg --print-architecture)
+size=$(($(find "$root" -type f -exec cat {} + | wc -c) / 1024))
+sed -e "s/@VERSION@/$version/; s/@ARCHITECTURE@/$architecture/; s/@SIZE@/$size/" \
+  -e "s/@LIBC@/$(getconf GNU_LIBC_VERSION | cut -d' ' -f2)/" packaging/control >"$root/DEBIAN/control"
+(cd "$root" && find lib usr -type f | sort | xargs md5sum) >"$root/DEBIAN/md5sums"
+find "$root" -exec touch -d "@$SOURCE_DATE_EPOCH" {} +
+package=dta_${version}_$architecture.deb
+dpkg-deb --root-owner-group -Zxz --threads-max=1 --build "$root" "$out/$package"
+(cd "$out" && sha256sum "$package" && echo "$sha256  /usr/bin/dta") | tee "$out/SHA256SUMS"

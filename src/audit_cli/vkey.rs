@@ -1,0 +1,32 @@
+//! `dta audit vkey`: the verifier key of a running authority, from the manifests that its holders signed.
+
+use ceremony::logbook::verifier_of_all;
+use serde_json::json;
+
+use super::out::{print_json, say};
+use crate::cli::socket::{SocketArgs, manifest_chain};
+use crate::term::CliResult;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct VkeyArgs {
+    #[command(flatten)]
+    socket: SocketArgs,
+    /// Print one JSON object.
+    #[arg(long)]
+    json: bool,
+}
+
+pub(super) fn vkey(args: &VkeyArgs) -> CliResult {
+    let chain = manifest_chain(&args.socket)?;
+    let node = chain
+        .current()
+        .node_keys
+        .first()
+        .expect("a verified manifest has a node");
+    let text = verifier_of_all(&chain, node).to_file();
+    if args.json {
+        return print_json(&json!({ "verifier_key": text }));
+    }
+    say!("{}", text.trim_end());
+    Ok(())
+}

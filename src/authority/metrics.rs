@@ -1,0 +1,227 @@
+//! What the authority tells Prometheus. No figure names a customer, a holder or an identity.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use base::time::unix_seconds;
+use ceremony::logbook::AUDIT_DIR;
+use tokio::sync::Semaphore;
+use tokio_rustls::TlsAcceptor;
+
+use super::config::Config;
+use super::issuer::Issuer;
+use super::node::ThisNode;
+use super::probe::Probe;
+use super::token::Token;
+use crate::operator::StatusReport;
+use crate::service::certificates::Renewed;
+use crate::service::link::Health;
+use crate::service::monitor::{Monitored, Scrape};
+use crate::service::process::free_bytes;
+
+/// Handshakes, proxies, operators and the log's files, with room to spare.
+pub(crate) const NEEDED_FILES: u64 = 1_024;
+/// Sealing keys in locked memory: the one in force, the next one, and that of a backup in a drill.
+const NEEDED_KEYS: usize = 3;
+/// A disk that takes longer to say how full it is has no figure.
+const DISK_PATIENCE: Duration = Duration::from_secs(1);
+
+pub(super) struct Metrics {
+    issuer: Arc<Issuer>,
+    other_hsms: Vec<Probe>,
+    /// Each with a permit to ask it: a disk that hangs holds one thread, not one for every scrape.
+    disks: [(&'static str, PathBuf, Arc<Semaphore>); 3],
+    link: Option<Arc<Renewed<TlsAcceptor>>>,
+    lacks_memory: bool,
+}
+
+impl Metrics {
+    pub(super) fn new(
+        config: &Config,
+        issuer: Arc<Issuer>,
+        node: &ThisNode,
+        link: Option<Arc<Renewed<TlsAcceptor>>>,
+    ) -> Self {
+        let memory = state::try_locking(NEEDED_KEYS).inspect_err(|error| {
+            tracing::warn!(
+                remedy = error.remedy(),
+                "too little memory can be locked for a reshare or a drill"
+            )
+        });
+        let disks = [
+            ("state", config.state_dir.clone()),
+            ("log", config.state_dir.join(AUDIT_DIR)),
+            ("anchor", config.anchor_dir.clone()),
+        ];
+        Self {
+            issuer,
+            other_hsms: config
+                .other_hsm_sockets
+                .iter()
+                .map(|socket| Probe::new(Token::impatient(socket, node)))
+                .collect(),
+            disks: disks.map(|(name, path)| (name, path, Arc::new(Semaphore::new(1)))),
+            link,
+            lacks_memory: memory.is_err(),
+        }
+    }
+
+    async fn measure_hsms(&self, scrape: &mut Scrape) {
+        let status = self.issuer.status();
+        let all = std::iter::once(("active", &status.hsm))
+            .chain(self.other_hsms.iter().map(|hsm| ("spare", hsm)));
+        let asked: Vec<_> = all
+            .map(|(duty, hsm)| (duty, hsm.socket(), hsm.ask(status.manifests())))
+            .collect();
+        for (duty, socket, question) in asked {
+            let took = tokio::task::spawn_blocking(move || question.wait().ok())
+                .await
+                .ok()
+                .flatten();
+            let labels = [("duty", duty), ("socket", &socket)];
+            scrape.labelled(
+                "dta_hsm_up",
+                "Whether the HSM answers with its seal key.",
+                &labels,
+                took.is_some(),
+            );
+            if let Some(took) = took {
+                scrape.labelled(
+                    "dta_hsm_latency_seconds",
+                    "How long it took for that.",
+                    &labels,
+                    took.as_secs_f64(),
+                );
+            }
+        }
+    }
+
+    async fn measure_disks(&self, scrape: &mut Scrape) {
+        for (disk, path, turn) in self.disks.clone() {
+            let ask = async {
+                let turn = turn.acquire_owned().await;
+                tokio::task::spawn_blocking(move || {
+                    let _turn = turn;
+                    free_bytes(&path).unwrap_or(0)
+                })
+                .await
+            };
+            if let Ok(Ok(free)) = tokio::time::timeout(DISK_PATIENCE, ask).await {
+                scrape.labelled(
+                    "dta_disk_free_bytes",
+                    "Space that the authority can still use.",
+                    &[("disk", disk)],
+                    free as f64,
+                );
+            }
+        }
+    }
+}
+
+impl Monitored for Metrics {
+    const ROLE: &str = "authority";
+
+    async fn health(&self) -> Health {
+        self.issuer.status().health()
+    }
+
+    async fn measure(&self, scrape: &mut Scrape) {
+        let (status, log) = (self.issuer.status(), self.issuer.log().statistics());
+        scrape.add(&self.issuer.issued);
+        self.issuer.meters.measure(scrape);
+        scrape.gauge(
+            "dta_audit_entries",
+            "Entries in the audit log.",
+            log.entries as f64,
+        );
+        scrape.gauge(
+            "dta_audit_unsigned_entries",
+            "Entries that no checkpoint covers yet.",
+            log.unsigned as f64,
+        );
+        scrape.gauge(
+            "dta_audit_unsigned_seconds",
+            "How long the oldest of them has waited.",
+            self.issuer.log().unsigned_for().as_secs_f64(),
+        );
+        scrape.gauge(
+            "dta_checkpoint_age_seconds",
+            "Time since the last checkpoint.",
+            log.checkpoint_age.as_secs_f64(),
+        );
+        measure_duties(scrape, &status.with_hsm(None));
+        scrape.clock_difference(status.clock_difference());
+        scrape.file_limit(NEEDED_FILES);
+        scrape.limit("locked-memory", self.lacks_memory);
+        if let Some(link) = &self.link {
+            link.measure(scrape);
+        }
+        self.measure_hsms(scrape).await;
+        self.measure_disks(scrape).await;
+    }
+}
+
+/// What people are doing, or have to do.
+fn measure_duties(scrape: &mut Scrape, report: &StatusReport) {
+    let age = |time: Option<u64>| {
+        time.map_or(f64::INFINITY, |time| {
+            unix_seconds().saturating_sub(time) as f64
+        })
+    };
+    let sessions = [
+        (
+            "unlock",
+            report.session.as_ref().map(|_| report.accepted.len()),
+        ),
+        (
+            "drill",
+            report.drilling.as_ref().map(|drill| drill.accepted.len()),
+        ),
+    ];
+    for (purpose, shares) in sessions {
+        let labels = [("purpose", purpose)];
+        scrape.labelled(
+            "dta_session_open",
+            "Whether a session waits for shares.",
+            &labels,
+            shares.is_some(),
+        );
+        scrape.labelled(
+            "dta_session_shares",
+            "Shares that it has accepted.",
+            &labels,
+            shares.unwrap_or(0) as f64,
+        );
+    }
+    scrape.gauge(
+        "dta_session_shares_needed",
+        "M of the unlock set.",
+        report.set.m,
+    );
+    scrape.gauge(
+        "dta_backup_age_seconds",
+        "Time since the last backup.",
+        age(report.last_backup),
+    );
+    for drill in &report.drills {
+        let labels = [("set", drill.kind.as_str())];
+        scrape.labelled(
+            "dta_drill_age_seconds",
+            "Time since the last good drill.",
+            &labels,
+            age(drill.last),
+        );
+        scrape.labelled(
+            "dta_drill_overdue",
+            "Whether the next one is overdue.",
+            &labels,
+            drill.overdue,
+        );
+    }
+    scrape.gauge(
+        "dta_seal_keys_owed",
+        "Old seal keys that are not destroyed yet.",
+        report.owed.len() as f64,
+    );
+}

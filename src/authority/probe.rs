@@ -1,0 +1,73 @@
+//! Asks an HSM how it is, for callers who do not wait long. Callers that come together share one question.
+
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use base::sync::lock;
+use quorum::ManifestChain;
+
+use super::token::Token;
+
+/// `dta status` gives up soon after this.
+const PATIENCE: Duration = Duration::from_secs(2);
+
+pub(super) struct Probe {
+    token: Token,
+    last: Mutex<Option<Arc<Question>>>,
+}
+
+pub(super) struct Question {
+    asked: Instant,
+    answer: Mutex<Option<Result<Duration, String>>>,
+    answered: Condvar,
+}
+
+impl Probe {
+    pub(super) fn new(token: Token) -> Self {
+        Self {
+            token,
+            last: Mutex::default(),
+        }
+    }
+
+    pub(super) fn socket(&self) -> String {
+        self.token.client().socket().display().to_string()
+    }
+
+    /// Has the HSM use its seal key. Does not wait.
+    pub(super) fn ask(&self, chain: ManifestChain) -> Arc<Question> {
+        let mut last = lock(&self.last);
+        if let Some(open) = last.as_ref().filter(|last| lock(&last.answer).is_none()) {
+            return Arc::clone(open);
+        }
+        let question = Arc::new(Question {
+            asked: Instant::now(),
+            answer: Mutex::default(),
+            answered: Condvar::new(),
+        });
+        let (token, open) = (self.token.clone(), Arc::clone(&question));
+        std::thread::spawn(move || {
+            let checked = token.check_key(&chain).map_err(|error| error.to_string());
+            *lock(&open.answer) = Some(checked.map(|_| open.asked.elapsed()));
+            open.answered.notify_all();
+        });
+        Arc::clone(last.insert(question))
+    }
+}
+
+impl Question {
+    /// How long the HSM took, or why it is not ready.
+    pub(super) fn wait(&self) -> Result<Duration, String> {
+        let left = PATIENCE.saturating_sub(self.asked.elapsed());
+        let waited = self
+            .answered
+            .wait_timeout_while(lock(&self.answer), left, |answer| answer.is_none());
+        let answer = waited.unwrap_or_else(PoisonError::into_inner).0.clone();
+        answer.unwrap_or_else(|| {
+            Err(format!(
+                "the HSM did not answer within {} s",
+                PATIENCE.as_secs()
+            ))
+        })
+    }
+}

@@ -1,0 +1,40 @@
+//! `dta demo`: runs scripts/demo.sh, which the program carries with it.
+
+use std::os::unix::process::CommandExt;
+use std::path::PathBuf;
+use std::process::Command;
+
+use super::failed;
+use crate::term::CliResult;
+
+const SCRIPT: &str = include_str!("../../scripts/demo.sh");
+
+/// Show two D-TAs on this machine, from the ceremony to a login.
+///
+/// It takes about a minute and needs SoftHSM2 and openssl, but no root and no network.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Example: dta demo --once")]
+pub(crate) struct DemoArgs {
+    /// Where it keeps everything. An earlier demo there is replaced.
+    #[arg(long, value_name = "DIR", default_value = "dta-demo")]
+    dir: PathBuf,
+    /// Stop at the end. Without it both D-TAs stay up for you to try.
+    #[arg(long)]
+    once: bool,
+    /// Stop the demo and remove its directory.
+    #[arg(long, conflicts_with = "once")]
+    clean: bool,
+}
+
+pub(crate) fn demo(args: &DemoArgs) -> CliResult {
+    let mut bash = Command::new("bash");
+    bash.args(["-c", SCRIPT, "dta-demo"])
+        .args(args.clean.then_some("clean"));
+    bash.env("DTA_DEMO_DIR", &args.dir)
+        .env("DTA_DEMO_PROGRAM", std::env::current_exe().map_err(failed)?);
+    bash.env("ONCE", if args.once { "1" } else { "" });
+    if let Ok(module) = hsm::harness::softhsm_module() {
+        bash.env("DTA_DEMO_MODULE", module);
+    }
+    Err(failed(format!("cannot run bash: {}", bash.exec())).with_remedy(Some("install bash")))
+}

@@ -1,0 +1,24 @@
+//! From a bare machine to a D-TA that runs: `dta demo`, `setup`, `doctor` and `ping`, and the manual pages of the package.
+
+#![allow(clippy::print_stdout)]
+
+mod demo;
+mod doctor;
+mod manual;
+mod ping;
+mod questions;
+mod setup;
+mod units;
+
+pub(crate) use demo::{DemoArgs, demo};
+pub(crate) use doctor::{DoctorArgs, doctor};
+pub(crate) use manual::{ManualArgs, manual};
+pub(crate) use ping::{PingArgs, ping};
+pub(crate) use questions::SetupArgs;
+pub(crate) use setup::setup;
+
+use crate::term::{CliError, Exit};
+
+fn failed(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> CliError {
+    CliError::new(Exit::Failed, error)
+}

@@ -1,0 +1,35 @@
+//! `dta clock confirm`.
+
+use crate::cli::socket::SocketArgs;
+use crate::operator::{ClockReply, Op};
+use crate::term::{CliResult, print_json};
+
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum ClockCommand {
+    /// Say that this machine's clock is right although it jumped. The audit log says who did.
+    ///
+    /// First compare `date -u` with a clock that you trust: the authority gives permits for the days that its clock shows.
+    #[command(after_help = "Example: dta clock confirm")]
+    Confirm {
+        #[command(flatten)]
+        socket: SocketArgs,
+        /// Print one JSON object.
+        #[arg(long)]
+        json: bool,
+    },
+}
+
+pub(crate) fn run_clock(ClockCommand::Confirm { socket, json }: ClockCommand) -> CliResult {
+    let reply: ClockReply = socket.call(Op::ClockConfirm {})?;
+    if json {
+        return print_json(&reply);
+    }
+    match reply.expected {
+        Some(expected) => println!("confirmed: it is {}, not {expected}", reply.now),
+        None => println!(
+            "nothing to confirm: the authority believes that it is {}",
+            reply.now
+        ),
+    }
+    Ok(())
+}

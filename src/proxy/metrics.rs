@@ -1,0 +1,67 @@
+//! What the proxy tells Prometheus and a load balancer. Whether the D-TA issues is the authority's answer.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use base::time::unix_seconds;
+use http_body_util::Full;
+use hyper::{Request, StatusCode};
+use tokio::sync::watch;
+use wire::ProblemType;
+
+use super::handler::Tallies;
+use super::settings::Settings;
+use super::upstream::{View, Way, internal_uri};
+use crate::service::certificates::measure_reload;
+use crate::service::http::read_body;
+use crate::service::link::{HEALTH_PATH, Health};
+use crate::service::monitor::{Monitored, Scrape};
+
+/// An authority that takes longer is as good as away.
+const PATIENCE: Duration = Duration::from_secs(2);
+
+pub(super) struct Metrics {
+    pub(super) settings: watch::Receiver<Arc<Settings>>,
+    pub(super) views: watch::Receiver<Arc<View>>,
+    pub(super) tallies: Arc<Tallies>,
+    pub(super) reload_failed: Arc<AtomicBool>,
+}
+
+impl Monitored for Metrics {
+    const ROLE: &str = "proxy";
+
+    async fn health(&self) -> Health {
+        let view = Arc::clone(&self.views.borrow());
+        let said = tokio::time::timeout(PATIENCE, ask(&view))
+            .await
+            .ok()
+            .flatten();
+        said.unwrap_or_else(|| Health::unless(Some(ProblemType::AuthorityUnavailable.name())))
+    }
+
+    async fn measure(&self, scrape: &mut Scrape) {
+        let settings = Arc::clone(&self.settings.borrow());
+        self.tallies.meters.measure(scrape);
+        scrape.clock_difference(self.tallies.clocks.difference(unix_seconds()));
+        scrape.file_limit(settings.config.needed_files());
+        measure_reload(scrape, "config", self.reload_failed.load(Ordering::Relaxed));
+        settings.tls.measure(scrape);
+        if let Way::Remote(remote) = &settings.target.way {
+            remote.tls.measure(scrape);
+        }
+    }
+}
+
+async fn ask(view: &View) -> Option<Health> {
+    let mut request = Request::new(Full::default());
+    *request.uri_mut() = internal_uri(HEALTH_PATH);
+    let reply = view.link()?.send(request).await.ok()?;
+    if reply.status() == StatusCode::SERVICE_UNAVAILABLE {
+        return serde_json::from_slice(&read_body(reply.into_body(), 1_024).await.ok()?).ok();
+    }
+    // It issues, or it is of an earlier release and does not know the question.
+    Some(Health::unless(
+        matches!(view, View::Sealed(_)).then(|| ProblemType::Sealed.name()),
+    ))
+}

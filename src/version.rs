@@ -1,0 +1,4 @@
+//! Which program this is.
+
+/// Version and commit, as `--version` shows them.
+pub(crate) const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (", env!("DTA_COMMIT"), ")");

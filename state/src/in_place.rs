@@ -1,0 +1,61 @@
+//! Notices a database that was removed, moved or cut under the process that has it open. SQLite would go on without a word.
+//!
+//! The files are never opened here: closing any descriptor of a file drops SQLite's locks on it.
+
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use crate::dir::StateDir;
+use crate::error::StateError;
+
+/// A file as it was last seen. It only grows.
+#[derive(Debug)]
+pub(crate) struct Watched {
+    path: PathBuf,
+    /// Device and inode.
+    identity: Option<(u64, u64)>,
+    length: u64,
+    /// Nobody knows what was written into it afterwards; a start checks that.
+    was_cut: bool,
+}
+
+impl Watched {
+    pub(crate) fn new(path: PathBuf) -> Self {
+        let mut file = Self {
+            path,
+            identity: None,
+            length: 0,
+            was_cut: false,
+        };
+        file.is_in_place();
+        file
+    }
+
+    fn is_in_place(&mut self) -> bool {
+        let Ok(found) = std::fs::symlink_metadata(&self.path) else {
+            return self.identity.is_none();
+        };
+        let identity = (found.dev(), found.ino());
+        if *self.identity.get_or_insert(identity) != identity {
+            return false;
+        }
+        self.was_cut |= found.len() < self.length;
+        self.length = found.len();
+        !self.was_cut
+    }
+}
+
+impl StateDir {
+    /// `state.db` or its write-ahead log, if the next start would not find it as it is open here.
+    pub fn displaced_file(&mut self) -> Option<&Path> {
+        [&mut self.database_file, &mut self.log_file]
+            .into_iter()
+            .find_map(|file| (!file.is_in_place()).then_some(file.path.as_path()))
+    }
+
+    /// Empties the write-ahead log, which is the one good reason for it to shrink.
+    pub(crate) fn empty_log(&mut self) -> Result<(), StateError> {
+        self.log_file.length = 0;
+        crate::db::empty_log(&self.db)
+    }
+}

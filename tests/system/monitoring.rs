@@ -1,0 +1,166 @@
+//! Metrics, alert rules and the dashboard, with a real Prometheus.
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::process::Command;
+
+use serde_json::Value;
+
+use crate::common::customer::new_identity;
+use crate::common::process::{Ran, Server, free_port, wait_for};
+use crate::common::watched::{Watched, append, get};
+
+/// `scripts/prerequisites.sh tests` puts them there.
+fn tool(name: &str) -> Command {
+    Command::new(format!("target/prometheus/usr/bin/{name}"))
+}
+
+fn words(text: &str, start: &str) -> BTreeSet<String> {
+    let words = text
+        .split(|c: char| !c.is_ascii_alphanumeric() && c != '_')
+        .filter(|word| word.starts_with(start));
+    words
+        .map(|word| {
+            word.trim_end_matches("_bucket")
+                .trim_end_matches("_sum")
+                .trim_end_matches("_count")
+                .to_owned()
+        })
+        .collect()
+}
+
+fn words_in(path: &str, start: &str) -> BTreeSet<String> {
+    words(&fs::read_to_string(path).unwrap(), start)
+}
+
+/// Every metric has a value after this.
+fn worked_and_locked(name: &str) -> Watched {
+    let site = Watched::new(name);
+    assert_eq!(site.ask(), 200);
+    site.customer
+        .request(&["time-permit", "--identity", &new_identity(), "--days", "2"])
+        .ok();
+    assert_eq!(
+        site.customer
+            .client_share(&site.dta, "no identity")
+            .problem(),
+        "malformed"
+    );
+    site.dta
+        .operator(&["backup", "--out", &site.dta.arg("backup")])
+        .ok();
+    site.dta.operator(&["lock"]).ok();
+    site.all_say(Some("sealed"));
+    site
+}
+
+#[test]
+fn every_alert_fires_when_it_should_and_not_before() {
+    Ran::from(
+        tool("promtool")
+            .args(["test", "rules", "monitoring/alerts_test.yml"])
+            .output()
+            .unwrap(),
+    )
+    .ok();
+    let alerts = words_in("monitoring/alerts.yml", "Dta");
+    assert_eq!(alerts, words_in("monitoring/alerts_test.yml", "Dta"));
+    assert!(alerts.is_superset(&words_in("docs/operations.md", "Dta")));
+}
+
+#[test]
+fn the_metrics_count_what_happened_are_documented_and_name_nobody() {
+    let site = worked_and_locked("counted");
+    assert_eq!(site.metric("dta_issued_total"), [1.0, 0.0, 2.0]);
+    assert_eq!(
+        site.metric(r#"dta_refused_total{operation="client-share",problem="malformed""#),
+        [1.0]
+    );
+    assert!(site.metric("dta_backup_age_seconds")[0].is_finite());
+    let texts = site.metrics();
+    for text in &texts {
+        fs::write(site.dta.path("metrics"), text).unwrap();
+        Ran::from(
+            tool("promtool")
+                .args(["check", "metrics"])
+                .stdin(File::open(site.dta.path("metrics")).unwrap())
+                .output()
+                .unwrap(),
+        )
+        .ok();
+        assert!(
+            !text.contains("acme") && !text.contains("holder-1"),
+            "{text}"
+        );
+    }
+    let served = words(&texts.concat(), "dta_");
+    assert_eq!(served, words_in("docs/monitoring.md", "dta_"));
+    assert!(served.is_superset(&words_in("monitoring/alerts.yml", "dta_")));
+}
+
+#[test]
+fn prometheus_answers_every_query_of_the_dashboard_and_raises_the_alert() {
+    let site = worked_and_locked("scraped");
+    let config = serde_json::json!({
+        "global": { "scrape_interval": "2s", "evaluation_interval": "1s" },
+        "rule_files": [fs::canonicalize("monitoring/alerts.yml").unwrap()],
+        "scrape_configs": [{ "job_name": "dta", "static_configs": [{ "targets": site.ports.map(|port| format!("127.0.0.1:{port}")) }] }],
+    });
+    fs::write(site.dta.path("prometheus.yml"), config.to_string()).unwrap();
+    let (mut command, port) = (tool("prometheus"), free_port());
+    command.args([
+        "--config.file",
+        &site.dta.arg("prometheus.yml"),
+        "--storage.tsdb.path",
+        &site.dta.arg("tsdb"),
+        "--web.listen-address",
+        &format!("127.0.0.1:{port}"),
+    ]);
+    let mut prometheus = Server::start(command, &site.dta.path("prometheus.log"));
+    let dashboard: Value =
+        serde_json::from_slice(&fs::read("monitoring/dashboard.json").unwrap()).unwrap();
+    let targets = dashboard["panels"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .flat_map(|panel| panel["targets"].as_array().unwrap());
+    for query in targets
+        .map(|target| target["expr"].as_str().unwrap())
+        .chain([r#"ALERTS{alertname="DtaSealed"}"#])
+    {
+        let escaped: String = query
+            .replace("$instance", ".*")
+            .bytes()
+            .map(|byte| format!("%{byte:02x}"))
+            .collect();
+        prometheus.wait_until(query, || {
+            get(port, &format!("/api/v1/query?query={escaped}"))
+                .is_some_and(|(_, body)| body.contains("\"value\""))
+        });
+    }
+}
+
+#[test]
+fn without_checkpoints_every_probe_fails_and_a_customer_can_still_revoke() {
+    let mut site = Watched::with("unsigned", |dta| {
+        append(&dta.path("authority.toml"), "max_unsigned_seconds = 1\n");
+        dta.spawn_authority(&[])
+    });
+    site.dta.hsm.kill();
+    wait_for("a refusal", || site.ask() == 503);
+    site.is_blocked("unsigned");
+    assert_eq!(site.metric("dta_hsm_up"), [0.0]);
+    site.customer
+        .request(&["revoke", "--identity", &new_identity()])
+        .ok();
+    site.dta
+        .hsm
+        .start_with(crate::common::process::dta())
+        .unwrap();
+    site.issues();
+    wait_for("the entry", || {
+        site.entries("outage")
+            .iter()
+            .any(|outage| outage["reason"] == "unsigned")
+    });
+}

@@ -1,0 +1,126 @@
+//! Files that are removed, moved or cut under the running processes, and a disk that is full.
+
+use std::fs;
+
+use crate::common::faulty_hsm::compile;
+use crate::common::process::wait_for;
+use crate::common::watched::Watched;
+
+#[test]
+fn a_journal_that_is_removed_moved_or_cut_blocks_issuing_until_it_is_back() {
+    let mut site = Watched::new("rotated");
+    let [journal, aside, rescued] = ["journal", "journal.1", "journal.rescued"]
+        .map(|name| site.dta.path("state/audit").join(name));
+
+    fs::rename(&journal, &aside).unwrap();
+    fs::write(&journal, "").unwrap();
+    assert_eq!(
+        site.ask(),
+        503,
+        "not one share goes into a file that no start finds"
+    );
+    assert!(
+        site.is_blocked("journal-displaced")
+            .contains("Put the file back")
+    );
+    // Emptied and filled again while nothing is written, so that the copy is whole.
+    let copy = fs::read(&aside).unwrap();
+    fs::write(&aside, "").unwrap();
+    fs::rename(&aside, &journal).unwrap();
+    site.is_blocked("journal-displaced");
+    fs::write(&journal, copy).unwrap();
+    site.issues();
+
+    fs::remove_file(&journal).unwrap();
+    site.is_blocked("journal-displaced");
+    wait_for("the copy", || rescued.exists());
+    fs::rename(&rescued, &journal).unwrap();
+    site.issues();
+    assert_eq!(site.entries("outage").len(), 2);
+    site.survives_a_restart();
+
+    fs::write(&journal, "").unwrap();
+    assert_eq!(site.ask(), 503);
+    site.is_blocked("journal-displaced");
+}
+
+#[test]
+fn a_database_that_is_moved_cut_or_removed_blocks_issuing_and_can_be_saved() {
+    let mut site = Watched::new("database");
+    let (database, aside) = (site.dta.path("state/state.db"), site.dta.path("aside"));
+    for file in [&database, &database.with_extension("db-wal")] {
+        fs::rename(file, &aside).unwrap();
+        assert!(site.is_blocked("state-displaced").contains("move it back"));
+        site.dta
+            .operator(&["customer", "suspend", "acme"])
+            .failed(7);
+        fs::rename(&aside, file).unwrap();
+        site.issues();
+    }
+    wait_for("the entry", || {
+        site.entries("outage")
+            .iter()
+            .any(|outage| outage["reason"] == "state-displaced")
+    });
+
+    let copy = fs::read(&database).unwrap();
+    fs::write(&database, "").unwrap();
+    site.is_blocked("state-displaced");
+    fs::write(&database, copy).unwrap();
+    site.survives_a_restart();
+
+    fs::remove_file(&database).unwrap();
+    site.is_blocked("state-displaced");
+    let saved = site
+        .dta
+        .operator(&["backup", "--out", &site.dta.arg("saved.backup")])
+        .ok();
+    assert!(saved.contains("customers    1,"), "{saved}");
+}
+
+#[test]
+fn removed_sockets_are_made_again() {
+    let mut site = Watched::new("sockets");
+    for socket in [
+        site.dta.path("operator.sock"),
+        site.dta.path("proxy.sock"),
+        site.dta.hsm.socket(),
+    ] {
+        fs::remove_file(&socket).unwrap();
+        wait_for("the socket", || {
+            std::os::unix::net::UnixStream::connect(&socket).is_ok()
+        });
+    }
+    site.dta.restart_proxy_with("");
+    site.issues();
+    site.survives_a_restart();
+}
+
+#[test]
+fn after_a_full_disk_it_goes_on_without_its_holders_and_says_so_once() {
+    let mut site = Watched::with("full", |dta| {
+        compile("tests/system/faults/full.c", &dta.path("full.so"));
+        dta.spawn_authority(&[
+            ("LD_PRELOAD", &dta.arg("full.so")),
+            ("DTA_FULL", &dta.arg("full")),
+        ])
+    });
+    fs::write(site.dta.path("full"), "1").unwrap();
+    assert!((0..20).all(|_| site.ask() == 503));
+    assert!(site.is_blocked("disk-full").contains("goes on by itself"));
+    let said = "issuing is blocked: the disk of the audit log is full";
+    wait_for("the line", || site.dta.authority_log().contains(said));
+    fs::remove_file(site.dta.path("full")).unwrap();
+    site.issues();
+    let outage = &site.entries("outage")[0];
+    assert!(
+        outage["reason"] == "disk-full" && outage["seconds"].as_u64() >= Some(1),
+        "{outage}"
+    );
+    let log = site.dta.authority_log();
+    assert!(
+        log.matches("ERROR").count() < 10,
+        "not a line for each request: {log}"
+    );
+    site.survives_a_restart();
+}

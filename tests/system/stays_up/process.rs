@@ -1,0 +1,226 @@
+//! Logs that cannot be written, signals, limits, users, and a process that is frozen.
+
+use std::fs::{self, File, Permissions};
+use std::io::{BufRead, BufReader, Write};
+use std::os::unix::fs::{PermissionsExt, chown};
+use std::os::unix::net::UnixStream;
+use std::os::unix::process::CommandExt;
+use std::process::{Command, Stdio};
+
+use rustix::process::{Pid, Signal, geteuid, kill_process};
+
+use super::after;
+use crate::common::Dta;
+use crate::common::process::{Ran, Server, dta, wait_for};
+use crate::common::watched::{Watched, append};
+
+const NOBODY: u32 = 65_534;
+
+fn logging_to(name: &str, log: impl Into<Stdio>) -> Watched {
+    Watched::with(name, |dta| {
+        Server::spawn(after("", dta, "authority").stderr(log), &dta.path("none"))
+    })
+}
+
+#[test]
+fn a_log_that_is_full_ended_or_hangs_costs_only_its_lines() {
+    let (_, ended) = std::io::pipe().unwrap();
+    let (_reader, mut hanging) = UnixStream::pair().unwrap();
+    hanging.set_nonblocking(true).unwrap();
+    while hanging.write(b"\n").is_ok() {}
+    hanging.set_nonblocking(false).unwrap();
+    let logs: [Stdio; 3] = [
+        File::create("/dev/full").unwrap().into(),
+        ended.into(),
+        std::os::fd::OwnedFd::from(hanging).into(),
+    ];
+    for log in logs {
+        let mut site = logging_to("deaf", log);
+        site.issues();
+        site.dta.operator(&["lock"]).ok();
+        assert_eq!(site.entries("locked").len(), 1);
+        site.authority().signal(Signal::TERM);
+        assert_eq!(site.dta.authority.as_mut().unwrap().wait_for_end(), 0);
+    }
+}
+
+#[test]
+fn a_later_line_counts_the_lines_that_were_lost() {
+    let directory = tempfile::tempdir().unwrap();
+    let fifo = directory.path().join("log");
+    assert!(
+        Command::new("mkfifo")
+            .arg(&fifo)
+            .status()
+            .unwrap()
+            .success()
+    );
+    let reader = File::options().read(true).write(true).open(&fifo).unwrap();
+    let mut site = logging_to("counted", File::create(&fifo).unwrap());
+    drop(reader);
+    wait_for("a loss", || {
+        site.authority().signal(Signal::HUP);
+        site.metric("dta_log_lines_lost_total")[0] > 0.0
+    });
+    let mut lines = BufReader::new(File::open(&fifo).unwrap()).lines();
+    site.dta.authority.as_mut().unwrap().terminate();
+    assert!(lines.any(|line| line.unwrap().contains("log lines were lost count=")));
+}
+
+#[test]
+fn the_signals_of_logrotate_and_of_a_closed_terminal_end_no_process() {
+    let site = Watched::new("signals");
+    for signal in [Signal::HUP, Signal::USR1, Signal::USR2] {
+        for id in [
+            site.authority().id(),
+            site.proxy().id(),
+            site.dta.hsm.server().id(),
+        ] {
+            kill_process(Pid::from_raw(id.cast_signed()).unwrap(), signal).unwrap();
+        }
+    }
+    wait_for("the line", || {
+        site.dta
+            .authority_log()
+            .contains("SIGHUP received, carrying on")
+    });
+    site.issues();
+    assert_eq!(site.dta.status()["hsm"], "ready");
+}
+
+#[test]
+fn limits_that_are_too_low_are_said_at_the_start() {
+    let site = Watched::with("limits", |dta| {
+        Server::start(
+            after("ulimit -n 300; ulimit -Sn 100", dta, "authority"),
+            &dta.path("authority.log"),
+        )
+    });
+    let log = site.dta.authority_log();
+    assert!(
+        log.contains("too few open files") && log.contains("limit=300"),
+        "{log}"
+    );
+    assert_eq!(
+        site.metric("dta_limit_too_low{resource=\"open-files\"")[0],
+        1.0
+    );
+    // Root may lock memory whatever its limit says.
+    let no_memory = r#"ulimit -l 0; [ $UID != 0 ] || exec setpriv --bounding-set -ipc_lock --inh-caps -ipc_lock "$0" "$@""#;
+    let said = Ran::from(after(no_memory, &site.dta, "authority").output().unwrap()).failed(1);
+    assert!(said.contains("LimitMEMLOCK"), "{said}");
+}
+
+#[test]
+fn a_status_ends_although_the_authority_or_its_hsm_is_frozen() {
+    let site = Watched::new("frozen");
+    let status = || {
+        site.dta
+            .dta(&["status", "--socket", &site.dta.arg("operator.sock")])
+    };
+    site.authority().signal(Signal::STOP);
+    wait_for("its refusal", || {
+        let ran = status();
+        ran.code == 1 && ran.stderr.contains("it is frozen")
+    });
+    site.authority().signal(Signal::CONT);
+    let hsm = Pid::from_raw(site.dta.hsm.server().id().cast_signed()).unwrap();
+    kill_process(hsm, Signal::STOP).unwrap();
+    wait_for("its answer", || status().code == 5);
+    kill_process(hsm, Signal::CONT).unwrap();
+    site.issues();
+}
+
+#[test]
+fn idle_connections_keep_no_operator_and_no_scrape_out() {
+    let site = Watched::new("idle");
+    let idle = |_| {
+        (
+            UnixStream::connect(site.dta.path("operator.sock")).unwrap(),
+            std::net::TcpStream::connect(("127.0.0.1", site.ports[0])).unwrap(),
+        )
+    };
+    let _idle: Vec<_> = (0..100).map(idle).collect();
+    site.dta.operator(&["lock"]).ok();
+    site.all_say(Some("sealed"));
+}
+
+#[test]
+fn a_monitoring_user_may_only_look() {
+    if !geteuid().is_root() {
+        return println!("not run: only root can be another user");
+    }
+    let site = Watched::with("monitor", |dta| {
+        append(
+            &dta.path("authority.toml"),
+            &format!("monitor_users = [\"{NOBODY}\"]\n"),
+        );
+        dta.spawn_authority(&[])
+    });
+    fs::set_permissions(site.dta.path(""), Permissions::from_mode(0o711)).unwrap();
+    // The checkout may be closed to other users.
+    assert!(
+        Command::new("install")
+            .arg(dta())
+            .arg(site.dta.path("dta"))
+            .status()
+            .unwrap()
+            .success()
+    );
+    let run = |uid, command| {
+        Ran::from(
+            Command::new(site.dta.path("dta"))
+                .args([command, "--socket", &site.dta.arg("operator.sock")])
+                .uid(uid)
+                .gid(uid)
+                .output()
+                .unwrap(),
+        )
+    };
+    assert!(
+        run(NOBODY, "lock")
+            .failed(4)
+            .contains("may only ask for the status")
+    );
+    wait_for("the status", || {
+        run(NOBODY, "status").stdout.contains("unlocked")
+    });
+    assert!(
+        run(NOBODY - 1, "status")
+            .failed(1)
+            .contains("this user may not use")
+    );
+}
+
+#[test]
+fn root_leaves_no_file_of_its_own_in_the_services_directory() {
+    if !geteuid().is_root() {
+        return println!("not run: it takes root");
+    }
+    let dta = Dta::before_the_ceremony("root", 1, 1);
+    fs::create_dir(dta.path("state")).unwrap();
+    fs::set_permissions(dta.path("state"), Permissions::from_mode(0o700)).unwrap();
+    chown(dta.path("state"), Some(NOBODY), Some(NOBODY)).unwrap();
+    dta.run_ceremony().ok();
+    let [config, log, vkey, anchor] = [
+        "authority.toml",
+        "state/audit",
+        "out/authority.vkey",
+        "anchor",
+    ]
+    .map(|name| dta.arg(name));
+    for command in [
+        &["authority", "--config", &config][..],
+        &["audit", "restore-tiles", "--log", &log, "--vkey", &vkey],
+        &[
+            "audit", "unblock", "--log", &log, "--vkey", &vkey, "--anchor", &anchor,
+        ],
+    ] {
+        assert!(dta.dta(command).failed(6).contains("runuser -u nobody --"));
+    }
+    let roots = Command::new("find")
+        .args([&dta.arg("state"), "-user", "root"])
+        .output()
+        .unwrap();
+    assert_eq!(Ran::from(roots).ok(), "");
+}

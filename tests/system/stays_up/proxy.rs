@@ -1,0 +1,151 @@
+//! New certificates, a new configuration, and restarts behind a socket that stays.
+
+use std::fs;
+use std::net::{TcpListener, TcpStream};
+use std::os::fd::OwnedFd;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use rcgen::ExtendedKeyUsagePurpose::ServerAuth;
+use rustix::process::Signal;
+
+use super::after;
+use crate::common::customer::{head, new_identity};
+use crate::common::http::Connection;
+use crate::common::pki::{self, Pki, Validity};
+use crate::common::process::{Server, wait_for};
+use crate::common::watched::{Watched, append};
+use crate::common::write_private;
+
+const GREETING: &str = "GET /v1/authority HTTP/1.1\r\nhost: localhost\r\n\r\n";
+
+#[track_caller]
+fn logs(site: &Watched, line: &str) {
+    wait_for(line, || site.dta.proxy_log().contains(line));
+}
+
+#[test]
+fn a_new_certificate_is_taken_together_with_its_key_and_no_connection_is_dropped() {
+    let mut site = Watched::new("renewed");
+    let mut open = Connection::open(&site.dta.ca_pem, site.dta.port).unwrap();
+    open.exchange(GREETING, &[]).unwrap();
+    let (ca, certificate, key) = pki::certificates();
+    write_private(&site.dta.path("tls.pem"), &certificate);
+    logs(&site, "the old certificate stays in use");
+    site.issues();
+    assert_eq!(site.metric("dta_reload_failed{file=\"tls_cert\""), [1.0]);
+    write_private(&site.dta.path("tls.key"), &key);
+    logs(&site, "the new certificate is in use");
+    assert_eq!(open.exchange(GREETING, &[]).unwrap().status, 200);
+    site.dta.ca_pem = ca;
+    site.issues();
+}
+
+#[test]
+fn a_certificate_that_ends_has_ended_or_names_another_host_is_said() {
+    let site = Watched::new("ending");
+    let pki = Pki::new(&site.dta.path(""), "ca");
+    for (name, validity, said, valid) in [
+        (
+            "localhost",
+            Validity::Seconds(14 * 86_400 - 60),
+            "expires within 14 days",
+            1.0,
+        ),
+        ("localhost", Validity::Past, "has expired", 0.0),
+        (
+            "other.example",
+            Validity::Now,
+            "is not for the name localhost",
+            0.0,
+        ),
+    ] {
+        pki.write("tls", name, ServerAuth, validity);
+        for file in ["tls.pem", "tls.key"] {
+            fs::rename(pki.path(file), site.dta.path(file)).unwrap();
+        }
+        logs(&site, &format!("the certificate `tls_cert` {said}"));
+        assert_eq!(site.metric("dta_certificate_valid"), [valid]);
+    }
+}
+
+#[test]
+fn sighup_takes_a_good_configuration_and_keeps_the_old_one_for_a_bad_one() {
+    let site = Watched::new("reloaded");
+    let path = site.dta.path("proxy.toml");
+    let good = fs::read_to_string(&path).unwrap();
+    append(&path, "idle_second = 5\n");
+    site.proxy().signal(Signal::HUP);
+    logs(&site, "did you mean `idle_seconds`?");
+    site.issues();
+    assert_eq!(site.metric("dta_reload_failed{file=\"config\""), [1.0]);
+    for (text, status) in [(good.replace("proxy.sock", "other.sock"), 503), (good, 200)] {
+        write_private(&path, &text);
+        site.proxy().signal(Signal::HUP);
+        wait_for("the new way", || site.ask() == status);
+    }
+}
+
+#[test]
+fn restarts_behind_a_kept_socket_refuse_nobody_and_wait_for_no_stranger() {
+    let (requests, restarts) = if std::env::var_os("DTA_TEST_LONG").is_some() {
+        (10_000, 20)
+    } else {
+        (400, 3)
+    };
+    let mut site = Watched::new("restarted");
+    site.customer.lift_rate(&site.dta);
+    site.dta.proxy.take().unwrap().terminate();
+    append(&site.dta.path("proxy.toml"), "handshake_seconds = 3600\n");
+    let (dta, customer, log) = (&site.dta, &site.customer, site.dta.path("proxy.log"));
+    let socket = TcpListener::bind(("127.0.0.1", dta.port)).unwrap();
+    let as_systemd = format!("exec 3<&0 </dev/null 2>>{log:?}; export LISTEN_FDS=1 LISTEN_PID=$$");
+    let start = || {
+        Server::spawn(
+            after(&as_systemd, dta, "proxy").stdin(OwnedFd::from(socket.try_clone().unwrap())),
+            &log,
+        )
+    };
+    let (mut proxy, asked) = (start(), AtomicUsize::new(0));
+    let ask = || {
+        let draft = customer.draft(
+            dta,
+            "/v1/client-shares",
+            &serde_json::json!({ "identity": new_identity() }),
+        );
+        let answer = Connection::open(&dta.ca_pem, dta.port)
+            .and_then(|mut open| open.exchange(&head(&draft, &customer.sign(&draft)), &draft.body));
+        // A disk that others keep busy is not the proxy's fault.
+        (!answer
+            .as_ref()
+            .is_ok_and(|answer| answer.status == 200 || answer.problem() == "audit-unavailable"))
+        .then(|| format!("{answer:?}"))
+    };
+    let lost: Vec<String> = std::thread::scope(|scope| {
+        let caller = || {
+            std::iter::from_fn(|| (asked.fetch_add(1, Ordering::SeqCst) < requests).then(ask))
+                .flatten()
+                .collect::<Vec<_>>()
+        };
+        let callers = [(); 4].map(|()| scope.spawn(caller));
+        for restart in 1..=restarts {
+            let _stranger = TcpStream::connect(("127.0.0.1", dta.port)).unwrap();
+            let mut idle = Connection::open(&dta.ca_pem, dta.port).unwrap();
+            idle.exchange(GREETING, &[]).unwrap();
+            wait_for("requests", || {
+                asked.load(Ordering::SeqCst) >= restart * requests / (restarts + 1)
+            });
+            assert_eq!(proxy.terminate(), 0);
+            proxy = start();
+        }
+        callers
+            .into_iter()
+            .flat_map(|caller| caller.join().unwrap())
+            .collect()
+    });
+    println!(
+        "{} of {requests} connections refused or lost over {restarts} restarts",
+        lost.len()
+    );
+    assert_eq!(lost, [""; 0]);
+    assert!(!proxy.log().contains("cut off"), "{}", proxy.log());
+}
