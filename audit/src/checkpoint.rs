@@ -18,9 +18,6 @@ pub struct Checkpoint {
 
 impl Checkpoint {
     /// Reads a signed note and checks its signature and its origin.
-    ///
-    /// # Errors
-    /// [`CheckpointFault`] says which.
     pub fn open(note: &str, key: &VerifierKey) -> Result<Self, CheckpointFault> {
         // The origin is compared first: "another log" says more than "another key".
         let first = note.lines().next().ok_or(CheckpointFault::Empty)?;

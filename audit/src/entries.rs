@@ -51,9 +51,6 @@ impl Entries {
     }
 
     /// Looks for what was written since: more in this journal, or the journals that came after it.
-    ///
-    /// # Errors
-    /// When a journal cannot be read.
     pub fn look_again(&mut self) -> Result<(), VerifyError> {
         let is_closed = self.reader.look_again().map_err(VerifyError::at)?;
         if !is_closed {
@@ -181,9 +178,6 @@ impl SignedEntries {
     }
 
     /// How many entries come after those that were read. Nothing more is said of them: they can be damaged, or anybody's.
-    ///
-    /// # Errors
-    /// When a journal cannot be read.
     pub fn unsigned_tail(&self) -> Result<u64, VerifyError> {
         let read = self.entries.reader.journal();
         let (first, index, offset) = (read.before().size(), read.index(), read.offset());
@@ -322,9 +316,6 @@ impl VerifiedEntries {
     }
 
     /// As [`SignedEntries::unsigned_tail`].
-    ///
-    /// # Errors
-    /// When a journal cannot be read.
     pub fn unsigned_tail(&self) -> Result<u64, VerifyError> {
         self.ahead.unsigned_tail()
     }

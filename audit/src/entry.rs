@@ -24,7 +24,6 @@ pub struct Entry<'a> {
     pub offset: u64,
     /// When it was written.
     pub time: Timestamp,
-    /// The event's name.
     pub event: &'a str,
     /// The entry's bytes: the leaf of the tree.
     pub bytes: &'a [u8],
@@ -33,9 +32,6 @@ pub struct Entry<'a> {
 
 impl Entry<'_> {
     /// Whether bytes have the form of an entry: canonical JSON with version, index, time and event.
-    ///
-    /// # Errors
-    /// What is wrong with them.
     pub fn check(bytes: &[u8]) -> Result<(), EntryFault> {
         decode(bytes).map(|_| ())
     }

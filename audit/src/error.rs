@@ -127,7 +127,6 @@ impl CheckpointError {
 pub enum OpenError {
     #[error("there is an audit log in {} already", path.display())]
     Exists { path: PathBuf },
-    /// There is none.
     #[error("the audit log {} is missing", path.display())]
     Missing { path: PathBuf },
     #[error("the audit log is blocked, {} says: {latch}", path.display())]

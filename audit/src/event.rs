@@ -91,7 +91,6 @@ pub enum Event {
     },
     /// An unlock session was opened.
     SessionOpened {
-        /// The session's id.
         session: String,
         /// What it is for, as shown to the holders.
         purpose: String,
@@ -105,14 +104,12 @@ pub enum Event {
     },
     /// An unlock session ended without unlocking; what was pending is wiped.
     SessionClosed {
-        /// The session's id.
         session: String,
         /// Why: `expired`, `closed` by an operator, `locked`, `stop`, or a drill that was `superseded` by an unlock session or a reshare.
         reason: String,
     },
     /// A holder's share was offered and judged.
     UnlockShare {
-        /// The session's id.
         session: String,
         /// The index of the share: the holder's slot, from 1. (`index` is the entry's own.)
         slot: u8,
@@ -123,9 +120,7 @@ pub enum Event {
     },
     /// The authority is unlocked.
     Unlocked {
-        /// The session's id.
         session: String,
-        /// The set that unlocked it.
         #[serde(flatten)]
         set: Set,
         /// Whose shares took part.
@@ -140,7 +135,6 @@ pub enum Event {
     },
     /// Enough shares were there and the authority is still sealed.
     UnlockFailed {
-        /// The session's id.
         session: String,
         /// Why, as it was told to the operator.
         reason: String,
@@ -165,7 +159,6 @@ pub enum Event {
         change: CustomerChange,
         /// SHA-256 of the new policy's canonical JSON.
         policy: Hash,
-        /// The policy before.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         before: Option<Value>,
         /// The policy from here on.
@@ -177,7 +170,6 @@ pub enum Event {
         /// Whose, by whom, and the generation after it.
         #[serde(flatten)]
         change: CustomerChange,
-        /// The key's id.
         keyid: String,
         /// `ed25519` or `ecdsa-p256-sha256`.
         alg: String,
@@ -204,7 +196,6 @@ pub enum Event {
         /// Whose, by whom, and the generation after it.
         #[serde(flatten)]
         change: CustomerChange,
-        /// The key's id.
         keyid: String,
     },
     /// A customer revoked an identity: no permits of it are issued any more.
@@ -353,7 +344,6 @@ pub enum Event {
     },
     /// An old holder signed the proposed manifest and proved to have the old share.
     ReshareConsent {
-        /// The session's id.
         session: String,
         /// The holder's slot in the old set.
         slot: u8,
@@ -361,7 +351,6 @@ pub enum Event {
     },
     /// A new holder opened the new share and confirmed it.
     ReshareConfirmed {
-        /// The session's id.
         session: String,
         /// The holder's slot in the new set.
         slot: u8,
@@ -372,7 +361,6 @@ pub enum Event {
     },
     /// An old holder signed that a new holder need not confirm.
     ReshareWaiver {
-        /// The session's id.
         session: String,
         /// The slot in the new set that need not confirm.
         slot: u8,
@@ -383,14 +371,12 @@ pub enum Event {
     },
     /// A reshare ended without effect: the old set is in force.
     ReshareClosed {
-        /// The session's id.
         session: String,
         /// Why: `expired`, `locked`, `stop` or `operator`.
         reason: String,
     },
     /// A reshare was committed: everything is sealed under the new set.
     Reshared {
-        /// The session's id.
         session: String,
         /// The hash of the manifest in force now.
         manifest: Hash,
@@ -427,7 +413,6 @@ pub enum Event {
     },
     /// A holder signed the proposed manifest.
     HsmChangeSigned {
-        /// The session's id.
         session: String,
         /// The holder's slot in the set in force.
         slot: u8,
@@ -435,7 +420,6 @@ pub enum Event {
     },
     /// A change of the HSMs ended without effect.
     HsmChangeClosed {
-        /// The session's id.
         session: String,
         /// Why: `expired`, `locked`, `stop` or `operator`.
         reason: String,

@@ -75,14 +75,12 @@ pub struct Set {
 pub struct Participant {
     /// The share's index, from 1.
     pub index: u8,
-    /// The holder's name.
     pub holder: String,
 }
 
 /// What every change of the registry says.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CustomerChange {
-    /// The customer's name.
     pub customer: String,
     /// The registry's generation after the change.
     pub generation: u64,
@@ -98,7 +96,6 @@ pub struct CustomerChange {
 /// Not a hash of it: that would be an unkeyed hash of the identity in its body.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Request {
-    /// The customer's name.
     pub customer: String,
     /// The master key's version, such as `k1`.
     pub key: String,
@@ -116,7 +113,6 @@ pub struct Request {
 /// The signed request behind a change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SignedRequest {
-    /// The customer's name.
     pub customer: String,
     /// The id of the signing key.
     pub keyid: String,
@@ -128,7 +124,6 @@ pub struct SignedRequest {
 /// The signed request behind a refusal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RefusedRequest {
-    /// The customer's name.
     pub customer: String,
     /// The master key's version.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -183,7 +183,6 @@ pub enum FrameFault {
     /// The record claims to be written after itself.
     #[error("its batch start lies behind it")]
     Synced,
-    /// The bytes were changed.
     #[error("its checksum does not match")]
     Checksum,
 }

@@ -118,9 +118,6 @@ impl Latch {
 impl Log {
     /// Lets a log go on that a failed write had blocked, after a person has seen to the disk: opens it, says in it who cleared
     /// what, and removes the latch. None when it was not blocked; killed halfway, it can be run again.
-    ///
-    /// # Errors
-    /// As [`Log::open`].
     pub fn unblock(
         directory: &Path,
         key: &VerifierKey,

@@ -105,9 +105,6 @@ pub struct Handed {
 
 impl Handed {
     /// Waits until its entry is durable. After [`AppendError::TimedOut`] it is still under way, and can be waited for again.
-    ///
-    /// # Errors
-    /// As [`Log::append`].
     pub fn wait(&self) -> Result<Receipt, AppendError> {
         let after = self.after;
         self.answer
@@ -119,7 +116,6 @@ impl Handed {
     }
 }
 
-/// How the log is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogState {
     /// Everything is written.
@@ -219,9 +215,6 @@ impl Log {
     }
 
     /// Appends an event and waits for it, on a thread that may block.
-    ///
-    /// # Errors
-    /// As [`Log::append`].
     pub fn append_blocking(&self, event: Event) -> Result<Receipt, AppendError> {
         self.hand_over(&event)?.wait()
     }
@@ -238,9 +231,6 @@ impl Log {
     }
 
     /// Logs the start of an authority. `start` gets the first entry that no checkpoint covered when the log was opened.
-    ///
-    /// # Errors
-    /// As [`Log::append`].
     pub fn append_start(
         &self,
         start: impl FnOnce(Option<u64>) -> Event,
@@ -253,9 +243,6 @@ impl Log {
 
     /// Names the entries that no checkpoint covered when the log was opened, unless a start did. A ceremony calls this first, so
     /// that its own entries do not count among them. Otherwise it happens before the first signature.
-    ///
-    /// # Errors
-    /// As [`Log::append`].
     pub fn name_unsigned(&self) -> Result<(), AppendError> {
         let mut unnamed = lock(&self.unnamed);
         if let Some(first) = *unnamed {
@@ -266,9 +253,6 @@ impl Log {
     }
 
     /// Appends the last entry of this process. A thread that comes later gets [`AppendError::Closed`].
-    ///
-    /// # Errors
-    /// As [`Log::append`].
     pub fn append_last(&self, event: &Event) -> Result<Receipt, AppendError> {
         let (sender, answer) = mpsc::sync_channel(1);
         self.shared.push_last(event, Answer::Thread(sender))?;

@@ -68,9 +68,6 @@ impl RecentNonces {
 impl Log {
     /// Shows `burn` every logged nonce that expires at `since` (unix seconds) or later. After the clock went back, their requests
     /// are in time again.
-    ///
-    /// # Errors
-    /// When a shard cannot be read.
     pub fn visit_nonces(
         &self,
         since: u64,

@@ -41,7 +41,6 @@ fn parse_signature(line: &str) -> Option<SignatureLine<'_>> {
 pub enum NoteError {
     #[error("it is not a C2SP signed note")]
     Form,
-    /// Nobody we know signed it.
     #[error("it is not signed by the key of {name}")]
     Unsigned {
         /// The name of the key that should have signed.

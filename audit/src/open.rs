@@ -122,9 +122,6 @@ impl Log {
 
     /// Opens the log and shows every entry of its shard to `visit`, in order and with what it is good for, and before those the closed
     /// shards as far back as [`Options::look_back`] says. The log is checked against its checkpoints only after the last one.
-    ///
-    /// # Errors
-    /// As [`Log::open`].
     pub fn open_with(
         directory: &Path,
         key: &VerifierKey,

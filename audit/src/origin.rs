@@ -18,7 +18,6 @@ impl Origin {
         Self(format!("dta/{}", hex::encode(id)))
     }
 
-    /// The name.
     pub fn as_str(&self) -> &str {
         &self.0
     }

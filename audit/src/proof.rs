@@ -107,9 +107,6 @@ impl InclusionProof {
     }
 
     /// Checks the proof: the key signed a log that has this entry at this place. Returns the checkpoint that says so.
-    ///
-    /// # Errors
-    /// What is wrong with it.
     pub fn check(&self, key: &VerifierKey) -> Result<Checkpoint, ProofError> {
         let checkpoint = Checkpoint::open(&self.note, key)?;
         let TreeHead { size, root } = checkpoint.head();
@@ -130,9 +127,6 @@ impl InclusionProof {
     }
 
     /// Reads a proof. It proves nothing before it is checked.
-    ///
-    /// # Errors
-    /// When it has not the form of one.
     pub fn parse(text: &str) -> Result<Self, ProofError> {
         let (head, note) = halves(text)?;
         let mut lines = head.lines();
@@ -230,9 +224,6 @@ impl ConsistencyProof {
     }
 
     /// Checks the proof: the key signed a log that begins with the entries of `old`. Returns the checkpoint that says so.
-    ///
-    /// # Errors
-    /// What is wrong with it.
     pub fn check(&self, old: TreeHead, key: &VerifierKey) -> Result<Checkpoint, ProofError> {
         if old.size != self.old {
             return Err(ProofError::OtherOld {
@@ -251,9 +242,6 @@ impl ConsistencyProof {
     }
 
     /// Reads a proof. It proves nothing before it is checked.
-    ///
-    /// # Errors
-    /// When it has not the form of one.
     pub fn parse(text: &str) -> Result<Self, ProofError> {
         let (head, note) = halves(text)?;
         let mut lines = head.lines().peekable();

@@ -45,7 +45,6 @@ pub enum TileError {
         /// it is no tile at all.
         other: Range<u64>,
     },
-    /// A tile of a larger log.
     #[error("{} is no tile of a log of {size} entries", files::shown(path))]
     Stray { path: PathBuf, size: u64 },
     /// They are not those of the tree that is known.

@@ -63,7 +63,6 @@ pub enum VerifyError {
     /// The first bad entry.
     #[error(transparent)]
     BadEntry(#[from] BadEntry),
-    /// Entries that were signed are gone.
     #[error(
         "the log ends after {found} entries, but {} was signed over {signed}: entry {found} is the \
          first one missing",

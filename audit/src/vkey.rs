@@ -290,7 +290,6 @@ pub enum VerifierKeyError {
     /// Neither a C2SP line nor a PEM file.
     #[error("expected a line NAME+KEYID+BASE64, or a name and a PEM public key")]
     Form,
-    /// A PEM file without the name.
     #[error("the PEM public key has no line with the log's name before it")]
     Unnamed,
     /// The name has a space or a plus, or is empty or too long.

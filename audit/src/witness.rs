@@ -150,9 +150,6 @@ impl WitnessSecret {
 
     /// Examines a checkpoint against the last one that this witness cosigned, and puts the cosignature under it. Whoever calls
     /// it keeps the result as the last one, durably, before anybody else sees it.
-    ///
-    /// # Errors
-    /// [`WitnessError`] says why it is not cosigned.
     pub fn cosign(
         &self,
         new: &Checkpoint,
@@ -274,7 +271,6 @@ pub enum WitnessError {
         "the checkpoint is of {new} entries, and {last} were cosigned before: it is an older one, or the log was cut"
     )]
     Smaller { last: u64, new: u64 },
-    /// One key signed two logs.
     #[error("another log of {size} entries was cosigned before: the log was forked")]
     Fork { size: u64 },
     /// Nobody showed that the log only grew.

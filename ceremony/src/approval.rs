@@ -22,7 +22,6 @@ pub const LONGEST_APPROVAL: u64 = 4096;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Approval {
-    /// The version of this format.
     pub v: Version1,
     /// SHA-256 of the plan file.
     pub plan: Hex<32>,
@@ -54,7 +53,6 @@ pub enum CannotApprove {
 }
 
 impl CannotApprove {
-    /// What to do about it.
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
@@ -115,7 +113,6 @@ pub struct NotApproved {
 }
 
 impl NotApproved {
-    /// What to do about it.
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         Some(
@@ -210,9 +207,6 @@ impl SignedApproval {
     }
 
     /// Reads an approval file. Whether it counts is for [`Approved::check`].
-    ///
-    /// # Errors
-    /// [`BadApproval`].
     pub fn parse(bytes: &[u8]) -> Result<Self, BadApproval> {
         Ok(serde_json::from_slice(bytes)?)
     }

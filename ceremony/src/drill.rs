@@ -50,7 +50,6 @@ pub fn judged(
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct DrillReport {
-    /// The version of this format.
     pub v: Version1,
     /// The D-TA: hash of its genesis manifest.
     pub authority: AuthorityId,
@@ -118,9 +117,6 @@ pub struct DomainDrill<'a> {
 
 impl<'a> DomainDrill<'a> {
     /// Nobody has come yet.
-    ///
-    /// # Errors
-    /// [`DrillError::NoDomainSet`].
     pub fn begin(backup: &'a Backup) -> Result<Self, DrillError> {
         let collector = Collector::of_kind(backup.chain(), SetKind::Domain);
         Ok(Self {
@@ -198,9 +194,6 @@ impl<'a> DomainDrill<'a> {
 
 impl SignedReport {
     /// Reads the JSON of a report. Its signatures are checked by [`SignedReport::check`].
-    ///
-    /// # Errors
-    /// Says what does not fit.
     pub fn parse(bytes: &[u8]) -> Result<Self, DrillError> {
         if bytes.len() > LONGEST_REPORT {
             return Err(DrillError::TooLong(bytes.len()));
@@ -262,7 +255,6 @@ impl SignedReport {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum DrillError {
-    /// There is none.
     #[error("this D-TA has no domain set")]
     NoDomainSet,
     #[error(transparent)]
@@ -286,7 +278,6 @@ pub enum DrillError {
 }
 
 impl DrillError {
-    /// What to do about it.
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         Some(match self {

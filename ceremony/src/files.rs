@@ -56,7 +56,6 @@ pub enum FileError {
 }
 
 impl FileError {
-    /// What to do about it.
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
@@ -103,18 +102,12 @@ pub fn create(path: &Path, contents: &[u8], privacy: Privacy) -> Result<(), File
 }
 
 /// Sees whether [`create`] could write a file of so many bytes, before something is done that cannot be undone.
-///
-/// # Errors
-/// As [`create`].
 pub fn try_out(path: &Path, length: usize) -> Result<(), FileError> {
     stage(path, &vec![0; length], Privacy::Secret).map(drop)
 }
 
 /// Makes the directory `path`, and those above it that are missing, for the owner alone. Its name is durable when this returns,
 /// also when it was there before, so that a power cut does not take it away with what [`create`] wrote into it.
-///
-/// # Errors
-/// [`FileError::Io`].
 pub fn make_directories(path: &Path) -> Result<(), FileError> {
     if !path.is_dir() {
         let above = directory(path);
@@ -142,9 +135,6 @@ pub fn replace(path: &Path, contents: &[u8], privacy: Privacy) -> Result<(), Fil
 }
 
 /// Reads at most `limit` bytes; a longer file is refused.
-///
-/// # Errors
-/// [`FileError::Io`] or [`FileError::TooLong`].
 pub fn read(path: &Path, limit: u64) -> Result<Zeroizing<Vec<u8>>, FileError> {
     let file = File::open(path).map_err(FileError::io("read", path))?;
     read_from(&file, path, limit)

@@ -61,9 +61,6 @@ pub enum HandOverError<E> {
 impl NewCopy<'_> {
     /// Makes the copy, and returns the share as it was read back. `read_page` gets a page back from its print. Each file is
     /// added to `written` as soon as it exists, so that the caller can take it back.
-    ///
-    /// # Errors
-    /// [`HandOverError`].
     pub fn hand_over<E>(
         &self,
         written: &mut Vec<PathBuf>,

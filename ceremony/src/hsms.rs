@@ -96,7 +96,6 @@ impl HsmChange<'_> {
         }
     }
 
-    /// The node on it.
     #[must_use]
     pub fn node(&self) -> &NodeKey {
         match self {
@@ -168,7 +167,6 @@ pub enum HsmChangeError {
 }
 
 impl HsmChangeError {
-    /// What to do about it.
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
@@ -246,9 +244,6 @@ pub fn check_plan(plan: &HsmPlan, current: &Manifest) -> Result<(), HsmChangeErr
 }
 
 /// Checks that a manifest follows the one in force, with one HSM and its node more or less and nothing else.
-///
-/// # Errors
-/// [`HsmChangeError::OtherPredecessor`], [`HsmChangeError::More`].
 pub fn compare<'a>(
     next: &'a Manifest,
     chain: &'a ManifestChain,
@@ -326,9 +321,6 @@ impl<'a> ReviewedChange<'a> {
     }
 
     /// A holder's signature on it.
-    ///
-    /// # Errors
-    /// [`HsmChangeError::NotAHolder`].
     pub fn sign(&self, holder: &HolderSecrets) -> Result<ManifestSignature, HsmChangeError> {
         let signers = &self.chain.current().unlock;
         Ok(self.next.sign(signers, holder.signing_key())?)

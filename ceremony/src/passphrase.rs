@@ -42,7 +42,6 @@ pub enum PassphraseError {
 }
 
 impl PassphraseError {
-    /// What to do about it.
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
@@ -58,9 +57,6 @@ impl PassphraseError {
 
 impl Passphrase {
     /// A passphrase that opens something: anything but nothing is tried.
-    ///
-    /// # Errors
-    /// [`PassphraseError::Empty`].
     pub fn entered(text: String) -> Result<Self, PassphraseError> {
         let text = SecretString::from(text);
         if text.expose_secret().is_empty() {
@@ -71,9 +67,6 @@ impl Passphrase {
     }
 
     /// A passphrase chosen now for the holder `name`: long and varied enough to be worth its scrypt.
-    ///
-    /// # Errors
-    /// Says what is missing.
     pub fn chosen(text: String, name: &str) -> Result<Self, PassphraseError> {
         let passphrase = Self::entered(text)?;
         let characters = Zeroizing::new(passphrase.expose().chars().collect::<Vec<_>>());
@@ -103,9 +96,6 @@ impl Passphrase {
     }
 
     /// As [`Passphrase::from_file`], with the demands of [`Passphrase::chosen`].
-    ///
-    /// # Errors
-    /// Those of both.
     pub fn chosen_from_file(path: &Path, name: &str) -> Result<Self, PassphraseError> {
         Self::chosen(first_line(path)?, name)
     }

@@ -57,7 +57,6 @@ pub enum PinError {
     Cost(String),
     #[error("the layer under the PIN has {0} bytes, which is not its length")]
     Length(usize),
-    /// The public header inside the layer.
     #[error("the layer under the PIN does not begin like a share")]
     Header(#[from] ShareError),
     #[error("the system has {0}")]
@@ -65,7 +64,6 @@ pub enum PinError {
 }
 
 impl PinError {
-    /// What to do about it.
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
@@ -82,9 +80,6 @@ impl PinError {
 
 impl SharePin {
     /// A PIN chosen now by the holder `name`: 4 to 48 digits, or what is good enough as a passphrase.
-    ///
-    /// # Errors
-    /// [`PinError::Digits`] or [`PinError::Passphrase`].
     pub fn chosen(text: String, name: &str) -> Result<Self, PinError> {
         let entered = Passphrase::entered(text)?;
         let digits = entered.expose().len();
@@ -99,25 +94,16 @@ impl SharePin {
     }
 
     /// A PIN that is to open something: anything but nothing is tried.
-    ///
-    /// # Errors
-    /// [`PassphraseError::Empty`].
     pub fn entered(text: String) -> Result<Self, PinError> {
         Ok(Self(Passphrase::entered(text)?))
     }
 
     /// The first line of a file.
-    ///
-    /// # Errors
-    /// [`PinError::Passphrase`].
     pub fn from_file(path: &Path) -> Result<Self, PinError> {
         Ok(Self(Passphrase::from_file(path)?))
     }
 
     /// As [`SharePin::from_file`], with the demands of [`SharePin::chosen`].
-    ///
-    /// # Errors
-    /// Those of both.
     pub fn chosen_from_file(path: &Path, name: &str) -> Result<Self, PinError> {
         Self::chosen(passphrase::first_line(path)?, name)
     }

@@ -40,7 +40,6 @@ pub struct Rehearsal<'a> {
     pub papers: Vec<CopyName>,
     /// Where the holders practise, if they are there.
     pub practice: Option<Practice>,
-    /// The program and its version.
     pub tool: &'a str,
     /// Who may end it before its time.
     pub interrupt: &'a Interrupt,

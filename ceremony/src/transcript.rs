@@ -146,12 +146,9 @@ pub struct StepRecord {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Transcript {
-    /// The version of this format.
     pub v: Version1,
     pub ceremony: CeremonyKind,
-    /// The program and its version.
     pub tool: String,
-    /// What the D-TA is called.
     pub authority: Name,
     /// The hash of its genesis manifest.
     pub authority_id: AuthorityId,
@@ -223,9 +220,6 @@ impl From<PlannedChange> for CeremonyKind {
 
 impl CeremonyKind {
     /// Which ceremony a transcript says it is of, whatever else is in it.
-    ///
-    /// # Errors
-    /// [`BadTranscript`].
     pub fn of_transcript(bytes: &[u8]) -> Result<Self, BadTranscript> {
         #[derive(Deserialize)]
         struct Outer {
@@ -252,9 +246,6 @@ impl Account for Transcript {
 
 impl<T: Account> Signed<T> {
     /// Reads a transcript of this kind. Its signature is for [`Signed::is_signed_by`].
-    ///
-    /// # Errors
-    /// [`BadTranscript`].
     pub fn parse(bytes: &[u8]) -> Result<Self, BadTranscript> {
         Ok(serde_json::from_slice(bytes)?)
     }

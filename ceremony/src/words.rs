@@ -34,7 +34,6 @@ pub enum BadWords {
 }
 
 impl BadWords {
-    /// What to do about it.
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         Some("read it out again, six words at a time")
@@ -63,9 +62,6 @@ pub fn lines_of_hash(hash: &[u8; 32]) -> Vec<String> {
 }
 
 /// The hash that `text` spells; case and the space between words do not matter.
-///
-/// # Errors
-/// [`BadWords`] says which word is wrong.
 pub fn to_hash(text: &str) -> Result<[u8; 32], BadWords> {
     let text = text.to_lowercase();
     let words: Vec<&str> = text.split_whitespace().collect();

@@ -46,9 +46,6 @@ impl HsmChild {
     }
 
     /// As [`HsmChild::spawn`], with variables added to the environment. Never put a secret there.
-    ///
-    /// # Errors
-    /// As [`HsmChild::spawn`].
     pub fn spawn_with(
         exe: &Path,
         config: &Path,
@@ -58,9 +55,6 @@ impl HsmChild {
     }
 
     /// As [`HsmChild::spawn_with`], with the directory of its socket inside `place`.
-    ///
-    /// # Errors
-    /// As [`HsmChild::spawn`].
     pub fn spawn_in(
         place: &Path,
         exe: &Path,

@@ -109,9 +109,6 @@ impl HsmClient {
 
     /// Makes a signing key: Ed25519 (`CKM_EC_EDWARDS_KEY_PAIR_GEN`) where the token can, else ECDSA
     /// P-256 (`CKM_EC_KEY_PAIR_GEN`). A test signature is verified outside the token.
-    ///
-    /// # Errors
-    /// As [`HsmClient::create_seal_key`].
     pub fn create_node_key(&self, label: &str) -> Result<NodeKey, HsmError> {
         self.expect_node_key(&Request::CreateNodeKey {
             label: label.parse()?,
@@ -119,9 +116,6 @@ impl HsmClient {
     }
 
     /// The public half of the node key of that label.
-    ///
-    /// # Errors
-    /// [`HsmError::KeyMissing`], [`HsmError::UnsafeKey`].
     pub fn find_node_key(&self, label: &str) -> Result<NodeKey, HsmError> {
         self.expect_node_key(&Request::FindNodeKey {
             label: label.parse()?,
@@ -164,9 +158,6 @@ impl HsmClient {
 
     /// AES-256-GCM inside the token with a fresh 12-byte IV and a 128-bit tag.
     /// At most 32,768 bytes of plaintext and 4,096 of AAD.
-    ///
-    /// # Errors
-    /// [`HsmError::KeyMissing`], [`HsmError::UnsafeKey`], [`HsmError::TooLarge`].
     pub fn seal(&self, label: &str, aad: &[u8], plaintext: &[u8]) -> Result<Sealed, HsmError> {
         let request = Request::Seal {
             label: label.parse()?,
@@ -202,9 +193,6 @@ impl HsmClient {
 
     /// Signs `message` with the node key: 64 bytes, Ed25519 over the message, or P-256 `r || s` over
     /// its SHA-256. At most 32,768 bytes; the caller puts a prefix of its own in front.
-    ///
-    /// # Errors
-    /// [`HsmError::KeyMissing`], [`HsmError::UnsafeKey`], [`HsmError::TooLarge`].
     pub fn sign(&self, label: &str, message: &[u8]) -> Result<Vec<u8>, HsmError> {
         let bytes = self.expect_bytes(
             &Request::Sign {
@@ -216,9 +204,6 @@ impl HsmClient {
     }
 
     /// Random bytes from the token (`C_GenerateRandom`), at most 4,096.
-    ///
-    /// # Errors
-    /// [`HsmError::TooLarge`].
     pub fn random(&self, bytes: usize) -> Result<Zeroizing<Vec<u8>>, HsmError> {
         self.expect_bytes(&Request::Random { bytes }, &[])
     }

@@ -44,7 +44,6 @@ pub struct Config {
 pub struct User {
     /// The name or number as written.
     pub name: String,
-    /// The user id.
     pub uid: u32,
 }
 

@@ -62,9 +62,6 @@ pub struct TestServer {
 
 impl TestServer {
     /// Serves the token of any `hsm.toml` out of this test binary, with `environment` added.
-    ///
-    /// # Errors
-    /// [`HsmError::Config`], [`HsmError::CannotStart`].
     pub fn start(config: &Path, environment: &[(OsString, OsString)]) -> Result<Self, HsmError> {
         let this =
             std::env::current_exe().map_err(|e| io_error(Path::new("/proc/self/exe"), &e))?;
@@ -78,9 +75,6 @@ impl TestServer {
     }
 
     /// Runs `exe hsm --config FILE`: the real binary.
-    ///
-    /// # Errors
-    /// As [`TestServer::start`].
     pub fn start_with(
         exe: &Path,
         config: &Path,
@@ -294,9 +288,6 @@ impl SoftHsm {
 }
 
 /// The security officer of a token of any `hsm.toml`, in a process out of the test binary, with `environment` added.
-///
-/// # Errors
-/// [`HsmError::CannotStart`], [`HsmError::NoSuchToken`].
 pub fn officer(
     config: &Path,
     token: &TokenId,

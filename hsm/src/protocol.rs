@@ -67,7 +67,6 @@ pub enum Request {
     CheckSealKey { label: KeyLabel },
     /// AES-256-GCM encrypt; body: the plaintext.
     Seal {
-        /// The seal key.
         label: KeyLabel,
         /// The additional authenticated data.
         #[serde(with = "hex::serde")]

@@ -67,9 +67,6 @@ pub fn run_process(config_path: &Path) -> Result<(), HsmError> {
 }
 
 /// Serves `config.socket` until `shutdown` says so, then removes the socket.
-///
-/// # Errors
-/// [`HsmError::AlreadyRunning`], [`HsmError::Io`].
 pub fn run(config: &Config, shutdown: &Shutdown) -> Result<(), HsmError> {
     let mut listener = listener::bind(config)?;
     let token = Token::new(config.clone());

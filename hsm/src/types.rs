@@ -18,7 +18,6 @@ pub(crate) const TAG_BYTES: usize = 16;
 pub struct KeyLabel(String);
 
 impl KeyLabel {
-    /// The label as text.
     pub fn as_str(&self) -> &str {
         &self.0
     }

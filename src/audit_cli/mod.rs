@@ -81,7 +81,6 @@ pub(crate) enum AuditCommand {
     Witness(witness::WitnessCommand),
 }
 
-/// Runs one command.
 pub(crate) fn run(command: AuditCommand) -> CliResult {
     out::finish(match command {
         AuditCommand::Verify(args) => verify::verify(args),

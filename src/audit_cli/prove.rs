@@ -110,7 +110,6 @@ pub(super) fn prove(args: ProveArgs) -> CliResult {
     }
 }
 
-/// Checks a proof.
 pub(super) fn check_proof(args: CheckProofArgs) -> CliResult {
     let key = input::verifier_key(&args.vkey)?;
     let text = input::PROOF.read(&args.proof)?;

@@ -175,6 +175,9 @@ fn print(
         let mut is_over = false;
         while let Some(entry) = source.next_entry()? {
             is_over = filter.is_over(&entry);
+            if is_over {
+                continue;
+            }
 
             read += 1;
             if filter.admits(&entry) {

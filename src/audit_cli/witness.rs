@@ -94,7 +94,6 @@ struct Source {
     checkpoint: Option<PathBuf>,
 }
 
-/// Runs one command.
 pub(super) fn run(command: WitnessCommand) -> CliResult {
     match command {
         WitnessCommand::NewKey(args) => new_key(args),

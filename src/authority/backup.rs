@@ -12,7 +12,6 @@ use super::desk::{Desk, DeskState, now};
 use super::token::{TokenError, with_remedy};
 use crate::operator::BackupReply;
 
-/// The program and its version.
 const TOOL: &str = concat!("dta ", env!("CARGO_PKG_VERSION"));
 
 impl Desk {

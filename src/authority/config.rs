@@ -92,12 +92,9 @@ impl Config {
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum ShardPeriod {
-    /// Every day.
     Day,
-    /// Every month.
     #[default]
     Month,
-    /// Every year.
     Year,
     /// By size alone.
     Never,

@@ -23,7 +23,6 @@ const CHALLENGE: Purpose = Purpose::new("dta hsm challenge v1");
 pub(super) struct Member {
     /// Serial number, token label, and the label of its seal key.
     pub(super) key: HsmKey,
-    /// The node whose key is on it.
     pub(super) node: NodeKey,
 }
 

@@ -57,7 +57,6 @@ impl fmt::Display for Meter {
     }
 }
 
-/// The buckets of all customers.
 #[derive(Debug, Default)]
 pub(super) struct Rates(Mutex<HashMap<CustomerId, HashMap<Meter, Bucket>>>);
 

@@ -5,9 +5,6 @@ use wire::api::{PermitDate, TimePermitRequest};
 use wire::{Problem, ProblemType};
 
 /// Whether the days of a request lie within what the policy gives at `now` (unix seconds).
-///
-/// # Errors
-/// As [`check`].
 pub(super) fn check_now(
     now: u64,
     policy: &Policy,

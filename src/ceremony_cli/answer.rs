@@ -80,7 +80,6 @@ pub(crate) struct AnswerArgs {
 
 const RESHARE: &str = "In a reshare";
 
-/// Runs `dta answer`.
 pub(crate) fn run_answer(args: &AnswerArgs) -> CliResult {
     let text = read_text(&args.request)?;
     refuse_existing(args.out.clone())?;

@@ -55,7 +55,6 @@ pub(crate) struct WordsArgs {
     json: bool,
 }
 
-/// Runs `dta ceremony approve`.
 pub(super) fn run_approve(args: ApproveArgs) -> CliResult {
     if let Some(plan) = &args.of {
         return approve_order(&args, plan);
@@ -116,7 +115,6 @@ fn sign(args: &ApproveArgs, paper: &impl Approvable, what: &str) -> CliResult {
     Ok(())
 }
 
-/// Runs `dta ceremony words`.
 pub(super) fn run_words(args: WordsArgs) -> CliResult {
     let hash = match &args.hash[..] {
         [only] if !only.contains(' ') => read_hex(only)?,

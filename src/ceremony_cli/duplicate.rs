@@ -55,7 +55,6 @@ pub(crate) struct DuplicateArgs {
     json: bool,
 }
 
-/// Runs `dta holder duplicate`.
 pub(super) fn run_duplicate(args: DuplicateArgs) -> CliResult {
     let holder = screens::open_key(&args.holder_key, args.passphrase_file.as_deref())?;
     let share = args.source.open(&holder)?;

@@ -81,7 +81,6 @@ pub(crate) struct InspectArgs {
     json: bool,
 }
 
-/// Runs `dta holder new`.
 pub(super) fn run_new(args: NewArgs) -> CliResult {
     let passphrase = match &args.passphrase_file {
         Some(file) => Passphrase::chosen_from_file(file, args.name.as_str())?,
@@ -132,7 +131,6 @@ fn plugin_identity(args: &NewArgs) -> CliResult<Option<PluginIdentity>> {
         })
 }
 
-/// Runs `dta holder inspect`.
 pub(super) fn run_inspect(args: InspectArgs) -> CliResult {
     let key = || -> CliResult<Option<HolderSecrets>> {
         let Some(key) = &args.holder_key else {

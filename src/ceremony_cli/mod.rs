@@ -89,7 +89,6 @@ pub(crate) enum HolderCommand {
     ForgetLog(forget_log::ForgetLogArgs),
 }
 
-/// Runs `dta ceremony`.
 pub(crate) fn run_ceremony(command: CeremonyCommand) -> CliResult {
     match command {
         CeremonyCommand::Plan(args) => plan::run_plan(args),
@@ -108,7 +107,6 @@ pub(crate) fn run_ceremony(command: CeremonyCommand) -> CliResult {
     }
 }
 
-/// Runs `dta holder`.
 pub(crate) fn run_holder(command: HolderCommand) -> CliResult {
     match command {
         HolderCommand::New(args) => holder::run_new(args),

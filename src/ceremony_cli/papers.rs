@@ -21,7 +21,6 @@ pub(super) const BACKUP_NEXT: &str =
 pub(super) const DRILL_NEXT: &str = "the new domain set opens its first backup in a drill (`dta ceremony drill --domain`). \
     Only that shows its holders that the escrow key is theirs.";
 
-/// What papers there are.
 #[derive(Clone, Copy)]
 pub(super) enum PaperKind {
     /// The new manifest and the transcript.

@@ -70,7 +70,6 @@ pub(crate) struct CheckArgs {
     json: bool,
 }
 
-/// Runs `dta ceremony plan`.
 pub(super) fn run_plan(args: PlanArgs) -> CliResult {
     let holders = read_people(&args.holders)?;
     let admin = read_people(&args.admin)?;
@@ -97,7 +96,6 @@ pub(super) fn run_plan(args: PlanArgs) -> CliResult {
     Ok(())
 }
 
-/// Runs `dta ceremony check`.
 pub(super) fn run_check(args: CheckArgs) -> CliResult {
     let plan = match read_any_plan(&args.plan, args.json)? {
         AnyPlan::Ceremony(plan) => *plan,

@@ -78,7 +78,6 @@ pub(crate) struct RecoverArgs {
     json: bool,
 }
 
-/// Runs `dta ceremony recover`.
 pub(super) fn run(args: RecoverArgs) -> CliResult {
     let _owner = GiveBack::state_in(&args.state_dir);
     if args.pins.is_empty() && !args.without_pins {

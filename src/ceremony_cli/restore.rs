@@ -53,7 +53,6 @@ pub(crate) struct RestoreArgs {
     json: bool,
 }
 
-/// Runs `dta ceremony restore`.
 pub(super) fn run(args: RestoreArgs) -> CliResult {
     let _owner = GiveBack::state_in(&args.state_dir);
     let backup = read_backup(&args.backup)?;

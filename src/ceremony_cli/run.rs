@@ -57,7 +57,6 @@ pub(crate) struct RunArgs {
     json: bool,
 }
 
-/// Runs `dta ceremony run`.
 pub(super) fn run(args: RunArgs) -> CliResult {
     let _owner = GiveBack::state_in(&args.state_dir);
     let plan = read_plan(&args.plan, args.json)?;

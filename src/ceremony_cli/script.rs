@@ -61,7 +61,6 @@ enum Scripted {
     Hsm,
 }
 
-/// Runs `dta ceremony script`.
 pub(super) fn run_script(args: ScriptArgs) -> CliResult {
     let script = args.script()?;
     print!(

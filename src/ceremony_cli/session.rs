@@ -102,7 +102,6 @@ struct CommonArgs {
     json: bool,
 }
 
-/// Runs `dta session`.
 pub(crate) fn run_session(command: SessionCommand) -> CliResult {
     match command {
         SessionCommand::Open(args) => open(&args),

@@ -18,9 +18,6 @@ pub(super) struct ThrowAway {
 
 impl ThrowAway {
     /// Makes it where temporary files are.
-    ///
-    /// # Errors
-    /// Those of the file system.
     pub(super) fn make() -> io::Result<Self> {
         loop {
             let directory = tempfile::Builder::new().prefix(PREFIX).tempdir()?;

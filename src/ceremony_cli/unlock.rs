@@ -67,7 +67,6 @@ pub(super) enum Asker<'a> {
     Text(&'a SessionRequest),
 }
 
-/// Runs `dta unlock`.
 pub(crate) fn run_unlock(args: UnlockArgs) -> CliResult {
     // What was asked is read first: a mangled request costs nobody a passphrase.
     let remote = args

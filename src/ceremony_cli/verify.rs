@@ -47,7 +47,6 @@ pub(crate) struct VerifyArgs {
     json: bool,
 }
 
-/// Runs `dta ceremony verify`.
 pub(super) fn run_verify(args: VerifyArgs) -> CliResult {
     let plan = read_any_plan(&args.plan, args.json)?;
     let manifests = args.manifests.iter().map(|path| read(path, read_manifests));

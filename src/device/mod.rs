@@ -43,7 +43,6 @@ pub(crate) enum DeviceCommand {
     Login(login::LoginArgs),
 }
 
-/// Runs one command.
 pub(crate) fn run(command: DeviceCommand) -> CliResult {
     match command {
         DeviceCommand::Enroll(args) => enroll::run(args),

@@ -29,7 +29,6 @@ pub(crate) struct HsmListReply {
     pub(crate) hsms: Vec<HsmReport>,
 }
 
-/// One HSM.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct HsmReport {
     /// Its serial number.
@@ -50,7 +49,6 @@ pub(crate) struct HsmReport {
 pub(crate) struct HsmChangeReply {
     pub(crate) session: SignedSession,
     pub(crate) proposal: SignedProposal,
-    /// The text of the plan.
     pub(crate) plan: String,
     /// The approvals that count.
     pub(crate) approvals: Vec<SignedApproval>,

@@ -52,7 +52,6 @@ pub(crate) const REVOCATIONS_AT_ONCE: usize = 10_000;
 /// The longest reply in bytes, its line feed not counted: a list of 40,000 customers.
 pub(crate) const MAX_REPLY: usize = 64 * 1024 * 1024;
 
-/// One request.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Request {
     /// Chosen by the caller; comes back in the reply.

@@ -31,7 +31,6 @@ pub(crate) enum Op {
     ShareSubmit {
         /// The session the holder signed, as it was received.
         session: Box<SignedSession>,
-        /// The envelope.
         envelope: Envelope,
     },
     /// Wipes the unlocked secrets: [`StatusReport`](super::StatusReport).
@@ -42,9 +41,7 @@ pub(crate) enum Op {
     ManifestChain {},
     /// Deals a new set as a plan says and asks the holders for it: [`ReshareReply`](super::ReshareReply).
     ReshareOpen {
-        /// The text of the plan.
         plan: String,
-        /// The approvals of it.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         approvals: Vec<SignedApproval>,
         /// How long it stays open, 1 to 1440; what the configuration says if absent.
@@ -57,31 +54,18 @@ pub(crate) enum Op {
     ResharePapers {},
     /// Submits an old holder's share and signature for the open reshare: [`ReshareProgress`](super::ReshareProgress).
     ReshareConsent {
-        /// The envelope.
         envelope: Envelope,
         /// The holder's signature over the proposed manifest, as `quorum` defines it.
         signature: ManifestSignature,
     },
     /// Submits a new holder's confirmation: [`ReshareProgress`](super::ReshareProgress).
-    ReshareConfirm {
-        /// The confirmation.
-        confirmation: Confirmation,
-    },
+    ReshareConfirm { confirmation: Confirmation },
     /// Submits the confirmation of a holder of the new domain set: [`ReshareProgress`](super::ReshareProgress).
-    ReshareConfirmDomain {
-        /// The confirmation.
-        confirmation: SetConfirmation,
-    },
+    ReshareConfirmDomain { confirmation: SetConfirmation },
     /// Submits an old holder's waiver of a new holder's confirmation: [`ReshareProgress`](super::ReshareProgress).
-    ReshareWaive {
-        /// The waiver.
-        waiver: Waiver,
-    },
+    ReshareWaive { waiver: Waiver },
     /// Says whether a reshare could be opened by this plan as things are, approvals aside; opens nothing: [`StatusReport`](super::StatusReport).
-    ReshareCheck {
-        /// The text of the plan.
-        plan: String,
-    },
+    ReshareCheck { plan: String },
     /// Commits the open reshare: [`ReshareDone`](super::ReshareDone).
     ReshareCommit {},
     /// Ends the open reshare without effect: [`StatusReport`](super::StatusReport).
@@ -113,7 +97,6 @@ pub(crate) enum Op {
     DrillShare {
         /// The session the holder signed, as it was received.
         session: Box<SignedSession>,
-        /// The envelope.
         envelope: Envelope,
     },
     /// Ends the open drill and wipes the shares it holds: [`StatusReport`](super::StatusReport).
@@ -124,7 +107,6 @@ pub(crate) enum Op {
     HsmList {},
     /// Opens a change of the HSMs by a plan and proposes the manifest that comes of it: [`HsmChangeReply`](super::HsmChangeReply).
     HsmOpen {
-        /// The text of the plan.
         plan: String,
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         approvals: Vec<SignedApproval>,
@@ -142,7 +124,6 @@ pub(crate) enum Op {
     HsmSign {
         /// The session that the holder answers, 32 hex digits.
         session: String,
-        /// The signature.
         signature: ManifestSignature,
     },
     /// Goes over to the proposed manifest, once M holders have signed it: [`HsmDone`](super::HsmDone).
@@ -183,20 +164,11 @@ pub(crate) enum Op {
     /// All customers: [`CustomerListReply`](super::CustomerListReply).
     CustomerList {},
     /// One customer: [`CustomerReport`](super::CustomerReport).
-    CustomerShow {
-        /// The customer's name.
-        name: String,
-    },
+    CustomerShow { name: String },
     /// Stops serving a customer: [`CustomerReport`](super::CustomerReport).
-    CustomerSuspend {
-        /// The customer's name.
-        name: String,
-    },
+    CustomerSuspend { name: String },
     /// Serves a suspended customer again: [`CustomerReport`](super::CustomerReport).
-    CustomerResume {
-        /// The customer's name.
-        name: String,
-    },
+    CustomerResume { name: String },
     /// The identities that a customer revoked, at most [`REVOCATIONS_AT_ONCE`](super::REVOCATIONS_AT_ONCE): [`wire::api::RevocationList`].
     Revocations {
         /// The customer's name.
@@ -214,7 +186,6 @@ pub(crate) enum Op {
     },
     /// Makes a customer's next master key beside the one in use: [`CustomerReport`](super::CustomerReport).
     CustomerRotate {
-        /// The customer's name.
         name: String,
         /// The suite of the new key; that of the live one if absent.
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -222,7 +193,6 @@ pub(crate) enum Op {
     },
     /// Takes one of a customer's master keys out of service and wipes its secret: [`CustomerReport`](super::CustomerReport).
     CustomerRetire {
-        /// The customer's name.
         name: String,
         /// Which master key.
         key: KeyVersion,

@@ -17,7 +17,6 @@ pub(crate) struct ReshareReply {
     /// The new shares as share files, each sealed to its holder, in the order of their indexes; those of a new domain set after
     /// those of the unlock set.
     pub(crate) shares: Vec<String>,
-    /// The text of the plan.
     pub(crate) plan: String,
     pub(crate) approvals: Vec<SignedApproval>,
     /// Who has spoken, and what is missing.

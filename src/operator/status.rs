@@ -86,7 +86,6 @@ pub(crate) struct OwedKey {
     pub(crate) reason: Option<String>,
 }
 
-/// The states of an authority.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum AuthorityState {
@@ -109,11 +108,9 @@ pub(crate) struct SetReport {
     pub(crate) n: u8,
 }
 
-/// An accepted share.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct AcceptedShare {
     pub(crate) index: u8,
-    /// Its holder's name.
     pub(crate) holder: String,
 }
 

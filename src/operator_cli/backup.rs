@@ -56,7 +56,6 @@ struct InspectArgs {
     json: bool,
 }
 
-/// Runs `dta backup`.
 pub(crate) fn run_backup(args: BackupArgs) -> CliResult {
     match (&args.command, &args.out) {
         (Some(BackupCommand::Inspect(inspect)), _) => {

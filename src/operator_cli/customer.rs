@@ -126,7 +126,6 @@ pub(crate) struct RetireArgs {
     common: Common,
 }
 
-/// Runs `dta customer`.
 pub(crate) fn run_customer(command: CustomerCommand) -> CliResult {
     match command {
         CustomerCommand::Add(args) => add(args),

@@ -41,7 +41,6 @@ pub(crate) struct SetArgs {
     common: Common,
 }
 
-/// Runs `dta customer policy`.
 pub(super) fn run(command: PolicyCommand) -> CliResult {
     match command {
         PolicyCommand::Show(ShowArgs { name, common }) => {

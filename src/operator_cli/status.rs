@@ -44,7 +44,6 @@ struct Shown<'a> {
     health: Health,
 }
 
-/// Runs `dta status`.
 pub(crate) fn run_status(args: StatusArgs) -> CliResult {
     let report = args.socket.status()?;
     if args.json {
@@ -58,7 +57,6 @@ pub(crate) fn run_status(args: StatusArgs) -> CliResult {
     verdict(&report)
 }
 
-/// Runs `dta lock`.
 pub(crate) fn run_lock(args: LockArgs) -> CliResult {
     let report: StatusReport = args.socket.call(Op::Lock {})?;
     if args.json {

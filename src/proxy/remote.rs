@@ -47,9 +47,6 @@ impl Remote {
     }
 
     /// Connects, and returns once the other side has shown who it is and accepted who we are.
-    ///
-    /// # Errors
-    /// [`RemoteError`] says which side is to blame.
     pub(super) async fn connect(&self) -> Result<BufReader<TlsStream<TcpStream>>, RemoteError> {
         let connect = tokio::time::timeout(TIMEOUT, self.try_connect());
         connect.await.map_err(|_| RemoteError::Timeout)?

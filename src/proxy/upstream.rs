@@ -72,7 +72,6 @@ pub(crate) struct Registry {
 }
 
 impl Registry {
-    /// The key with this id.
     pub(crate) fn key(&self, keyid: &str) -> Option<&VerifyingKey> {
         self.keys.get(keyid)
     }

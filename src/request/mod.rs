@@ -85,7 +85,6 @@ pub(crate) enum RequestCommand {
     Key(authority::KeyArgs),
 }
 
-/// Runs one command.
 pub(crate) fn run(command: RequestCommand) -> CliResult {
     match command {
         RequestCommand::NewKey(args) => key_pair::run(&args),

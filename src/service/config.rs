@@ -30,7 +30,6 @@ pub(crate) fn load<T: DeserializeOwned>(path: &Path) -> Result<T, ConfigError> {
 pub(crate) struct PublicAuthority(String);
 
 impl PublicAuthority {
-    /// The text.
     pub(crate) fn as_str(&self) -> &str {
         &self.0
     }

@@ -107,9 +107,6 @@ impl StateDir {
     }
 
     /// The number of the admin set that each HSM, by its serial number, is known to follow.
-    ///
-    /// # Errors
-    /// When it cannot be read.
     pub fn admin_numbers(&self) -> Result<BTreeMap<String, u32>, StateError> {
         let failed = |e| StateError::database("reading which admin set is in force", e);
         let mut statement = self

@@ -13,7 +13,6 @@ use crate::names::{CustomerId, KeyId, KeyVersion, UnknownName};
 use crate::policy::Policy;
 use crate::seal::{MasterHeader, SealedSecret};
 
-/// A customer.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Customer {

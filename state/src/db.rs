@@ -18,7 +18,6 @@ pub(crate) const SCHEMA_VERSION: i64 = 3;
 /// `DTA1`, in the header of the file.
 const APPLICATION_ID: i64 = 0x4454_4131;
 
-/// How many tables there are.
 pub(crate) const TABLES: usize = SCHEMA_1.len() + ADDED.len();
 
 /// The tables of version 1; none has changed since.

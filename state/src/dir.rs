@@ -141,9 +141,6 @@ impl StateDir {
     }
 
     /// The generation on the disk. Before unlock nobody vouches for it: a forged one shows at unlock.
-    ///
-    /// # Errors
-    /// When the database cannot be read.
     pub fn generation(&self) -> Result<u64, StateError> {
         mac::read_generation(&self.db)
     }
@@ -225,9 +222,6 @@ impl StateDir {
     }
 
     /// Opens the key that MACs backups; the same for the whole life of the D-TA.
-    ///
-    /// # Errors
-    /// As [`StateDir::log_key`].
     pub fn backup_key(&self, key: &SealingKey) -> Result<BackupKey, StateError> {
         self.check_sealing_key(key)?;
         Ok(key.open_backup_key(&self.sealed_backup_key()?)?)

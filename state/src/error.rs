@@ -210,7 +210,6 @@ pub enum ChangeError {
     NeverValid { keyid: KeyId },
     #[error("customer {id} has no master key {version}")]
     UnknownMasterKey { id: CustomerId, version: KeyVersion },
-    /// Retired before.
     #[error("master key {version} of customer {id} is retired already")]
     AlreadyRetired { id: CustomerId, version: KeyVersion },
     #[error("master key {version} is the only one of customer {id} that is served")]

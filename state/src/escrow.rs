@@ -31,7 +31,6 @@ pub struct EscrowedSecret {
     ciphertext: Vec<u8>,
 }
 
-/// What an escrow is of.
 #[derive(Clone, Copy)]
 pub(crate) enum Escrowed<'a> {
     Master(MasterHeader<'a>),

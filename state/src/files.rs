@@ -9,7 +9,6 @@ use rustix::fs::{FlockOperation, OFlags};
 
 use crate::error::StateError;
 
-/// The database.
 pub(crate) const DATABASE: &str = "state.db";
 /// The database while genesis is being written.
 pub(crate) const UNFINISHED: &str = "state.db.new";

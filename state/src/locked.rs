@@ -49,9 +49,6 @@ impl Drop for LockedKey {
 }
 
 /// Tries whether this process may lock the memory for so many keys at once.
-///
-/// # Errors
-/// What the system says.
 pub fn try_locking(keys: usize) -> Result<(), LockMemoryError> {
     (0..keys)
         .map(|_| LockedKey::new(|_| ()))

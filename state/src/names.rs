@@ -13,7 +13,6 @@ use serde::{Deserialize, Serialize};
 pub struct CustomerId(String);
 
 impl CustomerId {
-    /// The text.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -68,7 +67,6 @@ pub struct CustomerIdError;
 pub struct KeyId(String);
 
 impl KeyId {
-    /// The text.
     pub fn as_str(&self) -> &str {
         &self.0
     }

@@ -55,9 +55,6 @@ impl StateDir {
     }
 
     /// The registry's root on the disk. Before unlock nobody vouches for it: a forged one shows at unlock.
-    ///
-    /// # Errors
-    /// When the database cannot be read.
     pub fn root(&self) -> Result<[u8; 32], StateError> {
         Ok(read_root(&self.db)?.1)
     }

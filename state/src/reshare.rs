@@ -162,9 +162,6 @@ impl StateDir {
     }
 
     /// The transcript that was put there with the change that made this generation.
-    ///
-    /// # Errors
-    /// When the database cannot be read.
     pub fn transcript_of(&self, generation: u64) -> Result<Option<String>, StateError> {
         let failed = |e| StateError::database("reading a transcript", e);
         let Ok(generation) = i64::try_from(generation) else {
@@ -176,9 +173,6 @@ impl StateDir {
     }
 
     /// Every transcript, the latest first: of reshares and of changes of HSMs.
-    ///
-    /// # Errors
-    /// When the database cannot be read.
     pub fn transcripts(&self) -> Result<Vec<String>, StateError> {
         let failed = |e| StateError::database("reading the transcripts", e);
         let sql = "SELECT json FROM transcript ORDER BY generation DESC";

@@ -223,9 +223,6 @@ pub struct RevocationChange {
 
 impl StateDir {
     /// Checks the MACs of everything and gives all revocations.
-    ///
-    /// # Errors
-    /// As [`StateDir::unlock`].
     pub fn revocations(&self, key: &SealingKey) -> Result<Revocations, StateError> {
         self.check_sealing_key(key)?;
         let macs = Macs::new(key);

@@ -89,7 +89,6 @@ pub enum ImportError {
     Private,
     #[error("the JWK {0}")]
     Jwk(String),
-    /// None of the forms.
     #[error("it is neither PEM nor a JWK, nor 32 or 65 raw bytes or their hex digits")]
     Unknown,
     #[error(transparent)]
@@ -97,7 +96,6 @@ pub enum ImportError {
 }
 
 impl ImportError {
-    /// What to do about it.
     pub fn remedy(&self) -> &'static str {
         match self {
             Self::Private => "openssl pkey -in FILE -pubout gives the public half",

@@ -274,7 +274,6 @@ pub enum KeyOrderError {
 }
 
 impl KeyOrderError {
-    /// What to do about it.
     pub fn remedy(&self) -> &'static str {
         match self {
             Self::Early => "compare the clocks, then make a new one",

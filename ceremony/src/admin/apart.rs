@@ -29,9 +29,6 @@ pub fn keep_from_admin(unlock: &SetPlan, state: &StateDir) -> Result<(), AdminEr
 }
 
 /// The same for a recovery, after which the newest of these sets takes in the new HSM.
-///
-/// # Errors
-/// [`AdminError::OpenBothAfterwards`], [`AdminError::HoldsTwo`]; [`AdminError::Chain`].
 pub(crate) fn keep_from_recovered(plan: &Plan, backup: &Backup) -> Result<(), AdminError> {
     let Some(mut chain) = AdminChain::begin(backup.chain()) else {
         return Ok(());
@@ -66,9 +63,6 @@ fn check(unlock: &SetPlan, sets: &[SetDescription]) -> Result<(), AdminError> {
 
 /// Refuses an admin set to be, if its holders could open the unlock set in force; and if the plan that names them gives somebody
 /// shares of two sets without saying so.
-///
-/// # Errors
-/// [`AdminError::OpenBoth`], [`AdminError::HoldsTwo`].
 pub(super) fn keep_from_others(
     admin: &SetPlan,
     plan: Option<&Plan>,

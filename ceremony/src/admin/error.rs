@@ -106,7 +106,6 @@ pub enum AdminError {
         #[source]
         source: Box<AdminError>,
     },
-    /// After the record was kept.
     #[error(
         "the new admin set is dealt and its record is kept, but the change of the SO PIN was interrupted"
     )]
@@ -185,7 +184,6 @@ impl AdminError {
         matches!(self, Self::Interrupted { .. } | Self::RecordUnsure { .. })
     }
 
-    /// What to do about it.
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         match self {

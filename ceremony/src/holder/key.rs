@@ -66,7 +66,6 @@ pub enum HolderSecretsError {
 }
 
 impl HolderSecretsError {
-    /// What to do about it.
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
@@ -106,18 +105,12 @@ pub fn seen_path(key_file: &Path) -> PathBuf {
 
 impl HolderSecrets {
     /// Fresh keys for the holder `name`, in memory alone.
-    ///
-    /// # Errors
-    /// [`HolderSecretsError::Generate`].
     pub fn generate(name: &HolderName) -> Result<Self, HolderSecretsError> {
         let identity = OwnIdentity::X25519(age::x25519::Identity::generate());
         Self::around(name, identity)
     }
 
     /// A fresh signing key for the holder `name`, whose shares are sealed to a hardware key.
-    ///
-    /// # Errors
-    /// [`HolderSecretsError::Generate`].
     pub fn generate_with(
         name: &HolderName,
         identity: PluginIdentity,
@@ -146,9 +139,6 @@ impl HolderSecrets {
     }
 
     /// As [`HolderSecrets::write`] with scrypt N = 2^2, so that tests do not wait. Release builds do not have it.
-    ///
-    /// # Errors
-    /// As [`HolderSecrets::write`].
     #[cfg(any(test, debug_assertions))]
     pub fn write_weakly(
         &self,

@@ -38,7 +38,6 @@ pub struct HolderName(String);
 pub struct BadName(pub String);
 
 impl HolderName {
-    /// The name as text.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
@@ -113,7 +112,6 @@ pub enum HolderPublicError {
 }
 
 impl HolderPublicError {
-    /// What to do about it.
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         match self {

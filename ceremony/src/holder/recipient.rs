@@ -60,9 +60,6 @@ impl ShareRecipient {
     }
 
     /// An armored age file for this recipient alone.
-    ///
-    /// # Errors
-    /// [`CannotSeal`].
     pub(crate) fn seal(&self, plaintext: &[u8]) -> Result<String, CannotSeal> {
         match &self.0 {
             Kind::X25519(recipient) => Ok(encrypt_and_armor(recipient, plaintext)?),

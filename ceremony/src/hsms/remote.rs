@@ -17,7 +17,6 @@ use crate::session::{ArmourError, Armoured, SessionId};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct HsmAnswer {
-    /// The version of this format.
     pub v: Version1,
     pub session: SessionId,
     /// The signature over the proposed manifest.
@@ -35,7 +34,6 @@ pub enum HsmAnswerFault {
 }
 
 impl HsmAnswerFault {
-    /// What to do about it.
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
@@ -53,9 +51,6 @@ impl HsmAnswer {
     }
 
     /// Reads an answer out of a text. Its signature is for the authority to check.
-    ///
-    /// # Errors
-    /// [`HsmAnswerFault`].
     pub fn from_armour(text: &[u8]) -> Result<Self, HsmAnswerFault> {
         Ok(serde_json::from_slice(&Armoured::HsmAnswer.read(text)?)?)
     }

@@ -25,13 +25,10 @@ pub const HSM_TRANSCRIPT: Purpose = Purpose::new("dta hsm transcript v1");
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct HsmTranscript {
-    /// The version of this format.
     pub v: Version1,
     /// `hsm-add` or `hsm-remove`.
     pub ceremony: CeremonyKind,
-    /// The program and its version.
     pub tool: String,
-    /// What the D-TA is called.
     pub authority: Name,
     /// The hash of its genesis manifest.
     pub authority_id: AuthorityId,
@@ -47,7 +44,6 @@ pub struct HsmTranscript {
     pub manifest_hash: ManifestHash,
     /// The HSM that came or went, and its seal key.
     pub hsm: HsmKey,
-    /// The node whose key is on it.
     pub hsm_node: NodeKey,
     /// How its token described itself; absent when an HSM went that was not reached.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -81,7 +77,6 @@ pub struct HsmRecord<'a> {
     pub minutes: &'a Minutes,
     /// Who asked for it.
     pub operator: u32,
-    /// The program and its version.
     pub tool: &'a str,
     /// The node that signs.
     pub node: &'a Name,

@@ -42,7 +42,6 @@ struct DealtSet {
 /// What a genesis manifest says beside its sets.
 #[derive(Clone, Debug)]
 pub struct DraftFacts {
-    /// What the D-TA is called.
     pub authority: Name,
     /// The seal key of this epoch.
     pub hsm_key: HsmKey,
@@ -130,7 +129,6 @@ pub enum DraftError {
 }
 
 impl DraftError {
-    /// What to do about it.
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
@@ -182,9 +180,6 @@ impl Dealing {
     }
 
     /// Writes the manifest and addresses the shares.
-    ///
-    /// # Errors
-    /// [`DraftError::Set`].
     pub fn into_genesis(self, facts: DraftFacts) -> Result<ManifestDraft, DraftError> {
         let mut manifest = facts.manifest(self.unlock.describe()?);
         for dealt in &self.further {
@@ -205,9 +200,6 @@ impl Dealing {
     }
 
     /// Writes the manifest of a recovery, which goes on with `before` and keeps its other sets, and addresses the shares.
-    ///
-    /// # Errors
-    /// [`DraftError::Set`].
     pub fn into_recovery(
         self,
         facts: DraftFacts,
@@ -349,9 +341,6 @@ impl ManifestDraft {
     }
 
     /// A holder of the domain set before authorises a recovery.
-    ///
-    /// # Errors
-    /// [`DraftError::NotAHolder`].
     pub fn authorise(&mut self, holder: &HolderSecrets) -> Result<(), DraftError> {
         let before = self.before.as_ref().map(ManifestChain::current);
         let domain = before.and_then(|manifest| manifest.set(SetKind::Domain));

@@ -134,7 +134,6 @@ impl InitError {
         }
     }
 
-    /// What to do about it.
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         match self {

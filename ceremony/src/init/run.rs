@@ -397,9 +397,6 @@ fn label(text: String) -> Name {
 }
 
 /// A plan for a D-TA that exists founds none.
-///
-/// # Errors
-/// [`InitError::PlanOfAReshare`], [`InitError::PlanOfAnAdminSet`].
 pub(crate) fn check_founding(plan: &Plan) -> Result<(), InitError> {
     if plan.succeeds.is_some() {
         return Err(InitError::PlanOfAReshare);

@@ -18,7 +18,9 @@ pub enum Step<'a> {
     /// The plan was read and has no mistakes.
     Plan,
     /// The approvers' signatures on the plan were checked.
-    Approvals { names: &'a dyn Display },
+    Approvals {
+        names: &'a dyn Display,
+    },
     /// Nothing is in the way.
     Outputs {
         /// The output directory.
@@ -45,16 +47,22 @@ pub enum Step<'a> {
         sha256: &'a dyn Display,
     },
     /// Recovery: M domain holders gave the domain key.
-    DomainKey { names: &'a dyn Display },
+    DomainKey {
+        names: &'a dyn Display,
+    },
     /// Recovery: everything in the backup was opened.
     OpenBackup {
         /// How many master keys.
         keys: &'a dyn Display,
     },
     /// Recovery: what was opened was compared with what others know.
-    Compare { with: &'a dyn Display },
+    Compare {
+        with: &'a dyn Display,
+    },
     /// Recovery: M domain holders signed the manifest.
-    Authorise { names: &'a dyn Display },
+    Authorise {
+        names: &'a dyn Display,
+    },
     /// Dry pass: keys on the token, a throw-away secret dealt.
     DryDeal,
     /// Dry pass: the shares sealed to the holders and, to be opened, to throw-away keys.
@@ -80,15 +88,23 @@ pub enum Step<'a> {
         set_id: &'a dyn Display,
     },
     /// The genesis manifest was written.
-    Manifest { hash: &'a dyn Display },
+    Manifest {
+        hash: &'a dyn Display,
+    },
     /// The HSM's half of the lock was wrapped.
     KHsm,
     /// A holder has a share and has signed.
-    Share { set: SetKind, index: ShareIndex },
-    /// A set was opened.
-    OpenSet { set: SetKind },
+    Share {
+        set: SetKind,
+        index: ShareIndex,
+    },
+    OpenSet {
+        set: SetKind,
+    },
     /// The transcript was closed.
-    Transcript { hash: &'a dyn Display },
+    Transcript {
+        hash: &'a dyn Display,
+    },
     /// The public files were written.
     Files,
     /// The D-TA exists.
@@ -101,7 +117,9 @@ pub enum Step<'a> {
     /// Rehearsal: M holders of the unlock set have opened their shares again.
     DrillShares,
     /// Rehearsal: M holders of a further set have opened it again.
-    DrillSet { set: SetKind },
+    DrillSet {
+        set: SetKind,
+    },
     /// Rehearsal: the state directory was opened.
     DrillOpen,
 }

@@ -64,7 +64,6 @@ impl PaperError {
         }
     }
 
-    /// What to do about it.
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         match self {

@@ -22,7 +22,6 @@ pub fn copy_of(file_name: &str) -> Option<ShareFileName> {
     }
 }
 
-/// The files of one page.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PageFiles {
     /// `SETID-EPOCH-INDEX-COPY.paper.txt`
@@ -73,9 +72,6 @@ impl PageFiles {
     }
 
     /// Has both say in their titles that they are of a rehearsal, so that nobody keeps a print of them for a share.
-    ///
-    /// # Errors
-    /// Those of the file system.
     pub(crate) fn mark_as_rehearsed(&self) -> Result<(), PaperError> {
         let titles = ["SHARE ON PAPER", "Share on paper</h1>"];
         for (path, title) in self.paths().into_iter().zip(titles) {

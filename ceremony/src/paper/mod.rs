@@ -96,17 +96,11 @@ pub struct Page {
 
 impl Page {
     /// Seals `share` for paper, as copy number `copy`.
-    ///
-    /// # Errors
-    /// [`PaperError::PluginRecipient`], [`PaperError::DigitsAlone`], [`PaperError::CannotMake`].
     pub fn seal(share: &Share, copy: u8, protection: Protection<'_>) -> Result<Self, PaperError> {
         Self::seal_at(share, copy, protection, PinCost::STANDARD)
     }
 
     /// As [`Page::seal`] with next to no work behind a PIN, so that tests do not wait. Release builds do not have it.
-    ///
-    /// # Errors
-    /// As [`Page::seal`].
     #[cfg(any(test, debug_assertions))]
     pub fn seal_weakly(
         share: &Share,
@@ -305,9 +299,6 @@ impl Entry {
     }
 
     /// The page.
-    ///
-    /// # Errors
-    /// [`PaperError::Missing`], [`PaperError::OtherPage`], [`PaperError::UnknownForm`].
     pub fn finish(self) -> Result<Page, PaperError> {
         if let Some(line) = self.next_line() {
             return Err(PaperError::Missing { line });

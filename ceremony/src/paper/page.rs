@@ -23,9 +23,6 @@ of the dash. A share of the admin or the domain set goes with --paper, too, to
 the command of its ceremony.";
 
 /// The page as plain text of 80 columns, with the QR code in block characters.
-///
-/// # Errors
-/// [`PaperError::CannotMake`].
 pub fn text(header: &ShareHeader, page: &Page) -> Result<String, PaperError> {
     let qr = qr(page)?.render::<unicode::Dense1x2>().build();
     Ok(format!(
@@ -36,9 +33,6 @@ pub fn text(header: &ShareHeader, page: &Page) -> Result<String, PaperError> {
 }
 
 /// The page as HTML that prints on one sheet, with the QR code drawn.
-///
-/// # Errors
-/// [`PaperError::CannotMake`].
 pub fn html(header: &ShareHeader, page: &Page) -> Result<String, PaperError> {
     let drawn = qr(page)?
         .render::<svg::Color<'_>>()

@@ -14,7 +14,6 @@ use super::{AnyPlan, Plan, PlanHash, TokenChoice, approvers, check_hsm};
 pub struct Mistakes(pub Vec<Mistake>);
 
 impl Mistakes {
-    /// What to do about it.
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         Some("correct the lines named and run `dta ceremony check` again")

@@ -31,7 +31,6 @@ pub enum PlannedChange {
 /// A plan of a change of HSMs in which nothing is wrong.
 #[derive(Clone, Debug)]
 pub struct HsmPlan {
-    /// What the D-TA is called.
     pub authority: Name,
     /// The manifest that the change succeeds.
     pub succeeds: ManifestHash,
@@ -167,7 +166,6 @@ fn read(reader: &mut Reader<'_>, root: &Section<'_>, text: &str) -> Option<HsmPl
 /// What a template of such a plan is filled with.
 #[derive(Clone, Copy, Debug)]
 pub struct HsmTemplate<'a> {
-    /// What the D-TA is called.
     pub authority: &'a Name,
     /// The manifest in force.
     pub succeeds: &'a ManifestHash,
@@ -179,9 +177,6 @@ pub struct HsmTemplate<'a> {
 }
 
 /// A commented plan of a change of HSMs.
-///
-/// # Errors
-/// [`TemplateError::LoneApprover`].
 pub fn hsm_template(input: HsmTemplate<'_>) -> Result<String, TemplateError> {
     if input.approvers.len() == 1 {
         return Err(TemplateError::LoneApprover);

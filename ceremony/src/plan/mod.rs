@@ -77,7 +77,6 @@ pub trait Approvable {
     /// SHA-256 of the file.
     fn hash(&self) -> PlanHash;
 
-    /// What the D-TA is called.
     fn authority(&self) -> &Name;
 
     /// Who must have signed it before it is carried out; `None` when nobody need.
@@ -182,7 +181,6 @@ pub struct Approver {
     pub sign_key: HolderKey,
 }
 
-/// A holder as planned.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PlannedHolder {
     pub name: HolderName,

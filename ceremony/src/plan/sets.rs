@@ -41,7 +41,6 @@ pub struct HoldsTwo {
 }
 
 impl HoldsTwo {
-    /// What to do about it.
     #[must_use]
     pub fn remedy(&self) -> &'static str {
         "name somebody else, or say in the plan, above its first table, some_hold_two = \"some people hold shares of two sets\""

@@ -10,7 +10,6 @@ use crate::holder::HolderPublic;
 /// What a template is filled with.
 #[derive(Clone, Copy, Debug)]
 pub struct TemplateInput<'a> {
-    /// What the D-TA is called.
     pub authority: &'a Name,
     /// How many holders are needed.
     pub m: u8,
@@ -50,7 +49,6 @@ pub enum TemplateError {
 }
 
 impl TemplateError {
-    /// What to do about it.
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
@@ -72,9 +70,6 @@ impl TemplateError {
 }
 
 /// A commented plan. What [`super::check()`] still has to say about it (twins, say), it says.
-///
-/// # Errors
-/// [`TemplateError`].
 pub fn template(input: TemplateInput<'_>) -> Result<String, TemplateError> {
     if input.approvers.len() == 1 {
         return Err(TemplateError::LoneApprover);

@@ -110,7 +110,6 @@ pub enum RecoverError {
 }
 
 impl RecoverError {
-    /// What to do about it.
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         Some(match self {

@@ -47,7 +47,6 @@ pub enum BadPins {
 }
 
 impl BadPins {
-    /// What to do about it.
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         Some("give the customer.toml of a customer of this D-TA")

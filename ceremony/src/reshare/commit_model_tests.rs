@@ -29,7 +29,6 @@ struct Token {
     logged: u8,
 }
 
-/// What is durable.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Durable {
     /// Which seal key the manifest on the disk names: 0 the old one, or the attempt that was committed.

@@ -58,7 +58,6 @@ pub enum ReshareError {
 }
 
 impl ReshareError {
-    /// What to do about it.
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         match self {

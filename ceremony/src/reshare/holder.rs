@@ -61,7 +61,6 @@ pub enum ExamineError {
 }
 
 impl ExamineError {
-    /// What to do about it.
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
@@ -243,9 +242,6 @@ impl<'a> Reviewed<'a> {
     }
 
     /// An old holder's consent.
-    ///
-    /// # Errors
-    /// [`ExamineError::NotAHolder`].
     pub fn sign(&self, holder: &HolderSecrets) -> Result<ManifestSignature, ExamineError> {
         let signers = &self.candidate.chain.current().unlock;
         Ok(self.manifest().sign(signers, holder.signing_key())?)
@@ -339,9 +335,6 @@ impl<'a> Reviewed<'a> {
     }
 
     /// An old holder's word that the new holder `absent` need not confirm.
-    ///
-    /// # Errors
-    /// [`ExamineError::NotAHolder`].
     pub fn waive(&self, holder: &HolderSecrets, absent: &Holder) -> Result<Waiver, ExamineError> {
         let signers = &self.candidate.chain.current().unlock;
         let signer = signers
@@ -370,7 +363,6 @@ pub struct NotMyShare {
 }
 
 impl NotMyShare {
-    /// What to do about it.
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         Some("do not confirm; tell the operator and the other holders")

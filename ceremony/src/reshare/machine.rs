@@ -122,9 +122,6 @@ impl Reshare {
 
     /// The new shares as share files, each sealed to its holder, in the order of their indexes; those of a new domain set
     /// after those of the unlock set.
-    ///
-    /// # Errors
-    /// [`ReshareError::Seal`].
     pub fn sealed_shares(&self) -> Result<Vec<String>, ReshareError> {
         let seal = |slot: &Slot| {
             sealed::seal(&slot.encoded, &slot.recipient).map_err(|source| ReshareError::Seal {
@@ -137,9 +134,6 @@ impl Reshare {
 
     /// Takes the consent of an old holder: the old share in an envelope and a signature over the successor. Giving it twice
     /// changes nothing.
-    ///
-    /// # Errors
-    /// [`ReshareError::Refused`], [`ReshareError::Share`], [`ReshareError::NotConsent`].
     pub fn consent(
         &mut self,
         envelope: &Envelope,
@@ -170,9 +164,6 @@ impl Reshare {
     }
 
     /// Takes a new holder's confirmation.
-    ///
-    /// # Errors
-    /// [`ReshareError::OtherProposal`], [`ReshareError::Stranger`], [`ReshareError::NotSigned`].
     pub fn confirm(&mut self, confirmation: &Confirmation) -> Result<Taken, ReshareError> {
         self.check_proposal(&confirmation.manifest)?;
         let set = &self.manifest().unlock;
@@ -187,9 +178,6 @@ impl Reshare {
 
     /// Takes the confirmation of a holder of the new domain set. Nobody waives those: a domain set that cannot be opened is
     /// found out only when everything else is lost.
-    ///
-    /// # Errors
-    /// [`ReshareError::NoDomainSet`], [`ReshareError::Stranger`], [`ReshareError::NotSigned`].
     pub fn confirm_domain(&mut self, word: &SetConfirmation) -> Result<Taken, ReshareError> {
         let set = self.new_domain().ok_or(ReshareError::NoDomainSet)?;
         let holder = named(set, word.index, &word.name)?.clone();
@@ -201,9 +189,6 @@ impl Reshare {
     }
 
     /// Takes an old holder's waiver; returns who signed it.
-    ///
-    /// # Errors
-    /// As [`Reshare::confirm`].
     pub fn waive(&mut self, waiver: &Waiver) -> Result<Taken, ReshareError> {
         self.check_proposal(&waiver.manifest)?;
         let absent = named(&self.manifest().unlock, waiver.index, &waiver.holder)?.index;

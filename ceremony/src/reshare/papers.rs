@@ -28,7 +28,6 @@ pub const WAIVER: Purpose = Purpose::new("dta reshare waiver v1");
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Proposal {
-    /// The version of this format.
     pub v: Version1,
     /// The hash of the session that asks.
     pub session: Hex<32>,
@@ -67,7 +66,6 @@ impl SignedProposal {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Confirmation {
-    /// The version of this format.
     pub v: Version1,
     /// The successor manifest.
     pub manifest: ManifestHash,
@@ -90,7 +88,6 @@ impl Confirmation {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Waiver {
-    /// The version of this format.
     pub v: Version1,
     /// The successor manifest.
     pub manifest: ManifestHash,

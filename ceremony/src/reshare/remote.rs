@@ -68,7 +68,6 @@ pub enum RequestFault {
 }
 
 impl RequestFault {
-    /// What to do about it.
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
@@ -92,7 +91,6 @@ pub struct OtherPlan {
 }
 
 impl OtherPlan {
-    /// What to do about it.
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         Some(
@@ -128,17 +126,11 @@ impl ChangeRequest {
     }
 
     /// Reads a request out of a text and verifies its chain of manifests.
-    ///
-    /// # Errors
-    /// [`RequestFault`].
     pub fn from_armour(text: &[u8]) -> Result<Self, RequestFault> {
         Self::read(Armoured::ChangeRequest, text)
     }
 
     /// Reads the request of a change of HSMs.
-    ///
-    /// # Errors
-    /// [`RequestFault`].
     pub fn from_hsm_armour(text: &[u8]) -> Result<Self, RequestFault> {
         Self::read(Armoured::HsmRequest, text)
     }
@@ -200,7 +192,6 @@ impl ChangeRequest {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ReshareAnswer {
-    /// The version of this format.
     pub v: Version1,
     pub session: SessionId,
     /// An old holder's share and signature.
@@ -243,7 +234,6 @@ pub enum AnswerFault {
 }
 
 impl AnswerFault {
-    /// What to do about it.
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
@@ -285,9 +275,6 @@ impl ReshareAnswer {
     }
 
     /// Reads an answer out of a text. Its signatures are for the authority to check.
-    ///
-    /// # Errors
-    /// [`AnswerFault`].
     pub fn from_armour(text: &[u8]) -> Result<Self, AnswerFault> {
         let document = Armoured::ReshareAnswer.read(text)?;
         if document.len() > LONGEST_RESHARE_ANSWER {

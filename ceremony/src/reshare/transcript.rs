@@ -51,12 +51,9 @@ impl From<&Holder> for Consenting {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ReshareTranscript {
-    /// The version of this format.
     pub v: Version1,
     pub ceremony: CeremonyKind,
-    /// The program and its version.
     pub tool: String,
-    /// What the D-TA is called.
     pub authority: Name,
     /// The hash of its genesis manifest.
     pub authority_id: AuthorityId,
@@ -110,7 +107,6 @@ pub struct ReshareRecord<'a> {
     pub tokens: &'a [TranscriptToken],
     /// Every step.
     pub minutes: &'a Minutes,
-    /// The program and its version.
     pub tool: &'a str,
     /// The node that signs.
     pub node: &'a Name,

@@ -92,7 +92,6 @@ pub enum RestoreError {
 }
 
 impl RestoreError {
-    /// What to do about it.
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         Some(match self {

@@ -12,7 +12,6 @@ pub enum RestoreStep<'a> {
     /// The backup is what its node signed.
     Backup {
         made: &'a dyn Display,
-        /// What the D-TA is called.
         authority: &'a dyn Display,
         node: &'a dyn Display,
     },

@@ -7,7 +7,6 @@ use quorum::{Collector, Name, SetDescription, SetKind, Verdict};
 use crate::holder::HolderSecrets;
 use crate::sharefile::OpenedShare;
 
-/// What is asked for.
 #[derive(Clone, Copy, Debug)]
 pub struct Asked<'a> {
     pub kind: SetKind,

@@ -57,9 +57,6 @@ pub fn stand_aside() {
 
 impl Needed {
     /// Refuses where there is nobody to ask.
-    ///
-    /// # Errors
-    /// [`DeskError::NoTerminal`], [`DeskError::MayNotAsk`].
     pub fn check(self) -> Result<(), DeskError> {
         if can_ask() {
             Ok(())

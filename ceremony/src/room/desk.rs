@@ -28,9 +28,6 @@ pub trait Desk {
     fn call(&mut self, seat: Seat<'_>) -> Result<HolderSecrets, DeskError>;
 
     /// The same where the ceremony can go on without this holder; `None` if the holder is not here.
-    ///
-    /// # Errors
-    /// As [`Desk::call`].
     fn call_if_here(&mut self, seat: Seat<'_>) -> Result<Option<HolderSecrets>, DeskError> {
         match self.call(seat) {
             Err(DeskError::Absent(_)) => Ok(None),

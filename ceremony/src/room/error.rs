@@ -60,7 +60,6 @@ pub enum DeskError {
     HungUp,
     #[error("ended by a signal")]
     Signalled,
-    /// Bytes that are no text.
     #[error("what was typed is not UTF-8 text")]
     NotText,
     #[error("the terminal cannot be read")]
@@ -88,7 +87,6 @@ impl DeskError {
         )
     }
 
-    /// What to do about it.
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
@@ -156,7 +154,6 @@ impl AskError {
         }
     }
 
-    /// What to do about it.
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         match self {

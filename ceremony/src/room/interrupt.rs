@@ -42,9 +42,6 @@ impl Interrupt {
     }
 
     /// Refuses to go on once the order was given.
-    ///
-    /// # Errors
-    /// [`DeskError::Signalled`].
     pub fn check(&self) -> Result<(), DeskError> {
         match self.given.load(Ordering::Relaxed) {
             true => Err(DeskError::Signalled),

@@ -96,9 +96,6 @@ pub fn choose_pin(copy: u8, holder: &str) -> Result<Option<SharePin>, AskError> 
 
 /// The share at `path`, opened with its holder's key as far as that goes without a PIN: a share file, or a file with the
 /// words of a page or what a scanner read from its QR code.
-///
-/// # Errors
-/// [`AskError::Share`] or [`AskError::Page`].
 pub fn unseal(path: &Path, key: &HolderSecrets) -> Result<Unsealed, AskError> {
     match sharefile::unseal(path, key) {
         Err(ShareFileError::NotAShareFile(named)) => match paper::read(path) {

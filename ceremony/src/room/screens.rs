@@ -31,9 +31,6 @@ pub fn wall_clock() -> Timestamp {
 }
 
 /// Opens a holder's key file, with the passphrase from a file or from the terminal, where it may be tried three times.
-///
-/// # Errors
-/// [`DeskError`].
 pub fn open_key(path: &Path, passphrase_file: Option<&Path>) -> Result<HolderSecrets, DeskError> {
     let holder = path.display().to_string();
     if let Some(file) = passphrase_file {
@@ -72,9 +69,6 @@ pub fn open_key(path: &Path, passphrase_file: Option<&Path>) -> Result<HolderSec
 }
 
 /// Asks for the SO PIN that a token has now, without echo, once: a real HSM erases itself after a few wrong ones.
-///
-/// # Errors
-/// [`DeskError::NoTerminal`].
 pub fn ask_so_pin(token: &str) -> Result<Zeroizing<String>, DeskError> {
     let prompt = format!("Present SO PIN of token {token}, offered once: ");
     Ok(Zeroizing::new(console::ask_secret(
@@ -84,9 +78,6 @@ pub fn ask_so_pin(token: &str) -> Result<Zeroizing<String>, DeskError> {
 }
 
 /// Asks for a new passphrase, twice, until it is good and both entries agree; three times at most.
-///
-/// # Errors
-/// [`DeskError`].
 pub fn choose_passphrase(name: &HolderName) -> Result<Passphrase, DeskError> {
     let _quiet = Quiet::begin();
     let mut tries = 1;

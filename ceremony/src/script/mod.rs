@@ -53,7 +53,6 @@ pub enum NoScript {
 }
 
 impl NoScript {
-    /// What to do about it.
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         Some(match self {
@@ -117,9 +116,6 @@ impl Script {
 
     /// The script of a use of the SO PIN of the D-TA with this manifest in force: the next set goes to the holders of the plan's
     /// `[admin]`.
-    ///
-    /// # Errors
-    /// [`NoScript`].
     pub fn of_admin(what: OfficerUse, plan: &Plan, in_force: &Manifest) -> Result<Self, NoScript> {
         if plan.authority != in_force.authority {
             return Err(NoScript::OtherAuthority);

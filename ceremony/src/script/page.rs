@@ -5,7 +5,6 @@ use std::fmt::Write as _;
 use super::Script;
 
 const COLUMNS: usize = 78;
-/// Writing into a string does not fail.
 const INTO_A_STRING: &str = "writing into a string does not fail";
 
 #[derive(Clone, Debug)]

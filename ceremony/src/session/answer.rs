@@ -376,9 +376,6 @@ impl<'a> Answerable<'a> {
     }
 
     /// Seals the share to the session and signs the envelope.
-    ///
-    /// # Errors
-    /// [`AnswerError::CannotSeal`].
     pub fn answer(self) -> Result<Envelope, AnswerError> {
         let session = self.recognised.session();
         let (hash, index) = (session.hash(), self.slot.index);

@@ -219,7 +219,6 @@ pub enum ArmourError {
 }
 
 impl ArmourError {
-    /// What to do about it.
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         Some(match self {

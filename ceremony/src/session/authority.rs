@@ -135,9 +135,6 @@ struct Pending {
 
 impl QuorumSession {
     /// Opens a session. `sign` makes the node key's signature (64 bytes) over the bytes it is given.
-    ///
-    /// # Errors
-    /// [`OpenError`].
     pub fn open<E: std::error::Error + 'static>(
         opening: Opening<'_>,
         sign: impl FnOnce(&[u8]) -> Result<Vec<u8>, E>,

@@ -128,7 +128,6 @@ pub struct Checkpoint {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SessionDocument {
-    /// The version of this format.
     pub v: Version1,
     /// The D-TA: hash of its genesis manifest.
     pub authority_id: AuthorityId,
@@ -195,9 +194,6 @@ pub enum SessionError {
 
 impl SignedSession {
     /// Reads the JSON of a signed session. Its signature is checked where it is answered.
-    ///
-    /// # Errors
-    /// Says what does not fit.
     pub fn parse(bytes: &[u8]) -> Result<Self, SessionError> {
         if bytes.len() > LONGEST_SESSION {
             return Err(SessionError::TooLong(bytes.len()));

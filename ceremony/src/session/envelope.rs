@@ -27,7 +27,6 @@ pub const LONGEST_ENVELOPE: usize = 16 * 1024;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Envelope {
-    /// The version of this format.
     pub v: Version1,
     /// The session that it answers.
     pub session: SessionId,
@@ -56,9 +55,6 @@ pub enum EnvelopeError {
 
 impl Envelope {
     /// Reads the JSON of an envelope. Its signature is for [`Envelope::is_signed_by`].
-    ///
-    /// # Errors
-    /// Says what does not fit.
     pub fn parse(bytes: &[u8]) -> Result<Self, EnvelopeError> {
         if bytes.len() > LONGEST_ENVELOPE {
             return Err(EnvelopeError::TooLong(bytes.len()));

@@ -40,7 +40,6 @@ pub enum RequestError {
 }
 
 impl RequestError {
-    /// What to do about it.
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
@@ -66,9 +65,6 @@ impl SessionRequest {
     }
 
     /// Reads a request out of a text and verifies its chain of manifests.
-    ///
-    /// # Errors
-    /// [`RequestError`].
     pub fn from_armour(text: &[u8]) -> Result<Self, RequestError> {
         let document = Armoured::Request.read(text)?;
         let fields: RequestFields = serde_json::from_slice(&document)?;
@@ -90,7 +86,6 @@ pub enum AnswerTextError {
 }
 
 impl AnswerTextError {
-    /// What to do about it.
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
@@ -108,9 +103,6 @@ impl Envelope {
     }
 
     /// Reads an answer out of a text.
-    ///
-    /// # Errors
-    /// [`AnswerTextError`].
     pub fn from_armour(text: &[u8]) -> Result<Self, AnswerTextError> {
         Ok(Self::parse(&Armoured::Answer.read(text)?)?)
     }

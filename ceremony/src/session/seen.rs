@@ -58,7 +58,6 @@ pub enum SeenError {
 }
 
 impl SeenError {
-    /// What to do about it.
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
@@ -87,9 +86,6 @@ pub(super) enum Compared {
 
 impl Seen {
     /// Reads the memory at `path`; a file that is not there remembers nothing.
-    ///
-    /// # Errors
-    /// [`SeenError`].
     pub fn load(path: &Path) -> Result<Self, SeenError> {
         match files::read(path, LONGEST_FILE) {
             Ok(bytes) => Ok(serde_json::from_slice(&bytes)?),
@@ -101,9 +97,6 @@ impl Seen {
     }
 
     /// Puts the memory at `path`, in one step.
-    ///
-    /// # Errors
-    /// [`SeenError::File`].
     pub fn save(&self, path: &Path) -> Result<(), SeenError> {
         files::replace(path, &json::canonical(self), Privacy::Secret)?;
         Ok(())

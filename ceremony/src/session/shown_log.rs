@@ -13,7 +13,6 @@ use crate::logbook::verifier_of_all;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum LogCut {
-    /// Fewer entries, or none at all.
     #[error(
         "the authority shows an audit log of {shown} entries, but this holder was shown {seen}: it was cut, or an old state \
          was put back"
@@ -42,7 +41,6 @@ impl LogCut {
                                      lost log was begun anew: `dta holder forget-log`";
 }
 
-/// Compares what is shown with what was.
 pub(super) fn compare(seen: Option<Checkpoint>, shown: Option<Checkpoint>) -> Result<(), LogCut> {
     let Some(seen) = seen else {
         return Ok(());

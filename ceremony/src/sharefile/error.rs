@@ -72,7 +72,6 @@ impl ShareFileError {
         }
     }
 
-    /// What to do about it.
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         match self {

@@ -121,9 +121,6 @@ impl Unsealed {
     }
 
     /// The share, without a PIN.
-    ///
-    /// # Errors
-    /// [`ShareFileError::PinNeeded`].
     pub fn without_pin(self) -> Result<OpenedShare, ShareFileError> {
         match self {
             Self::Plain(opened) => Ok(opened),
@@ -132,9 +129,6 @@ impl Unsealed {
     }
 
     /// The share; `pin` is for one that is under a PIN.
-    ///
-    /// # Errors
-    /// [`ShareFileError::PinNeeded`], [`ShareFileError::WrongPin`].
     pub fn with_pin(self, pin: Option<&SharePin>) -> Result<OpenedShare, ShareFileError> {
         match (self, pin) {
             (Self::UnderPin(closed), Some(pin)) => closed.open(pin),
@@ -270,9 +264,6 @@ pub fn unseal(path: &Path, holder: &HolderSecrets) -> Result<Unsealed, ShareFile
 }
 
 /// As [`open`], for a share file that came as text, with other things. `called` is what errors call it.
-///
-/// # Errors
-/// As [`open`].
 pub fn open_text(
     text: &str,
     called: &str,

@@ -21,9 +21,6 @@ pub struct HeldBy {
 
 impl HeldBy {
     /// Reads it out of the transcript of a founding, a recovery or a reshare. `chain` has the node keys.
-    ///
-    /// # Errors
-    /// [`BadTranscript`].
     pub fn of_transcript(bytes: &[u8], chain: &ManifestChain) -> Result<Self, BadTranscript> {
         let nodes = |hash: ManifestHash| {
             let manifests = chain.manifests().iter().map(|signed| &signed.manifest);

@@ -67,7 +67,6 @@ pub enum Misfit {
         "none of the {given} manifests given is {wanted}, which the transcript says came of it"
     )]
     NoSuchManifest {
-        /// How many manifests were given.
         given: usize,
         /// The manifest that is missing.
         wanted: String,
@@ -103,7 +102,6 @@ pub enum Misfit {
 }
 
 impl Misfit {
-    /// What to do about it.
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         match self {

@@ -163,9 +163,6 @@ impl Officer {
     }
 
     /// Offers a user PIN once, as `dta hsm` will.
-    ///
-    /// # Errors
-    /// [`HsmError::WrongPin`], [`HsmError::PinLocked`], [`HsmError::PinUnusable`].
     pub fn check_user_pin(&mut self, pin: &Pin) -> Result<(), HsmError> {
         let token = self.token.clone();
         self.expect_done(&Request::CheckUserPin { token }, pin.as_bytes())

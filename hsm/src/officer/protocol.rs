@@ -57,7 +57,6 @@ impl Request {
     }
 }
 
-/// A reply.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "reply", rename_all = "kebab-case", deny_unknown_fields)]
 pub(crate) enum Reply {

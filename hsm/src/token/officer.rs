@@ -182,9 +182,6 @@ impl OfficerToken {
 
 impl OfficerInfo {
     /// Whether a new PIN of `length` bytes fits the token.
-    ///
-    /// # Errors
-    /// [`HsmError::NewPinRefused`].
     pub fn check_length(&self, length: usize, whose: &str) -> Result<(), HsmError> {
         let (shortest, longest) = (
             self.shortest_pin.unwrap_or(1),

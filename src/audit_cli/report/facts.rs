@@ -70,7 +70,6 @@ pub(super) struct Issued {
 }
 
 impl Issued {
-    /// All that was issued.
     pub(super) fn total(&self) -> u64 {
         sum([self.client_shares, self.server_shares, self.permits])
     }
@@ -416,7 +415,6 @@ fn gap_row(gap: &Gap) -> Vec<String> {
     ]
 }
 
-/// A field as text.
 pub(super) fn text(fields: &Map<String, Value>, name: &str) -> String {
     match fields.get(name) {
         Some(Value::String(text)) => text.clone(),

@@ -155,7 +155,6 @@ pub(crate) struct FinishArgs {
     people: People,
 }
 
-/// Runs `dta ceremony admin`.
 pub(super) fn run(command: AdminCommand) -> CliResult {
     let machine = match &command {
         AdminCommand::Status(args) => &args.machine,

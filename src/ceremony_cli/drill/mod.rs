@@ -119,7 +119,6 @@ pub(crate) struct DrillArgs {
     json: bool,
 }
 
-/// Runs `dta ceremony drill`.
 pub(super) fn run(args: DrillArgs) -> CliResult {
     if args.domain {
         return domain::run(&args);

@@ -35,7 +35,6 @@ pub(crate) struct GoneArgs {
     json: bool,
 }
 
-/// Runs `dta hsm gone`.
 pub(super) fn run(args: &GoneArgs) -> CliResult {
     let typed = match &args.yes {
         Some(yes) => Some(yes.clone()),

@@ -88,7 +88,6 @@ enum Succeeding {
     Recover,
 }
 
-/// Runs `dta ceremony rehearse`.
 pub(super) fn run_rehearse(args: RehearseArgs) -> CliResult {
     let plan = read_plan(&args.plan, args.json)?;
     let in_force = args.in_force(&plan)?;

@@ -122,7 +122,6 @@ struct PeopleArgs {
     waived: Vec<String>,
 }
 
-/// Runs `dta ceremony reshare`.
 pub(super) fn run(args: ReshareArgs) -> CliResult {
     let mode = &args.mode;
     if let Some(request) = &mode.remote {

@@ -16,10 +16,8 @@ pub enum BackupError {
     NotABackup,
     #[error("it is a backup of another version than 1")]
     Newer,
-    /// Bytes were changed or lost.
     #[error("it is damaged: its content has not the SHA-256 that its last line says")]
     Damaged,
-    /// Not the JSON of a backup.
     #[error("its {what} cannot be read: {detail}")]
     Json {
         /// `document` or `trailer`.

@@ -15,7 +15,6 @@ use crate::seal::SealingKey;
 pub struct BackupFacts<'a> {
     /// The node whose key signs, as in the manifest in force.
     pub node: &'a Name,
-    /// The program and its version.
     pub tool: &'a str,
     /// The audit log's last checkpoint, a signed note.
     pub checkpoint: &'a str,

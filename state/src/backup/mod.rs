@@ -32,7 +32,6 @@ use crate::seal::{SealContext, SealedKey, SealingKey};
 
 /// What the node key's signature on a backup is for; the message is the hash.
 pub const BACKUP: Purpose = Purpose::new("dta backup v1");
-/// The first line.
 const FIRST_LINE: &[u8] = b"dta backup v1";
 /// No longer file is read.
 pub const LONGEST_BACKUP: usize = 62 * 1024 * 1024;
@@ -189,9 +188,6 @@ impl Backup {
     }
 
     /// Checks that an unlocked authority made it, with the backup key and every master secret that is served.
-    ///
-    /// # Errors
-    /// [`BackupError::Forged`].
     pub(crate) fn check_mac<'a>(
         &self,
         key: &BackupKey,

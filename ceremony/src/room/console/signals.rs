@@ -73,9 +73,6 @@ impl Drop for Held {
 }
 
 /// Waits until there is something to read on standard input, or nobody will write there any more.
-///
-/// # Errors
-/// [`DeskError::Signalled`].
 pub(super) fn wait_for_input() -> Result<(), DeskError> {
     let Some(signals) = signals() else {
         return Ok(());
