@@ -439,10 +439,7 @@ impl<'a> Case<'a> {
     }
 }
 
-// By what a request is allowed: a customer's signature over it, or a ticket that a customer signed for a
-// device of its user.
-
-/// What holds. Nothing is burnt yet.
+/// What allows a request: the customer's signature, or a ticket that the customer signed for a device. Nothing is burnt yet.
 pub(super) enum Credential {
     /// The request itself is signed.
     Signature(Box<VerifiedRequest>),

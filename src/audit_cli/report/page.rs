@@ -80,6 +80,9 @@ pub(super) enum Verdict {
     Refused(String),
 }
 
+const IMPOSSIBLE: &str = "<div class=\"verdict refused\"><strong>The log tells an IMPOSSIBLE history.</strong>\n\
+    <p>Its form and signatures are good. <a href=\"#anomalies\">What to look at</a> names the entries.</p></div>\n";
+
 const STYLE: &str = include_str!("page.css");
 
 /// Writes the page.
@@ -198,9 +201,8 @@ fn verdict(verdict: &Verdict) -> String {
             out.push_str("</dl></div>\n");
             out
         }
-        Verdict::Impossible => "<div class=\"verdict refused\"><strong>The log tells an IMPOSSIBLE history.</strong>\n<p>Its form and \
-             signatures are good. <a href=\"#anomalies\">What to look at</a> names the entries.</p></div>\n".to_owned(),
-Verdict::Refused(why) => format!(
+        Verdict::Impossible => IMPOSSIBLE.to_owned(),
+        Verdict::Refused(why) => format!(
             "<div class=\"verdict refused\"><strong>The log does NOT verify.</strong>\n<p>{}</p>\n<p>What follows was read up to \
              there and proves nothing.</p></div>\n",
             escape(why)
