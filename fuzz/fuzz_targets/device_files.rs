@@ -5,16 +5,9 @@
 
 #[path = "../../src/device/files.rs"]
 mod files;
-#[path = "../../src/request"]
-mod request {
-    pub(crate) mod output;
-
-    /// What the command line chose; `output` asks for no more.
-    pub(crate) struct Form {
-        pub(crate) raw: bool,
-        pub(crate) json: bool,
-        pub(crate) out: Option<std::path::PathBuf>,
-    }
+#[path = "../../src/cli"]
+mod cli {
+    pub(crate) mod new_file;
 }
 #[path = "../../src/term.rs"]
 mod term;
