@@ -203,8 +203,13 @@ fn one_address_gets_its_part_of_the_connections_and_another_is_served() {
     let other: Vec<_> = (0..20).filter_map(|_| opened([127, 0, 0, 3])).collect();
     assert_eq!(other.len(), 12);
     // 16 are free, 8 for a third address: nobody may hold more than is free.
-    let third: Vec<_> = (0..20).filter_map(|_| opened([127, 0, 0, 4])).collect();
-    assert_eq!(third.len(), 8);
+    // The connection that asked whether the proxy is up keeps its place until the proxy sees it close.
+    let mut third = Vec::new();
+    wait_for("eight places", || {
+        third.extend(opened([127, 0, 0, 4]));
+        third.len() == 8
+    });
+    assert!((0..12).all(|_| opened([127, 0, 0, 4]).is_none()));
     assert!(opened([127, 0, 0, 5]).is_some());
     let log = std::fs::read_to_string(dta.path("proxy.log")).unwrap();
     let said = log
