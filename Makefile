@@ -1,7 +1,7 @@
 # The commands of this project. `make help` lists them.
 SHELL := /bin/bash
 .DELETE_ON_ERROR:
-.PHONY: help demo demo-clean test test-long fuzz bench lint docs licences advisories release package
+.PHONY: help demo demo-clean test test-long fuzz bench lint docs licences advisories release package clients
 
 help: ## what each target does
 	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  make %-12s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -14,6 +14,9 @@ package: ## the Debian package, in target/deb
 	@scripts/prerequisites.sh package
 	@packaging/build.sh
 
+clients: ## mpin.wasm and the type declarations of the Python and JavaScript packages
+	@scripts/clients.sh build
+
 demo: release ## two D-TAs on loopback, from ceremony to login (ONCE=1: do it and leave)
 	@target/release/dta demo --dir target/demo $(if $(ONCE),--once)
 
@@ -23,16 +26,19 @@ demo-clean: ## stop the demo and remove all it made
 test: ## every test, and target/release/dta
 	@scripts/prerequisites.sh tests
 	@scripts/schemathesis.sh
+	@scripts/clients.sh install
 	cargo build --release --locked
 	@scripts/test.sh
 
 test-long: ## the same with the long counts (1,000 and more of everything), and the package
 	@scripts/prerequisites.sh long-tests
 	@scripts/schemathesis.sh
+	@scripts/clients.sh install
 	cargo build --release --locked
 	@DTA_TEST_LONG=1 scripts/test.sh
 	@packaging/build.sh
 	@tests/package/run.sh
+	@scripts/wasm.sh compare
 
 fuzz: ## every parser of outside bytes for 10 seconds each (SECONDS=60: longer)
 	@scripts/fuzz.sh $(or $(SECONDS),10)
@@ -41,9 +47,10 @@ bench: ## what the issuing path costs, as ratios within one run
 	@scripts/prerequisites.sh
 	cargo bench --workspace --locked
 
-lint: ## formatting, clippy and shell scripts
+lint: ## formatting, clippy, and the linters and type checkers of the packages
 	cargo fmt --all --check
 	cargo clippy --workspace --all-targets --locked -- -D warnings
+	@scripts/clients.sh lint
 
 docs: ## the API documentation, warnings denied
 	RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --locked --document-private-items

@@ -6,6 +6,7 @@
 #
 # Every step prints one line why and the command it runs.
 set -euo pipefail
+export no_proxy=localhost,127.0.0.1
 [ -n "${DTA_DEMO_DIR:-}" ] || cd "$(dirname "$0")/.."
 DEMO=${DTA_DEMO_DIR:-target/demo}
 PROGRAM=${DTA_DEMO_PROGRAM:-$PWD/target/release/dta}

@@ -16,7 +16,7 @@ needs=(
 # What only the tests need, and what only the long ones do.
 if [ "${1:-}" = tests ] || [ "${1:-}" = long-tests ]; then
   needs+=("python3:/usr/bin/python3" "python3-venv:/var/lib/dpkg/info/python3-venv.list" "python3-cryptography:/usr/lib/python3/dist-packages/cryptography/__init__.py" "faketime:faketime")
-  needs+=("nodejs:node")
+  needs+=("nodejs:node" "npm:npm" "git:git" "openssh-client:ssh-keygen")
 fi
 if [ "${1:-}" = long-tests ]; then
   needs+=("chromium:chromium" "debootstrap:/usr/sbin/debootstrap" "iproute2:ip")

@@ -3,6 +3,8 @@
 # long, and who reads it later may have its last lines only.
 set -uo pipefail
 cd "$(dirname "$0")/.."
+# Every server of the tests is on this machine.
+export no_proxy="localhost,127.0.0.1,::1,${no_proxy:-${NO_PROXY:-}}"
 log=target/test.log
 mkdir -p target
 cargo test --workspace --locked --no-run "$@" || exit

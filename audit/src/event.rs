@@ -102,6 +102,12 @@ pub enum Event {
         /// SHA-256 of the manifest it names.
         manifest: Hash,
     },
+    /// An operator moved the end of an unlock session.
+    SessionExtended {
+        session: String,
+        /// When it ends now, unix seconds.
+        expires: u64,
+    },
     /// An unlock session ended without unlocking; what was pending is wiped.
     SessionClosed {
         session: String,
@@ -651,6 +657,7 @@ impl Event {
             | Self::StartRefused { .. }
             | Self::Stop { .. }
             | Self::SessionOpened { .. }
+            | Self::SessionExtended { .. }
             | Self::SessionClosed { .. }
             | Self::UnlockShare { .. }
             | Self::Unlocked { .. }

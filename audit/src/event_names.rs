@@ -13,6 +13,7 @@ impl Event {
             Self::StartRefused { .. } => "start-refused",
             Self::Stop { .. } => "stop",
             Self::SessionOpened { .. } => "session-opened",
+            Self::SessionExtended { .. } => "session-extended",
             Self::SessionClosed { .. } => "session-closed",
             Self::UnlockShare { .. } => "unlock-share",
             Self::Unlocked { .. } => "unlocked",
@@ -66,7 +67,7 @@ impl Event {
     }
 
     /// The names of all events, in the order of their definition.
-    pub const NAMES: [&str; 56] = [
+    pub const NAMES: [&str; 57] = [
         "ceremony-init",
         "ceremony-recover",
         "start",
@@ -74,6 +75,7 @@ impl Event {
         "start-refused",
         "stop",
         "session-opened",
+        "session-extended",
         "session-closed",
         "unlock-share",
         "unlocked",

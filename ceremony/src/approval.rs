@@ -1,6 +1,6 @@
 //! Approvals: an approver's signature on the hash of a plan.
 //!
-//! `PLANHASH-NAME.approval` is one line of canonical JSON `{"approval":{...},"signature":"128 hex digits"}`; the signature is
+//! `PLANHASH-NAME.approval` is armour around the canonical JSON `{"approval":{...},"signature":"128 hex digits"}`; the signature is
 //! over the line `dta plan approval v1\n` and the canonical JSON of `approval`. [`Approved::check`] decides whether a plan may be
 //! carried out; only approvals of exactly this plan, by approvers it names, count, and each of them once.
 
@@ -10,13 +10,14 @@ use base::{Hex, json};
 use quorum::{HolderKey, HolderSignature, Name, Purpose, Timestamp, Version1};
 use serde::{Deserialize, Serialize};
 
+use crate::armour::{ArmourError, Armoured};
 use crate::holder::{HolderName, HolderSecrets};
 use crate::plan::{Approvable, ApprovalPlan, Approver, Plan, PlanHash};
 
 /// What an approver's signature is for.
 pub const APPROVAL: Purpose = Purpose::new("dta plan approval v1");
-/// An approval file is never longer, in bytes.
-pub const LONGEST_APPROVAL: u64 = 4096;
+/// An approval is never longer, in bytes, with the mail around it.
+pub const LONGEST_APPROVAL: u64 = 256 * 1024;
 
 /// What an approver says.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -64,8 +65,12 @@ impl CannotApprove {
 
 /// Bytes that are no approval.
 #[derive(Debug, thiserror::Error)]
-#[error("not an approval file")]
-pub struct BadApproval(#[from] serde_json::Error);
+pub enum BadApproval {
+    #[error("not an approval file")]
+    NotJson(#[from] serde_json::Error),
+    #[error(transparent)]
+    Armour(#[from] ArmourError),
+}
 
 /// What is wrong with one approval.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -208,15 +213,17 @@ impl SignedApproval {
 
     /// Reads an approval file. Whether it counts is for [`Approved::check`].
     pub fn parse(bytes: &[u8]) -> Result<Self, BadApproval> {
-        Ok(serde_json::from_slice(bytes)?)
+        Ok(serde_json::from_slice(
+            &Armoured::Approval.read_or_bare(bytes)?,
+        )?)
     }
 
-    /// One line of canonical JSON.
+    /// The file's contents.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
-        let mut bytes = json::canonical(self);
-        bytes.push(b'\n');
-        bytes
+        Armoured::Approval
+            .write(&json::canonical(self))
+            .into_bytes()
     }
 
     /// `PLANHASH-NAME.approval`.
@@ -455,7 +462,8 @@ mod tests {
             "not an approval file"
         );
         let key = [person("x"), person("y")];
-        let text = String::from_utf8(approve(&plan(&key), &key[0]).to_bytes()).unwrap();
+        let text = String::from_utf8(json::canonical(&approve(&plan(&key), &key[0]))).unwrap();
+        assert!(SignedApproval::parse(text.as_bytes()).is_ok());
         assert!(SignedApproval::parse(text.replace("\"v\":1", "\"v\":2").as_bytes()).is_err());
         assert!(
             SignedApproval::parse(

@@ -9,6 +9,7 @@ use std::io::{self, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
+use base::text::{self, NotText, Text};
 use zeroize::Zeroizing;
 
 /// Who may read a file once it is written.
@@ -50,6 +51,8 @@ pub enum FileError {
         /// Largest length in bytes that is read.
         limit: u64,
     },
+    #[error("{}: {what}", path.display())]
+    NotText { path: PathBuf, what: NotText },
     /// The file holds a secret and everybody on the machine may read it.
     #[error("{} holds a secret and has mode {mode:03o}: others on this machine can read it", path.display())]
     Exposed { path: PathBuf, mode: u32 },
@@ -73,7 +76,9 @@ impl FileError {
                 io::ErrorKind::StorageFull => Some("make room on the disk and run it again"),
                 _ => None,
             },
-            Self::TooLong { .. } => Some("check that this is the file you meant"),
+            Self::TooLong { .. } | Self::NotText { .. } => {
+                Some("check that this is the file you meant")
+            }
         }
     }
 
@@ -138,6 +143,38 @@ pub fn replace(path: &Path, contents: &[u8], privacy: Privacy) -> Result<(), Fil
 pub fn read(path: &Path, limit: u64) -> Result<Zeroizing<Vec<u8>>, FileError> {
     let file = File::open(path).map_err(FileError::io("read", path))?;
     read_from(&file, path, limit)
+}
+
+/// [`read`] for a text that a person hands over, in whatever encoding it was saved.
+pub fn read_text(path: &Path, limit: u64) -> Result<Text, FileError> {
+    decode(path, &read(path, limit)?)
+}
+
+/// [`read_text`] for JSON that `dta` wrote on one line.
+pub fn read_json(path: &Path, limit: u64) -> Result<Text, FileError> {
+    Ok(text::unwrapped_json(&read_text(path, limit)?))
+}
+
+/// [`read`] for an age file. Armour is put back into the one form that age reads; anything else is left for age to judge.
+pub(crate) fn read_age(path: &Path, limit: u64) -> Result<Zeroizing<Vec<u8>>, FileError> {
+    let bytes = read(path, limit)?;
+    if bytes.starts_with(b"age-encryption.org/") {
+        return Ok(bytes);
+    }
+    let blocks = text::blocks(&decode(path, &bytes)?);
+    let armour = blocks
+        .iter()
+        .filter(|block| block.label == "AGE ENCRYPTED FILE")
+        .min_by_key(|block| block.quoted);
+    Ok(armour.map_or(bytes, |block| block.to_pem().as_bytes().to_vec().into()))
+}
+
+/// The text in the bytes that came from `path`.
+pub fn decode(path: &Path, bytes: &[u8]) -> Result<Text, FileError> {
+    text::decode(bytes).map_err(|what| FileError::NotText {
+        path: path.to_owned(),
+        what,
+    })
 }
 
 /// [`read`] for a file that a person made and that holds a secret: one that everybody may read is refused.

@@ -10,12 +10,13 @@ use crate::files::{self, FileError};
 use crate::holder::{HolderSecrets, ShareRecipient};
 use crate::paper::{Page, PageFiles, PaperError, Protection};
 use crate::pin::SharePin;
+use crate::sharefile::ShareLabel;
 use crate::sharefile::{self, OpenedShare, ShareCopy, ShareFileError};
 
 /// What a copy of a share is made of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Medium {
-    /// `SETID-EPOCH-INDEX-COPY.share`
+    /// `LABEL-SETID-EPOCH-INDEX-COPY.share`
     File,
     /// The same, but a file that an earlier try left counts if it holds this very share.
     FileOrExisting,
@@ -36,6 +37,7 @@ pub struct NewCopy<'a> {
     pub recipient: &'a ShareRecipient,
     pub key: &'a HolderSecrets,
     pub directory: &'a Path,
+    pub label: &'a ShareLabel,
 }
 
 /// A page that was written and is to be read back.
@@ -79,7 +81,7 @@ impl NewCopy<'_> {
         };
         let page =
             &Page::seal(self.share, self.number, protection).map_err(HandOverError::Paper)?;
-        let files = &PageFiles::write(self.directory, &self.share.header(), page)
+        let files = &PageFiles::write(self.directory, self.label, &self.share.header(), page)
             .map_err(HandOverError::Paper)?;
         written.extend(files.paths().map(PathBuf::from));
         let back = read_page(Printed { page, files }).map_err(HandOverError::NotRead)?;
@@ -93,7 +95,7 @@ impl NewCopy<'_> {
     }
 
     fn onto_file<E>(&self, written: &mut Vec<PathBuf>) -> Result<OpenedShare, HandOverError<E>> {
-        let form = ShareCopy::new(self.number, self.pin);
+        let form = ShareCopy::new(self.number, self.pin).labelled(self.label);
         let path = match sharefile::write(self.directory, form, self.share, self.recipient) {
             Err(ShareFileError::File(FileError::Exists(path)))
                 if self.medium == Medium::FileOrExisting =>

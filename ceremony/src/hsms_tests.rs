@@ -337,7 +337,7 @@ fn a_request_and_an_answer_survive_the_mail_and_nothing_else_is_taken_for_them()
     assert_eq!(HsmAnswer::from_armour(text.as_bytes()).unwrap(), answer);
     let error = HsmAnswer::from_armour(text.replacen('A', "B", 1).as_bytes()).unwrap_err();
     assert!(error.remedy().is_some());
-    let other = crate::session::Armoured::HsmAnswer.write(b"{}");
+    let other = crate::armour::Armoured::HsmAnswer.write(b"{}");
     let error = HsmAnswer::from_armour(other.as_bytes()).unwrap_err();
     assert_eq!(error.to_string(), "not an answer to a change of HSMs");
 }

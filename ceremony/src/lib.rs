@@ -5,6 +5,7 @@
 //! | [`holder`] | holders' key files and public files |
 //! | [`plan`] | the reviewed TOML plan, and every mistake in it |
 //! | [`approval`] | approvers' signatures on a plan |
+//! | [`armour`] | documents as text that survives mail |
 //! | [`init`] | the ceremony that founds a D-TA |
 //! | [`recover`] | a D-TA that has lost its HSM goes on with another |
 //! | [`reshare`] | new holders for a D-TA that exists |
@@ -32,6 +33,7 @@
 
 pub mod admin;
 pub mod approval;
+pub mod armour;
 pub mod confirmation;
 pub mod drill;
 pub mod failure;

@@ -4,6 +4,8 @@ use std::fmt;
 use std::path::Path;
 
 use age::secrecy::{ExposeSecret, SecretString};
+use base::text;
+use unicode_normalization::UnicodeNormalization;
 use zeroize::Zeroizing;
 
 use crate::files::{self, FileError};
@@ -68,7 +70,7 @@ impl Passphrase {
 
     /// A passphrase chosen now for the holder `name`: long and varied enough to be worth its scrypt.
     pub fn chosen(text: String, name: &str) -> Result<Self, PassphraseError> {
-        let passphrase = Self::entered(text)?;
+        let passphrase = Self::entered(text)?.normalised();
         let characters = Zeroizing::new(passphrase.expose().chars().collect::<Vec<_>>());
         if characters.len() < SHORTEST {
             return Err(PassphraseError::Short(characters.len()));
@@ -100,11 +102,31 @@ impl Passphrase {
         Self::chosen(first_line(path)?, name)
     }
 
-    /// Whether both are the same text, in constant time for equal lengths.
+    /// Whether both are the same once normalised, in constant time for equal lengths.
     #[must_use]
     pub fn is_same_as(&self, other: &Self) -> bool {
-        let (a, b) = (self.expose().as_bytes(), other.expose().as_bytes());
-        aws_lc_rs::constant_time::verify_slices_are_equal(a, b).is_ok()
+        is_equal(&self.normalised().0, &other.normalised().0)
+    }
+
+    /// As a new one is used: in NFC, and with nothing at its ends that its owner cannot see.
+    pub(crate) fn normalised(&self) -> Self {
+        Self(collect(self.visible().nfc()))
+    }
+
+    /// What to try when opening, each once: systems differ in how they type `ü`, and older files took a passphrase as it came.
+    pub(crate) fn spellings(&self) -> Vec<SecretString> {
+        let mut spellings = vec![self.normalised().0];
+        for other in [self.secret(), collect(self.visible().nfd())] {
+            if !spellings.iter().any(|known| is_equal(known, &other)) {
+                spellings.push(other);
+            }
+        }
+        spellings
+    }
+
+    fn visible(&self) -> &str {
+        self.expose()
+            .trim_matches(|c: char| c.is_whitespace() || text::is_invisible(c))
     }
 
     pub(crate) fn secret(&self) -> SecretString {
@@ -122,16 +144,31 @@ impl fmt::Debug for Passphrase {
     }
 }
 
+fn is_equal(a: &SecretString, b: &SecretString) -> bool {
+    aws_lc_rs::constant_time::verify_slices_are_equal(
+        a.expose_secret().as_bytes(),
+        b.expose_secret().as_bytes(),
+    )
+    .is_ok()
+}
+
+/// Without growing, which would leave copies behind.
+fn collect(characters: impl Iterator<Item = char> + Clone) -> SecretString {
+    let mut text = String::with_capacity(characters.clone().map(char::len_utf8).sum());
+    text.extend(characters);
+    text.into()
+}
+
 pub(crate) fn first_line(path: &Path) -> Result<String, PassphraseError> {
     let bytes = files::read_secret(path, LONGEST_FILE)?;
-    let line = bytes
-        .split(|byte| *byte == b'\n')
-        .next()
-        .unwrap_or_default();
-    let line = line.strip_suffix(b"\r").unwrap_or(line);
-    std::str::from_utf8(line)
-        .map(str::to_owned)
-        .map_err(|_| PassphraseError::NotText)
+    let decoded = text::decode(&bytes).map_err(|_| PassphraseError::NotText)?;
+    // An older key may have been made with this very file, its mark included.
+    let mark = if bytes.starts_with("\u{feff}".as_bytes()) {
+        "\u{feff}"
+    } else {
+        ""
+    };
+    Ok([mark, text::first_line(&decoded)].concat())
 }
 
 #[cfg(test)]

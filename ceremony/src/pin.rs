@@ -21,6 +21,7 @@
 use std::fmt;
 use std::path::Path;
 
+use age::secrecy::ExposeSecret;
 use argon2::{Algorithm, Argon2, Params, Version};
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use quorum::{ShareError, ShareHeader};
@@ -81,7 +82,7 @@ impl PinError {
 impl SharePin {
     /// A PIN chosen now by the holder `name`: 4 to 48 digits, or what is good enough as a passphrase.
     pub fn chosen(text: String, name: &str) -> Result<Self, PinError> {
-        let entered = Passphrase::entered(text)?;
+        let entered = Passphrase::entered(text)?.normalised();
         let digits = entered.expose().len();
         if !is_digits(&entered) {
             return Ok(Self(Passphrase::chosen(entered.expose().to_owned(), name)?));
@@ -195,7 +196,7 @@ pub fn seal(encoded: &[u8], pin: &SharePin, cost: PinCost) -> Result<Vec<u8>, Pi
     layer.extend_from_slice(&encoded[..encoded.len() - secret.len()]);
     let mut sealed = Zeroizing::new(Vec::with_capacity(secret.len() + CIPHERTEXT_BYTES));
     sealed.extend_from_slice(secret);
-    key(pin, cost, &fresh[..SALT_BYTES])?
+    key(pin.0.expose(), cost, &fresh[..SALT_BYTES])?
         .seal_in_place_append_tag(nonce(&fresh)?, aad(&layer), &mut *sealed)
         .map_err(|_| PinError::System("no cipher"))?;
     layer.extend_from_slice(&sealed);
@@ -259,23 +260,23 @@ impl PinnedShare {
     pub fn open(&self, pin: &SharePin) -> Result<Result<Zeroizing<Vec<u8>>, WrongPin>, PinError> {
         let (public, ciphertext) = self.layer.split_at(self.layer.len() - CIPHERTEXT_BYTES);
         let fresh = &public[10..PREFIX_BYTES];
-        let mut secret = Zeroizing::new(ciphertext.to_vec());
-        let key = key(pin, self.cost, &fresh[..SALT_BYTES])?;
-        let Ok(opened) = key.open_in_place(nonce(fresh)?, aad(public), &mut secret) else {
-            return Ok(Err(WrongPin));
-        };
-        let header = &public[PREFIX_BYTES..];
-        let mut encoded = Zeroizing::new(Vec::with_capacity(header.len() + opened.len()));
-        encoded.extend_from_slice(header);
-        encoded.extend_from_slice(opened);
-        Ok(Ok(encoded))
+        for spelling in pin.0.spellings() {
+            let mut secret = Zeroizing::new(ciphertext.to_vec());
+            let key = key(spelling.expose_secret(), self.cost, &fresh[..SALT_BYTES])?;
+            if let Ok(opened) = key.open_in_place(nonce(fresh)?, aad(public), &mut secret) {
+                return Ok(Ok(Zeroizing::new(
+                    [&public[PREFIX_BYTES..], opened].concat(),
+                )));
+            }
+        }
+        Ok(Err(WrongPin))
     }
 }
 
-fn key(pin: &SharePin, cost: PinCost, salt: &[u8]) -> Result<LessSafeKey, PinError> {
+fn key(pin: &str, cost: PinCost, salt: &[u8]) -> Result<LessSafeKey, PinError> {
     let mut key = Zeroizing::new([0; 32]);
     Argon2::new(Algorithm::Argon2id, Version::V0x13, cost.params()?)
-        .hash_password_into(pin.0.expose().as_bytes(), salt, key.as_mut())
+        .hash_password_into(pin.as_bytes(), salt, key.as_mut())
         .map_err(|_| PinError::System("no room for the work behind the PIN"))?;
     let key = UnboundKey::new(&AES_256_GCM, key.as_ref());
     Ok(LessSafeKey::new(

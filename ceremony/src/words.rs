@@ -61,10 +61,29 @@ pub fn lines_of_hash(hash: &[u8; 32]) -> Vec<String> {
         .collect()
 }
 
-/// The hash that `text` spells; case and the space between words do not matter.
+/// The words of a text, without the numbers and signs between them.
+pub(crate) fn split(text: &str) -> impl Iterator<Item = &str> {
+    let pieces = text.split(|c: char| !c.is_alphanumeric());
+    pieces
+        .map(|piece| piece.trim_start_matches(char::is_numeric))
+        .filter(|word| !word.is_empty())
+}
+
+/// The place of a word in the list, in any case. Four letters are enough: no two words begin with the same four.
+pub(crate) fn number_of(word: &str) -> Option<u16> {
+    let word = word.to_lowercase();
+    let list = Language::English.word_list();
+    let at = list.partition_point(|known| *known < word.as_str());
+    let known = list.get(at)?;
+    let fits = *known == word || (word.len() >= 4 && known.starts_with(&word));
+    u16::try_from(at).ok().filter(|_| fits)
+}
+
+/// The hash that `text` spells, in whole words or by their first four letters.
 pub fn to_hash(text: &str) -> Result<[u8; 32], BadWords> {
-    let text = text.to_lowercase();
-    let words: Vec<&str> = text.split_whitespace().collect();
+    let in_full =
+        |word| number_of(word).map_or(word, |at| Language::English.word_list()[usize::from(at)]);
+    let words: Vec<&str> = split(text).map(in_full).collect();
     if words.len() != WORDS {
         return Err(BadWords::Count(words.len()));
     }

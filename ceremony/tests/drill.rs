@@ -73,8 +73,16 @@ fn founded() -> Founded {
 fn share(machine: &Machine, set: &SetDescription, name: &str) -> OpenedShare {
     let mut roster = set.roster().iter();
     let holder = roster.find(|holder| holder.name.as_str() == name).unwrap();
-    let file = format!("a-out/{}-1-{}-1.share", set.set_id(), holder.index);
-    sharefile::open(&machine.path(&file), machine.key(name)).unwrap()
+    let end = format!("{}-1-{}-1.share", set.set_id(), holder.index);
+    let mut files = machine
+        .path("a-out")
+        .read_dir()
+        .unwrap()
+        .map(|entry| entry.unwrap().path());
+    let file = files
+        .find(|path| path.to_string_lossy().ends_with(&end))
+        .unwrap();
+    sharefile::open(&file, machine.key(name)).unwrap()
 }
 
 impl Founded {

@@ -77,7 +77,13 @@ fn files_have_their_modes_names_and_signatures() {
     for (path, number) in report.shares.iter().zip(1..) {
         assert_eq!(mode(path), 0o600);
         let name = path.file_name().unwrap().to_str().unwrap();
-        assert_eq!(name, format!("{}-1-{number}-1.share", report.set_id));
+        assert_eq!(
+            name,
+            format!(
+                "Test_D-TA-unlock-holder-{number}-{}-1-{number}-1.share",
+                report.set_id
+            )
+        );
     }
     assert_eq!(mode(&machine.path("a-state")), 0o700);
     assert_eq!(mode(&report.manifest), 0o644);

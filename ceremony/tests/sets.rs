@@ -33,13 +33,13 @@ fn chain_of(report: &Report) -> ManifestChain {
 /// The share files of a set.
 fn shares_of(report: &Report, kind: SetKind) -> Vec<&PathBuf> {
     let (_, set_id) = report.sets.iter().find(|(set, _)| *set == kind).unwrap();
-    let begins = format!("{set_id}-");
+    let of_set = format!("{set_id}-");
     let name = |path: &&PathBuf| {
         path.file_name()
             .unwrap()
             .to_str()
             .unwrap()
-            .starts_with(&begins)
+            .contains(&of_set)
     };
     report.shares.iter().filter(name).collect()
 }

@@ -30,19 +30,21 @@ mod error;
 mod file;
 
 use std::collections::BTreeMap;
-use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use base::text::{self, Text};
+use file::{File, check_names};
 use mpin::Commitment;
+use rustix::fs::{Access, access};
 use wire::api::{AuthorityIdHex, KeyVersion, Suite};
+use wire::import::import_signing_key;
 use wire::keys::{SigningKey, VerifyingKey};
-use zeroize::Zeroizing;
 
 use crate::retry::Retry;
 use crate::tls::Roots;
 use crate::together::Together;
-use file::{File, check_names};
 
 pub use endpoint::Endpoint;
 pub use error::ConfigError;
@@ -114,7 +116,7 @@ impl Config {
     /// [`ConfigError`] names the key.
     pub fn parse(text: &str, directory: &Path) -> Result<Config, ConfigError> {
         let toml = |error: toml::de::Error| ConfigError::Toml(error.to_string().trim().to_owned());
-        let table: toml::Table = toml::from_str(text).map_err(toml)?;
+        let table: toml::Table = text::parse(text, |text| toml::from_str(text)).map_err(toml)?;
         check_names(&table)?;
         let file: File = table.try_into().map_err(toml)?;
         if file.dta.is_empty() {
@@ -145,29 +147,50 @@ impl Config {
                 attempts: file.attempts,
                 deadline: Duration::from_secs(file.deadline_seconds),
             },
-            seen_dir: directory.join(file.seen_dir),
+            seen_dir: file
+                .seen_dir
+                .map_or_else(|| usual_seen_dir(directory), |named| directory.join(named)),
             together: Together::check(file.together, &dtas)?,
             dtas,
         })
     }
 }
 
-/// Reads a signing key: PEM, unencrypted PKCS#8, readable by its owner only.
+/// Reads a signing key: PKCS#8, SEC 1 or OpenSSH, not encrypted. Only its owner may read it, and its group if the owner is root,
+/// which is how containers mount secrets.
 ///
 /// # Errors
 /// [`ConfigError`] names the file.
 pub fn read_signing_key(path: &Path) -> Result<SigningKey, ConfigError> {
-    let pem = Zeroizing::new(read(path)?);
-    let mode = std::fs::metadata(path).map(|metadata| metadata.permissions().mode());
-    if mode.is_ok_and(|mode| mode & 0o077 != 0) {
+    let bytes = text::read_bytes(path, text::LONGEST_FILE).map_err(|source| ConfigError::Read {
+        path: path.to_owned(),
+        source,
+    })?;
+    let key = import_signing_key(&bytes).map_err(|source| ConfigError::KeyFile {
+        path: path.to_owned(),
+        source,
+    })?;
+    let forbidden = |owner| if owner == 0 { 0o037 } else { 0o077 };
+    if path
+        .metadata()
+        .is_ok_and(|facts| facts.mode() & forbidden(facts.uid()) != 0)
+    {
         return Err(ConfigError::OpenKeyFile {
             path: path.to_owned(),
         });
     }
-    SigningKey::from_pem(&pem).map_err(|source| ConfigError::KeyFile {
-        path: path.to_owned(),
-        source,
-    })
+    Ok(key)
+}
+
+/// `seen` beside the configuration; in the user's state directory if it is not there and cannot be made.
+fn usual_seen_dir(directory: &Path) -> PathBuf {
+    let beside = directory.join("seen");
+    let is_read_only =
+        directory.join(".").exists() && access(directory.join("."), Access::WRITE_OK).is_err();
+    match base::paths::user_state() {
+        Some(state) if is_read_only && !beside.exists() => state.join("seen"),
+        _ => beside,
+    }
 }
 
 fn check_distinct(dtas: &[DtaPins]) -> Result<(), ConfigError> {
@@ -200,8 +223,8 @@ fn check_distinct(dtas: &[DtaPins]) -> Result<(), ConfigError> {
     Ok(())
 }
 
-fn read(path: &Path) -> Result<String, ConfigError> {
-    std::fs::read_to_string(path).map_err(|source| ConfigError::Read {
+fn read(path: &Path) -> Result<Text, ConfigError> {
+    text::read(path).map_err(|source| ConfigError::Read {
         path: path.to_owned(),
         source,
     })

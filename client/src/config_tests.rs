@@ -1,6 +1,6 @@
 #![allow(clippy::unwrap_used)]
 
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 
 use tempfile::TempDir;
 use wire::keys::Algorithm;
@@ -157,7 +157,7 @@ fn a_value_that_does_not_fit_is_refused_and_named() {
 fn a_signing_key_that_others_can_read_is_refused() {
     let directory = directory();
     let path = directory.path().join("acme.key");
-    std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o640)).unwrap();
+    std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o644)).unwrap();
     let error = Config::parse(&sample(), directory.path()).unwrap_err();
     assert!(
         error
@@ -167,7 +167,10 @@ fn a_signing_key_that_others_can_read_is_refused() {
     );
     assert_eq!(
         error.remedy().unwrap(),
-        format!("chmod 600 {}", path.display())
+        format!(
+            "chmod 600 {}; in a container, mount it with mode 0440, owned by root",
+            path.display()
+        )
     );
 }
 

@@ -4,6 +4,7 @@
 //! repeated here: a signed request may be sent once only.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use http::{Method, Request, Response, Uri};
@@ -12,13 +13,11 @@ use hyper::body::Incoming;
 use hyper::client::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use rustls::ClientConfig;
-use rustls_pki_types::ServerName;
-use tokio::net::TcpStream;
 use tokio::sync::Mutex;
-use tokio_rustls::TlsConnector;
 use zeroize::Zeroizing;
 
 use crate::config::Endpoint;
+use crate::dial::dial;
 use crate::error::DtaError;
 
 /// The longest reply, in bytes: 256 permits are a tenth of it.
@@ -55,7 +54,31 @@ pub(crate) struct Message {
 pub(crate) struct Connection {
     endpoint: Endpoint,
     tls: Arc<ClientConfig>,
-    shared: Mutex<Option<http2::SendRequest<Full<Bytes>>>>,
+    shared: Mutex<Option<(http2::SendRequest<Full<Bytes>>, Silence)>>,
+}
+
+/// Whether somebody has given up waiting on a connection. A firewall that forgot it sends no reset, so nobody else waits on it.
+#[derive(Clone, Default)]
+struct Silence(Arc<AtomicBool>);
+
+impl Silence {
+    /// Waits for `answer`. A time-out drops this future, which marks the connection.
+    async fn watch<T>(&self, answer: impl Future<Output = T>) -> T {
+        struct Waiting<'a>(&'a AtomicBool);
+        impl Drop for Waiting<'_> {
+            fn drop(&mut self) {
+                self.0.store(true, Ordering::Relaxed);
+            }
+        }
+        let waiting = Waiting(&self.0);
+        let answer = answer.await;
+        std::mem::forget(waiting);
+        answer
+    }
+
+    fn was_met(&self) -> bool {
+        self.0.load(Ordering::Relaxed)
+    }
 }
 
 enum Sender {
@@ -83,10 +106,13 @@ impl Connection {
             Some(query) => format!("{}?{query}", message.path),
             None => message.path.to_owned(),
         };
-        let response = match self.sender().await? {
+        let (sender, silence) = self.sender().await?;
+        let response = match sender {
             Sender::Http2(mut sender) => {
                 let uri = format!("https://{}{}", self.endpoint.public_authority, target);
-                sender.send_request(request(message, &uri)?).await
+                silence
+                    .watch(sender.send_request(request(message, &uri)?))
+                    .await
             }
             Sender::Http1(mut sender) => {
                 let mut request = request(message, &target)?;
@@ -96,37 +122,27 @@ impl Connection {
                 sender.send_request(request).await
             }
         };
-        Ok(Opened(response.map_err(DtaError::Http)?))
+        Ok(Opened(response.map_err(DtaError::Http)?, silence))
     }
 
     /// The kept connection if it still lives, else a new one.
-    async fn sender(&self) -> Result<Sender, DtaError> {
+    async fn sender(&self) -> Result<(Sender, Silence), DtaError> {
         let mut shared = self.shared.lock().await;
-        if let Some(sender) = shared.as_mut() {
-            if sender.ready().await.is_ok() {
-                return Ok(Sender::Http2(sender.clone()));
+        if let Some((sender, silence)) = shared.as_mut() {
+            if !silence.was_met() && silence.watch(sender.ready()).await.is_ok() {
+                return Ok((Sender::Http2(sender.clone()), silence.clone()));
             }
             *shared = None;
         }
-        let sender = self.connect().await?;
+        let (sender, silence) = (self.connect().await?, Silence::default());
         if let Sender::Http2(sender) = &sender {
-            *shared = Some(sender.clone());
+            *shared = Some((sender.clone(), silence.clone()));
         }
-        Ok(sender)
+        Ok((sender, silence))
     }
 
     async fn connect(&self) -> Result<Sender, DtaError> {
-        let address = (self.endpoint.host.as_str(), self.endpoint.port);
-        let tcp = TcpStream::connect(address)
-            .await
-            .map_err(DtaError::Connect)?;
-        tcp.set_nodelay(true).map_err(DtaError::Connect)?;
-        let name =
-            ServerName::try_from(self.endpoint.host.clone()).map_err(|_| DtaError::Request)?;
-        let tls = TlsConnector::from(Arc::clone(&self.tls))
-            .connect(name, tcp)
-            .await
-            .map_err(DtaError::Tls)?;
+        let tls = dial(&self.endpoint, &self.tls).await?;
         let http2 = tls.get_ref().1.alpn_protocol() == Some(b"h2");
         let io = TokioIo::new(tls);
         if http2 {
@@ -154,7 +170,7 @@ fn request(message: Message, uri: &str) -> Result<Request<Full<Bytes>>, DtaError
 }
 
 /// A reply whose body is still to come.
-pub(crate) struct Opened(Response<Incoming>);
+pub(crate) struct Opened(Response<Incoming>, Silence);
 
 impl Opened {
     /// The media type of a positive reply.
@@ -166,8 +182,9 @@ impl Opened {
     /// All of it.
     pub(crate) async fn whole(self) -> Result<Reply, DtaError> {
         let (head, body) = self.0.into_parts();
-        let collected = Limited::new(body, MAX_REPLY)
-            .collect()
+        let collected = self
+            .1
+            .watch(Limited::new(body, MAX_REPLY).collect())
             .await
             .map_err(|error| match error.downcast::<hyper::Error>() {
                 Ok(error) => DtaError::Http(*error),
@@ -184,6 +201,7 @@ impl Opened {
     pub(crate) fn lines(self) -> Lines {
         Lines {
             body: self.0.into_body(),
+            silence: self.1,
             read: Zeroizing::default(),
         }
     }
@@ -192,6 +210,7 @@ impl Opened {
 /// The lines of a body, read as they are asked for.
 pub(crate) struct Lines {
     body: Incoming,
+    silence: Silence,
     /// What of it has been read and not been asked for: secret.
     read: Zeroizing<Vec<u8>>,
 }
@@ -212,7 +231,7 @@ impl Lines {
             if searched > MAX_REPLY {
                 return Err(DtaError::TooLong { most: MAX_REPLY });
             }
-            let Some(frame) = self.body.frame().await else {
+            let Some(frame) = self.silence.watch(self.body.frame()).await else {
                 return Ok(None);
             };
             if let Ok(data) = frame.map_err(DtaError::Http)?.into_data() {

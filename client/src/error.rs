@@ -185,7 +185,7 @@ pub enum DtaError {
     #[error("the system gave no random bytes")]
     Random,
     /// A reply that is not signed as it must be: whatever it says may be anybody's word.
-    #[error("{}", unverified(claim.as_ref()))]
+    #[error("{}", unverified(source, claim.as_ref()))]
     Unverified {
         /// What is wrong with the signature.
         source: ResponseError,
@@ -204,7 +204,7 @@ pub enum DtaError {
     #[error(transparent)]
     Log(Box<LogError>),
     /// No response key: the authority is sealed.
-    #[error("it is sealed: it has no response key")]
+    #[error("it is locked (sealed): it has no response key")]
     NoResponseKey,
     /// A signed refusal or failure.
     #[error("{0}")]
@@ -345,8 +345,15 @@ impl DtaError {
     }
 }
 
-fn unverified(claim: Option<&Problem>) -> String {
+fn unverified(source: &ResponseError, claim: Option<&Problem>) -> String {
     match claim {
+        // A locked D-TA has no key to sign with, and nothing is done on its word.
+        Some(claim) if claim.kind() == wire::ProblemType::Sealed => {
+            "is locked (sealed): nothing is issued until its holders unlock it".to_owned()
+        }
+        None if matches!(source, ResponseError::Stale { .. }) => {
+            "the clocks differ too much to believe its reply".to_owned()
+        }
         None => "its reply cannot be believed".to_owned(),
         Some(claim) => format!("says, without proof of being the D-TA, {claim}"),
     }

@@ -38,6 +38,7 @@ mod call;
 mod chunks;
 pub mod config;
 mod connection;
+mod dial;
 mod dta;
 mod error;
 pub mod mpin_id;

@@ -16,7 +16,7 @@
 #
 # Prints the reply's body. Exit code 0: a signed share, permit or description. 1: anything else.
 # What it cannot do: open sealed replies, for openssl's command line has no HPKE. So it gets no server share, and
-# whoever ends TLS on the D-TA's side can read what it gets; request.py is better. Nor does it check `proof` and
+# whoever ends TLS on the D-TA's side can read what it gets; the packages in clients/ are better. Nor does it check `proof` and
 # add shares, which needs BLS12-381 (docs/api.md says how).
 # Its output holds a share: do not log it.
 set -euo pipefail
@@ -36,7 +36,7 @@ field() { tr -d '\r' <"$1" | awk -v name="$2" -F ': ' 'tolower($1) == name { pri
 
 for name in DTA_URL DTA_AUTHORITY DTA_NODE_KEY DTA_KEY; do [ -n "${!name:-}" ] || die "$name is not set"; done
 openssl pkey -in "$DTA_KEY" -noout -text_pub 2>/dev/null | grep -qi '^ed25519' ||
-  die "$DTA_KEY holds no Ed25519 key; request.py and request.mjs sign with P-256, too"
+  die "$DTA_KEY holds no Ed25519 key; the packages in clients/ sign with P-256, too"
 url=${DTA_URL%/}
 # @authority: the host in lower case, and the port unless it is 443.
 authority=$(tr 'A-Z' 'a-z' <<<"${url#https://}")

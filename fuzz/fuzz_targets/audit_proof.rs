@@ -18,7 +18,10 @@ fuzz_target!(|text: &str| {
     let (key, checkpoint) = &*SIGNED;
     match InclusionProof::parse(text) {
         Ok(proof) => {
-            assert_eq!(InclusionProof::parse(&proof.to_string()).as_ref(), Ok(&proof));
+            assert_eq!(
+                InclusionProof::parse(&proof.to_string()).as_ref(),
+                Ok(&proof)
+            );
             match proof.check(key) {
                 Ok(signed) => assert_eq!(signed.head(), checkpoint.head()),
                 Err(error) => dta_fuzz::say(&error),
@@ -28,7 +31,10 @@ fuzz_target!(|text: &str| {
     }
     match ConsistencyProof::parse(text) {
         Ok(proof) => {
-            assert_eq!(ConsistencyProof::parse(&proof.to_string()).as_ref(), Ok(&proof));
+            assert_eq!(
+                ConsistencyProof::parse(&proof.to_string()).as_ref(),
+                Ok(&proof)
+            );
             if let Ok(signed) = proof.check(checkpoint.head(), key) {
                 assert_eq!(signed.head(), checkpoint.head());
             }

@@ -4,9 +4,7 @@
 
 use std::sync::LazyLock;
 
-use audit::{
-    Checkpoint, LogKeyFile, Timestamp, VerifierKey, WitnessKey, WitnessSecret,
-};
+use audit::{Checkpoint, LogKeyFile, Timestamp, VerifierKey, WitnessKey, WitnessSecret};
 use libfuzzer_sys::fuzz_target;
 
 const SECRET: &str = include_str!("../seeds/audit_witness/secret");

@@ -2,9 +2,10 @@
 //! read again as the same document.
 #![no_main]
 
+use ceremony::armour::Armoured;
 use ceremony::hsms::HsmAnswer;
-use ceremony::reshare::{ReshareAnswer, ChangeRequest};
-use ceremony::session::{Armoured, Envelope, SessionRequest};
+use ceremony::reshare::{ChangeRequest, ReshareAnswer};
+use ceremony::session::{Envelope, SessionRequest};
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|bytes: &[u8]| {

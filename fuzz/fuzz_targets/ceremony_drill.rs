@@ -19,7 +19,8 @@ fuzz_target!(|bytes: &[u8]| {
     match SignedReport::parse(bytes) {
         Err(error) => dta_fuzz::say(&error),
         Ok(signed) => {
-            let again = SignedReport::parse(&signed.to_bytes()).expect("a written report is readable");
+            let again =
+                SignedReport::parse(&signed.to_bytes()).expect("a written report is readable");
             assert_eq!(again, signed);
             // This D-TA has no domain set.
             let error = signed.check(&CHAIN).expect_err("nobody signed it");

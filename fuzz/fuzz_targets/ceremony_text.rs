@@ -1,4 +1,4 @@
-//! What people type: names of holders and purposes have one spelling, passphrases are judged.
+//! What people type: names of holders and purposes are written in one spelling, passphrases are judged.
 #![no_main]
 
 use std::error::Error;
@@ -13,7 +13,13 @@ use libfuzzer_sys::fuzz_target;
 
 fn one_spelling<T: FromStr<Err: Error> + Display>(text: &str) {
     match text.parse::<T>() {
-        Ok(value) => assert_eq!(value.to_string(), text),
+        Ok(value) => {
+            let written = value.to_string();
+            assert_eq!(
+                written.parse::<T>().ok().map(|again| again.to_string()),
+                Some(written)
+            );
+        }
         Err(error) => dta_fuzz::say(&error),
     }
 }

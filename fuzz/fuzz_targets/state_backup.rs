@@ -16,7 +16,10 @@ fuzz_target!(|bytes: &[u8]| {
     assert_eq!(backup.to_bytes(), bytes);
     let (document, trailer) = backup.lines();
     assert_eq!(Backup::join(document, trailer), bytes);
-    assert_eq!(backup.wraps().len(), backup.chain().current().hsm_keys.len());
+    assert_eq!(
+        backup.wraps().len(),
+        backup.chain().current().hsm_keys.len()
+    );
     if let Ok(registry) = backup.registry() {
         assert_eq!(registry.generation(), backup.generation());
     }

@@ -2,8 +2,9 @@
 //! meant, and none that is read makes signing or verifying panic.
 #![no_main]
 
+use base64::prelude::*;
 use libfuzzer_sys::fuzz_target;
-use wire::import::import_public_key;
+use wire::import::{import_public_key, import_signing_key};
 use wire::keys::{KeyError, SigningKey, VerifyingKey};
 
 fn public(read: Result<VerifyingKey, KeyError>) {
@@ -42,6 +43,10 @@ fuzz_target!(|bytes: &[u8]| {
         Err(error) => dta_fuzz::say(&error),
     }
     private(SigningKey::from_pkcs8_der(bytes));
+    private(import_signing_key(bytes));
+    let body = BASE64_STANDARD.encode([b"openssh-key-v1\0", bytes].concat());
+    let ssh = format!("-BEGIN OPENSSH PRIVATE KEY-{body}-END OPENSSH PRIVATE KEY-");
+    private(import_signing_key(ssh.as_bytes()));
     if let Ok(text) = std::str::from_utf8(bytes) {
         public(VerifyingKey::from_pem(text));
         public(VerifyingKey::from_hex(text));

@@ -47,7 +47,9 @@ fuzz_target!(|bytes: &[u8]| {
         authority_id_hex: ID,
     };
     let stamp = Stamp::new(NOW, [7; 16]);
-    let signed = sign_request(&request, &stamp, &KEY).expect("Ed25519 signs everything").fields;
+    let signed = sign_request(&request, &stamp, &KEY)
+        .expect("Ed25519 signs everything")
+        .fields;
     let mut parts = RequestParts {
         method,
         path,

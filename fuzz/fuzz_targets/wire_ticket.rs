@@ -14,8 +14,9 @@ use wire::ticket::{LIFE_SECONDS, SCHEME, read_audience, verify_ticket};
 const NOW: u64 = 1_795_200_000;
 const ID: &str = "aa00aa00aa00aa00aa00aa00aa00aa00aa00aa00aa00aa00aa00aa00aa00aa00";
 
-static KEY: LazyLock<SigningKey> =
-    LazyLock::new(|| SigningKey::generate(Algorithm::Ed25519).expect("the system has random numbers"));
+static KEY: LazyLock<SigningKey> = LazyLock::new(|| {
+    SigningKey::generate(Algorithm::Ed25519).expect("the system has random numbers")
+});
 
 /// A first line is the header, the rest the claims; `KEYID` becomes the key's.
 fn signed(text: &str) -> String {
@@ -23,7 +24,9 @@ fn signed(text: &str) -> String {
     let header = header.replace("KEYID", &KEY.verifying_key().keyid());
     let part = |text: &str| URL_SAFE_NO_PAD.encode(text);
     let signed = format!("{}.{}", part(&header), part(claims));
-    let signature = KEY.sign(signed.as_bytes()).expect("Ed25519 signs everything");
+    let signature = KEY
+        .sign(signed.as_bytes())
+        .expect("Ed25519 signs everything");
     format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature))
 }
 
@@ -52,7 +55,10 @@ fuzz_target!(|text: &str| {
             Err(problem) => dta_fuzz::say(&problem),
             Ok(verified) => {
                 let said = &verified.ticket;
-                assert_eq!((verified.keyid, said.issuer.as_str()), (public.keyid(), "acme"));
+                assert_eq!(
+                    (verified.keyid, said.issuer.as_str()),
+                    (public.keyid(), "acme")
+                );
                 assert_eq!(read_audience(&ticket), Ok(said.audience));
                 assert!(said.expires + SKEW_SECONDS >= NOW);
                 assert!(said.expires <= NOW + LIFE_SECONDS + SKEW_SECONDS);

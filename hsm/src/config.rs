@@ -69,9 +69,10 @@ impl Config {
             path: path.to_path_buf(),
             problem,
         };
-        let text = fs::read_to_string(path).map_err(|e| refuse(e.to_string()))?;
+        let text = base::text::read(path).map_err(|e| refuse(e.to_string()))?;
         let directory = absolute_parent(path).map_err(|e| refuse(e.to_string()))?;
-        Self::parse(&text, &directory).map_err(|e| refuse(e.to_string()))
+        base::text::parse(&text, |text| Self::parse(text, &directory))
+            .map_err(|e| refuse(e.to_string()))
     }
 
     /// Checks the text of a configuration whose relative paths count from `directory`.

@@ -164,14 +164,34 @@ fn read_pin(path: &Path, readers: Readers) -> Result<Pin, HsmError> {
         .read_to_end(&mut bytes)
         .map_err(failed)?;
     let text = std::str::from_utf8(&bytes).map_err(|_| refuse("is not UTF-8".to_owned()))?;
-    let text = text.strip_suffix('\n').unwrap_or(text);
-    let text = text.strip_suffix('\r').unwrap_or(text);
+    let text = text.trim_end_matches(['\r', '\n']);
     if text.is_empty() {
         return Err(refuse("is empty".to_owned()));
+    }
+    if let Some(stray) = stray_part(text) {
+        return Err(refuse(format!(
+            "has {stray}; it was not offered to the token"
+        )));
     }
     Ok(Pin(Zeroizing::new(text.to_owned())))
 }
 
+/// What an editor may have added. Other texts are mended; a PIN is not, because a wrong guess costs one of the token's few tries.
+fn stray_part(pin: &str) -> Option<&'static str> {
+    if pin.starts_with('\u{feff}') {
+        Some("a byte-order mark")
+    } else if pin.contains('\0') {
+        Some("zero bytes, as UTF-16 has")
+    } else if pin.contains(['\r', '\n']) {
+        Some("more than one line")
+    } else if pin.trim() != pin {
+        Some("a blank before or after the PIN")
+    } else if pin.contains(base::text::is_invisible) {
+        Some("an invisible character")
+    } else {
+        None
+    }
+}
 #[cfg(test)]
 mod tests {
     use std::fs;

@@ -4,10 +4,10 @@ use std::fmt;
 
 use crate::encoding::decode_g1;
 use crate::share::{CombineError, sum_of_distinct};
-use crate::{Blst, Curve, DecodeError, Encoding};
+use crate::{Curve, DecodeError, DefaultCurve, Encoding};
 
 /// `C = s * G1`, 48 bytes compressed. Public.
-pub struct Commitment<C: Curve = Blst> {
+pub struct Commitment<C: Curve = DefaultCurve> {
     pub(crate) point: C::G1,
 }
 

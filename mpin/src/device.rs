@@ -13,13 +13,13 @@ use zeroize::Zeroizing;
 use crate::login::{one_pass_challenge, scalar_from_be_bytes};
 use crate::random::{self, RandomError};
 use crate::{
-    Blst, Challenge, Claim, ClientShare, Curve, Day, Identity, LoginPoint, OnePassLogin, Pin,
-    ScalarError, Suite, TimePermit, Token, TokenError,
+    Challenge, Claim, ClientShare, Curve, Day, DefaultCurve, Identity, LoginPoint, OnePassLogin,
+    Pin, ScalarError, Suite, TimePermit, Token, TokenError,
 };
 
 /// What a user brings to a login.
 #[derive(Debug)]
-pub struct Factors<'a, C: Curve = Blst> {
+pub struct Factors<'a, C: Curve = DefaultCurve> {
     /// The suite of the customer's key.
     pub suite: Suite,
     /// Who logs in.
@@ -32,7 +32,7 @@ pub struct Factors<'a, C: Curve = Blst> {
 
 /// A combined permit and its day.
 #[derive(Debug)]
-pub struct DatedPermit<'a, C: Curve = Blst> {
+pub struct DatedPermit<'a, C: Curve = DefaultCurve> {
     /// The day that the permit was issued for.
     pub day: Day,
     /// The combined permit of all D-TAs.
@@ -40,7 +40,7 @@ pub struct DatedPermit<'a, C: Curve = Blst> {
 }
 
 /// A device with token and PIN put together, ready to log in.
-pub struct Device<C: Curve = Blst> {
+pub struct Device<C: Curve = DefaultCurve> {
     claim: Claim<C>,
     secret: ClientShare<C>,
 }
@@ -117,7 +117,7 @@ impl<C: Curve> fmt::Debug for Device<C> {
 }
 
 /// A two-pass login under way. Answering ends it, so that `x` is used once.
-pub struct TwoPass<'a, C: Curve = Blst> {
+pub struct TwoPass<'a, C: Curve = DefaultCurve> {
     device: &'a Device<C>,
     x: Ephemeral<C>,
     u: LoginPoint<C>,
@@ -151,7 +151,7 @@ impl<C: Curve> fmt::Debug for TwoPass<'_, C> {
 }
 
 /// `x`, the device's secret scalar of one login; not zero, wiped on drop.
-pub struct Ephemeral<C: Curve = Blst>(Zeroizing<C::Scalar>);
+pub struct Ephemeral<C: Curve = DefaultCurve>(Zeroizing<C::Scalar>);
 
 impl<C: Curve> Ephemeral<C> {
     /// A fresh one.

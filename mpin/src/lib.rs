@@ -20,7 +20,7 @@
 //! shares that sum to infinity.
 //!
 //! Every type that holds a point or a scalar takes the backend as a type parameter which is
-//! [`Blst`] unless said otherwise.
+//! [`Blst`] unless said otherwise, and [`Zkcrypto`] without the feature `blst`.
 #![warn(missing_docs)]
 
 mod commitment;
@@ -39,7 +39,9 @@ mod share;
 mod suite;
 
 pub use commitment::Commitment;
-pub use curve::{Blst, Curve, PointFault, Zkcrypto};
+#[cfg(feature = "blst")]
+pub use curve::Blst;
+pub use curve::{Curve, DefaultCurve, PointFault, Zkcrypto};
 pub use encoding::{DecodeError, Encoding, UnknownEncoding};
 pub use identity::{Day, Identity, IdentityError};
 pub use login::{Challenge, Claim, LoginPoint, OnePassLogin, ScalarError};

@@ -7,10 +7,12 @@ use zeroize::Zeroize;
 use crate::encoding::{decode_g1, encode_g1};
 use crate::point::mhash;
 use crate::random::{self, RandomError};
-use crate::{Blst, Curve, Day, DecodeError, Encoding, Identity, IdentityPoint, PermitPoint, Suite};
+use crate::{
+    Curve, Day, DecodeError, DefaultCurve, Encoding, Identity, IdentityPoint, PermitPoint, Suite,
+};
 
 /// Who claims to log in, and under a permit of which day, if any.
-pub struct Claim<C: Curve = Blst> {
+pub struct Claim<C: Curve = DefaultCurve> {
     identity: IdentityPoint<C>,
     permit: Option<(Day, PermitPoint<C>)>,
 }
@@ -69,7 +71,7 @@ impl<C: Curve> fmt::Debug for Claim<C> {
 }
 
 /// `U` or `V` as it travels: a point of G1 in the prime-order subgroup, never infinity.
-pub struct LoginPoint<C: Curve = Blst> {
+pub struct LoginPoint<C: Curve = DefaultCurve> {
     pub(crate) point: C::G1,
 }
 
@@ -120,7 +122,7 @@ impl<C: Curve> fmt::Debug for LoginPoint<C> {
 }
 
 /// `y`, the server's challenge: a scalar other than zero.
-pub struct Challenge<C: Curve = Blst> {
+pub struct Challenge<C: Curve = DefaultCurve> {
     pub(crate) scalar: C::Scalar,
 }
 
@@ -172,7 +174,7 @@ pub(crate) fn scalar_from_be_bytes<C: Curve>(bytes: &[u8; 32]) -> Result<C::Scal
 
 /// The one message of a one-pass login.
 #[derive(Debug)]
-pub struct OnePassLogin<C: Curve = Blst> {
+pub struct OnePassLogin<C: Curve = DefaultCurve> {
     /// Unix seconds on the device's clock.
     pub time: u32,
     /// What is signed along; may be empty.

@@ -6,7 +6,8 @@ use zeroize::Zeroizing;
 
 use crate::random::{self, RandomError};
 use crate::{
-    Blst, ClientShare, Commitment, Curve, IdentityPoint, PermitPoint, ServerShare, TimePermit,
+    ClientShare, Commitment, Curve, DefaultCurve, IdentityPoint, PermitPoint, ServerShare,
+    TimePermit,
 };
 
 /// `s`, a scalar with `0 < s < r`. Boxed, wiped on drop, neither cloned nor printed.
@@ -16,7 +17,7 @@ use crate::{
 /// let copy = secret.clone();
 /// # Ok::<(), mpin::RandomError>(())
 /// ```
-pub struct MasterSecret<C: Curve = Blst> {
+pub struct MasterSecret<C: Curve = DefaultCurve> {
     pub(crate) scalar: Box<Zeroizing<C::Scalar>>,
 }
 

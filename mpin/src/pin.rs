@@ -8,7 +8,7 @@ use std::fmt;
 use zeroize::Zeroizing;
 
 use crate::encoding::decode_g1;
-use crate::{Blst, ClientShare, Curve, DecodeError, Encoding, IdentityPoint};
+use crate::{ClientShare, Curve, DecodeError, DefaultCurve, Encoding, IdentityPoint};
 
 /// A PIN of 4 to 8 digits, read as a number. Wiped on drop.
 ///
@@ -67,7 +67,7 @@ impl PinError {
 
 /// `D - PIN * A`, a point of G1: what a device stores. Boxed, wiped on drop, neither cloned nor
 /// printed.
-pub struct Token<C: Curve = Blst> {
+pub struct Token<C: Curve = DefaultCurve> {
     point: Box<Zeroizing<C::G1>>,
 }
 

@@ -9,7 +9,7 @@ use std::fmt;
 
 use sha2::{Digest, Sha256};
 
-use crate::{Blst, Curve, Day, Identity, Suite};
+use crate::{Curve, Day, DefaultCurve, Identity, Suite};
 
 const CLIENT_RO: &[u8] = b"DTA-V1-CLIENT_BLS12381G1_XMD:SHA-256_SSWU_RO_";
 const PERMIT_RO: &[u8] = b"DTA-V1-PERMIT_BLS12381G1_XMD:SHA-256_SSWU_RO_";
@@ -18,7 +18,7 @@ const CLIENT_NU: &[u8] = b"BLS12381G1_XMD:SHA-256_SSWU_NU_MPIN";
 const PERMIT_NU: &[u8] = b"DTA-V1-PERMIT_BLS12381G1_XMD:SHA-256_SSWU_NU_";
 
 /// `A = H1(identity)`, the point that a client share belongs to.
-pub struct IdentityPoint<C: Curve = Blst> {
+pub struct IdentityPoint<C: Curve = DefaultCurve> {
     pub(crate) point: C::G1,
 }
 
@@ -35,7 +35,7 @@ impl<C: Curve> IdentityPoint<C> {
 }
 
 /// `A_T = H1(day, identity)`, the point that a time permit belongs to.
-pub struct PermitPoint<C: Curve = Blst> {
+pub struct PermitPoint<C: Curve = DefaultCurve> {
     pub(crate) point: C::G1,
 }
 
@@ -136,6 +136,7 @@ fn increment(big_endian: &mut [u8; 48]) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Blst;
     use crate::Zkcrypto;
 
     #[test]

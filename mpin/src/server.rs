@@ -16,7 +16,7 @@ use sha2::{Digest, Sha256};
 
 use crate::login::one_pass_challenge;
 use crate::{
-    Blst, Challenge, Claim, Curve, Day, LoginPoint, OnePassLogin, RandomError, ServerShare,
+    Challenge, Claim, Curve, Day, DefaultCurve, LoginPoint, OnePassLogin, RandomError, ServerShare,
 };
 
 /// Whether users need a permit of today.
@@ -40,7 +40,7 @@ pub enum Login {
 
 /// An M-Pin server's secret and its policy.
 #[derive(Debug)]
-pub struct Verifier<C: Curve = Blst> {
+pub struct Verifier<C: Curve = DefaultCurve> {
     share: ServerShare<C>,
     permits: PermitPolicy,
 }
@@ -135,7 +135,7 @@ impl<C: Curve> Verifier<C> {
 }
 
 /// A two-pass login that waits for its third message.
-pub struct PendingLogin<C: Curve = Blst> {
+pub struct PendingLogin<C: Curve = DefaultCurve> {
     base: C::G1,
     u: LoginPoint<C>,
     y: Challenge<C>,

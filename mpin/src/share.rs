@@ -10,13 +10,13 @@ use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 
 use crate::encoding::{decode_g1, decode_g2, encode_g1, encode_g2};
-use crate::{Blst, Commitment, Curve, DecodeError, Encoding};
+use crate::{Commitment, Curve, DecodeError, DefaultCurve, Encoding};
 
 macro_rules! share {
     ($(#[$doc:meta])* $name:ident, $group:ident, $len:literal,
      $encode:ident, $decode:ident, $to_compressed:ident, $add:ident, $is_identity:ident) => {
         $(#[$doc])*
-        pub struct $name<C: Curve = Blst> {
+        pub struct $name<C: Curve = DefaultCurve> {
             pub(crate) point: Box<Zeroizing<C::$group>>,
         }
 

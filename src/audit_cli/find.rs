@@ -264,9 +264,9 @@ fn shortened(entry: &Entry<'_>, tags: &[IdentityTag]) -> String {
 }
 
 fn read_log_key(path: &Path) -> CliResult<LogKeyFile> {
-    let bytes = input::secret(path, MAX_LOG_KEY_FILE as u64)?;
-    let text = std::str::from_utf8(&bytes).unwrap_or_default();
-    LogKeyFile::parse(text).map_err(|error| {
+    let text = input::secret(path, MAX_LOG_KEY_FILE as u64)?;
+
+    LogKeyFile::parse(&text).map_err(|error| {
         let what = format!("{} is no log key: {error}", path.display());
         CliError::new(Exit::Failed, what)
             .with_remedy(Some("give the file that `dta audit export-key` wrote"))

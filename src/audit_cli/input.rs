@@ -5,8 +5,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use audit::{Checkpoint, MAX_PROOF_BYTES, ReadCheckpointError, VerifierKey};
+use base::text::{self, Text};
 use ceremony::files;
-use zeroize::Zeroizing;
 
 use crate::term::{CliError, CliResult, Exit};
 
@@ -60,10 +60,8 @@ impl Kind {
         if bytes.is_empty() {
             return Err(self.refuse(path, "it is empty"));
         }
-        String::from_utf8(bytes).map_err(|error| {
-            let at = error.utf8_error().valid_up_to();
-            self.refuse(path, format!("it is no text from its byte {at} on"))
-        })
+        let decoded = text::decode(&bytes).map_err(|error| self.refuse(path, error))?;
+        Ok(text::signed_note(&decoded))
     }
 }
 
@@ -120,7 +118,11 @@ pub(super) fn log_and_shards(directory: &Path, shards: &[PathBuf]) -> CliResult 
 
 /// A checkpoint that somebody kept, to compare with: if it is none of this log, nothing is said of the log.
 pub(super) fn kept_checkpoint(path: &Path, key: &VerifierKey) -> CliResult<Checkpoint> {
-    Checkpoint::read(path, key).map_err(|error| match error {
+    let saved_anew = || {
+        let text = text::decode(&audit::read_regular(path, PROOF.limit).ok()?).ok()?;
+        Checkpoint::open(&text::signed_note(&text), key).ok()
+    };
+    Checkpoint::read(path, key).or_else(|error| saved_anew().ok_or(error)).map_err(|error| match error {
         ReadCheckpointError::Io(error)
             if !matches!(
                 error.kind(),
@@ -153,7 +155,7 @@ pub(super) fn judged_checkpoint(path: &Path, key: &VerifierKey) -> CliResult<Che
 }
 
 /// A file with a secret, which others on this machine cannot read.
-pub(super) fn secret(path: &Path, limit: u64) -> CliResult<Zeroizing<Vec<u8>>> {
+pub(super) fn secret(path: &Path, limit: u64) -> CliResult<Text> {
     // A pipe would be waited for.
     if let Ok(found) = std::fs::metadata(path)
         && !found.is_file()
@@ -161,8 +163,11 @@ pub(super) fn secret(path: &Path, limit: u64) -> CliResult<Zeroizing<Vec<u8>>> {
         let error = io::Error::other("it is a directory, a pipe or a device, expected a file");
         return Err(unreadable(path, &error));
     }
-    Ok(files::read_secret(path, limit)?)
+    Ok(text::trimmed(&files::decode(
+        path,
+        &files::read_secret(path, limit)?,
+    )?))
 }
 
-/// The longest text with an identity, in bytes: 64 digits and the end of the line.
-pub(super) const MAX_IDENTITY_FILE: u64 = 128;
+/// The longest text with an identity, in bytes: 64 digits and the end of the line, in any encoding.
+pub(super) const MAX_IDENTITY_FILE: u64 = 256;

@@ -235,8 +235,8 @@ fn lock(witness: &Path) -> CliResult<File> {
 
 fn read_secret(witness: &Path) -> CliResult<WitnessSecret> {
     let path = witness.join(SECRET);
-    let bytes = input::secret(&path, MAX_KEY_FILE)?;
-    let text = std::str::from_utf8(&bytes).unwrap_or_default();
+    let text = input::secret(&path, MAX_KEY_FILE)?;
+
     WitnessSecret::parse(text.trim_end()).map_err(|error| {
         let what = format!("{} is no witness's key: {error}", path.display());
         CliError::new(Exit::Refused, what).with_remedy(Some(

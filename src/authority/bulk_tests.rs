@@ -238,7 +238,7 @@ async fn more_than_fits_a_document_goes_on_in_the_next_and_only_what_it_holds_is
         assert_eq!(reply.status(), 200);
         if first == 0 {
             // 16 chunks of 248; what is paid for the next one comes back meanwhile.
-            assert_eq!(reply.headers()["ratelimit"], "\"time-permit\";r=27032;t=4");
+            assert_eq!(reply.headers()["ratelimit"], "\"time-permit\";r=27032;t=1");
         }
         let text = reply.into_body().collect().await.unwrap().to_bytes();
         let reply: TimePermitReply = TimePermitReply::parse(&text).unwrap();

@@ -182,6 +182,9 @@ impl Desk {
             Op::SessionOpen { purpose, minutes } => self
                 .open_session(&mut desk, &purpose, minutes)
                 .map(Answer::from),
+            Op::SessionExtend { minutes } => {
+                self.extend_session(&mut desk, minutes).map(Answer::from)
+            }
             Op::SessionClose {} => self.close_session(&mut desk).map(Answer::from),
             Op::SessionGet {} => self.get_session(&mut desk).map(Answer::from),
             Op::ShareSubmit { session, envelope } => self

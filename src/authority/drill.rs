@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use audit::{Event, Participant};
 use base::Hex;
+use base::error::causes;
 use base::time::unix_seconds;
 use ceremony::drill::{DrillReport, ProvenKey, SignedReport};
 use ceremony::logbook::{audit_set, participant};
@@ -27,7 +28,6 @@ use crate::operator::{
     AcceptedShare, Answer, DrillLoaded, DrillOutcome, DrillProgress, DrillReply, Op, PIECE,
     StatusReport,
 };
-use crate::service::process::causes;
 
 /// What was given and not used is forgotten after this.
 const KEPT: Duration = Duration::from_secs(600);

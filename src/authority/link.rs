@@ -20,6 +20,7 @@ use hyper_util::server::graceful::{GracefulShutdown, Watcher};
 use serde::de::DeserializeOwned;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tracing::{Instrument, Span};
 use wire::api::JSON_MEDIA_TYPE;
 use wire::{Problem, ProblemType};
 
@@ -27,6 +28,7 @@ use super::issuer::Issuer;
 use super::remote::RemoteProxies;
 use super::seen::{Follower, Seen};
 use crate::service::http::{Frames, ReplyBody, problem_reply, read_body, reply};
+use crate::service::http::{REQUEST_ID, request_span, without_body};
 use crate::service::link::{
     CLOCK_PATH, HEALTH_PATH, INTERNAL_PREFIX, REFUSALS_PATH, REGISTRY_PATH, SEEN_PATH, SeenReport,
     Snapshot,
@@ -195,8 +197,18 @@ impl Connection {
             Ok(call) => call,
             Err(problem) => return issuer.refuse_unsigned(&problem).map(Either::Left),
         };
-        let (head, body) = request.into_parts();
-        issuer.answer(call, head, body).await
+        let (mut head, body) = request.into_parts();
+        let span = head
+            .headers
+            .remove(REQUEST_ID)
+            .map_or_else(Span::none, |id| request_span(&id));
+        let is_head = head.method == Method::HEAD;
+        let reply = issuer.answer(call, head, body).instrument(span).await;
+        if is_head {
+            without_body(reply).map(Either::Left)
+        } else {
+            reply
+        }
     }
 
     async fn answer_internal(&self, request: Request<Incoming>) -> Response<ReplyBody> {

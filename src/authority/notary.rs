@@ -8,13 +8,13 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use audit::{Checkpoint, CheckpointError, Log, RotateError};
+use base::error::causes;
 use base::sync::lock;
 use state::checkpoint_label;
 use wire::{Problem, ProblemType};
 
 use super::status::StatusSource;
 use super::token::{Token, TokenError, with_remedy};
-use crate::service::process::causes;
 
 /// How long a change that gives something waits for a checkpoint that is under way.
 const PATIENCE: Duration = Duration::from_secs(20);

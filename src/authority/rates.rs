@@ -67,8 +67,8 @@ pub(super) struct Standing {
     rate: Rate,
     /// Whole tokens that are left.
     left: u64,
-    /// Until the bucket is full again, in seconds, rounded up.
-    full_in: u64,
+    /// Seconds until one more is there; after a refusal, until all that was asked for is.
+    more_in: u64,
 }
 
 impl Rates {
@@ -91,25 +91,26 @@ impl Rates {
         }
         self.with(customer, meter, (fill, burst), now, |bucket| {
             let taken = bucket.take(tokens);
-            let missing = burst * TOKEN - bucket.content;
+            let missing = if taken {
+                TOKEN - bucket.content % TOKEN
+            } else {
+                tokens * TOKEN - bucket.content
+            };
             let standing = Standing {
                 meter,
                 rate,
                 left: bucket.content / TOKEN,
-                full_in: missing.div_ceil(fill).div_ceil(1_000),
+                more_in: missing.div_ceil(fill).div_ceil(1_000),
             };
             if taken {
                 return Ok(standing);
             }
-            let wait = (tokens * TOKEN - bucket.content)
-                .div_ceil(fill)
-                .div_ceil(1_000);
             let detail = format!(
                 "{meter}: {} a minute and {burst} at once are allowed, {} are left now",
                 rate.per_minute(),
                 standing.left
             );
-            let wait = u32::try_from(wait).unwrap_or(u32::MAX).max(1);
+            let wait = u32::try_from(standing.more_in).unwrap_or(u32::MAX).max(1);
             let problem = Problem::new(ProblemType::RateLimited, detail).with_retry_after(wait);
             Err((problem, Some(standing)))
         })
@@ -159,7 +160,7 @@ impl Standing {
             ),
             (
                 "ratelimit",
-                format!("\"{name}\";r={};t={}", self.left, self.full_in),
+                format!("\"{name}\";r={};t={}", self.left, self.more_in),
             ),
         ]
     }
@@ -229,7 +230,7 @@ mod tests {
             standing.unwrap().fields(),
             [
                 ("ratelimit-policy", "\"client-share\";q=3;w=3".to_owned()),
-                ("ratelimit", "\"client-share\";r=0;t=3".to_owned()),
+                ("ratelimit", "\"client-share\";r=0;t=1".to_owned()),
             ]
         );
         assert!(take(1, 999).is_err());

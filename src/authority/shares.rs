@@ -76,7 +76,7 @@ impl Desk {
         asked: &SignedSession,
         envelope: &Envelope,
     ) -> Result<Verdict, Problem> {
-        if asked != open.session.document() {
+        if !open.session.has_asked(asked) {
             return Err(refused_problem(&Refused::OtherSession));
         }
         let (holder, again) = (envelope.holder.as_str(), open.session.has_judged(envelope));
@@ -161,6 +161,10 @@ pub(super) fn set_of(session: &QuorumSession) -> Set {
 pub(super) fn opening_problem(error: OpenError<hsm::HsmError>) -> Problem {
     match error {
         OpenError::Sign(error) => TokenError::Hsm(error).problem(),
+        OpenError::Lifetime(_) => with_remedy(
+            Problem::new(ProblemType::Conflict, error.to_string()),
+            Some("ask for fewer minutes"),
+        ),
         error => Problem::new(ProblemType::HsmUnavailable, error.to_string()),
     }
 }

@@ -236,6 +236,11 @@ impl StatusSource {
                 epoch: unlock.epoch().number(),
                 m: unlock.threshold().m(),
                 n: unlock.threshold().n(),
+                holders: unlock
+                    .roster()
+                    .iter()
+                    .map(|holder| holder.name.to_string())
+                    .collect(),
             },
             accepted: session
                 .as_ref()

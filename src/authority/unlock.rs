@@ -4,6 +4,7 @@
 
 use audit::{Event, LogKey, Roots};
 use base::Hex;
+use base::error::causes;
 use ceremony::session::{Envelope, QuorumSession, SessionPurpose, SignedSession};
 use quorum::CombineError;
 use state::{
@@ -22,11 +23,10 @@ use super::keyring::{Keyring, ResponseKey};
 use super::phase::{Phase, Unlocked};
 use super::problems::state_problem;
 use super::reshare::reshared_before;
-use super::shares::{Collecting, set_of, verdict_problem};
+use super::shares::{Collecting, opening_problem, set_of, verdict_problem};
 use super::start::Unlogged;
 use super::token::{Token, TokenError, with_remedy};
 use crate::operator::{AcceptedShare, SessionReply, ShareReply, StatusReport};
-use crate::service::process::causes;
 
 impl Desk {
     /// The open session.
@@ -67,6 +67,28 @@ impl Desk {
         let unlocking = self.begin_collecting(desk, purpose, lifetime)?;
         let reply = unlocking.describe();
         desk.phase = Phase::Unlocking(unlocking);
+        self.note(&desk.phase);
+        Ok(reply)
+    }
+
+    pub(super) fn extend_session(
+        &self,
+        desk: &mut DeskState,
+        minutes: Option<u16>,
+    ) -> Result<SessionReply, Problem> {
+        let (by, unlocking) = (self.lifetime(minutes)?, desk.phase.unlocking()?);
+        let extension = unlocking
+            .session
+            .extension(by, desk.state.chain(), |bytes| {
+                self.equipment.token.sign(bytes)
+            })
+            .map_err(opening_problem)?;
+        self.log(Event::SessionExtended {
+            session: unlocking.id(),
+            expires: extension.expires().unix_seconds(),
+        })?;
+        unlocking.session.extend(extension);
+        let reply = unlocking.describe();
         self.note(&desk.phase);
         Ok(reply)
     }

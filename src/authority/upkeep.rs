@@ -5,13 +5,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use audit::{Clock, Event, Log, Reading, SystemClock};
+use base::error::causes;
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::desk::Desk;
 use super::issuer::Issuer;
 use super::notary::Notary;
 use crate::operator::Hindrance;
-use crate::service::process::{Shutdown, causes};
+use crate::service::process::Shutdown;
 
 /// How often it looks whether a checkpoint is due; the log itself says when one is.
 const CHECKPOINT_TICK: Duration = Duration::from_millis(250);

@@ -2,10 +2,11 @@
 
 use std::path::PathBuf;
 
+use ceremony::armour::Armoured;
 use ceremony::plan::PlannedChange;
 use ceremony::reshare::ChangeRequest;
 use ceremony::room::{Needed, console};
-use ceremony::session::{Armoured, SessionPurpose, SessionRequest};
+use ceremony::session::{SessionPurpose, SessionRequest};
 use quorum::ManifestChain;
 
 use super::answering::{Answering, Outbox};
@@ -55,6 +56,9 @@ pub(crate) struct AnswerArgs {
     /// Take the PIN of that share from the first line of this file.
     #[arg(long, value_name = "FILE")]
     pin_file: Option<PathBuf>,
+    /// Keep what you have seen of the authority in this file, and not beside the key.
+    #[arg(long, value_name = "FILE")]
+    seen: Option<PathBuf>,
     /// Write the answer into this new file instead of to standard output.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
@@ -83,7 +87,7 @@ const RESHARE: &str = "In a reshare";
 pub(crate) fn run_answer(args: &AnswerArgs) -> CliResult {
     let text = read_text(&args.request)?;
     refuse_existing(args.out.clone())?;
-    match Armoured::kind_of(&text) {
+    match Armoured::request_in(&text) {
         Some(Armoured::ChangeRequest) => {
             let request = ChangeRequest::from_armour(&text)?;
             args.confirm(SessionPurpose::Reshare, &request.chain)?;
@@ -123,14 +127,14 @@ impl AnswerArgs {
         })?;
         self.confirm(purpose, &request.chain)?;
         let giver = Giver {
-            source: &source,
+            seen: self.seen.as_deref(),
             key_file: &self.holder_key,
             passphrase_file: self.passphrase_file.as_deref(),
             purpose,
             asker: Asker::Text(request),
             outbox: self.outbox(),
         };
-        giver.write_answer()
+        giver.write_answer(&source)
     }
 
     /// Has the holder name the purpose. The node key's signature on it is checked with the rest of the request.
@@ -167,6 +171,7 @@ impl AnswerArgs {
         Ok(Answering {
             plan,
             given: self.given(),
+            seen: self.seen.as_deref(),
             copies: ForCopies {
                 pin_files: &self.new_pin_file,
                 onto: &self.onto,

@@ -4,11 +4,11 @@ use std::fmt::Display;
 use std::path::Path;
 
 use ceremony::files::{self, Privacy};
-use ceremony::holder::{HolderSecrets, seen_path};
+use ceremony::holder::HolderSecrets;
 use ceremony::room::{console, screens};
 use ceremony::session::{
-    AnswerError, Answerable, Envelope, Question, Recognised, Seen, SessionPurpose, SessionRequest,
-    examine,
+    AnswerError, Answerable, Envelope, Question, Recognised, SeenFile, SessionPurpose,
+    SessionRequest, examine,
 };
 use ceremony::sharefile::OpenedShare;
 use ceremony::words;
@@ -25,6 +25,8 @@ pub(super) struct Answering<'a> {
     /// The plan that the holder has reviewed.
     pub(super) plan: &'a Path,
     pub(super) given: Given<'a>,
+    /// `--seen`
+    pub(super) seen: Option<&'a Path>,
     pub(super) copies: ForCopies<'a>,
     /// New holders who need not confirm.
     pub(super) waived: &'a [String],
@@ -88,8 +90,7 @@ impl Outbox<'_> {
 
 /// A holder with an opened share.
 pub(super) struct ShareHolder<'a> {
-    /// What the holder has seen is kept beside it.
-    pub(super) key_file: &'a Path,
+    pub(super) seen: SeenFile,
     pub(super) key: &'a HolderSecrets,
     pub(super) share: &'a OpenedShare,
 }
@@ -104,13 +105,12 @@ impl ShareHolder<'_> {
         refused: impl FnOnce(&str, &AnswerError) -> CliError,
         agree: impl FnOnce(&Answerable<'_>) -> CliResult,
     ) -> CliResult<(Envelope, Value)> {
-        let seen_file = seen_path(self.key_file);
         let question = Question {
             session: &request.session,
             chain: &request.chain,
             purpose,
             now: screens::wall_clock(),
-            seen: &Seen::load(&seen_file)?,
+            seen: &self.seen.load()?,
             holder: self.key,
             share: self.share,
         };
@@ -119,7 +119,7 @@ impl ShareHolder<'_> {
             None => CliError::from(error),
         })?;
         agree(&answerable)?;
-        answerable.recognised().remember().save(&seen_file)?;
+        self.seen.save(&answerable.recognised().remember())?;
         let asked = asked(answerable.recognised());
         Ok((answerable.answer()?, asked))
     }

@@ -2,15 +2,18 @@
 
 use std::path::{Path, PathBuf};
 
+use base::time::unix_seconds;
 use ceremony::approval::{Paper, SignedApproval};
 use ceremony::files::{self, Privacy};
 use ceremony::plan::{AnyPlan, Approvable};
 use ceremony::room::screens;
 use ceremony::words;
 use serde_json::json;
-use wire::key_order::{KeyOrder, LONGEST_KEY_ORDER};
+use wire::key_order::KeyOrder;
 
-use super::plan::{print_hsm_summary, print_notices, print_summary, read_any_plan};
+use super::plan::{print_hsm_summary, print_notices, print_summary};
+use crate::cli::customers::{read_order_text, with_dates};
+use crate::cli::plan_file::PlanFile;
 use crate::term::{CliError, CliResult, Exit, print_json};
 
 /// Sign a plan as one of its approvers: shows what it says and its hash, and writes PLANHASH-NAME.approval.
@@ -33,6 +36,9 @@ pub(crate) struct ApproveArgs {
     /// Take the key's passphrase from the first line of this file.
     #[arg(long, value_name = "FILE")]
     passphrase_file: Option<PathBuf>,
+    /// Approve the plan without the line ends and blanks that an editor or a mail added.
+    #[arg(long)]
+    tidy: bool,
     /// Where to write the approval.
     #[arg(long, value_name = "DIR", default_value = ".")]
     out: PathBuf,
@@ -59,16 +65,19 @@ pub(super) fn run_approve(args: ApproveArgs) -> CliResult {
     if let Some(plan) = &args.of {
         return approve_order(&args, plan);
     }
-    let plan = read_any_plan(&args.plan, args.json)?;
+    let file = PlanFile::read(&args.plan)?;
+    let file = if args.tidy { file.tidied() } else { file };
+    let plan = file.any_plan(args.json)?;
     if !args.json {
+        print_notices(file.notice().as_slice());
         match &plan {
             AnyPlan::Ceremony(plan) => {
-                print_summary(plan);
                 print_notices(&plan.notices());
+                print_summary(plan);
             }
             AnyPlan::Hsm(plan) => {
-                print_hsm_summary(plan);
                 print_notices(&plan.notices());
+                print_hsm_summary(plan);
             }
         }
     }
@@ -77,19 +86,21 @@ pub(super) fn run_approve(args: ApproveArgs) -> CliResult {
 
 /// Shows an order for a customer's key, and signs it as one of the plan's approvers.
 fn approve_order(args: &ApproveArgs, plan: &Path) -> CliResult {
-    let text = files::read(&args.plan, LONGEST_KEY_ORDER as u64)?;
-    KeyOrder::parse(&text).map_err(|error| {
-        let remedy = error.remedy();
-        CliError::new(Exit::Refused, format!("{}: {error}", args.plan.display()))
-            .with_remedy(Some(remedy))
-    })?;
-    let AnyPlan::Ceremony(plan) = read_any_plan(plan, args.json)? else {
+    let text = read_order_text(&args.plan)?.into_bytes();
+    let order = KeyOrder::parse(&text)
+        .and_then(|order| order.check_time(unix_seconds()).map(|()| order))
+        .map_err(|error| {
+            let remedy = error.remedy();
+            CliError::new(Exit::Refused, format!("{}: {error}", args.plan.display()))
+                .with_remedy(Some(remedy))
+        })?;
+    let AnyPlan::Ceremony(plan) = PlanFile::read(plan)?.any_plan(args.json)? else {
         let error = "a plan of a change of HSMs names no approvers of keys";
         let remedy = "name the plan of the last founding, recovery or reshare";
         return Err(CliError::new(Exit::Refused, error).with_remedy(Some(remedy)));
     };
     if !args.json {
-        print!("{}", String::from_utf8_lossy(&text));
+        print!("{}", with_dates(&order));
         screens::print_hash("sha256", Paper::new(&plan, &text).hash().as_bytes());
     }
     sign(args, &Paper::new(&plan, &text), "this order")
@@ -112,6 +123,7 @@ fn sign(args: &ApproveArgs, paper: &impl Approvable, what: &str) -> CliResult {
     screens::print_wrapped("", &format!("{} approves {what}:", signed.approval.name));
     println!("  {}", path.display());
     println!("Read the words out; every approver must hear the same.");
+    screens::print_hash("sha256", paper.hash().as_bytes());
     Ok(())
 }
 

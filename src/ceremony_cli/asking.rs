@@ -4,10 +4,11 @@ use std::io::Write;
 use std::path::Path;
 
 use ceremony::approval::SignedApproval;
+use ceremony::armour::LONGEST_ARMOUR;
 use ceremony::files::{self, Privacy};
 use ceremony::reshare::{ChangeRequest, SignedProposal};
-use ceremony::room::{Needed, console};
-use ceremony::session::{Envelope, LONGEST_ARMOUR, SessionPurpose, SessionRequest, SignedSession};
+use ceremony::room::console;
+use ceremony::session::{Envelope, SessionPurpose, SessionRequest, SignedSession};
 use quorum::Timestamp;
 use serde_json::json;
 use wire::{Problem, ProblemType};
@@ -114,8 +115,7 @@ pub(super) fn write_request_file(
 
 /// A person at a terminal says yes to what stands on the screen.
 pub(super) fn agree() -> CliResult {
-    let answer = console::ask("Go on? [y/N] ", Needed::CONSENT)?;
-    if matches!(answer.as_str(), "y" | "Y" | "yes") {
+    if console::ask_yes("Go on?")? {
         return Ok(());
     }
     Err(CliError::new(Exit::Refused, "you did not answer"))

@@ -15,8 +15,8 @@ use crate::term::CliResult;
 /// Who is here, and what their copies are.
 #[derive(Debug, clap::Args)]
 pub(super) struct DealArgs {
-    /// An approver's signature on this very plan, from `dta ceremony approve`; repeat for each.
-    #[arg(long = "approval", value_name = "FILE")]
+    /// An approver's signature on this very plan, from `dta ceremony approve`; repeat for each, or name their directory.
+    #[arg(long = "approval", value_name = "FILE|DIR")]
     pub(super) approvals: Vec<PathBuf>,
     /// The key file of a holder who is here; repeat for each. Without it everybody is asked on the terminal.
     #[arg(long = "holder-key", value_name = "FILE")]

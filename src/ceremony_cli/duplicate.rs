@@ -78,6 +78,7 @@ pub(super) fn run_duplicate(args: DuplicateArgs) -> CliResult {
         recipient: &holder.public().recipient,
         key: &holder,
         directory: &args.dir,
+        label: &args.source.label(share.share().set_id),
     };
     let mut paths = Vec::new();
     make_own(&copy, &mut paths, |printed| read_back(&args, printed.files))?;

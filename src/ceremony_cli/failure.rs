@@ -111,7 +111,7 @@ fn desk_exit(error: &DeskError) -> Exit {
     match error {
         DeskError::Key { source, .. } => key_exit(source),
         DeskError::Passphrase { source, .. } => passphrase_exit(source),
-        DeskError::Pin { source, .. } | DeskError::Page { source, .. } => ask_exit(source),
+        DeskError::Page { source, .. } => ask_exit(source),
         DeskError::Absent(_) | DeskError::NoTerminal(_) | DeskError::MayNotAsk(_) => Exit::Usage,
         DeskError::OtherKey { .. } | DeskError::NotAwaited { .. } => Exit::Refused,
         _ => Exit::Failed,

@@ -2,8 +2,7 @@
 
 use std::path::PathBuf;
 
-use ceremony::holder::seen_path;
-use ceremony::session::Seen;
+use ceremony::session::SeenFile;
 use quorum::AuthorityId;
 use serde_json::json;
 
@@ -19,9 +18,12 @@ use crate::term::{CliError, CliResult, Exit, print_json};
     --authority 5f1c...e2"
 )]
 pub(crate) struct ForgetLogArgs {
-    /// The holder's key file: the memory stands beside it, in NAME.holder.seen.
+    /// The holder's key file.
     #[arg(long, value_name = "FILE")]
     holder_key: PathBuf,
+    /// The file that you pass as --seen when you answer.
+    #[arg(long, value_name = "FILE")]
+    seen: Option<PathBuf>,
     /// The authority id.
     #[arg(long, value_name = "HEX")]
     authority: AuthorityId,
@@ -32,18 +34,18 @@ pub(crate) struct ForgetLogArgs {
 
 /// Exits with 4 if no log of that authority is remembered.
 pub(super) fn run_forget_log(args: &ForgetLogArgs) -> CliResult {
-    let path = seen_path(&args.holder_key);
-    let mut seen = Seen::load(&path)?;
+    let memory = SeenFile::of(&args.holder_key, args.seen.as_deref());
+    let mut seen = memory.load()?;
     let Some(log) = seen.forget_log(args.authority) else {
         let error = format!(
             "{} remembers no audit log of authority {}",
-            path.display(),
+            args.holder_key.display(),
             args.authority
         );
         let remedy = "check --holder-key and --authority";
         return Err(CliError::new(Exit::Refused, error).with_remedy(Some(remedy)));
     };
-    seen.save(&path)?;
+    memory.save(&seen)?;
     if args.json {
         return print_json(&json!({ "forgotten": { "size": log.size, "root": log.root } }));
     }

@@ -15,7 +15,7 @@ use super::share_args::read_page;
 use crate::term::{CliError, CliResult, Exit, print_json};
 
 /// An identity file is never longer, in bytes.
-const LONGEST_IDENTITY: u64 = 4096;
+const LONGEST_IDENTITY: u64 = 16 * 1024;
 
 /// A chain of manifests is never longer, in bytes.
 const LONGEST_CHAIN: u64 = 4 * 1024 * 1024;
@@ -27,7 +27,7 @@ const LONGEST_CHAIN: u64 = 4 * 1024 * 1024;
                   dta holder new bob --recipient age1yubikey1... --identity-file yubikey.txt"
 )]
 pub(crate) struct NewArgs {
-    /// The holder's name: 1 to 64 of A-Z a-z 0-9 . _ - @
+    /// The holder's name: up to 64 bytes of letters, digits, spaces and . _ - @ '
     name: HolderName,
     /// Where to write both files.
     #[arg(long, value_name = "DIR", default_value = ".")]
@@ -35,7 +35,7 @@ pub(crate) struct NewArgs {
     /// Take the passphrase from the first line of this file instead of asking twice.
     #[arg(long, value_name = "FILE")]
     passphrase_file: Option<PathBuf>,
-    /// Have shares sealed to this recipient of an age plugin, such as age1yubikey1..., instead of a key in the file.
+    /// Have shares sealed to this recipient of an age plugin, such as age1yubikey1... or age1tag1..., instead of a key in the file.
     #[arg(long, requires = "identity_file")]
     recipient: Option<ShareRecipient>,
     /// The file with the plugin's identity (AGE-PLUGIN-...) that opens what is sealed to --recipient.
@@ -118,8 +118,7 @@ fn plugin_identity(args: &NewArgs) -> CliResult<Option<PluginIdentity>> {
     let (Some(recipient), Some(file)) = (&args.recipient, &args.identity_file) else {
         return Ok(None);
     };
-    let bytes = files::read(file, LONGEST_IDENTITY)?;
-    let text = String::from_utf8_lossy(&bytes);
+    let text = base::text::tidy(&files::read_text(file, LONGEST_IDENTITY)?);
     let mut lines = text.lines().map(str::trim);
     let identity = lines.find(|line| !line.is_empty() && !line.starts_with('#'));
     PluginIdentity::new(identity.unwrap_or_default(), recipient.clone())
@@ -161,6 +160,7 @@ pub(super) fn run_inspect(args: InspectArgs) -> CliResult {
         (None, Ok(public)) => show_public(&args, &public),
         (None, Err(not_public)) => match sharefile::look_at(file) {
             Ok(outside) => show_outside(&args, outside.name),
+            Err(damaged @ sharefile::ShareFileError::Damaged { .. }) => Err(damaged.into()),
             Err(_) => Err(not_public.into()),
         },
     }
@@ -301,9 +301,9 @@ fn kind_of(args: &InspectArgs, share: &ShareHeader) -> CliResult<Option<SetKind>
         let message = format!("{}: {why}", path.display());
         CliError::new(Exit::Refused, message).with_remedy(Some(remedy))
     };
-    let bytes = files::read(path, LONGEST_CHAIN)?;
-    let chain = ManifestChain::from_json(&bytes).or_else(|not_a_chain| {
-        let genesis = SignedManifest::from_json(&bytes).map_err(|_| not_a_chain)?;
+    let json = files::read_json(path, LONGEST_CHAIN)?;
+    let chain = ManifestChain::from_json(json.as_bytes()).or_else(|not_a_chain| {
+        let genesis = SignedManifest::from_json(json.as_bytes()).map_err(|_| not_a_chain)?;
         ManifestChain::verify(vec![genesis])
     });
     let chain = chain.map_err(|error| refused(error.to_string(), error.remedy()))?;

@@ -17,6 +17,7 @@ mod holder;
 mod hsms;
 mod modes;
 mod papers;
+mod passphrase;
 mod plan;
 mod recover;
 mod rehearse;
@@ -81,6 +82,7 @@ pub(crate) enum CeremonyCommand {
 pub(crate) enum HolderCommand {
     /// Make a holder's key: NAME.holder (secret) and NAME.holder.pub (public).
     New(holder::NewArgs),
+    Passphrase(passphrase::PassphraseArgs),
     /// Say what a holder's public file or a share file is, without revealing a secret.
     Inspect(holder::InspectArgs),
     /// Make one more copy of your own share, with a PIN of its own, as a file or on paper.
@@ -110,6 +112,7 @@ pub(crate) fn run_ceremony(command: CeremonyCommand) -> CliResult {
 pub(crate) fn run_holder(command: HolderCommand) -> CliResult {
     match command {
         HolderCommand::New(args) => holder::run_new(args),
+        HolderCommand::Passphrase(args) => passphrase::run(&args),
         HolderCommand::Inspect(args) => holder::run_inspect(args),
         HolderCommand::Duplicate(args) => duplicate::run_duplicate(args),
         HolderCommand::ForgetLog(args) => forget_log::run_forget_log(&args),

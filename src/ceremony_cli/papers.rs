@@ -7,9 +7,9 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use ceremony::files::{self, FileError, Privacy};
-use ceremony::holder::seen_path;
-use ceremony::session::Seen;
-use quorum::{ManifestChain, ManifestHash};
+use ceremony::session::SeenFile;
+use ceremony::sharefile::{ShareFileName, ShareLabel};
+use quorum::{Holder, ManifestChain, ManifestHash, Name, SetDescription, SetKind};
 
 use crate::term::{CliError, CliResult, Exit};
 
@@ -113,11 +113,26 @@ pub(super) fn remember<'a>(
     chain: &ManifestChain,
 ) -> CliResult {
     for path in keys {
-        let memory = seen_path(path);
-        let mut seen = Seen::load(&memory)?;
+        let memory = SeenFile::of(path, None);
+        let mut seen = memory.load()?;
         let current = chain.current();
         seen.remember(chain.authority_id(), current.unlock.epoch(), current.hash());
-        seen.save(&memory)?;
+        memory.save(&seen)?;
     }
     Ok(())
+}
+
+/// The name under which a ceremony writes the first copy of a holder's share.
+pub(super) fn first_copy(
+    authority: &Name,
+    kind: SetKind,
+    set: &SetDescription,
+    holder: &Holder,
+) -> String {
+    ShareLabel::new(authority, kind, &holder.name).file_name(ShareFileName {
+        set_id: set.set_id(),
+        epoch: set.epoch(),
+        index: holder.index,
+        copy: 1,
+    })
 }

@@ -2,18 +2,21 @@
 
 use std::path::{Path, PathBuf};
 
-use ceremony::approval::{Approved, LONGEST_APPROVAL, SignedApproval};
+use ceremony::approval::Approved;
 use ceremony::holder::{HolderName, HolderPublic, LONGEST_PUBLIC_FILE};
 use ceremony::plan::{
-    self, AnyPlan, Approvable, ApprovalPlan, HsmPlan, LONGEST_PLAN, Mistakes, Plan, PlannedChange,
-    SetPlan, TemplateInput, TemplateSet, TokenChoice,
+    self, AnyPlan, Approvable, ApprovalPlan, HsmPlan, Plan, PlannedChange, Predecessor, SetPlan,
+    TemplateInput, TemplateSet, TokenChoice,
 };
 use ceremony::room::{console, screens};
-use ceremony::{files, words};
+use ceremony::{files, paper, words};
 use quorum::{Name, SetKind};
 use serde_json::json;
 
 use super::failure::hsm_error;
+use super::verify::read_manifest_in_force;
+use crate::cli::approvals;
+use crate::cli::plan_file::PlanFile;
 use crate::cli::socket::SocketArgs;
 use crate::operator::{Op, StatusReport};
 use crate::term::{CliError, CliResult, Exit, print_json};
@@ -52,6 +55,12 @@ pub(crate) struct PlanArgs {
     /// The machine's hsm.toml: which token. Without a token_serial in it the token is asked for its own.
     #[arg(long, value_name = "FILE")]
     hsm_config: PathBuf,
+    /// For a reshare or a recovery: the manifest in force, as its file or its hash.
+    #[arg(long, value_name = "MANIFEST", conflicts_with_all = ["follows", "admin"])]
+    succeeds: Option<String>,
+    /// For a later admin set: the one in force, as its id, a share file of it, or the manifest that names it.
+    #[arg(long, value_name = "ADMIN-SET", requires = "admin")]
+    follows: Option<String>,
 }
 
 /// Name every mistake in a plan, by line and field.
@@ -92,18 +101,55 @@ pub(super) fn run_plan(args: PlanArgs) -> CliResult {
         let remedy = error.remedy();
         CliError::new(Exit::Usage, error).with_remedy(remedy)
     })?;
-    print!("{text}");
+    match predecessor(&args)? {
+        Some(before) => print!("{}", before.named_in(&text)),
+        None => print!("{text}"),
+    }
+    let people = [&holders, &admin, &domain, &approvers]
+        .into_iter()
+        .flatten();
+    if let Some(notice) = plan::notice_of_names(people.map(|person| &person.name)) {
+        console::print_complaint("note: ", &notice);
+    }
     Ok(())
 }
 
+fn predecessor(args: &PlanArgs) -> CliResult<Option<Predecessor>> {
+    if let Some(named) = &args.succeeds {
+        let hash = named
+            .parse()
+            .or_else(|_| read_manifest_in_force(named.as_ref()).map(|manifest| manifest.hash()));
+        return Ok(Some(Predecessor::Manifest(hash?)));
+    }
+    let Some(named) = &args.follows else {
+        return Ok(None);
+    };
+    let share = || Some(paper::copy_of(Path::new(named).file_name()?.to_str()?)?.set_id);
+    if let Some(id) = named.parse().ok().or_else(share) {
+        return Ok(Some(Predecessor::AdminSet(id)));
+    }
+    match read_manifest_in_force(named.as_ref())?.admin {
+        Some(set) => Ok(Some(Predecessor::AdminSet(set.set_id()))),
+        None => Err(
+            CliError::new(Exit::Refused, format!("{named} names no admin set"))
+                .with_remedy(Some("pass the id that `dta ceremony admin status` shows")),
+        ),
+    }
+}
+
 pub(super) fn run_check(args: CheckArgs) -> CliResult {
-    let plan = match read_any_plan(&args.plan, args.json)? {
+    let file = PlanFile::read(&args.plan)?;
+    let any = file.any_plan(args.json)?;
+    if !args.json {
+        print_notices(file.notice().as_slice());
+    }
+    let plan = match any {
         AnyPlan::Ceremony(plan) => *plan,
         AnyPlan::Hsm(plan) => return report_hsm_plan(&args, &plan),
     };
     if let Some(socket) = &args.socket {
         let socket = socket.clone();
-        let plan = read_plan_text(&args.plan)?;
+        let plan = file.text;
         let _: StatusReport = SocketArgs { socket }.call(Op::ReshareCheck { plan })?;
     }
     if args.json {
@@ -124,8 +170,8 @@ pub(super) fn run_check(args: CheckArgs) -> CliResult {
         }));
     }
     screens::print_wrapped("", &format!("{}: no mistakes", args.plan.display()));
-    print_summary(&plan);
     print_notices(&plan.notices());
+    print_summary(&plan);
     Ok(())
 }
 
@@ -145,61 +191,9 @@ fn report_hsm_plan(args: &CheckArgs, plan: &HsmPlan) -> CliResult {
         }));
     }
     screens::print_wrapped("", &format!("{}: no mistakes", args.plan.display()));
-    print_hsm_summary(plan);
     print_notices(&plan.notices());
+    print_hsm_summary(plan);
     Ok(())
-}
-
-/// Reads and checks a plan; prints its mistakes, one to a line.
-pub(super) fn read_plan(path: &Path, json: bool) -> CliResult<Plan> {
-    read_checked(path, json, plan::check)
-}
-
-/// The same for a plan of either kind.
-pub(super) fn read_any_plan(path: &Path, json: bool) -> CliResult<AnyPlan> {
-    read_checked(path, json, plan::check_any)
-}
-
-/// The same for a plan of a change of HSMs.
-pub(super) fn read_hsm_plan(path: &Path, json: bool) -> CliResult<HsmPlan> {
-    read_checked(path, json, plan::check_hsm)
-}
-
-fn read_checked<T>(
-    path: &Path,
-    json: bool,
-    check: fn(&str) -> Result<T, Mistakes>,
-) -> CliResult<T> {
-    let bytes = files::read(path, LONGEST_PLAN)?;
-    let text = std::str::from_utf8(&bytes).map_err(|_| {
-        CliError::new(
-            Exit::Refused,
-            format!("{} is not UTF-8 text", path.display()),
-        )
-    })?;
-    check(text).map_err(|mistakes| {
-        let count = mistakes.0.len();
-        if json {
-            let list = mistakes
-                .0
-                .iter()
-                .map(|m| json!({"line": m.line, "field": m.field, "message": m.message}));
-            // The mistakes are the answer that was asked for; the error below gives the exit code.
-            if let Err(error) = print_json(&json!({ "mistakes": list.collect::<Vec<_>>() })) {
-                return error;
-            }
-        } else {
-            for mistake in &mistakes.0 {
-                console::print_complaint("", &format!("{}: {mistake}", path.display()));
-            }
-        }
-        let noun = if count == 1 { "mistake" } else { "mistakes" };
-        CliError::new(
-            Exit::Refused,
-            format!("{} has {count} {noun}", path.display()),
-        )
-        .with_remedy(mistakes.remedy())
-    })
 }
 
 /// Who and what the plan names, and its hash to be read out.
@@ -301,23 +295,12 @@ fn token_of(hsm_config: &Path) -> CliResult<TokenChoice> {
 
 /// Reads and checks the approvals; those that do not count are named even when there are enough without them.
 pub(super) fn read_approvals(paths: &[PathBuf], plan: &impl Approvable) -> CliResult<Approved> {
-    let read = |path: &PathBuf| -> CliResult<(String, SignedApproval)> {
-        let signed =
-            SignedApproval::parse(&files::read(path, LONGEST_APPROVAL)?).map_err(|error| {
-                CliError::new(Exit::Refused, format!("{}: {error}", path.display()))
-                    .with_remedy(Some("pass the file that `dta ceremony approve` wrote"))
-            })?;
-        Ok((path.display().to_string(), signed))
-    };
-    let given = paths.iter().map(read).collect::<CliResult<_>>()?;
+    let given = approvals::read(paths, |signed| {
+        signed.approval.plan.as_bytes() == plan.hash().as_bytes()
+    })?;
     let approved = Approved::check(plan, given)?;
     for bad in approved.bad() {
         console::print_complaint("not counted: ", &bad.to_string());
     }
     Ok(approved)
-}
-
-pub(super) fn read_plan_text(path: &Path) -> CliResult<String> {
-    let text = files::read(path, LONGEST_PLAN)?;
-    Ok(String::from_utf8_lossy(&text).into_owned())
 }

@@ -15,11 +15,12 @@ use serde_json::json;
 
 use super::again;
 use super::deal_args::DealArgs;
-use super::plan::{print_notices, read_approvals, read_plan};
+use super::plan::{print_notices, read_approvals};
 use super::run::{TOOL, print_dealt};
 use super::share_args::share_pins;
 use super::spawn::spawn_hsm;
 use crate::cli::backup::read_backup;
+use crate::cli::plan_file::PlanFile;
 use crate::owner::GiveBack;
 use crate::term::{CliError, CliResult, Exit, print_json};
 
@@ -83,7 +84,7 @@ pub(super) fn run(args: RecoverArgs) -> CliResult {
     if args.pins.is_empty() && !args.without_pins {
         return Err(nothing_vouches());
     }
-    let plan = read_plan(&args.plan, args.json)?;
+    let plan = PlanFile::approved(&args.plan, &args.deal.approvals)?.plan(args.json)?;
     let approved = read_approvals(&args.deal.approvals, &plan)?;
     let backup = read_backup(&args.backup)?;
     let checkpoint = args.checkpoint.as_deref().map(read_note).transpose()?;
@@ -134,19 +135,17 @@ fn nothing_vouches() -> CliError {
 }
 
 fn read_note(path: &Path) -> CliResult<String> {
-    let bytes = files::read(path, LONGEST_NOTE)?;
-    String::from_utf8(bytes.to_vec()).map_err(|_| {
-        let message = format!("{} is not UTF-8 text", path.display());
-        CliError::new(Exit::Refused, message)
-            .with_remedy(Some("give the signed note of a checkpoint"))
-    })
+    Ok(base::text::signed_note(&files::read_text(
+        path,
+        LONGEST_NOTE,
+    )?))
 }
 
 fn read_pins(paths: &[PathBuf], authority: AuthorityId) -> CliResult<Pins> {
     let mut pins = Pins::default();
     for path in paths {
-        let bytes = files::read(path, LONGEST_PINS)?;
-        pins.add(&String::from_utf8_lossy(&bytes), authority)
+        let text = files::read_text(path, LONGEST_PINS)?;
+        pins.add(&base::text::tidy(&text), authority)
             .map_err(|error| {
                 let remedy = error.remedy();
                 CliError::new(Exit::Refused, format!("{}: {error}", path.display()))
@@ -215,9 +214,7 @@ fn announce(recovered: &Recovered, json: bool) -> CliResult {
         "\nThe D-TA is recovered, and {} holders can open it. Master keys: {}.",
         recovered.threshold, recovered.master_keys
     );
-    screens::print_hash("authority id", authority_id.as_bytes());
-    screens::print_hash("transcript  ", transcript_hash.as_bytes());
-    println!("Read both out and write them down. Files:");
+    println!("Files:");
     let papers = [
         &recovered.manifest,
         &recovered.verifier_key,
@@ -233,6 +230,10 @@ fn announce(recovered: &Recovered, json: bool) -> CliResult {
         "give every customer the new node key (authority.vkey); their own keys are as they were. Give the authority another \
          anchor_dir: the old one is of the old log.",
     );
+    screens::read_out([
+        ("authority id", authority_id.as_bytes()),
+        ("transcript  ", transcript_hash.as_bytes()),
+    ]);
     Ok(())
 }
 

@@ -15,9 +15,10 @@ use serde_json::json;
 
 use super::deal_args::DealArgs;
 use super::failure::hsm_error;
-use super::plan::{print_notices, read_approvals, read_plan};
+use super::plan::{print_notices, read_approvals};
 use super::spawn::{spawn_hsm, spawn_officer};
 use super::{admin, again};
+use crate::cli::plan_file::PlanFile;
 use crate::owner::GiveBack;
 use crate::term::{CliError, CliResult, print_json};
 
@@ -59,7 +60,7 @@ pub(crate) struct RunArgs {
 
 pub(super) fn run(args: RunArgs) -> CliResult {
     let _owner = GiveBack::state_in(&args.state_dir);
-    let plan = read_plan(&args.plan, args.json)?;
+    let plan = PlanFile::approved(&args.plan, &args.deal.approvals)?.plan(args.json)?;
     let approved = read_approvals(&args.deal.approvals, &plan)?;
     let mut desk = desk(&args, &plan)?;
     if !args.json {
@@ -156,9 +157,7 @@ fn announce(report: &Report, json: bool) -> CliResult {
         let power = format!("Together the holders of its {set} set {}.", set.power());
         screens::print_wrapped("", &power);
     }
-    screens::print_hash("authority id", report.authority_id.as_bytes());
-    screens::print_hash("transcript  ", report.transcript_hash.as_bytes());
-    println!("Read both out and write them down. Files:");
+    println!("Files:");
     print_dealt(&report.dealt);
     for path in [&report.manifest, &report.verifier_key, &report.transcript] {
         println!("  {}", path.display());
@@ -166,6 +165,10 @@ fn announce(report: &Report, json: bool) -> CliResult {
     if report.sets.iter().any(|(set, _)| *set == SetKind::Domain) {
         screens::print_wrapped("Next: ", super::papers::DRILL_NEXT);
     }
+    screens::read_out([
+        ("authority id", report.authority_id.as_bytes()),
+        ("transcript  ", report.transcript_hash.as_bytes()),
+    ]);
     Ok(())
 }
 

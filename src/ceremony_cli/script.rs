@@ -6,8 +6,8 @@ use ceremony::plan::{AnyPlan, Plan};
 use ceremony::script::{OfficerUse, Script};
 use quorum::{Manifest, SetKind};
 
-use super::plan::read_any_plan;
 use super::verify::read_manifest_in_force;
+use crate::cli::plan_file::PlanFile;
 use crate::term::{CliError, CliResult, Exit};
 
 /// Print the script of a ceremony: roles, materials, each step with a box for initials, exception sheets.
@@ -82,7 +82,7 @@ impl ScriptArgs {
         let of_admin = |plan: &Plan, what| -> CliResult<Script> {
             Ok(Script::of_admin(what, plan, &self.manifest()?)?)
         };
-        match read_any_plan(path, false)? {
+        match PlanFile::read(path)?.any_plan(false)? {
             AnyPlan::Hsm(plan) => match self.ceremony {
                 None | Some(Scripted::Hsm) => Ok(Script::of_hsm_change(&plan, &self.manifest()?)?),
                 Some(_) => Err(other_plan(path, "a change of HSMs")),

@@ -5,13 +5,16 @@ use std::path::PathBuf;
 use ceremony::files::{self, Privacy};
 use ceremony::room::screens;
 use ceremony::session::{Envelope, SessionRequest};
+use quorum::Name;
 use serde_json::json;
 
 use super::asking::{self, read_text};
 use super::unlock::{refusal, say_reply};
 use super::watch::{self, WaitArgs};
 use crate::cli::socket::{SocketArgs, problem_error};
+use crate::operator::AuthorityState;
 use crate::operator::{Op, SessionReply, StatusReport};
+use crate::term::{CliError, Exit};
 use crate::term::{CliResult, print_json};
 
 /// `dta session ...`
@@ -19,6 +22,7 @@ use crate::term::{CliResult, print_json};
 pub(crate) enum SessionCommand {
     /// Open a session that collects the holders' shares.
     Open(OpenArgs),
+    Extend(ExtendArgs),
     /// Say which session is open, and who has answered.
     Show(ShowArgs),
     /// Write the open session as text, for holders elsewhere.
@@ -37,6 +41,19 @@ pub(crate) enum SessionCommand {
 #[command(after_help = "Example: dta session open --minutes 120")]
 pub(crate) struct OpenArgs {
     /// How long it stays open, 1 to 1440 minutes [default: session_minutes of authority.toml].
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..=1440))]
+    minutes: Option<u16>,
+    #[command(flatten)]
+    common: CommonArgs,
+}
+
+/// Give the open session more time.
+///
+/// Shares that are there stay, and answers that are on their way still count. No session lives longer than 24 hours in all.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Example: dta session extend --minutes 60")]
+pub(crate) struct ExtendArgs {
+    /// How many minutes more [default: session_minutes of authority.toml].
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=1440))]
     minutes: Option<u16>,
     #[command(flatten)]
@@ -105,6 +122,7 @@ struct CommonArgs {
 pub(crate) fn run_session(command: SessionCommand) -> CliResult {
     match command {
         SessionCommand::Open(args) => open(&args),
+        SessionCommand::Extend(args) => extend(&args),
         SessionCommand::Show(args) => show(&args),
         SessionCommand::Request(args) => request(&args),
         SessionCommand::Submit(args) => submit(&args),
@@ -123,6 +141,41 @@ fn open(args: &OpenArgs) -> CliResult {
     describe(&request);
     println!("Holders here: `dta unlock`. Holders elsewhere: `dta session request`.");
     Ok(())
+}
+
+fn extend(args: &ExtendArgs) -> CliResult {
+    let reply: SessionReply = args.common.socket.call(Op::SessionExtend {
+        minutes: args.minutes,
+    })?;
+    if args.common.json {
+        return print_json(&reply.session);
+    }
+    println!(
+        "The session is open until {}.",
+        reply.session.session.expires
+    );
+    println!("Send `dta session request` again to holders who have not answered yet.");
+    Ok(())
+}
+
+/// Why an answer finds no session, and what helps.
+fn too_late(socket: &SocketArgs, holder: &Name) -> Option<CliError> {
+    let (why, remedy) = match socket.status().ok()?.state {
+        AuthorityState::Unlocking => return None,
+        AuthorityState::Unlocked => ("the authority is unlocked already", "nothing is left to do"),
+        AuthorityState::Sealed => (
+            "no unlock session is open any more",
+            "`dta session open --minutes 120`, then send `dta session request` to the holders: all must answer again. \
+             `dta session extend` gives more time before a session ends",
+        ),
+    };
+    Some(
+        CliError::new(
+            Exit::Refused,
+            format!("the answer of {holder} comes too late: {why}"),
+        )
+        .with_remedy(Some(remedy)),
+    )
 }
 
 fn show(args: &ShowArgs) -> CliResult {
@@ -178,7 +231,8 @@ fn request(args: &RequestArgs) -> CliResult {
 fn submit(args: &SubmitArgs) -> CliResult {
     let envelope = Envelope::from_armour(&read_text(&args.answer)?)?;
     let CommonArgs { socket, json } = &args.common;
-    let request = asking::join(socket)?;
+    let request = asking::join(socket)
+        .map_err(|error| too_late(socket, &envelope.holder).unwrap_or(error))?;
     let reply = asking::give(socket, &request.session, &envelope)?;
     let reply = reply.map_err(|problem| refusal(*json, problem))?;
     if *json {

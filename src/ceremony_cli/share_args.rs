@@ -5,7 +5,9 @@ use std::path::{Path, PathBuf};
 use ceremony::holder::HolderSecrets;
 use ceremony::paper::{self, Page, PaperError};
 use ceremony::room::{AskError, prompts, screens};
+use ceremony::sharefile::ShareLabel;
 use ceremony::sharefile::{self, OpenedShare, ShareFileError};
+use quorum::SetId;
 
 use crate::term::{CliError, CliResult, Exit};
 
@@ -34,6 +36,17 @@ impl ShareArgs {
             paper,
             pin_file,
         })
+    }
+
+    pub(super) fn is_named(&self) -> bool {
+        self.share.is_some() || self.paper.is_some()
+    }
+
+    /// The label in the name of the file, for another copy of this share.
+    pub(super) fn label(&self, set_id: SetId) -> ShareLabel {
+        let file = self.share.as_ref().or(self.paper.as_ref());
+        file.map(|file| ShareLabel::of(file, set_id))
+            .unwrap_or_default()
     }
 
     /// The share file, if it is not on paper.

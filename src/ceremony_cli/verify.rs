@@ -16,7 +16,7 @@ use ceremony::{files, words};
 use quorum::{AuthorityId, Manifest, ManifestChain, SignedManifest};
 use serde_json::json;
 
-use super::plan::read_any_plan;
+use crate::cli::plan_file::PlanFile;
 use crate::term::{CliError, CliResult, Exit, print_json};
 
 /// A manifest or transcript is never longer, in bytes.
@@ -48,18 +48,16 @@ pub(crate) struct VerifyArgs {
 }
 
 pub(super) fn run_verify(args: VerifyArgs) -> CliResult {
-    let plan = read_any_plan(&args.plan, args.json)?;
+    let plan = PlanFile::read(&args.plan)?
+        .named_in(&files::read_json(&args.transcript, LONGEST_PAPER)?)
+        .any_plan(args.json)?;
     let manifests = args.manifests.iter().map(|path| read(path, read_manifests));
     let manifests = manifests.collect::<CliResult<Vec<_>>>()?.concat();
-    let read_key = |bytes: &[u8]| {
-        let text = std::str::from_utf8(bytes).map_err(|e| e.to_string())?;
-        VerifierKey::from_file(text).map_err(|e| e.to_string())
+    let read_key = |path| {
+        let text = base::text::trimmed(&files::read_text(path, LONGEST_PAPER)?);
+        VerifierKey::from_file(&text).map_err(|error| refused(path, &error))
     };
-    let verifier = args
-        .vkey
-        .as_deref()
-        .map(|path| read(path, read_key))
-        .transpose()?;
+    let verifier = args.vkey.as_deref().map(read_key).transpose()?;
     let papers = Given {
         plan: &plan,
         manifests: &manifests,
@@ -197,8 +195,15 @@ fn read_manifests(bytes: &[u8]) -> Result<Vec<SignedManifest>, String> {
 }
 
 fn read<T>(path: &Path, parse: impl FnOnce(&[u8]) -> Result<T, String>) -> CliResult<T> {
-    parse(&files::read(path, LONGEST_PAPER)?).map_err(|error| {
-        CliError::new(Exit::Refused, format!("{}: {error}", path.display()))
-            .with_remedy(Some("pass the file that the ceremony wrote"))
-    })
+    let mut json = files::read_json(path, LONGEST_PAPER)?.to_string();
+    // A transcript has sentences. Where no ordinary space is left in one, an editor has replaced them.
+    if !json.contains(' ') && CeremonyKind::of_transcript(json.as_bytes()).is_ok() {
+        json = json.replace('\u{a0}', " ");
+    }
+    parse(json.as_bytes()).map_err(|error| refused(path, &error))
+}
+
+fn refused(path: &Path, error: &dyn std::fmt::Display) -> CliError {
+    CliError::new(Exit::Refused, format!("{}: {error}", path.display()))
+        .with_remedy(Some("pass the file that the ceremony wrote"))
 }

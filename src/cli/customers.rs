@@ -2,11 +2,14 @@
 
 use std::path::{Path, PathBuf};
 
+use base::text;
 use base::time::unix_seconds;
+use ceremony::files;
 use quorum::Timestamp;
 use wire::api::{AuthorityIdHex, Role};
 use wire::import::{ImportError, import_public_key};
 use wire::key_order::KeyOrder;
+use wire::key_order::LONGEST_KEY_ORDER;
 use wire::keys::VerifyingKey;
 
 use crate::term::{CliError, CliResult, Exit};
@@ -22,10 +25,10 @@ pub(crate) struct Wanted {
           default_values_t = [Role::Enrol, Role::Permit, Role::ServerShare])]
     roles: Vec<Role>,
     /// From when on it is valid, in UTC; by default at once.
-    #[arg(long, value_name = "YYYY-MM-DDTHH:MM:SSZ")]
+    #[arg(long, value_name = "YYYY-MM-DD[THH:MM:SSZ]", value_parser = day_or_time)]
     not_before: Option<Timestamp>,
     /// From when on it is not valid any more, in UTC; by default it has no end.
-    #[arg(long, value_name = "YYYY-MM-DDTHH:MM:SSZ")]
+    #[arg(long, value_name = "YYYY-MM-DD[THH:MM:SSZ]", value_parser = day_or_time)]
     not_after: Option<Timestamp>,
     /// For how many hours from now the operators may carry the order out: at most 168.
     #[arg(long, value_name = "NUMBER", default_value_t = 24,
@@ -45,9 +48,24 @@ impl Wanted {
         key: &VerifyingKey,
         authority: AuthorityIdHex,
         customer: &str,
-    ) -> KeyOrder {
+    ) -> CliResult<KeyOrder> {
         let created = unix_seconds();
-        KeyOrder {
+        if let Some(end) = self.not_after {
+            let never = |why| {
+                CliError::new(
+                    Exit::Usage,
+                    format!("--not-after {end} {why}: the key would never be valid"),
+                )
+                .with_remedy(Some("name a later date, or leave --not-after out"))
+            };
+            if end.unix_seconds() <= created {
+                return Err(never("has passed"));
+            }
+            if self.not_before.is_some_and(|begin| end <= begin) {
+                return Err(never("is not after --not-before"));
+            }
+        }
+        Ok(KeyOrder {
             authority,
             customer: customer.to_owned(),
             key: key.clone(),
@@ -56,16 +74,46 @@ impl Wanted {
             not_after: self.not_after.map(Timestamp::unix_seconds),
             created,
             expires: created + self.hours * 3_600,
-        }
+        })
     }
+}
+
+fn day_or_time(text: &str) -> Result<Timestamp, quorum::TimestampError> {
+    text.parse()
+        .or_else(|_| format!("{text}T00:00:00Z").parse())
+}
+
+/// An order in the one spelling that is signed, however its file was saved.
+pub(crate) fn read_order_text(path: &Path) -> CliResult<String> {
+    Ok(text::trimmed(&files::read_text(path, 8 * LONGEST_KEY_ORDER as u64)?).to_string())
+}
+
+/// An order for people: with dates where the file has seconds.
+pub(crate) fn with_dates(order: &KeyOrder) -> String {
+    let shown = |line: &str| match line
+        .split_once(' ')
+        .map(|(name, value)| (name, value.parse()))
+    {
+        Some((name @ ("not-before" | "not-after" | "created" | "expires"), Ok(seconds))) => {
+            format!("{name} {}\n", date(seconds))
+        }
+        _ => format!("{line}\n"),
+    };
+    order.to_text().lines().map(shown).collect()
+}
+
+pub(crate) fn date(seconds: u64) -> String {
+    Timestamp::from_unix_seconds(seconds)
+        .map_or_else(|| seconds.to_string(), |time| time.to_string())
 }
 
 /// The key in a file, in whatever form the customer sent it. A private one does not leave this person's hands.
 pub(crate) fn read_public_key(path: &Path) -> CliResult<VerifyingKey> {
-    let bytes = std::fs::read(path).map_err(|source| KeyFileError::Read {
-        path: path.to_owned(),
-        source,
-    })?;
+    let bytes =
+        text::read_bytes(path, text::LONGEST_FILE).map_err(|source| KeyFileError::Read {
+            path: path.to_owned(),
+            source,
+        })?;
     import_public_key(&bytes).map_err(|source| {
         KeyFileError::NoKey {
             path: path.to_owned(),
@@ -89,8 +137,16 @@ enum KeyFileError {
 impl From<KeyFileError> for CliError {
     fn from(error: KeyFileError) -> Self {
         let (exit, remedy) = match &error {
-            KeyFileError::Read { .. } => (Exit::Failed, "name the customer's key file with --key"),
-            KeyFileError::NoKey { source, .. } => (Exit::Refused, source.remedy()),
+            KeyFileError::Read { .. } => (
+                Exit::Failed,
+                "name the customer's key file with --key".to_owned(),
+            ),
+            KeyFileError::NoKey { source, path } => (
+                Exit::Refused,
+                source
+                    .remedy()
+                    .replace("FILE", &base::paths::shell_word(path)),
+            ),
         };
         Self::new(exit, error).with_remedy(Some(remedy))
     }

@@ -1,7 +1,9 @@
 //! What the command lines of operators, holders, customers and auditors share, so that none of them imports another.
 
+pub(crate) mod approvals;
 pub(crate) mod backup;
 pub(crate) mod customers;
 pub(crate) mod installed;
 pub(crate) mod new_file;
+pub(crate) mod plan_file;
 pub(crate) mod socket;

@@ -115,8 +115,8 @@ impl Drop for Stored {
 }
 
 fn read(path: &Path) -> Result<Zeroizing<String>, FileError> {
-    std::fs::read_to_string(path)
-        .map(Zeroizing::new)
+    base::text::read(path)
+        .map(|text| base::text::trimmed(&text))
         .map_err(|source| FileError::Read {
             path: path.to_owned(),
             source,

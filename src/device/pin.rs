@@ -30,8 +30,8 @@ pub(super) fn choose(file: Option<&Path>) -> CliResult<Pin> {
 }
 
 fn from_file(path: &Path) -> CliResult<Pin> {
-    let text = std::fs::read_to_string(path)
-        .map(Zeroizing::new)
+    let text = base::text::read(path)
+        .map(|text| base::text::trimmed(&text))
         .map_err(|error| {
             CliError::new(Exit::Failed, error).with_remedy(Some(format!(
                 "a readable PIN file instead of {}",

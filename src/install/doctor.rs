@@ -6,6 +6,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use base::error::causes;
 use base::time::unix_seconds;
 use hsm::{HsmChild, HsmClient, HsmError};
 use rustix::process::{Resource, getrlimit};
@@ -19,7 +20,7 @@ use crate::operator::{Hindrance, StatusReport};
 use crate::service::certificates::Certificate;
 use crate::service::config::load;
 use crate::service::link::clock_warning;
-use crate::service::process::{causes, free_bytes};
+use crate::service::process::free_bytes;
 use crate::term::{CliResult, print_json};
 use crate::{authority, proxy};
 

@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 
 use ceremony::files;
 use ceremony::room::{Needed, console};
-use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 
 use super::failed;
@@ -148,15 +147,8 @@ impl SetupArgs {
         if let Some(file) = &self.pin_file {
             return Ok(files::read_secret(file, 1_024)?);
         }
-        let typed =
-            |prompt| console::ask_secret(prompt, HSM).map(|pin| Zeroizing::new(pin.into_bytes()));
-        loop {
-            let pin = typed("user PIN of the token: ")?;
-            if !pin.is_empty() && pin.ct_eq(&typed("once more: ")?).into() {
-                return Ok(pin);
-            }
-            console::complain(&"the PIN is empty, or the two differ", None);
-        }
+        let pin = ceremony::room::screens::ask_token_pin("user PIN of the token: ", HSM)?;
+        Ok(Zeroizing::new(pin.as_bytes().to_vec()))
     }
 }
 
@@ -171,7 +163,7 @@ fn ask<T>(
         return Ok(given);
     }
     loop {
-        match parse(console::ask(prompt, needed)?.trim()) {
+        match parse(&console::ask_path(prompt, needed)?) {
             Ok(answer) => return Ok(answer),
             Err(why) => console::complain(&why, None),
         }

@@ -25,6 +25,12 @@ pub(crate) enum Op {
     },
     /// The open session: [`SessionReply`](super::SessionReply).
     SessionGet {},
+    /// Moves the end of the open session: [`SessionReply`](super::SessionReply).
+    SessionExtend {
+        /// By how much; by what the configuration gives a session if absent.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        minutes: Option<u16>,
+    },
     /// Ends the open session and wipes the shares it holds: [`StatusReport`](super::StatusReport).
     SessionClose {},
     /// Submits one sealed and signed share: [`ShareReply`](super::ShareReply).

@@ -106,6 +106,9 @@ pub(crate) struct SetReport {
     /// How many shares unlock.
     pub(crate) m: u8,
     pub(crate) n: u8,
+    /// Who can unlock, in the order of their shares.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) holders: Vec<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

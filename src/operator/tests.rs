@@ -134,6 +134,7 @@ fn a_reply_carries_either_a_value_or_a_problem() {
             epoch: 1,
             m: 3,
             n: 5,
+            holders: Vec::new(),
         },
         accepted: vec![AcceptedShare {
             index: 2,
@@ -196,6 +197,7 @@ fn the_status_report_has_the_documented_members() {
             epoch: 1,
             m: 2,
             n: 3,
+            holders: Vec::new(),
         },
         accepted: Vec::new(),
         session: None,

@@ -159,7 +159,7 @@ impl From<CustomerError> for CliError {
         let (exit, remedy) = match &error {
             CustomerError::MilagroRisk => (
                 Exit::Refused,
-                "--suite RO for new customers; --accept-milagro-risk if devices of Apache Milagro exist",
+                "--suite RO for new customers; --accept-milagro-risk for devices on Milagro's curve BLS381",
             ),
             CustomerError::NotConfirmed { .. } => (Exit::Refused, "type the key's name when asked"),
             CustomerError::NamesDiffer { .. } => {
@@ -194,7 +194,20 @@ fn add(args: AddArgs) -> CliResult {
     hand_out(&args.common, &report)
 }
 
+const NU_IS_FOR: &str =
+    "suite NU: a stock MIRACL Core device hashes the raw id, and cannot log in under a permit";
+const MILAGRO_IS_FOR: &str = "suite MILAGRO is for clients built on Milagro's curve BLS381 only; devices on BN254CX, which \
+                              existing clients use, must enrol anew";
+
 fn warn_of(suite: Suite, accepted: bool) -> Result<(), CustomerError> {
+    let fits = match suite {
+        Suite::Ro => None,
+        Suite::Nu => Some(NU_IS_FOR),
+        Suite::Milagro => Some(MILAGRO_IS_FOR),
+    };
+    if let Some(fits) = fits {
+        console::print_complaint("note: ", fits);
+    }
     if suite != Suite::Milagro {
         return Ok(());
     }

@@ -4,16 +4,16 @@
 
 use std::path::{Path, PathBuf};
 
-use ceremony::approval::{LONGEST_APPROVAL, SignedApproval};
 use ceremony::files::{self, Privacy};
-use ceremony::plan::LONGEST_PLAN;
 use state::KeyId;
 use thiserror::Error;
 use wire::api::AuthorityIdHex;
-use wire::key_order::{KeyOrder, KeyOrderError, LONGEST_KEY_ORDER, SignedKeyOrder};
+use wire::key_order::{KeyOrder, KeyOrderError, SignedKeyOrder};
 
 use super::change::{Common, change};
-use crate::cli::customers::{Wanted, read_public_key};
+use crate::cli::approvals;
+use crate::cli::customers::{Wanted, read_order_text, read_public_key, with_dates};
+use crate::cli::plan_file::PlanFile;
 use crate::cli::socket::manifest_chain;
 use crate::operator::{Op, OrderApproval};
 use crate::term::{CliError, CliResult, Exit, print_json};
@@ -50,8 +50,8 @@ pub(crate) struct AddArgs {
     /// The order that approvers approved with `dta ceremony approve`.
     #[arg(long, value_name = "FILE", requires_all = ["approval", "plan", "transcript"])]
     order: Option<PathBuf>,
-    /// An approval of the order (repeatable).
-    #[arg(long, value_name = "FILE", requires = "order")]
+    /// An approval of the order (repeatable), or a directory with them.
+    #[arg(long, value_name = "FILE|DIR", requires = "order")]
     approval: Vec<PathBuf>,
     /// The plan of the last founding, recovery or reshare: it names the approvers.
     #[arg(long, value_name = "FILE", requires = "order")]
@@ -107,7 +107,7 @@ pub(super) fn run(command: KeyCommand) -> CliResult {
 fn add(args: &AddArgs) -> CliResult {
     let path = args.signed_by.as_ref().or(args.order.as_ref());
     let path = path.ok_or(KeyOrderFault::Nobody)?;
-    let text = read_text(path, LONGEST_KEY_ORDER as u64)?;
+    let text = read_order_text(path)?;
     let order = read_order(path, &text)?;
     if let Some(file) = &args.key
         && read_public_key(file)? != order.key
@@ -115,15 +115,17 @@ fn add(args: &AddArgs) -> CliResult {
         return Err(KeyOrderFault::OtherKey(file.clone()).into());
     }
     let approved = match (&args.plan, &args.transcript) {
-        (Some(plan), Some(transcript)) if args.order.is_some() => Some(OrderApproval {
-            plan: read_text(plan, LONGEST_PLAN)?,
-            transcript: read_text(transcript, LONGEST_TRANSCRIPT)?,
-            approvals: args
-                .approval
-                .iter()
-                .map(|path| read_approval(path))
-                .collect::<CliResult<_>>()?,
-        }),
+        (Some(plan), Some(transcript)) if args.order.is_some() => {
+            let transcript = files::read_json(transcript, LONGEST_TRANSCRIPT)?.to_string();
+            let given = approvals::read(&args.approval, |signed| {
+                signed.approval.plan.0 == order.hash()
+            })?;
+            Some(OrderApproval {
+                plan: PlanFile::read(plan)?.named_in(&transcript).text,
+                transcript,
+                approvals: given.into_iter().map(|(_, signed)| signed).collect(),
+            })
+        }
         _ => None,
     };
     let op = Op::KeyAdd {
@@ -138,7 +140,7 @@ fn order(args: &OrderArgs) -> CliResult {
     let key = args.wanted.key()?;
     let chain = manifest_chain(&args.common.socket)?;
     let authority = AuthorityIdHex::from_bytes(*chain.authority_id().as_bytes());
-    let order = args.wanted.order(&key, authority, &args.name);
+    let order = args.wanted.order(&key, authority, &args.name)?;
     let text = order.to_text();
     read_order(&args.out, &text)?;
     files::create(&args.out, text.as_bytes(), Privacy::Public)?;
@@ -149,7 +151,7 @@ fn order(args: &OrderArgs) -> CliResult {
             "sha256": hex::encode(order.hash()),
         }));
     }
-    print!("{text}");
+    print!("{}", with_dates(&order));
     eprintln!("written: {}", args.out.display());
     Ok(())
 }
@@ -165,27 +167,6 @@ fn read_order(path: &Path, text: &str) -> Result<KeyOrder, KeyOrderFault> {
             path: path.to_owned(),
             source,
         })
-}
-
-fn read_text(path: &Path, longest: u64) -> CliResult<String> {
-    let bytes = files::read(path, longest)?;
-    let text = std::str::from_utf8(&bytes);
-    let text = text.map_err(|_| {
-        CliError::new(
-            Exit::Refused,
-            format!("{} is not UTF-8 text", path.display()),
-        )
-    })?;
-    Ok(text.to_owned())
-}
-
-fn read_approval(path: &Path) -> CliResult<SignedApproval> {
-    let bytes = files::read(path, LONGEST_APPROVAL)?;
-    let bad = |error: &dyn std::fmt::Display| {
-        CliError::new(Exit::Refused, format!("{}: {error}", path.display()))
-            .with_remedy(Some("pass the file that `dta ceremony approve` wrote"))
-    };
-    SignedApproval::parse(&bytes).map_err(|error| bad(&error))
 }
 
 #[derive(Debug, Error)]

@@ -1,5 +1,6 @@
 //! `dta status` and `dta lock`.
 
+use ceremony::room::console;
 use quorum::Timestamp;
 
 use crate::cli::socket::SocketArgs;
@@ -84,6 +85,10 @@ fn describe(report: &StatusReport) -> String {
             ),
         ),
     ];
+    if !set.holders.is_empty() {
+        let names = console::wrapped(&" ".repeat(10), &set.holders.join(", ")).join("\n");
+        lines.push(("holders", names.trim_start().to_owned()));
+    }
     if let Some(session) = &report.session {
         lines.push((
             "session",
@@ -223,6 +228,7 @@ mod tests {
                 epoch: 1,
                 m: 3,
                 n: 5,
+                holders: Vec::new(),
             },
             accepted: vec![],
             session: None,

@@ -23,7 +23,7 @@ use crate::service::routes::Call;
 const REQUEST_FIELDS: &str = "authorization, content-type";
 /// What a page may read of a reply: all that it needs to believe it.
 const REPLY_FIELDS: &str = "content-digest, dta-checkpoint, dta-ticket-digest, ratelimit, ratelimit-policy, \
-                            retry-after, signature, signature-input";
+                            retry-after, signature, signature-input, x-request-id";
 /// For how long a browser remembers a preflight, in seconds.
 const MAX_AGE: &str = "600";
 

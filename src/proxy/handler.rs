@@ -15,17 +15,21 @@ use base::time::unix_seconds;
 use bytes::Bytes;
 use http_body_util::{Either, Full};
 use hyper::body::{Body, Incoming};
+use hyper::header::WWW_AUTHENTICATE;
 use hyper::header::{
     ALLOW, CONNECTION, CONTENT_LENGTH, HOST, HeaderMap, HeaderName, HeaderValue, TE, TRAILER,
     TRANSFER_ENCODING, UPGRADE,
 };
 use hyper::http::request::Parts;
+use hyper::{Method, StatusCode, Version};
 use hyper::{Request, Response};
 use tokio::sync::watch;
+use tracing::Instrument;
 use wire::signature::{Content, Expected, VerifiedHead, signers_time, verify_head};
 use wire::ticket::verify_ticket;
 use wire::{Problem, ProblemType};
 
+use super::access::AccessLog;
 use super::activity::Activity;
 use super::clocks::Clocks;
 use super::party::Party;
@@ -33,6 +37,7 @@ use super::sent::Sent;
 use super::upstream::{Link, Registry, View, internal_uri, unavailable};
 use super::{cors, documents};
 use crate::service::fair::{Fair, Limits, NoPlace, Place};
+use crate::service::http::{REQUEST_ID, request_span, without_body};
 use crate::service::http::{discard_body, is_signed, problem_reply, read_body, request_parts};
 use crate::service::monitor::RequestMeters;
 use crate::service::refusals::RefusalCounter;
@@ -70,6 +75,10 @@ const STRANGERS_FORWARDED: usize = 16;
 /// that those who wait do so here, each customer in its own line.
 const FORWARDED: usize = 256;
 
+/// Every 401 has one (RFC 9110, section 15.5.2), and Java's client fails without.
+const CHALLENGES: HeaderValue =
+    HeaderValue::from_static("Signature realm=\"dta\", DTA-Ticket realm=\"dta\"");
+
 /// What every request needs.
 #[derive(Debug)]
 pub(super) struct Proxy {
@@ -87,6 +96,7 @@ pub(super) struct Tallies {
     pub(super) refusals: RefusalCounter,
     pub(super) meters: RequestMeters,
     pub(super) clocks: Clocks,
+    access: AccessLog,
 }
 
 /// The memory for requests in work, in KiB, and the turns to be with the authority.
@@ -128,18 +138,52 @@ impl Proxy {
     /// Answers one request, whatever happens.
     pub(super) async fn handle(
         &self,
-        request: Request<Incoming>,
+        mut request: Request<Incoming>,
         visitor: &Visitor,
     ) -> Response<Sent> {
-        let activity = || Arc::clone(&visitor.activity);
-        let (method, path) = (request.method(), request.uri().path());
-        if let Some(document) = documents::find(method, path, request.headers()) {
-            let reply = document.unwrap_or_else(|problem| self.refuse(None, &problem));
-            return reply.map(|body| Sent::new(Either::Left(body), activity(), None));
+        let id = self.tallies.access.new_id();
+        let span = request_span(&id);
+        request.headers_mut().insert(REQUEST_ID, id.clone());
+        let call = Call::find(request.method(), request.uri().path()).ok();
+        let is_head = request.method() == Method::HEAD;
+        let mut place = None;
+        let mut reply = self
+            .route(request, call, visitor, &mut place)
+            .instrument(span.clone())
+            .await;
+        span.in_scope(|| self.tallies.access.answered(call, reply.status()));
+        reply.headers_mut().insert(REQUEST_ID, id);
+        if reply.status() == StatusCode::UNAUTHORIZED {
+            reply.headers_mut().insert(WWW_AUTHENTICATE, CHALLENGES);
         }
-        let (call, arrived) = (Call::find(method, path).ok(), Instant::now());
-        let strangers = &self.memory.strangers;
-        let mut place = strangers
+        if is_head {
+            reply = without_body(reply).map(Either::Left);
+        }
+        reply.map(|body| Sent::new(body, Arc::clone(&visitor.activity), place))
+    }
+
+    /// A document, a preflight or a call.
+    async fn route(
+        &self,
+        request: Request<Incoming>,
+        call: Option<Call>,
+        visitor: &Visitor,
+        place: &mut Option<Place<Party>>,
+    ) -> Response<Either<Full<Bytes>, Incoming>> {
+        if let Err(problem) = check_host(&request) {
+            return self.refuse(call, &problem).map(Either::Left);
+        }
+        if let Some(document) =
+            documents::find(request.method(), request.uri().path(), request.headers())
+        {
+            return document
+                .unwrap_or_else(|problem| self.refuse(None, &problem))
+                .map(Either::Left);
+        }
+        let arrived = Instant::now();
+        *place = self
+            .memory
+            .strangers
             .enter(visitor.place.party().clone(), HEAD_KIB)
             .ok();
         let view = Arc::clone(&self.views.borrow());
@@ -151,7 +195,7 @@ impl Proxy {
         let answered = if cors::is_preflight(request.method(), fields) {
             preflight(&view, path, fields).map(|reply| reply.map(Either::Left))
         } else {
-            self.answer(request, &view, visitor, &mut place).await
+            self.answer(request, &view, visitor, place).await
         };
         let mut reply =
             answered.unwrap_or_else(|problem| self.refuse(call, &problem).map(Either::Left));
@@ -161,7 +205,7 @@ impl Proxy {
         if let Some(origin) = origin {
             cors::allow(&mut reply, origin);
         }
-        reply.map(|body| Sent::new(body, activity(), place))
+        reply
     }
 
     /// `place` is a stranger's at first, and the customer's once the signature or the ticket holds.
@@ -305,6 +349,21 @@ enum Admitted {
     Stranger,
 }
 
+/// RFC 9112, section 3.2. Which host it names does not matter: signatures cover `public_authority`.
+fn check_host<B>(request: &Request<B>) -> Result<(), Problem> {
+    match (
+        request.headers().get_all(HOST).iter().count(),
+        request.version(),
+    ) {
+        (1, _) | (0, Version::HTTP_10) => Ok(()),
+        (0, Version::HTTP_2) if request.uri().authority().is_some() => Ok(()),
+        (count, _) => Err(Problem::new(
+            ProblemType::Malformed,
+            format!("expected one `host` field, found {count}"),
+        )),
+    }
+}
+
 fn preflight(
     view: &View,
     path: &str,
@@ -356,7 +415,9 @@ fn forwarded(head: Parts, body: Bytes) -> Request<Full<Bytes>> {
         .map_or("/", |target| target.as_str());
     let mut request = Request::new(Full::new(body));
     *request.uri_mut() = internal_uri(target);
-    *request.method_mut() = head.method;
+    // A probe gets the head of a GET, from an authority of any version. A signature covers the method.
+    let is_probe = head.method == Method::HEAD && !is_signed(&head);
+    *request.method_mut() = if is_probe { Method::GET } else { head.method };
     *request.headers_mut() = head.headers;
     for name in HOP_BY_HOP {
         request.headers_mut().remove(name);

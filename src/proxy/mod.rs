@@ -4,6 +4,7 @@
 //! the authority, whose signed replies it hands back untouched. It holds no secret but its TLS key, decides
 //! nothing that the authority does not decide again, and logs neither bodies nor shares.
 
+mod access;
 mod activity;
 mod clocks;
 mod config;
@@ -23,6 +24,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use base::error::causes;
 use base::time::unix_seconds;
 use thiserror::Error;
 use tokio::sync::watch;
@@ -37,7 +39,7 @@ use crate::service::config::{Loopback, load};
 use crate::service::link::{CLOCK_PATH, ClockReport, REFUSALS_PATH, clock_warning};
 use crate::service::listen::Inherited;
 use crate::service::monitor;
-use crate::service::process::{self, Shutdown, causes};
+use crate::service::process::{self, Shutdown};
 use crate::term::{CliError, CliResult, Exit};
 
 pub(crate) use self::config::Config;

@@ -10,6 +10,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::error::causes;
 use bytes::{Bytes, BytesMut};
 use http_body_util::{BodyExt, Either, Full};
 use hyper::body::{Body, Incoming};
@@ -27,7 +28,6 @@ use wire::{Problem, ProblemType};
 use super::config::Config;
 use super::remote::{Remote, RemoteError, WayError};
 use crate::service::link::{REGISTRY_PATH, SEEN_PATH, SeenReport, Snapshot};
-use crate::service::process::causes;
 
 /// How long the authority may take to answer one request.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(15);

@@ -1,10 +1,12 @@
-//! `dta request key`: what the D-TAs hold for this customer, compared with the pins.
+//! `dta request key`: a check-up of each D-TA, and of what `customer.toml` says about it.
 
-use client::Client;
+use base::error::causes;
+use base::time::unix_seconds;
+use client::{Client, Config, Source};
+use futures_util::future::join_all;
 use serde::Serialize;
-use wire::api::{
-    AuthorityInfo, CustomerInfo, CustomerStatus, KeyVersion, MasterKeyInfo, Role, Suite,
-};
+use serde_json::json;
+use wire::api::{CustomerInfo, CustomerStatus, KeyVersion, MasterKeyInfo, Role, Suite};
 
 use super::{Target, failure, wait};
 use crate::term::{CliError, CliResult, Exit, print_json};
@@ -19,30 +21,48 @@ pub(crate) struct KeyArgs {
     json: bool,
 }
 
-/// Exits with 4 if a D-TA names another suite or commitment than the pinned one.
+/// Reports on every D-TA, and ends with the first finding.
 pub(super) fn run(args: &KeyArgs) -> CliResult {
-    let client = args.target.client()?;
-    let infos = wait(client.authorities(args.target.source()))?.map_err(failure::client)?;
-    let mut reports = Vec::with_capacity(infos.len());
-    for (name, info) in infos {
-        reports.push(Report::of(&client, name, info)?);
+    let config = Config::load(&args.target.config).map_err(failure::config)?;
+    let called: Vec<_> = config
+        .dtas
+        .iter()
+        .map(|dta| (dta.name.clone(), dta.customer.clone()))
+        .collect();
+    let client = &Client::new(config).map_err(failure::client)?;
+    if let Some(only) = &args.target.dta {
+        client.pinned(only).map_err(failure::client)?;
+    }
+    let asked = called
+        .iter()
+        .filter(|(dta, _)| args.target.dta.as_ref().is_none_or(|only| only == dta));
+    let outcomes = wait(join_all(
+        asked.clone().map(|(dta, _)| Report::ask(client, dta)),
+    ))?;
+    let (mut reports, mut findings, mut text) = (Vec::new(), Vec::new(), String::new());
+    for ((dta, customer), outcome) in asked.zip(outcomes) {
+        let finding = outcome.and_then(|report| {
+            text += &report.describe();
+            reports.push_mut(report).check(customer.as_deref())
+        });
+        if let Err(error) = finding {
+            text += &format!("{dta}: FAILS: {}\n", causes(error.source()));
+            findings.push((dta, error));
+        }
     }
     if args.json {
-        print_json(&serde_json::json!({ "dtas": reports }))?;
+        let failed: Vec<_> = findings
+            .iter()
+            .map(|(dta, error)| json!({ "dta": dta, "error": causes(error.source()) }))
+            .collect();
+        print_json(&json!({ "dtas": reports, "failed": failed }))?;
     } else {
-        for report in &reports {
-            print!("{}", report.describe());
-        }
+        print!("{text}");
     }
-    let differs = |report: &&Report| report.keys.iter().any(|key| key.pin == Pin::Differs);
-    match reports.iter().find(differs) {
-        None => Ok(()),
-        Some(report) => {
-            let error = format!("D-TA {} holds another key than the pinned one", report.dta);
-            let remedy = "compare the commitment with the operators, by another way than this one";
-            Err(CliError::new(Exit::Refused, error).with_remedy(Some(remedy)))
-        }
-    }
+    findings
+        .into_iter()
+        .next()
+        .map_or(Ok(()), |(_, error)| Err(error))
 }
 
 #[derive(Debug, Serialize)]
@@ -56,6 +76,8 @@ struct Report {
     roles: Vec<Role>,
     permit_days: u32,
     keys: Vec<KeyReport>,
+    /// Seconds that this machine's clock is ahead of the D-TA's.
+    clock_difference: i64,
 }
 
 #[derive(Debug, Serialize)]
@@ -76,7 +98,12 @@ enum Pin {
 }
 
 impl Report {
-    fn of(client: &Client, dta: String, info: AuthorityInfo) -> CliResult<Report> {
+    async fn ask(client: &Client, dta: &str) -> CliResult<Report> {
+        let (dta, info) = client
+            .authorities(Source::One(dta))
+            .await
+            .map_err(failure::client)?
+            .remove(0);
         let customer: CustomerInfo = info.customer.ok_or_else(|| {
             let error = format!("D-TA {dta} says nothing about this customer");
             CliError::new(Exit::Refused, error)
@@ -104,8 +131,32 @@ impl Report {
             keyid: customer.keyid,
             roles: customer.roles,
             permit_days: customer.limits.permit_days,
+            clock_difference: unix_seconds()
+                .cast_signed()
+                .saturating_sub_unsigned(info.time),
             keys,
         })
+    }
+
+    fn check(&self, configured: Option<&str>) -> CliResult {
+        let Self { dta, customer, .. } = self;
+        let (error, remedy) = if self.keys.iter().any(|key| key.pin == Pin::Differs) {
+            (
+                format!("D-TA {dta} holds another key than the pinned one"),
+                "compare the commitment with the operators, by another way than this one"
+                    .to_owned(),
+            )
+        } else if let Some(other) = configured.filter(|name| name != customer) {
+            (
+                format!(
+                    "D-TA {dta} calls you {customer}, not {other}: it would refuse your tickets and key orders"
+                ),
+                format!("write customer = \"{customer}\" into its [[dta]] table"),
+            )
+        } else {
+            return Ok(());
+        };
+        Err(CliError::new(Exit::Refused, error).with_remedy(Some(remedy)))
     }
 
     fn describe(&self) -> String {
@@ -119,6 +170,15 @@ impl Report {
             self.keyid,
             roles.join(", "),
             self.permit_days,
+        );
+        let side = if self.clock_difference < 0 {
+            "behind"
+        } else {
+            "ahead of"
+        };
+        text += &format!(
+            "  clock        yours is {} s {side} the D-TA's\n",
+            self.clock_difference.unsigned_abs()
         );
         for key in &self.keys {
             let pin = match key.pin {

@@ -15,7 +15,16 @@ pub(crate) fn config(error: ConfigError) -> CliError {
 /// A call that failed.
 pub(crate) fn client(error: ClientError) -> CliError {
     let remedy = error.remedy();
-    CliError::new(exit(&error), error).with_remedy(remedy)
+    match (exit(&error), &error) {
+        // That a locked D-TA does not sign is no cause worth a line.
+        (Exit::Sealed, ClientError::Dta { source, .. })
+            if matches!(**source, DtaError::Unverified { .. }) =>
+        {
+            CliError::new(Exit::Sealed, format!("{error} {source}"))
+        }
+        (exit, _) => CliError::new(exit, error),
+    }
+    .with_remedy(remedy)
 }
 
 /// Whether the same call would be refused again, for what is asked and not for when.

@@ -50,7 +50,7 @@ pub(crate) enum RequestCommand {
     #[command(
         after_help = "Example: dta request time-permit --config customer.toml \
         --identity 5f1c...e2 --from 2026-11-20 --days 2\n  \
-        dta request time-permit --from-file ids.txt --out permits.ndjson"
+        dta request time-permit --from-file ids.txt --days 2 --out permits.ndjson --replace"
     )]
     TimePermit(shares::TimePermitArgs),
     /// Have no more permits issued for a device, from a day on that each D-TA names.
@@ -80,7 +80,7 @@ pub(crate) enum RequestCommand {
         after_help = "Example: dta request sign-key --config customer.toml --key next.pub --role permit"
     )]
     SignKey(sign_key::SignKeyArgs),
-    /// Show what the D-TAs hold for this customer: keys and commitments, compared with the pins.
+    /// Check each D-TA: whether it answers, its clock, your name there, and its keys against your pins.
     #[command(after_help = "Example: dta request key --config customer.toml --dta alpha")]
     Key(authority::KeyArgs),
 }

@@ -47,11 +47,14 @@ pub(crate) struct TimePermitArgs {
     /// Whose permits: SHA-256 of the mpin_id, 64 hexadecimal digits; may be repeated.
     #[arg(long, value_name = "HEX", required_unless_present = "from_file")]
     identity: Vec<IdentityHex>,
-    /// Whose permits: a file of identities, one a line, of any length. The permits are written to --out as they come;
+    /// Whose permits: a file of identities, one a line or a column of a CSV table. The permits are written to --out as they come;
     /// the same command goes on where it was interrupted.
     #[arg(long, value_name = "FILE", requires = "out",
           conflicts_with_all = ["identity", "ticket", "raw"])]
     from_file: Option<std::path::PathBuf>,
+    /// For a nightly job: replace the permits in --out once the new ones are whole.
+    #[arg(long, requires = "from_file")]
+    replace: bool,
     /// The first day, in UTC; by default today.
     #[arg(long, value_name = "YYYY-MM-DD")]
     from: Option<PermitDate>,
@@ -91,7 +94,6 @@ pub(super) fn server_share(args: &ServerShareArgs) -> CliResult {
 }
 
 pub(super) fn time_permit(args: &TimePermitArgs) -> CliResult {
-    check(&args.form)?;
     let today = PermitDate::from_unix_seconds(unix_seconds());
     let days = DayRange {
         from: args
@@ -108,8 +110,10 @@ pub(super) fn time_permit(args: &TimePermitArgs) -> CliResult {
             days,
             encoding: args.form.encoding,
             out,
+            replace: args.replace,
         });
     }
+    check(&args.form)?;
     check_identities(&args.identity)?;
     let client = args.target.client()?;
     let (which, source) = (args.key.which(), args.target.source());

@@ -7,6 +7,7 @@ use wire::key_order::SignedKeyOrder;
 
 use super::{Target, failure};
 use crate::cli::customers::Wanted;
+use crate::cli::customers::date;
 use crate::cli::new_file::{Access, refuse_existing, write_new};
 use crate::term::{CliError, CliResult, Exit, print_json};
 
@@ -46,7 +47,7 @@ pub(super) fn run(args: &SignKeyArgs) -> CliResult {
             let error = format!("customer.toml does not say what {} calls you", dta.name);
             CliError::new(Exit::Usage, error).with_remedy(Some("name it with --customer"))
         })?;
-        let order = args.wanted.order(&key, dta.authority, customer);
+        let order = args.wanted.order(&key, dta.authority, customer)?;
         let signed = SignedKeyOrder::sign(order, signer).map_err(|error| {
             let remedy = error.remedy();
             CliError::new(Exit::Failed, error).with_remedy(remedy)
@@ -78,6 +79,7 @@ pub(super) fn run(args: &SignKeyArgs) -> CliResult {
         }));
     }
     println!("keyid    {}", key.keyid());
+    println!("expires  {}", date(orders[0].2.order.expires));
     for (dta, path, _) in &orders {
         println!("{dta}: {}", path.display());
     }

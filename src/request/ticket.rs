@@ -150,7 +150,7 @@ impl ByTicket {
 }
 
 fn read(path: &Path) -> CliResult<Zeroizing<String>> {
-    let text = std::fs::read_to_string(path).map(Zeroizing::new);
+    let text = base::text::read(path).map(|text| base::text::tidy(&text));
     text.map_err(|source| {
         let error = format!("cannot read {}: {source}", path.display());
         CliError::new(Exit::Failed, error)

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use base::error::causes;
 use base::sync::lock;
 use base::time::unix_seconds;
 use rustls::server::ParsedCertificate;
@@ -13,7 +14,6 @@ use rustls_pki_types::{CertificateDer, ServerName};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 use super::monitor::Scrape;
-use super::process::causes;
 use super::tls::{Pem, TlsError};
 
 const DAY: i64 = 86_400;

@@ -16,11 +16,11 @@ use crate::term::{CliError, Exit};
 
 /// Reads and parses `path` as the configuration of a role.
 pub(crate) fn load<T: DeserializeOwned>(path: &Path) -> Result<T, ConfigError> {
-    let text = std::fs::read_to_string(path).map_err(|source| ConfigError::Read {
+    let text = base::text::read(path).map_err(|source| ConfigError::Read {
         path: path.to_owned(),
         source,
     })?;
-    parse(&text, path)
+    base::text::parse(&text, |text| parse(text, path))
 }
 
 /// `host[:port]` as customers write it in their URL and sign it in `@authority`: lower case, and no port

@@ -8,6 +8,7 @@ use futures_util::Stream;
 use http_body_util::{BodyExt, Either, Full, StreamBody};
 use hyper::body::{Body, Frame};
 use hyper::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue, RETRY_AFTER};
+use hyper::header::{CONTENT_LENGTH, HeaderName};
 use hyper::http::request::Parts;
 use hyper::{Response, StatusCode};
 use wire::problem::MEDIA_TYPE;
@@ -86,6 +87,23 @@ pub(crate) fn request_parts(head: &Parts) -> RequestParts<'_> {
             .map(|(name, value)| (name.as_str(), value.as_bytes()))
             .collect(),
     }
+}
+
+/// Names one request in its reply, and in the log lines of proxy and authority.
+pub(crate) const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
+
+/// Puts the id on every line that is logged inside, at whatever level.
+pub(crate) fn request_span(id: &HeaderValue) -> tracing::Span {
+    tracing::error_span!("request", id = id.to_str().unwrap_or_default())
+}
+
+/// The reply to `HEAD`. Over HTTP/2 the library would send the body, which breaks the stream.
+pub(crate) fn without_body<B: Body<Data = Bytes>>(reply: Response<B>) -> Reply {
+    let (mut head, body) = reply.into_parts();
+    if let Some(length @ 1..) = body.size_hint().exact() {
+        head.headers.entry(CONTENT_LENGTH).or_insert(length.into());
+    }
+    Response::from_parts(head, Full::default())
 }
 
 /// Whether a request claims to be signed.

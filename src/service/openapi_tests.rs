@@ -101,10 +101,10 @@ fn each_call_has_its_body_limit_its_credentials_and_its_operation_id() {
 #[test]
 fn the_problem_types_are_those_of_the_code_each_with_its_status() {
     let document = document();
-    let listed = strings(&schema(&document, "Problem")["properties"]["type"]["enum"]);
+    let listed = strings(&schema(&document, "ProblemType")["enum"]);
     let all: BTreeSet<_> = ProblemType::ALL.iter().map(|kind| kind.uri()).collect();
     assert_eq!(listed, all);
-    let pages = strings(&document["components"]["parameters"]["ProblemName"]["schema"]["enum"]);
+    let pages = strings(&schema(&document, "ProblemName")["enum"]);
     let names: BTreeSet<_> = ProblemType::ALL
         .iter()
         .map(|kind| kind.name().to_owned())
@@ -121,13 +121,22 @@ fn the_problem_types_are_those_of_the_code_each_with_its_status() {
             public.entry(kind.status()).or_default().insert(kind.uri());
         }
     }
-    let mut answered = BTreeMap::new();
+    let mut answered: BTreeMap<u16, BTreeSet<String>> = BTreeMap::new();
     for (name, response) in document["components"]["responses"].as_object().unwrap() {
-        let content = &response["content"]["application/problem+json"]["schema"]["allOf"][1];
-        let properties = &content["properties"];
-        let status = u16::try_from(properties["status"]["const"].as_u64().unwrap()).unwrap();
-        assert_eq!(name, &format!("Problem{status}"));
-        answered.insert(status, strings(&properties["type"]["enum"]));
+        for example in response["content"]["application/problem+json"]["examples"]
+            .as_object()
+            .unwrap()
+            .values()
+        {
+            let problem =
+                wire::Problem::from_json(example["value"].to_string().as_bytes()).unwrap();
+            assert_eq!(json!(problem), example["value"]);
+            assert_eq!(name, &format!("Problem{}", problem.status()));
+            answered
+                .entry(problem.status())
+                .or_default()
+                .insert(problem.kind().uri());
+        }
     }
     assert_eq!(answered, public);
 }
@@ -362,4 +371,56 @@ fn every_member_has_a_type_and_every_example_what_is_required() {
             }
         }
     }
+}
+
+#[test]
+fn every_request_and_reply_has_an_example_and_a_named_schema() {
+    let document = document();
+    let values = |object: &Value| {
+        object
+            .as_object()
+            .cloned()
+            .unwrap_or_default()
+            .into_values()
+    };
+    for operation in values(&document["paths"]).flat_map(|path| values(&path)) {
+        for message in values(&operation["responses"]).chain([operation["requestBody"].clone()]) {
+            for body in values(&resolved(&document, &message)["content"]) {
+                assert!(
+                    body.get("example").or(body.get("examples")).is_some(),
+                    "{body}"
+                );
+                assert!(
+                    body["schema"]["$ref"].is_string() || body["schema"]["type"] == "string",
+                    "{body}"
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn the_key_of_the_signing_example_gives_its_signature() {
+    use base64::prelude::*;
+    let document = document();
+    let text = document["components"]["securitySchemes"]["signature"]["description"]
+        .as_str()
+        .unwrap();
+    let blocks: Vec<_> = text
+        .split("```")
+        .skip(1)
+        .step_by(2)
+        .map(str::trim)
+        .collect();
+    let [key, _, base, fields] = blocks[..] else {
+        panic!("{text}")
+    };
+    let signature = wire::keys::SigningKey::from_pem(key)
+        .unwrap()
+        .sign(base.as_bytes())
+        .unwrap();
+    assert!(fields.ends_with(&format!(
+        "signature: dta=:{}:",
+        BASE64_STANDARD.encode(signature)
+    )));
 }

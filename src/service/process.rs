@@ -195,17 +195,3 @@ impl Shutdown {
             .await;
     }
 }
-
-/// An error with everything that caused it, on one line, nothing said twice.
-pub(crate) fn causes(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut cause = error.source();
-    while let Some(error) = cause {
-        let said = error.to_string();
-        if !text.ends_with(&said) {
-            text = format!("{text}: {said}");
-        }
-        cause = error.source();
-    }
-    text
-}

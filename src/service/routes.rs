@@ -63,18 +63,31 @@ impl Call {
     /// # Errors
     /// `not-found` for an unknown path, `method-not-allowed` for a known one with another method.
     pub(crate) fn find(method: &Method, path: &str) -> Result<Call, Problem> {
+        let method = if method == Method::HEAD {
+            &Method::GET
+        } else {
+            method
+        };
         let there = Self::ALL.into_iter().filter(|call| call.path() == path);
         if let Some(call) = there.clone().find(|call| call.method() == *method) {
             return Ok(call);
         }
-        let allow: Vec<_> = there.map(|call| call.method().to_string()).collect();
+        let allow: Vec<_> = there
+            .map(|call| {
+                if call.method() == Method::GET {
+                    "GET, HEAD"
+                } else {
+                    "POST"
+                }
+            })
+            .collect();
         if allow.is_empty() {
             return Err(Problem::new(
                 ProblemType::NotFound,
                 "there is nothing at this path",
             ));
         }
-        let detail = format!("{path} takes {} only", allow.join(" and "));
+        let detail = format!("{path} takes {} only", allow.join(", "));
         Err(Problem::new(ProblemType::MethodNotAllowed, detail)
             .with("allow", allow.join(", ").into()))
     }
@@ -168,7 +181,10 @@ mod tests {
         assert_eq!(problem.kind(), ProblemType::MethodNotAllowed);
         assert_eq!(problem.detail(), "/v1/client-shares takes POST only");
         let problem = Call::find(&Method::PUT, "/v1/revocations").unwrap_err();
-        assert_eq!(problem.detail(), "/v1/revocations takes POST and GET only");
-        assert_eq!(problem.extension("allow").unwrap(), "POST, GET");
+        assert_eq!(
+            problem.detail(),
+            "/v1/revocations takes POST, GET, HEAD only"
+        );
+        assert_eq!(problem.extension("allow").unwrap(), "POST, GET, HEAD");
     }
 }

@@ -8,11 +8,11 @@ use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use base::error::causes;
 use thiserror::Error;
 use tokio::net::{UnixListener, UnixStream};
 
 use super::listen::not_accepted;
-use super::process::causes;
 use crate::term::{CliError, Exit};
 
 /// How often a socket that nobody calls looks whether its file is still there.

@@ -22,14 +22,14 @@ pub fn founded(name: &str) -> Dta {
     let admin = manifest["manifest"]["admin"]["set_id"].as_str().unwrap();
     std::fs::create_dir(dta.path("admin-1")).unwrap();
     for index in 1..=HOLDERS.len() {
-        let name = format!("{admin}-1-{index}-1.share");
-        let (from, to) = (dta.path("out").join(&name), dta.path("admin-1").join(&name));
+        let name = dta.dealt(&format!("{admin}-1-{index}-1.share"));
+        let (from, to) = (dta.path(&name), dta.path(&name.replace("out/", "admin-1/")));
         std::fs::rename(from, to).unwrap();
     }
     dta
 }
 
-fn planned(name: &str) -> Dta {
+pub fn planned(name: &str) -> Dta {
     let dta = Dta::before_the_ceremony(name, 1, 1);
     write_plan(&dta, "plan.toml", &HOLDERS);
     dta

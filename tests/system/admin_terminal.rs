@@ -2,7 +2,7 @@
 
 use crate::admin::{admin, founded, mode, share_of, with_shares, words, write_next_plan};
 use crate::common::golden::golden;
-use crate::common::pty::{CTRL_C, Pty, assert_plain};
+use crate::common::pty::{Pty, assert_plain};
 use crate::common::{Dta, PASSPHRASE};
 
 /// What clears the screen and what can be scrolled back to.
@@ -103,7 +103,7 @@ fn a_so_pin_that_was_put_together_and_no_set_dealt_is_still_in_force_and_to_be_r
     let mut terminal = at_the_terminal(&dta, &reset);
     come_with_shares(&mut terminal, &dta, &["ann", "bea"], "admin-1");
     terminal.answer("Press Enter when you have left", "");
-    terminal.expect("PIN: ").press(CTRL_C);
+    terminal.expect("PIN: ").break_off();
     let screen = terminal.end();
     assert_eq!(screen.code, 1, "{}", screen.stdout);
     assert_said(&screen.stdout, "broken off at the keyboard");

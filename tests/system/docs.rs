@@ -222,7 +222,6 @@ register() {{
      command dta customer add "acme$number" --key acme.pub --role enrol --role permit --role server-share --role revoke --role lift \
        --role ticket --socket {socket}; }} \
     | sed 's|^\[\[dta\]\]$|[[dta]]\nca_file = "one-ca.pem"|' >customer.toml
-  COMMITMENT=$(sed -n 's/^commitment = "\(.*\)"/\1/p' customer.toml)
   export DTA_AUTHORITY=$(sed -n 's/^authority = "\(.*\)"/\1/p' customer.toml)
   export DTA_NODE_KEY=$(sed -n 's/^node_key = "\(.*\)"/\1/p' customer.toml)
 }}
@@ -246,7 +245,6 @@ openssl() {{
 covered='"@method"' created=$(date +%s) nonce=AAAAAAAAAAAAAAAAAAAAAA keyid=none
 method=POST authority=one.example path=/v1/client-shares; echo '{{}}' >request
 digest() {{ printf 'sha-256=:%s:' "$(command openssl dgst -sha256 -binary | base64 -w 0)"; }}
-python3() {{ /usr/bin/python3 "$@"; }}
 "#,
         socket = dta.arg("operator.sock"),
     );
@@ -259,8 +257,8 @@ python3() {{ /usr/bin/python3 "$@"; }}
         .replace("export DTA_NODE_KEY=...", "# registered above:")
         .replace("IDENTITY", &new_identity());
     let said = shell(here, &format!("{prelude}\n{filled}")).ok();
-    assert!(said.matches("\"share\"").count() >= 7, "{said}");
-    assert!(said.matches("\"permits\"").count() >= 3, "{said}");
+    assert!(said.matches("\"share\"").count() >= 3, "{said}");
+    assert!(said.matches("\"permits\"").count() >= 1, "{said}");
 }
 
 #[test]

@@ -334,7 +334,9 @@ impl WithDomain {
     }
 
     fn share(&self, set: &quorum::SetDescription, number: u8) -> PathBuf {
-        let name = format!("out/{}-1-{number}-1.share", set.set_id());
+        let name = self
+            .dta
+            .dealt(&format!("{}-1-{number}-1.share", set.set_id()));
         self.dta.path(&name)
     }
 

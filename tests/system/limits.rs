@@ -39,7 +39,7 @@ fn a_rate_is_told_in_every_reply_and_what_goes_beyond_is_refused_with_a_time() {
     assert_eq!(given.status, 200, "{:?}", given.json());
     let policy = Some("\"time-permit\";q=5;w=300");
     assert_eq!(given.header("ratelimit-policy"), policy);
-    assert_eq!(given.header("ratelimit"), Some("\"time-permit\";r=1;t=240"));
+    assert_eq!(given.header("ratelimit"), Some("\"time-permit\";r=1;t=60"));
 
     let refused = permits(&dta, &customer, 1, 2);
     assert_eq!(

@@ -234,3 +234,29 @@ fn a_browser_redeems_tickets_across_origins_if_the_page_is_of_a_registered_one()
     let title = press_the_button(&room, &stranger);
     assert!(title.contains("gave this page no answer"), "{title}");
 }
+
+#[test]
+fn the_guide_shows_the_javascript_that_is_run() {
+    let read = |file: &str| {
+        let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("docs");
+        std::fs::read_to_string(path.join(file)).unwrap()
+    };
+    let guide = read("api.md");
+    let example = read("examples/browser/dta.mjs");
+    let mut blocks = guide.split("```js\n");
+    let mut before = blocks.next().unwrap();
+    let mut shown = 0;
+    for block in blocks {
+        // In a list the whole block is indented like its fence.
+        let indent = before.rsplit('\n').next().unwrap();
+        let code = block.split("```").next().unwrap();
+        let lines = code
+            .lines()
+            .map(|line| line.strip_prefix(indent).unwrap_or(line));
+        let code = lines.collect::<Vec<_>>().join("\n");
+        let is_run = example.contains(code.trim_end());
+        assert!(is_run, "in no example:\n{code}");
+        (before, shown) = (block, shown + 1);
+    }
+    assert!(shown > 0);
+}

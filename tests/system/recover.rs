@@ -91,7 +91,8 @@ impl Red {
         let set_id = described["set"]["set_id"]
             .as_str()
             .or(described["set_id"].as_str());
-        format!("out/{}-1-{index}-1.share", set_id.unwrap())
+        self.dta
+            .dealt(&format!("{}-1-{index}-1.share", set_id.unwrap()))
     }
 
     /// Takes a domain share onto paper and leaves nothing else of it; the page's text.

@@ -6,7 +6,7 @@ use crate::common::PASSPHRASE;
 use crate::common::customer::Customer;
 use crate::common::golden::golden;
 use crate::common::process::{Ran, children_of};
-use crate::common::pty::{CTRL_C, Pty, assert_plain};
+use crate::common::pty::{Pty, assert_plain};
 use crate::recover::Red;
 use crate::terminal::sit_down;
 
@@ -141,7 +141,7 @@ fn a_recovery_that_stops_says_what_is_left_and_where_and_a_second_try_by_the_com
 
     // Broken off: all is removed.
     let mut terminal = red.until_the_second_holder(&typed);
-    terminal.expect("Key file [").press(CTRL_C);
+    terminal.expect("Key file [").break_off();
     let Ran { code, stdout, .. } = terminal.end();
     assert_eq!(code, 1, "{stdout}");
     for wanted in [

@@ -4,8 +4,8 @@ use std::io::{BufRead, BufReader, Write};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 
+use ceremony::armour::Armoured;
 use ceremony::holder::HolderSecrets;
-use ceremony::session::Armoured;
 use ceremony::sharefile;
 use hsm::HsmClient;
 use quorum::{Collector, SetKind};

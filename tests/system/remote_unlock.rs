@@ -6,7 +6,8 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use ceremony::session::{Armoured, Envelope, Seen};
+use ceremony::armour::Armoured;
+use ceremony::session::{Envelope, Seen};
 use serde_json::{Value, json};
 
 use crate::common::clock::{Clock, Monotonic};

@@ -1,6 +1,7 @@
 //! Requests that must be refused: each its own problem type and status, and no share.
 
 use serde_json::{Value, json};
+use wire::key_order::{KeyOrder, SignedKeyOrder};
 use wire::keys::{Algorithm, SigningKey};
 
 use crate::common::Dta;
@@ -282,13 +283,35 @@ fn a_key_is_valid_between_its_times_and_the_next_beside_it() {
     };
     let add = |who: &str, times: &[(&str, u64)]| {
         let customer = Customer::of(&[], who);
-        let public = customer.arg("customer.pub");
-        let times = times
-            .iter()
-            .flat_map(|(flag, at)| [flag.to_string(), time(*at)]);
-        let times: Vec<_> = times.collect();
-        let times: Vec<_> = times.iter().map(String::as_str).collect();
-        let ran = world.customer.add_key(&world.dta, &public, &times);
+        let at = |flag| {
+            times
+                .iter()
+                .find(|(name, _)| *name == flag)
+                .map(|(_, at)| *at)
+        };
+        let created = crate::common::customer::now();
+        // By hand, since `dta request sign-key` writes no order for a key that is never valid.
+        let order = KeyOrder {
+            authority: world.dta.authority_id().parse().unwrap(),
+            customer: world.customer.name.clone(),
+            key: customer.key.verifying_key().clone(),
+            roles: [wire::api::Role::Enrol].into(),
+            not_before: at("--not-before"),
+            not_after: at("--not-after"),
+            created,
+            expires: created + 3_600,
+        };
+        std::fs::write(
+            world.dta.path("order"),
+            SignedKeyOrder::sign(order, &world.customer.key)
+                .unwrap()
+                .to_text(),
+        )
+        .unwrap();
+        let ran = world.dta.sh(&format!(
+            "dta customer key add {} --signed-by order",
+            world.customer.name
+        ));
         (customer, ran)
     };
     let ask = |customer: &Customer| customer.send(&world.dta, &world.draft());

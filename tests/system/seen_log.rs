@@ -43,7 +43,7 @@ fn a_log_that_was_rolled_back_is_noticed_by_a_holder_who_saw_more_of_it() {
     dta.unlock(&[1, 2]);
     dta.operator(&["lock"]).ok();
     dta.enter_share(1, &dta.share(1)).ok();
-    let seen = ceremony::holder::seen_path(&dta.holder_key(1));
+    let seen = dta.holder_key(1).with_added_extension("seen");
     let before = std::fs::read_to_string(&seen).unwrap();
     // What the holder keeps is evidence for others, too: the node's own signed note.
     let kept: serde_json::Value = serde_json::from_str(&before).unwrap();

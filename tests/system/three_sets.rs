@@ -85,7 +85,7 @@ fn domain_share(dta: &Dta, index: u8) -> String {
     let manifest = std::fs::read(dta.path("out/manifest.json")).unwrap();
     let manifest: serde_json::Value = serde_json::from_slice(&manifest).unwrap();
     let set_id = manifest["manifest"]["domain"]["set"]["set_id"].as_str();
-    format!("out/{}-1-{index}-1.share", set_id.unwrap())
+    dta.dealt(&format!("{}-1-{index}-1.share", set_id.unwrap()))
 }
 
 #[test]

@@ -1,18 +1,24 @@
-//! Public keys as others write them: PEM, JWK or raw bytes.
+//! Key files as others write them.
 //!
-//! What holds a private half is refused, so that nobody hands one on by mistake.
+//! Where a public key is wanted, a file with a private half is refused, so that nobody hands one on by mistake.
 
+use base::text::{self, Block};
 use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde_json::{Map, Value};
+use zeroize::Zeroizing;
 
 use crate::keys::{KeyError, VerifyingKey};
+use crate::keys::{KeyForm, SigningKey};
+use crate::openssh;
 
 /// The longest file that is looked at, in bytes.
 pub const LONGEST_KEY: usize = 8 * 1024;
 
 /// Reads a public key of Ed25519 or P-256 out of a file:
 /// - PEM `PUBLIC KEY` (RFC 7468);
+/// - the line of an OpenSSH `.pub` file;
 /// - DER `SubjectPublicKeyInfo`, 44 or 91 bytes;
 /// - a JWK (RFC 7517, RFC 8037), one JSON object with `kty`, `crv`, `x` and, for P-256, `y`; other members are ignored;
 /// - raw: 32 bytes, or 65 beginning with `04`, or the same in hex.
@@ -30,13 +36,30 @@ pub fn import_public_key(bytes: &[u8]) -> Result<VerifyingKey, ImportError> {
     if let Ok(key) = VerifyingKey::from_spki_der(bytes) {
         return Ok(key);
     }
-    let text = std::str::from_utf8(bytes).map_err(|_| ImportError::Unknown)?;
+    let text = text::tidy(&text::decode(bytes).map_err(|_| ImportError::Unknown)?);
     let text = text.trim();
+    if text.contains("OPENSSH PRIVATE KEY") {
+        return Err(ImportError::PrivateSsh);
+    }
     if text.contains("PRIVATE KEY") {
         return Err(ImportError::Private);
     }
-    if text.starts_with("-----BEGIN") {
-        return Ok(VerifyingKey::from_pem(text)?);
+    match key_blocks(text).as_slice() {
+        [] => {}
+        [block, ..] if block.label == "CERTIFICATE" => {
+            return Err(KeyError::from(KeyForm::Certificate).into());
+        }
+        [block] => return Ok(from_block(block)?),
+        _ => {
+            return Err(KeyError::Pem {
+                label: "PUBLIC KEY",
+            }
+            .into());
+        }
+    }
+    if is_ssh_line(text) {
+        let blob = STANDARD.decode(text.split_whitespace().nth(1).unwrap_or_default());
+        return Ok(openssh::public_key(&blob.unwrap_or_default())?);
     }
     if text.starts_with('{') {
         return from_jwk(text);
@@ -45,6 +68,67 @@ pub fn import_public_key(bytes: &[u8]) -> Result<VerifyingKey, ImportError> {
         64 | 130 => Ok(VerifyingKey::from_hex(text)?),
         _ => Err(ImportError::Unknown),
     }
+}
+
+/// Reads a private key of Ed25519 or P-256 that is not encrypted: PKCS#8 or SEC 1, as PEM or DER, or OpenSSH.
+pub fn import_signing_key(bytes: &[u8]) -> Result<SigningKey, KeyError> {
+    let from_der =
+        |der: &[u8]| SigningKey::from_pkcs8_der(der).or_else(|_| SigningKey::from_sec1_der(der));
+    let text = text::decode(bytes).unwrap_or_default();
+    let blocks = key_blocks(&text);
+    let Some(block) = blocks
+        .iter()
+        .find(|block| block.label.ends_with("PRIVATE KEY"))
+    else {
+        return from_der(bytes).map_err(|error| {
+            if text.starts_with("PuTTY-User-Key-File") {
+                KeyForm::Putty.into()
+            } else if !blocks.is_empty() || is_ssh_line(&text) {
+                KeyForm::Public.into()
+            } else {
+                error
+            }
+        });
+    };
+    match block.label.as_str() {
+        "OPENSSH PRIVATE KEY" => openssh::private_key(&contents(block)?),
+        "ENCRYPTED PRIVATE KEY" => Err(KeyForm::Encrypted.into()),
+        "EC PRIVATE KEY" if block.body.starts_with("Proc-Type:") => Err(KeyForm::Encrypted.into()),
+        "EC PRIVATE KEY" | "PRIVATE KEY" => from_der(&contents(block)?),
+        _ => Err(KeyForm::OtherAlgorithm.into()),
+    }
+}
+
+/// `openssl ecparam` puts the name of the curve before the key.
+fn key_blocks(text: &str) -> Vec<Block> {
+    let mut blocks = text::blocks(text);
+    blocks.retain(|block| block.label != "EC PARAMETERS");
+    blocks
+}
+
+fn is_ssh_line(text: &str) -> bool {
+    ["ssh-", "ecdsa-sha2-", "sk-"]
+        .iter()
+        .any(|kind| text.starts_with(kind))
+}
+
+fn contents(block: &Block) -> Result<Zeroizing<Vec<u8>>, KeyForm> {
+    let bytes = STANDARD.decode(block.body.as_bytes()).map(Zeroizing::new);
+    bytes
+        .ok()
+        .filter(|_| block.is_whole)
+        .ok_or(KeyForm::Damaged)
+}
+
+fn from_block(block: &Block) -> Result<VerifyingKey, KeyError> {
+    /// The length of a `SubjectPublicKeyInfo` of P-256 with a point of 33 bytes.
+    const COMPRESSED: usize = 59;
+    let der = contents(block)?;
+    VerifyingKey::from_spki_der(&der).map_err(|error| match error {
+        KeyError::Spki if der.len() == COMPRESSED => KeyForm::Compressed.into(),
+        KeyError::Spki => KeyForm::OtherAlgorithm.into(),
+        other => other,
+    })
 }
 
 fn from_jwk(text: &str) -> Result<VerifyingKey, ImportError> {
@@ -87,6 +171,8 @@ pub enum ImportError {
     TooLong(usize),
     #[error("it holds a private key; only the public half belongs here")]
     Private,
+    #[error("it holds a private SSH key; only the public half belongs here")]
+    PrivateSsh,
     #[error("the JWK {0}")]
     Jwk(String),
     #[error("it is neither PEM nor a JWK, nor 32 or 65 raw bytes or their hex digits")]
@@ -98,8 +184,12 @@ pub enum ImportError {
 impl ImportError {
     pub fn remedy(&self) -> &'static str {
         match self {
-            Self::Private => "openssl pkey -in FILE -pubout gives the public half",
-            _ => "give an Ed25519 or P-256 public key; openssl pkey -pubin -in FILE shows one",
+            Self::Private => "`openssl pkey -in FILE -pubout -out FILE.pub` gives the public half",
+            Self::PrivateSsh => "`ssh-keygen -y -f FILE >FILE.pub` gives the public half",
+            Self::Key(KeyError::Form(form)) => form.remedy(),
+            _ => {
+                "give an Ed25519 or P-256 public key, such as the NAME.pub of `dta request new-key`"
+            }
         }
     }
 }
@@ -176,7 +266,7 @@ mod tests {
             "the JWK is a set of keys; give one key of it"
         );
         let neither = "it is neither PEM nor a JWK, nor 32 or 65 raw bytes or their hex digits";
-        assert_eq!(message(b"ssh-ed25519 AAAA"), neither);
+        assert_eq!(message(b"ssh-ed25519 AAAA"), "its text was changed or cut");
         assert_eq!(message(&[0xff; 40]), neither);
         assert_eq!(
             message(&[b'a'; 9000]),

@@ -320,6 +320,31 @@ impl SigningKey {
         <[u8; SIGNATURE_LEN]>::try_from(signature.as_ref()).map_err(|_| KeyError::Library)
     }
 
+    /// From `ECPrivateKey` (RFC 5915), as `openssl ecparam -genkey` writes it.
+    pub(crate) fn from_sec1_der(der: &[u8]) -> Result<SigningKey, KeyError> {
+        let pair = EcdsaKeyPair::from_private_key_der(&ECDSA_P256_SHA256_FIXED_SIGNING, der);
+        Self::from_pair(Pair::EcdsaP256(pair.map_err(|_| KeyForm::OtherAlgorithm)?))
+    }
+
+    /// From a seed or a scalar, and the public key that it must give.
+    pub(crate) fn from_parts(
+        secret: &[u8; 32],
+        public: &VerifyingKey,
+    ) -> Result<SigningKey, KeyError> {
+        let pair = match public {
+            VerifyingKey::Ed25519(point) => {
+                Ed25519KeyPair::from_seed_and_public_key(secret, point).map(Pair::Ed25519)
+            }
+            VerifyingKey::EcdsaP256(point) => EcdsaKeyPair::from_private_key_and_public_key(
+                &ECDSA_P256_SHA256_FIXED_SIGNING,
+                secret,
+                point,
+            )
+            .map(Pair::EcdsaP256),
+        };
+        Self::from_pair(pair.map_err(|_| KeyForm::Damaged)?)
+    }
+
     fn from_pair(pair: Pair) -> Result<SigningKey, KeyError> {
         let public = match &pair {
             Pair::Ed25519(pair) => VerifyingKey::from_raw(pair.public_key().as_ref()),
@@ -350,6 +375,9 @@ pub enum KeyError {
     /// Not an Ed25519 or P-256 private key.
     #[error("not an unencrypted PKCS#8 Ed25519 or P-256 private key")]
     Pkcs8,
+    /// A key file of a form that is not taken.
+    #[error(transparent)]
+    Form(#[from] KeyForm),
     /// Not hex.
     #[error("a raw public key in hex: expected 64 digits (Ed25519) or 130 (P-256)")]
     Hex,
@@ -377,10 +405,57 @@ impl KeyError {
     /// What whoever supplied the key can do about it.
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
+            KeyError::Form(form) => Some(form.remedy()),
             KeyError::Library => Some("repeat; if it happens again, the random source is at fault"),
             KeyError::Vkey(_) => Some("copy the whole line of `authority.vkey`"),
             KeyError::Pkcs8 => Some("make one: `openssl genpkey -algorithm ed25519`"),
             _ => Some("make the public half: `openssl pkey -in acme.key -pubout`"),
+        }
+    }
+}
+
+/// What a key file is instead.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum KeyForm {
+    #[error("it is encrypted with a passphrase")]
+    Encrypted,
+    #[error("it is an SSH key that is encrypted with a passphrase")]
+    EncryptedSsh,
+    #[error("it is a key of PuTTY")]
+    Putty,
+    #[error("it is a public key, and signing takes the private one")]
+    Public,
+    #[error("it is a certificate")]
+    Certificate,
+    #[error("it is a P-256 key with a compressed point")]
+    Compressed,
+    #[error("it is neither an Ed25519 nor a P-256 key")]
+    OtherAlgorithm,
+    #[error("its text was changed or cut")]
+    Damaged,
+}
+
+impl KeyForm {
+    /// `FILE` stands for the key file.
+    pub fn remedy(self) -> &'static str {
+        match self {
+            Self::Encrypted => "`openssl pkey -in FILE -out FILE.plain`, and use that file",
+            Self::EncryptedSsh => {
+                "`cp FILE FILE.plain && ssh-keygen -p -N '' -f FILE.plain`, and use that file"
+            }
+            Self::Putty => "`puttygen FILE -O private-openssh-new -o FILE.ssh`, and use that file",
+            Self::Public => "name the file with the private key",
+            Self::Certificate => {
+                "`openssl x509 -in FILE -pubkey -noout -out FILE.pub`, and use that file"
+            }
+            Self::Compressed => {
+                "`openssl ec -pubin -in FILE -conv_form uncompressed -out FILE.pub`, and use that file"
+            }
+            Self::OtherAlgorithm => {
+                "no conversion helps: `dta request new-key --out new.key`, and have new.pub registered"
+            }
+            Self::Damaged => "use another copy of the file",
         }
     }
 }

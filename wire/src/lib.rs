@@ -8,7 +8,7 @@
 //! | [`problem_page`] | what to do about each of them: the pages behind their URIs |
 //! | [`api`] | bodies of `/v1`, parsed strictly, every error naming its field |
 //! | [`keys`] | customers' and nodes' signature keys: Ed25519 and ECDSA P-256 |
-//! | [`import`] | public keys as PEM, JWK or raw |
+//! | [`import`] | key files as OpenSSL, OpenSSH and JOSE write them |
 //! | [`key_order`] | what is signed so that a customer gets a further key |
 //! | [`signature`] | the strict RFC 9421 profile `dta-v1`, for requests and for responses |
 //! | [`sealed`] | replies sealed by HPKE to the key that a request names |
@@ -24,6 +24,7 @@ pub mod chunk_line;
 pub mod import;
 pub mod key_order;
 pub mod keys;
+mod openssh;
 pub mod problem;
 pub mod problem_page;
 mod problem_type;

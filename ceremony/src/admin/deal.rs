@@ -18,9 +18,11 @@ use crate::holder::HolderSecrets;
 use crate::plan::{PlannedHolder, SetPlan};
 use crate::room::{CopyName, Desk, DeskError, Seat};
 use crate::sharefile::{self, OpenedShare};
+use crate::sharefile::{ShareCopy, ShareLabel};
 
 /// What is dealt, and by whom.
 pub(super) struct Deal<'a> {
+    pub(super) authority: &'a Name,
     pub(super) chain: &'a AdminChain,
     pub(super) plan: &'a SetPlan,
     /// The serial numbers of the HSMs that it is for.
@@ -157,6 +159,7 @@ impl Deal<'_> {
                 recipient: &seat.holder.recipient,
                 key,
                 directory: self.out_dir,
+                label: &self.label(share),
             };
             copy.hand_over(written, |printed| desk.read_page(seat, printed))
                 .map_err(|error| AdminError::of_copy(seat.index, error))
@@ -173,12 +176,22 @@ impl Deal<'_> {
     ) -> Result<(), AdminError> {
         for copy in 1..=self.plan.copies {
             let recipient = &seat.holder.recipient;
-            let path = sharefile::write(self.out_dir, copy, share, recipient)?;
+            let label = self.label(share);
+            let path = sharefile::write(
+                self.out_dir,
+                ShareCopy::from(copy).labelled(&label),
+                share,
+                recipient,
+            )?;
             written.push(path.clone());
             files::forget_cached(&path);
             files::read_secret(&path, sharefile::LONGEST_FILE)?;
         }
         Ok(())
+    }
+
+    fn label(&self, share: &Share) -> ShareLabel {
+        ShareLabel::new(self.authority, SetKind::Admin, &share.holder)
     }
 
     fn sign(

@@ -264,6 +264,7 @@ impl Run<'_> {
             serial.map_err(|source| AdminError::Serial { source })
         };
         let deal = Deal {
+            authority: &self.order.state.chain().current().authority,
             chain,
             plan,
             hsms: self

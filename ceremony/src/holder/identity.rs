@@ -27,7 +27,12 @@ impl PluginIdentity {
         let identity: age::plugin::Identity = identity
             .parse()
             .map_err(|_| "the age identity is not one of a plugin (AGE-PLUGIN-NAME-1...)")?;
-        if recipient.plugin() != Some(identity.plugin()) {
+        // A tagged recipient names no plugin.
+        if !recipient.is_hardware()
+            || recipient
+                .plugin()
+                .is_some_and(|name| name != identity.plugin())
+        {
             return Err("identity and recipient are not of one age plugin");
         }
         Ok(Self {
@@ -102,6 +107,15 @@ impl PluginDialogue {
     /// Has all plugins of this process talk this way. Until then they are told that nobody answers.
     pub fn install(self) {
         DIALOGUE.get_or_init(|| self);
+    }
+
+    /// Whether the holder tries again after the plugin failed: the key was not plugged in, or not touched in time.
+    pub(crate) fn tries_again(failure: &dyn std::fmt::Display) -> bool {
+        let question = format!("{failure}. Try the hardware key again? [Y/n] ");
+        let answer = DIALOGUE
+            .get()
+            .and_then(|dialogue| (dialogue.ask)(&question));
+        answer.is_some_and(|answer| !answer.starts_with(['n', 'N']))
     }
 }
 

@@ -15,7 +15,7 @@ use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 
 use age::armor::{ArmoredReader, ArmoredWriter, Format};
-use age::secrecy::ExposeSecret;
+use age::secrecy::{ExposeSecret, SecretString};
 use quorum::{HolderSignature, HolderSigningKey, Purpose};
 use zeroize::Zeroizing;
 
@@ -29,8 +29,9 @@ const FIRST_LINE: &str = "dta holder v1";
 const WORK_FACTOR: u8 = 18;
 /// Files with more work than N = 2^20 are refused: somebody means to keep the machine busy.
 const MOST_WORK: u8 = 20;
-const LONGEST_FILE: u64 = 16 * 1024;
-const LONGEST_PLAINTEXT: usize = 1024;
+const LONGEST_FILE: u64 = 256 * 1024;
+/// Room for a post-quantum recipient and the identity of its plugin.
+const LONGEST_PLAINTEXT: usize = 24 * 1024;
 
 /// A holder's opened key. Zeroised on drop; `Debug` prints the name alone.
 pub struct HolderSecrets {
@@ -95,14 +96,6 @@ pub fn public_path(dir: &Path, name: &HolderName) -> PathBuf {
     dir.join(format!("{name}.holder.pub"))
 }
 
-/// The file beside a key file that remembers the highest epoch and the longest log its holder was shown: `NAME.holder.seen`.
-#[must_use]
-pub fn seen_path(key_file: &Path) -> PathBuf {
-    let mut name = key_file.as_os_str().to_owned();
-    name.push(".seen");
-    PathBuf::from(name)
-}
-
 impl HolderSecrets {
     /// Fresh keys for the holder `name`, in memory alone.
     pub fn generate(name: &HolderName) -> Result<Self, HolderSecretsError> {
@@ -148,12 +141,29 @@ impl HolderSecrets {
         self.write_with(dir, passphrase, 2)
     }
 
+    /// Puts the key file at `path` under another passphrase, in one step. A link to it stays a link.
+    pub fn rewrite(&self, path: &Path, passphrase: &Passphrase) -> Result<(), HolderSecretsError> {
+        let failed = |source| FileError::Io {
+            verb: "write",
+            path: path.to_owned(),
+            source,
+        };
+        let sealed = seal(&self.plaintext(), passphrase, WORK_FACTOR).map_err(failed)?;
+        // It may be the only copy, so the new one must open before the old one goes.
+        unseal(path, &sealed, passphrase.secret())?;
+        Ok(files::replace(
+            &path.canonicalize().map_err(failed)?,
+            &sealed,
+            Privacy::Secret,
+        )?)
+    }
+
     /// Whether `path` is a key file, as far as that can be seen without its passphrase.
     ///
     /// # Errors
     /// Says whether the file or its kind is wrong.
     pub fn look_at(path: &Path) -> Result<(), HolderSecretsError> {
-        decryptor(path, &files::read(path, LONGEST_FILE)?).map(drop)
+        decryptor(path, &files::read_age(path, LONGEST_FILE)?).map(drop)
     }
 
     /// Opens the key file `path`.
@@ -161,8 +171,14 @@ impl HolderSecrets {
     /// # Errors
     /// Says whether the file, its kind, the passphrase or its contents are wrong.
     pub fn open(path: &Path, passphrase: &Passphrase) -> Result<Self, HolderSecretsError> {
-        let sealed = files::read(path, LONGEST_FILE)?;
-        let plaintext = unseal(path, &sealed, passphrase)?;
+        let sealed = files::read_age(path, LONGEST_FILE)?;
+        let mut tries = passphrase
+            .spellings()
+            .into_iter()
+            .map(|spelling| unseal(path, &sealed, spelling));
+        let plaintext = tries
+            .find(|tried| !matches!(tried, Err(HolderSecretsError::WrongPassphrase(_))))
+            .ok_or_else(|| HolderSecretsError::WrongPassphrase(path.to_owned()))??;
         let damaged = |reason| HolderSecretsError::Damaged {
             path: path.to_owned(),
             reason,
@@ -293,8 +309,15 @@ fn decryptor<'s>(
     path: &Path,
     sealed: &'s [u8],
 ) -> Result<age::Decryptor<impl Read + 's>, HolderSecretsError> {
-    let decryptor = age::Decryptor::new_buffered(ArmoredReader::new(sealed))
-        .map_err(|_| HolderSecretsError::NotAKeyFile(path.to_owned()))?;
+    let decryptor = age::Decryptor::new_buffered(ArmoredReader::new(sealed)).map_err(|_| {
+        match sealed.starts_with(b"-----BEGIN AGE") {
+            true => HolderSecretsError::Damaged {
+                path: path.to_owned(),
+                reason: "its text was changed or cut",
+            },
+            false => HolderSecretsError::NotAKeyFile(path.to_owned()),
+        }
+    })?;
     if decryptor.is_scrypt() {
         Ok(decryptor)
     } else {
@@ -305,11 +328,11 @@ fn decryptor<'s>(
 fn unseal(
     path: &Path,
     sealed: &[u8],
-    passphrase: &Passphrase,
+    passphrase: SecretString,
 ) -> Result<Zeroizing<Vec<u8>>, HolderSecretsError> {
     let decryptor = decryptor(path, sealed)?;
     let path = || path.to_owned();
-    let mut identity = age::scrypt::Identity::new(passphrase.secret());
+    let mut identity = age::scrypt::Identity::new(passphrase);
     identity.set_max_work_factor(MOST_WORK);
     let reader = decryptor
         .decrypt(std::iter::once(&identity as &dyn age::Identity))

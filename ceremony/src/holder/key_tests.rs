@@ -116,3 +116,66 @@ fn a_key_is_never_written_over_another() {
     assert!(alice().write_weakly(dir.path(), &passphrase()).is_err());
     assert_eq!(std::fs::read(&secret).unwrap(), before);
 }
+
+#[test]
+fn an_older_key_opens_although_its_passphrase_was_not_normalised() {
+    let (nfc, nfd, marked) = (
+        "grüne Wiesen",
+        "gru\u{308}ne Wiesen",
+        "\u{feff}grüne Wiesen ",
+    );
+    for (made, typed) in [(nfd, nfc), (nfc, nfd), (marked, marked), (nfc, marked)] {
+        let dir = tempfile::tempdir().unwrap();
+        let [made, typed] = [made, typed].map(|text| Passphrase::entered(text.into()).unwrap());
+        let (path, _) = alice().write_weakly(dir.path(), &made).unwrap();
+        assert_eq!(
+            HolderSecrets::open(&path, &typed).unwrap().name().as_str(),
+            "alice"
+        );
+    }
+}
+
+#[test]
+fn a_tagged_recipient_goes_with_any_plugin_and_is_sealed_to_without_one() {
+    use aws_lc_rs::agreement::{ECDH_P256, PrivateKey};
+    use bech32::{Bech32, ByteIterExt, Fe32IterExt, Hrp};
+    let point = PrivateKey::generate(&ECDH_P256)
+        .unwrap()
+        .compute_public_key()
+        .unwrap();
+    let point = point.as_ref();
+    let compressed = [&[2 + point[64] % 2], &point[1..33]].concat();
+    let hybrid = [&[0; 1184], point].concat();
+    for (prefix, bytes, stanza) in [
+        ("age1tag", compressed, "-> p256tag "),
+        ("age1tagpq", hybrid, "-> mlkem768p256tag "),
+    ] {
+        let text: String = bytes
+            .into_iter()
+            .bytes_to_fes()
+            .with_checksum::<Bech32>(&Hrp::parse(prefix).unwrap())
+            .chars()
+            .collect();
+        let identity = PluginIdentity::new(
+            "AGE-PLUGIN-TEST-1D9JX2MN5D968JAGUYQJ",
+            text.parse().unwrap(),
+        )
+        .unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let key = HolderSecrets::generate_with(alice().name(), identity).unwrap();
+        let (secret, public) = key.write_weakly(dir.path(), &passphrase()).unwrap();
+        let public = HolderPublic::parse(&std::fs::read(public).unwrap()).unwrap();
+        assert_eq!(
+            HolderSecrets::open(&secret, &passphrase())
+                .unwrap()
+                .public(),
+            &public
+        );
+        assert_eq!(public.recipient.to_recipient().as_str(), text);
+        let mut sealed = Vec::new();
+        ArmoredReader::new(public.recipient.seal(b"x").unwrap().as_bytes())
+            .read_to_end(&mut sealed)
+            .unwrap();
+        assert!(String::from_utf8_lossy(&sealed).contains(stanza));
+    }
+}

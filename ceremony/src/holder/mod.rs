@@ -6,79 +6,25 @@
 
 mod identity;
 mod key;
+mod name;
 mod recipient;
 
-use std::fmt;
-use std::str::FromStr;
-
 use base::json;
-pub use identity::{MissingPlugin, PluginDialogue, PluginIdentity};
-pub use key::{HolderSecrets, HolderSecretsError, key_path, public_path, seen_path};
 use quorum::{HolderKey, HolderSignature, Purpose};
+use serde::{Deserialize, Serialize};
+
+use crate::armour::{ArmourError, Armoured};
+
+pub use identity::{MissingPlugin, PluginDialogue, PluginIdentity};
+pub use key::{HolderSecrets, HolderSecretsError, key_path, public_path};
+pub use name::{BadName, HolderName};
 pub(crate) use recipient::CannotSeal;
 pub use recipient::{BadRecipient, ShareRecipient};
-use serde::{Deserialize, Serialize};
 
 /// The message is the canonical JSON of a `.holder.pub` file without its `signature`.
 const SELF_SIGNATURE: Purpose = Purpose::new("dta holder v1");
-/// A `.holder.pub` file is never longer, in bytes.
-pub const LONGEST_PUBLIC_FILE: u64 = 4096;
-
-/// What a holder is called: 1 to 64 of `A-Z a-z 0-9 . _ - @`, beginning with a letter or digit.
-///
-/// Short enough for a table, safe as the stem of a file name, and without the letters of other alphabets that look alike.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct HolderName(String);
-
-/// Why a text is not a holder's name.
-#[derive(Debug, thiserror::Error, PartialEq, Eq)]
-#[error(
-    "{0:?} is not a holder's name: 1 to 64 of A-Z a-z 0-9 . _ - @, beginning with a letter or digit"
-)]
-pub struct BadName(pub String);
-
-impl HolderName {
-    #[must_use]
-    pub fn as_str(&self) -> &str {
-        &self.0
-    }
-
-    /// The same as a manifest writes it.
-    #[must_use]
-    pub fn to_name(&self) -> quorum::Name {
-        self.0
-            .parse()
-            .expect("a holder's name has 1 to 64 bytes of plain ASCII, as names may")
-    }
-}
-
-impl FromStr for HolderName {
-    type Err = BadName;
-
-    fn from_str(text: &str) -> Result<Self, BadName> {
-        let begins_well = text.starts_with(|first: char| first.is_ascii_alphanumeric());
-        let all_allowed = text
-            .bytes()
-            .all(|byte| byte.is_ascii_alphanumeric() || b"._-@".contains(&byte));
-        if begins_well && all_allowed && text.len() <= 64 {
-            Ok(Self(text.to_owned()))
-        } else {
-            Err(BadName(text.chars().take(80).collect()))
-        }
-    }
-}
-
-impl fmt::Display for HolderName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(&self.0)
-    }
-}
-
-impl fmt::Debug for HolderName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "HolderName({})", self.0)
-    }
-}
+/// A `.holder.pub` file is never longer, in bytes, with the mail around it.
+pub const LONGEST_PUBLIC_FILE: u64 = 256 * 1024;
 
 /// The public half of a holder: the contents of `NAME.holder.pub`, its self-signature checked.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -98,6 +44,8 @@ pub enum HolderPublicError {
     /// Not the JSON of such a file.
     #[error("not a .holder.pub file")]
     NotJson(#[source] serde_json::Error),
+    #[error(transparent)]
+    Armour(#[from] ArmourError),
     #[error("version {0} of the .holder.pub file is not known here; version 1 is")]
     Version(u64),
     #[error("the name in the .holder.pub file cannot be used")]
@@ -115,7 +63,10 @@ impl HolderPublicError {
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
-            Self::NotJson(_) => Some("pass the file NAME.holder.pub that `dta holder new` wrote"),
+            Self::NotJson(_) | Self::Armour(ArmourError::OtherKind { .. }) => {
+                Some("pass the file NAME.holder.pub that `dta holder new` wrote")
+            }
+            Self::Armour(error) => error.remedy(),
             Self::Version(_) => Some("use the version of dta that made it, or a newer one"),
             Self::Name(_) | Self::Recipient(_) | Self::Signature(_) => {
                 Some("ask the holder for the original file")
@@ -141,7 +92,8 @@ impl HolderPublic {
     /// # Errors
     /// Says which part is wrong.
     pub fn parse(bytes: &[u8]) -> Result<Self, HolderPublicError> {
-        let file: PublicFile = serde_json::from_slice(bytes).map_err(HolderPublicError::NotJson)?;
+        let json = Armoured::Holder.read_or_bare(bytes)?;
+        let file: PublicFile = serde_json::from_slice(&json).map_err(HolderPublicError::NotJson)?;
         if file.v != 1 {
             return Err(HolderPublicError::Version(file.v));
         }
@@ -164,12 +116,12 @@ impl HolderPublic {
         }
     }
 
-    /// The file's contents: one line of canonical JSON.
+    /// The file's contents: canonical JSON in armour.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
-        let mut bytes = json::canonical(&self.file(Some(self.signature)));
-        bytes.push(b'\n');
-        bytes
+        Armoured::Holder
+            .write(&json::canonical(&self.file(Some(self.signature))))
+            .into_bytes()
     }
 
     fn signed_bytes(&self) -> Vec<u8> {
@@ -194,24 +146,30 @@ mod tests {
 
     #[test]
     fn names_are_restricted_to_what_is_safe_in_a_file_name_and_a_table() {
-        for good in ["alice", "A", "bob.smith@example", "7of9", &"x".repeat(64)] {
+        for good in [
+            "alice",
+            "A",
+            "bob.smith@example",
+            "7of9",
+            "José O'Neill",
+            "ал",
+            &"x".repeat(64),
+        ] {
             assert!(good.parse::<HolderName>().is_ok(), "{good}");
         }
         for bad in [
             "",
             ".alice",
             "-x",
-            "a b",
+            "a  b",
             "a/b",
-            "ал",
+            "a\u{43b}",
             "a\n",
             &"x".repeat(65),
         ] {
             let error = bad.parse::<HolderName>().unwrap_err();
             assert!(
-                error
-                    .to_string()
-                    .contains("is not a holder's name: 1 to 64 of"),
+                error.to_string().contains("is not a holder's name: "),
                 "{error}"
             );
         }
@@ -223,7 +181,7 @@ mod tests {
         let bytes = key.public().to_bytes();
         assert_eq!(&HolderPublic::parse(&bytes).unwrap(), key.public());
 
-        let text = String::from_utf8(bytes).unwrap();
+        let text = String::from_utf8(Armoured::Holder.read(&bytes).unwrap()).unwrap();
         let error = HolderPublic::parse(text.replace("alice", "mallory").as_bytes()).unwrap_err();
         assert!(
             error
@@ -246,7 +204,8 @@ mod tests {
     fn an_unsigned_or_newer_or_foreign_public_file_is_refused() {
         let key = HolderSecrets::generate(&"alice".parse().unwrap()).unwrap();
         let mut value: serde_json::Value =
-            serde_json::from_slice(&key.public().to_bytes()).unwrap();
+            serde_json::from_slice(&Armoured::Holder.read(&key.public().to_bytes()).unwrap())
+                .unwrap();
         value["v"] = 2.into();
         let error = HolderPublic::parse(value.to_string().as_bytes()).unwrap_err();
         assert_eq!(

@@ -10,13 +10,16 @@ use age::{EncryptError, Encryptor};
 
 use super::identity::{MissingPlugin, ToTheHolder};
 
-/// An age recipient, in Bech32: `age1...` (X25519) or `age1PLUGIN1...` (the plugin `age-plugin-PLUGIN` on the PATH).
+/// An age recipient, in Bech32: `age1...` (X25519), `age1tag1...` or `age1tagpq1...` (a hardware key to which age seals by
+/// itself), or `age1PLUGIN1...` (the plugin `age-plugin-PLUGIN` on the PATH).
 #[derive(Clone)]
 pub struct ShareRecipient(Kind);
 
 #[derive(Clone)]
 enum Kind {
     X25519(age::x25519::Recipient),
+    Tag(Box<age::tag::Recipient>),
+    TagPq(Box<age::tagpq::Recipient>),
     Plugin(age::plugin::Recipient),
 }
 
@@ -50,11 +53,17 @@ impl ShareRecipient {
         )
     }
 
-    /// The name of the plugin that serves it, if one does.
+    /// Whether only a hardware key opens what is sealed to it.
+    #[must_use]
+    pub fn is_hardware(&self) -> bool {
+        !matches!(self.0, Kind::X25519(_))
+    }
+
+    /// The name of the plugin that seals to it, if one must.
     #[must_use]
     pub fn plugin(&self) -> Option<&str> {
         match &self.0 {
-            Kind::X25519(_) => None,
+            Kind::X25519(_) | Kind::Tag(_) | Kind::TagPq(_) => None,
             Kind::Plugin(recipient) => Some(recipient.plugin()),
         }
     }
@@ -63,6 +72,8 @@ impl ShareRecipient {
     pub(crate) fn seal(&self, plaintext: &[u8]) -> Result<String, CannotSeal> {
         match &self.0 {
             Kind::X25519(recipient) => Ok(encrypt_and_armor(recipient, plaintext)?),
+            Kind::Tag(recipient) => Ok(encrypt_and_armor(&**recipient, plaintext)?),
+            Kind::TagPq(recipient) => Ok(encrypt_and_armor(&**recipient, plaintext)?),
             Kind::Plugin(recipient) => {
                 let name = recipient.plugin();
                 let plugin =
@@ -109,7 +120,12 @@ impl FromStr for ShareRecipient {
             Ok(_) => Err(BadRecipient("too long, or not lower-case")),
             Err(_) => Err(BadRecipient(why)),
         };
-        text.parse().map(Kind::X25519).or_else(plugin).map(Self)
+        let kind = match text.rsplit_once('1') {
+            Some(("age1tag", _)) => Kind::Tag(Box::new(text.parse().map_err(BadRecipient)?)),
+            Some(("age1tagpq", _)) => Kind::TagPq(Box::new(text.parse().map_err(BadRecipient)?)),
+            _ => text.parse().map(Kind::X25519).or_else(plugin)?,
+        };
+        Ok(Self(kind))
     }
 }
 
@@ -117,6 +133,8 @@ impl fmt::Display for ShareRecipient {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.0 {
             Kind::X25519(recipient) => recipient.fmt(f),
+            Kind::Tag(recipient) => recipient.fmt(f),
+            Kind::TagPq(recipient) => recipient.fmt(f),
             Kind::Plugin(recipient) => recipient.fmt(f),
         }
     }

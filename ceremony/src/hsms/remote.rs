@@ -11,7 +11,8 @@ use base::json;
 use quorum::{ManifestSignature, Version1};
 use serde::{Deserialize, Serialize};
 
-use crate::session::{ArmourError, Armoured, SessionId};
+use crate::armour::{ArmourError, Armoured};
+use crate::session::SessionId;
 
 /// One holder's signature.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

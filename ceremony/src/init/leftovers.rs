@@ -67,6 +67,23 @@ impl Leftovers {
         self.made.push(Made::File(path.to_owned()));
     }
 
+    /// Takes back the copies of a holder who will begin again.
+    pub(super) fn remove_files(&mut self, paths: &[PathBuf]) -> Result<(), FileError> {
+        for path in paths {
+            fs::remove_file(path).or_else(|source| match source.kind() {
+                std::io::ErrorKind::NotFound => Ok(()),
+                _ => Err(FileError::Io {
+                    verb: "remove",
+                    path: path.clone(),
+                    source,
+                }),
+            })?;
+        }
+        self.made
+            .retain(|made| !matches!(made, Made::File(path) if paths.contains(path)));
+        Ok(())
+    }
+
     /// A directory with everything in it that did not exist before.
     pub(crate) fn tree(&mut self, path: &Path) {
         self.made.push(Made::Tree(path.to_owned()));

@@ -4,6 +4,7 @@
 //! exists: `state.db` is made last, in one transaction. A run that fails removes what it made and says what it could not
 //! remove; a run that is killed leaves leftovers, over which no later run writes.
 
+use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 
 use base::Hex;
@@ -28,7 +29,9 @@ use crate::approval::Approved;
 use crate::hand_over::NewCopy;
 use crate::logbook::verifier_key;
 use crate::plan::Plan;
+use crate::room::DeskError;
 use crate::room::{Desk, Seat};
+use crate::sharefile::ShareLabel;
 use crate::transcript::StepRecord;
 
 /// Whether a D-TA is to come of it.
@@ -271,22 +274,42 @@ impl<'a> Ceremony<'a> {
         Ok(())
     }
 
-    /// Each holder in turn: key opened, share written, read back, verified, manifest signed.
+    /// Each holder in turn: key opened, share written, read back, verified, manifest signed. Who is not ready comes after the others.
     pub(crate) fn hand_out(&mut self, draft: &mut ManifestDraft) -> Result<Present, InitError> {
-        let mut present = Present::default();
+        let mut seats = Vec::new();
         for (kind, set) in self.init.plan.sets() {
-            for (index, holder) in set.threshold.indexes().zip(&set.holders) {
-                let seat = Seat {
-                    set: kind,
-                    index,
-                    threshold: set.threshold,
-                    holder,
-                };
-                let paths = self.deal_to(draft, seat)?;
-                self.done(Step::Share { set: kind, index });
-                self.desk.thank(seat, &paths);
-                present.came(seat, paths);
+            let places = set.threshold.indexes().zip(&set.holders);
+            seats.extend(places.map(|(index, holder)| Seat {
+                set: kind,
+                index,
+                threshold: set.threshold,
+                holder,
+            }));
+        }
+        let mut waiting: VecDeque<_> = (0..seats.len()).collect();
+        let mut finished = vec![None; seats.len()];
+        let mut present = Present::default();
+        while let Some(at) = waiting.pop_front() {
+            let mut paths = Vec::new();
+            match self.deal_to(draft, seats[at], &mut paths) {
+                Err(InitError::Desk(DeskError::Later)) => {
+                    self.leftovers.remove_files(&paths)?;
+                    waiting.push_back(at);
+                    continue;
+                }
+                outcome => outcome?,
             }
+            finished[at] = Some(paths.clone());
+            // The transcript keeps the order of the plan, in whatever order people came.
+            while let Some(files) = finished.get_mut(present.dealt.len()).and_then(Option::take) {
+                let seat = seats[present.dealt.len()];
+                self.done(Step::Share {
+                    set: seat.set,
+                    index: seat.index,
+                });
+                present.came(seat, files);
+            }
+            self.desk.thank(seats[at], &paths);
         }
         Ok(present)
     }
@@ -296,9 +319,9 @@ impl<'a> Ceremony<'a> {
         &mut self,
         draft: &mut ManifestDraft,
         seat: Seat<'_>,
-    ) -> Result<Vec<PathBuf>, InitError> {
+        paths: &mut Vec<PathBuf>,
+    ) -> Result<(), InitError> {
         let key = self.desk.call(seat)?;
-        let mut paths = Vec::new();
         let copies = self.init.plan.set(seat.set).map_or(1, |set| set.copies);
         for number in 1..=copies {
             let (share, recipient) = draft
@@ -314,17 +337,17 @@ impl<'a> Ceremony<'a> {
                 recipient,
                 key: &key,
                 directory: self.init.out_dir,
+                label: &ShareLabel::new(&self.init.plan.authority, seat.set, &share.holder),
             };
             let before = paths.len();
-            let read_back =
-                copy.hand_over(&mut paths, |printed| self.desk.read_page(seat, printed));
+            let read_back = copy.hand_over(paths, |printed| self.desk.read_page(seat, printed));
             for path in &paths[before..] {
                 self.leftovers.file(path);
             }
             let read_back = read_back.map_err(|error| InitError::of_copy(seat.index, error))?;
             draft.confirm((seat.set, seat.index), read_back, &key)?;
         }
-        Ok(paths)
+        Ok(())
     }
 
     fn open_set(&mut self, draft: ManifestDraft, node: &NodeKey) -> Result<Founded, InitError> {

@@ -14,8 +14,9 @@
 use bip39::Language;
 
 use super::PaperError;
+use crate::words;
 
-const WORDS: usize = 8;
+pub(super) const WORDS: usize = 8;
 const DATA_WORDS: usize = 6;
 const BITS: usize = 11;
 const MODULUS: u32 = 0b1000_0000_0101;
@@ -45,12 +46,10 @@ pub(super) fn to_lines(bytes: &[u8]) -> Vec<String> {
 
 /// The 66 bits of line `number`, as six symbols.
 pub(super) fn from_line(number: usize, text: &str) -> Result<[u16; DATA_WORDS], PaperError> {
-    let lower = text.to_lowercase();
-    let words: Vec<&str> = lower.split_whitespace().collect();
+    let words: Vec<&str> = words::split(text).collect();
     let mut symbols = [0; WORDS];
     for (at, word) in words.iter().enumerate() {
-        let known = Language::English.find_word(word);
-        let symbol = known.ok_or_else(|| PaperError::UnknownWord {
+        let symbol = words::number_of(word).ok_or_else(|| PaperError::UnknownWord {
             line: number,
             word: at + 1,
             text: word.chars().take(20).collect(),

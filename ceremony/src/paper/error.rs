@@ -30,7 +30,7 @@ pub enum PaperError {
     Twice { line: usize },
     #[error("every line is right, but they are not the lines of one page")]
     OtherPage,
-    #[error("there are no numbered lines of words here, nor the text of a QR code")]
+    #[error("there are no lines of words here, nor the text of a QR code")]
     NotAPage,
     #[error("the text of the QR code is damaged")]
     QrText,
@@ -75,9 +75,9 @@ impl PaperError {
             | Self::Missing { .. }
             | Self::Twice { .. } => Some("compare that line with the page, and enter it again"),
             Self::OtherPage => Some("check that all lines come from one page"),
-            Self::NotAPage => Some(
-                "give the numbered lines of the page, or what a scanner reads from its QR code",
-            ),
+            Self::NotAPage => {
+                Some("give the lines of the page, or what a scanner reads from its QR code")
+            }
             Self::QrText => Some("scan it again, or use the words"),
             Self::UnknownForm(_) => Some("use the version of dta that printed it, or a newer one"),
             Self::NotForThisHolder(_) => Some("use your own share; each holder enters only that"),

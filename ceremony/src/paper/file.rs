@@ -7,6 +7,7 @@ use quorum::ShareHeader;
 
 use super::{Page, PaperError, html, text};
 use crate::files::{self, Privacy};
+use crate::sharefile::ShareLabel;
 use crate::sharefile::{ShareFileError, ShareFileName};
 
 /// What the names of pages end with: as text, and as HTML.
@@ -24,9 +25,9 @@ pub fn copy_of(file_name: &str) -> Option<ShareFileName> {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PageFiles {
-    /// `SETID-EPOCH-INDEX-COPY.paper.txt`
+    /// `LABEL-SETID-EPOCH-INDEX-COPY.paper.txt`
     pub text: PathBuf,
-    /// `SETID-EPOCH-INDEX-COPY.paper.html`
+    /// `LABEL-SETID-EPOCH-INDEX-COPY.paper.html`
     pub html: PathBuf,
 }
 
@@ -35,14 +36,19 @@ impl PageFiles {
     ///
     /// # Errors
     /// When a name is taken or the disk refuses.
-    pub fn write(dir: &Path, header: &ShareHeader, page: &Page) -> Result<Self, PaperError> {
+    pub fn write(
+        dir: &Path,
+        label: &ShareLabel,
+        header: &ShareHeader,
+        page: &Page,
+    ) -> Result<Self, PaperError> {
         let name = ShareFileName {
             set_id: header.set_id,
             epoch: header.epoch,
             index: header.index,
             copy: page.copy(),
         };
-        let name = name.to_string();
+        let name = label.file_name(name);
         let stem = name.trim_end_matches(".share");
         let [text_path, html_path] = PAGE_ENDINGS.map(|ending| dir.join(format!("{stem}{ending}")));
         let create = |path: &Path, contents: String| {
@@ -95,6 +101,6 @@ impl PageFiles {
 /// # Errors
 /// Names the line and the word, or says what is wrong with the file.
 pub fn read(path: &Path) -> Result<Page, PaperError> {
-    let bytes = files::read(path, super::LONGEST_PAGE).map_err(ShareFileError::from)?;
-    Page::read(&String::from_utf8_lossy(&bytes))
+    let text = files::read_text(path, super::LONGEST_PAGE).map_err(ShareFileError::from)?;
+    Page::read(&text)
 }

@@ -34,6 +34,7 @@ use zeroize::Zeroizing;
 use crate::holder::{HolderSecrets, ShareRecipient};
 use crate::pin::{self, PinCost, SharePin};
 use crate::sharefile::{OpenedShare, UnderPin, Unsealed};
+use crate::words;
 
 const INFO: &[u8] = b"dta share paper v1";
 const CHECKSUM_PREFIX: &[u8] = b"dta share paper v1\n";
@@ -137,16 +138,55 @@ impl Page {
         Ok(Self { form, data })
     }
 
-    /// Reads a page from a text: its numbered lines of words, wherever they stand in it, or what a scanner read from the QR
+    /// Reads a page from a text: its lines of words, numbered or not, wherever they stand in it, or what a scanner read from the QR
     /// code.
     ///
     /// # Errors
     /// Names the line and the word.
     pub fn read(text: &str) -> Result<Self, PaperError> {
-        let mut lines: Vec<(usize, &str)> = text.lines().filter_map(numbered).collect();
-        if lines.is_empty() {
-            return Self::read_qr(text);
+        let text = base::text::tidy(text);
+        let lines: Vec<&str> = text.lines().map(base::text::unquoted).collect();
+        let with_numbers: Vec<_> = lines.iter().copied().filter_map(numbered).collect();
+        if with_numbers.len() > 1 {
+            // Where the lines were wrapped anew, the words are still in order.
+            Self::read_numbered(with_numbers)
+                .or_else(|error| Self::read_in_order(&lines).or(Err(error)))
+        } else if let Some((_, code)) = text.split_once(QR_PREFIX) {
+            Self::read_qr(code)
+        } else {
+            Self::read_in_order(&lines)
         }
+    }
+
+    fn read_in_order(lines: &[&str]) -> Result<Self, PaperError> {
+        let words = |line| words::split(line).collect::<Vec<_>>();
+        // Prose has few words of the list; a line with a slip has most.
+        let is_of_list = |line: &Vec<&str>| {
+            3 * line
+                .iter()
+                .filter(|word| words::number_of(word).is_some())
+                .count()
+                > 2 * line.len()
+        };
+        let lines: Vec<_> = lines
+            .iter()
+            .copied()
+            .map(words)
+            .filter(is_of_list)
+            .collect();
+        let first = lines.iter().position(|line| line.len() > 2).unwrap_or(0);
+        let words = lines[first..].concat();
+        if words.len() < code::WORDS {
+            return Err(PaperError::NotAPage);
+        }
+        let mut entry = Entry::default();
+        for line in words.chunks(code::WORDS) {
+            entry.enter(&line.join(" "))?;
+        }
+        entry.finish()
+    }
+
+    fn read_numbered(mut lines: Vec<(usize, &str)>) -> Result<Self, PaperError> {
         lines.sort_by_key(|(number, _)| *number);
         let mut entry = Entry::default();
         for (number, words) in lines {
@@ -168,11 +208,11 @@ impl Page {
         }
     }
 
-    fn read_qr(text: &str) -> Result<Self, PaperError> {
-        let found = text
-            .lines()
-            .find_map(|line| line.trim().strip_prefix(QR_PREFIX));
-        let digits = found.ok_or(PaperError::NotAPage)?;
+    fn read_qr(code: &str) -> Result<Self, PaperError> {
+        let lines = code.lines().map(base::text::unquoted);
+        let digits: String = lines
+            .take_while(|line| line.bytes().all(|byte| byte.is_ascii_hexdigit()))
+            .collect();
         let data = hex::decode(digits).map_err(|_| PaperError::QrText)?;
         Self::of_data(data).map_err(|error| match error {
             PaperError::OtherPage => PaperError::QrText,
@@ -318,8 +358,7 @@ impl Entry {
 
 /// A line such as `12  zoo zoo ...`: its number and its words.
 fn numbered(line: &str) -> Option<(usize, &str)> {
-    let (number, words) = line.trim().split_once(char::is_whitespace)?;
-    let number = number.trim_end_matches(['.', ':', ')']);
+    let (number, words) = line.split_once(|c: char| !c.is_alphanumeric())?;
     Some((number.parse().ok()?, words))
 }
 
@@ -332,7 +371,7 @@ fn seal_to(
     aad: &[u8],
     plaintext: &[u8],
 ) -> Result<Vec<u8>, PaperError> {
-    if recipient.plugin().is_some() {
+    if recipient.is_hardware() {
         return Err(PaperError::PluginRecipient);
     }
     let cannot = PaperError::CannotMake("the recipient is not a good X25519 key");

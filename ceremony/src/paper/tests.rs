@@ -137,7 +137,7 @@ fn missing_repeated_and_foreign_lines_are_named() {
         format!("line {} is missing", lines.len())
     );
     let mut twice = lines.clone();
-    twice.push(lines[2].clone());
+    twice.insert(3, lines[2].clone());
     assert_eq!(refusal(&twice), "line 3 is there twice");
     let (_, other, _) = printed();
     let mut mixed = lines.clone();
@@ -148,7 +148,7 @@ fn missing_repeated_and_foreign_lines_are_named() {
     );
     assert_eq!(
         refusal(&["hello".to_owned()]),
-        "there are no numbered lines of words here, nor the text of a QR code"
+        "there are no lines of words here, nor the text of a QR code"
     );
     let cut = page.qr_text()[..60].to_owned();
     assert_eq!(refusal(&[cut]), "the text of the QR code is damaged");
@@ -194,4 +194,35 @@ proptest! {
         let _ = Page::read(&text);
         let _ = Page::read(&format!("{QR_PREFIX}{text}"));
     }
+}
+
+#[test]
+fn words_are_taken_by_four_letters_in_any_case_with_or_without_numbers() {
+    let (_, page, _) = printed();
+    let short = |line: &String| {
+        line.split(' ')
+            .map(|word| &word[..word.len().min(4)])
+            .collect::<Vec<_>>()
+            .join(", ")
+    };
+    let lines: Vec<_> = page.lines().iter().map(short).collect();
+    let numbered: Vec<_> = (1..)
+        .zip(&lines)
+        .map(|(n, line)| format!("> {n}) {line}"))
+        .collect();
+    for text in [
+        lines.join("\r\n").to_uppercase(),
+        lines.join(" "),
+        lines.join("\n").replace(", ", "\n"),
+        numbered.join("\n"),
+        numbered.join(" "),
+        format!(
+            "Dear Bob,\n23 December is fine.\n{}\nYours",
+            numbered.join("\n")
+        ),
+    ] {
+        assert_eq!(Page::read(&text).expect(&text), page);
+    }
+    let slip = Page::read(&format!("{}\nzzzz{}", lines[0], lines[1..].join("\n")));
+    assert!(slip.unwrap_err().to_string().starts_with("line 2, word 1:"));
 }

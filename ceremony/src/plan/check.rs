@@ -1,5 +1,7 @@
 //! Reads a plan and names everything that is wrong with it, by line and field.
 
+use std::collections::HashMap;
+
 use mpin::Suite;
 use quorum::{ManifestHash, Name, SetId};
 use toml::de::DeTable;
@@ -7,6 +9,7 @@ use toml::de::DeTable;
 use super::reader::{At, Mistake, Reader, Section, parsed};
 use super::sets::{self, Moment};
 use super::{AnyPlan, Plan, PlanHash, TokenChoice, approvers, check_hsm};
+use crate::holder::HolderName;
 
 /// Everything that is wrong with a plan, in the order of the lines; never empty.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -124,7 +127,7 @@ fn read(reader: &mut Reader<'_>, root: &Section<'_>, text: &str) -> Option<Plan>
         .table(root, "hsm")
         .and_then(|section| read_token(reader, &section));
     version?;
-    Some(Plan {
+    let plan = Plan {
         authority: authority?,
         suites: suites?,
         unlock: sets.unlock?,
@@ -142,7 +145,28 @@ fn read(reader: &mut Reader<'_>, root: &Section<'_>, text: &str) -> Option<Plan>
             None => None,
         },
         hash: PlanHash(base::sha256(text.as_bytes())),
-    })
+    };
+    refuse_look_alikes(reader, text, plan.names());
+    Some(plan)
+}
+
+/// Two plain names, such as `burn` and `bum`, pass: plans that were carried out must stay valid.
+fn refuse_look_alikes<'p>(
+    reader: &mut Reader<'_>,
+    text: &str,
+    names: impl Iterator<Item = &'p HolderName>,
+) {
+    let mut seen = HashMap::new();
+    for name in names {
+        let first = *seen.entry(name.looks()).or_insert(name);
+        if first != name && !(first.is_plain() && name.is_plain()) {
+            let at = text.rfind(&format!("\"{name}\"")).unwrap_or(0);
+            let message = format!(
+                "{name} looks like {first}, in other letters; give one of them another name"
+            );
+            reader.mistake(reader.line_of(at..at), "name", message);
+        }
+    }
 }
 
 pub(super) fn read_version(reader: &mut Reader<'_>, root: &Section<'_>) -> Option<()> {
@@ -178,24 +202,14 @@ fn read_suites(reader: &mut Reader<'_>, root: &Section<'_>) -> Option<Vec<Suite>
 }
 
 pub(super) fn read_token(reader: &mut Reader<'_>, section: &Section<'_>) -> Option<TokenChoice> {
-    for secret in ["pin", "pin_file", "so_pin", "slot", "module"] {
+    let of_the_machine = ["pin", "pin_file", "so_pin", "slot", "module"];
+    for secret in of_the_machine {
         if let Some(found) = reader.present(section, secret) {
             let message = "belongs to hsm.toml on the machine, never to a plan that people review";
             reader.mistake(found, section.field(secret), message);
         }
     }
-    reader.only(
-        section,
-        &[
-            "token_label",
-            "token_serial",
-            "pin",
-            "pin_file",
-            "so_pin",
-            "slot",
-            "module",
-        ],
-    );
+    reader.only_but(section, &["token_label", "token_serial"], &of_the_machine);
     let mut field = |key| {
         let text = reader.string(section, key)?;
         if text.value.trim().is_empty() || text.value.len() > 64 {

@@ -14,19 +14,20 @@ mod template;
 use std::fmt;
 
 use base::Hex;
-pub use check::{Mistakes, check, check_any};
-pub use hsm_change::{HsmPlan, HsmTemplate, PlannedChange, check_hsm, hsm_template};
 use mpin::Suite;
 use quorum::{
     Commitments, Epoch, Holder, HolderKey, ManifestHash, Name, SetDescription, SetError, SetId,
     SetKind, Threshold,
 };
+
+use crate::holder::{HolderName, HolderSecrets, ShareRecipient};
+
+pub use check::{Mistakes, check, check_any};
+pub use hsm_change::{HsmPlan, HsmTemplate, PlannedChange, check_hsm, hsm_template};
 pub use reader::Mistake;
 pub use sets::HoldsTwo;
 pub(crate) use sets::who_open_both;
-pub use template::{TemplateError, TemplateInput, TemplateSet, template};
-
-use crate::holder::{HolderName, HolderSecrets, ShareRecipient};
+pub use template::{Predecessor, TemplateError, TemplateInput, TemplateSet, template};
 
 /// The words that a plan must contain before one of several holders may open alone (`[unlock] one_alone`).
 pub const ONE_ALONE: &str = "any one holder opens this alone";
@@ -278,6 +279,19 @@ impl Plan {
         names.expect("a suite is called by a few capital letters")
     }
 
+    /// All holders and approvers.
+    fn names(&self) -> impl Iterator<Item = &HolderName> {
+        let holders = self
+            .sets()
+            .flat_map(|(_, set)| &set.holders)
+            .map(|holder| &holder.name);
+        let approvers = self
+            .approval
+            .iter()
+            .flat_map(|approval| &approval.approvers);
+        holders.chain(approvers.map(|approver| &approver.name))
+    }
+
     /// What a person should hear although nothing is wrong with it.
     #[must_use]
     pub fn notices(&self) -> Vec<String> {
@@ -291,6 +305,7 @@ impl Plan {
             );
         }
         notices.extend(notice_of_approvers(self.approval.as_ref(), self.succeeds));
+        notices.extend(notice_of_names(self.names()));
         if self.suites.contains(&Suite::Milagro) {
             notices.push(
                 "Suite MILAGRO: revocation cannot be enforced against a customer who may enrol under it.".to_owned(),
@@ -298,6 +313,22 @@ impl Plan {
         }
         notices
     }
+}
+
+/// Says which names an older `dta` cannot read.
+pub fn notice_of_names<'a>(names: impl Iterator<Item = &'a HolderName>) -> Option<String> {
+    let new: Vec<_> = names
+        .filter(|name| !name.is_plain())
+        .map(HolderName::as_str)
+        .collect();
+    let need =
+        "the authority, all holders and all approvers need this version of dta or a newer one";
+    (!new.is_empty()).then(|| {
+        format!(
+            "For names beyond A-Z a-z 0-9 . _ - @ ({}) {need}.",
+            new.join(", ")
+        )
+    })
 }
 
 /// What a person should hear of who approves.

@@ -6,6 +6,15 @@ use std::str::FromStr;
 
 use toml::de::{DeTable, DeValue};
 
+/// Keys that belong above the first table. TOML takes a line at the end of a file for a key of the last table.
+const AT_THE_TOP: [&str; 5] = [
+    "authority",
+    "succeeds",
+    "follows",
+    "suites",
+    "some_hold_two",
+];
+
 /// The document's text and the mistakes found so far.
 pub(super) struct Reader<'t> {
     text: &'t str,
@@ -185,11 +194,19 @@ impl<'t> Reader<'t> {
 
     /// Notes every key of `section` that is not in `known`, with the nearest one that is.
     pub(super) fn only(&mut self, section: &Section<'_>, known: &[&str]) {
+        self.only_but(section, known, &[]);
+    }
+
+    /// The same where the caller has its own words for the keys in `refused`.
+    pub(super) fn only_but(&mut self, section: &Section<'_>, known: &[&str], refused: &[&str]) {
         for key in section.table.keys() {
             let name = key.get_ref().as_ref();
-            if !known.contains(&name) {
+            if !known.contains(&name) && !refused.contains(&name) {
                 let line = self.line_of(key.span());
                 let hint = match nearest(name, known) {
+                    _ if !section.path.is_empty() && AT_THE_TOP.contains(&name) => {
+                        "stands inside a table; move the line up, below `plan = 1`".to_owned()
+                    }
                     Some(near) => format!("is not a key of a plan; did you mean `{near}`?"),
                     None => format!(
                         "is not a key of a plan; here there can be {}",

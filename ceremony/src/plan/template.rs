@@ -2,6 +2,7 @@
 
 use std::fmt::Write as _;
 
+use quorum::{ManifestHash, SetId};
 use quorum::{Name, SetKind, Threshold, ThresholdError};
 
 use super::{ONE_ALONE, TokenChoice};
@@ -23,6 +24,25 @@ pub struct TemplateInput<'a> {
     pub approvers: &'a [HolderPublic],
     /// The token that is to be used.
     pub token: &'a TokenChoice,
+}
+
+/// What a later plan replaces.
+#[derive(Clone, Copy, Debug)]
+pub enum Predecessor {
+    Manifest(ManifestHash),
+    AdminSet(SetId),
+}
+
+impl Predecessor {
+    /// A [`template()`] with the line that names it.
+    #[must_use]
+    pub fn named_in(self, template: &str) -> String {
+        let line = match self {
+            Self::Manifest(hash) => format!("succeeds = \"{hash}\""),
+            Self::AdminSet(id) => format!("follows = \"{id}\""),
+        };
+        template.replacen("\nplan = 1\n", &format!("\nplan = 1\n{line}\n"), 1)
+    }
 }
 
 /// A further set of a template.
@@ -87,8 +107,8 @@ plan = 1
 # What this D-TA is called, on screens and in its manifest, for ever.
 authority = {authority}
 
-# The hash-to-curve suites its customer keys may have: \"RO\", \"NU\" and, for the
-# clients of Apache Milagro only, \"MILAGRO\" (read docs/api.md first).
+# The hash-to-curve suites its customer keys may have: \"RO\", \"NU\" and, for
+# clients on Milagro's curve BLS381 only, \"MILAGRO\" (read docs/api.md first).
 suites = [\"RO\", \"NU\"]",
         authority = quoted(input.authority.as_str()),
     )

@@ -75,8 +75,8 @@ fn every_mistake_is_named_at_once_by_line_and_field() {
         .replace("m = 3", "m = 4")
         .replace("\"NU\"]", "\"XX\", \"RO\"]")
         .replace("token_serial", "token_seriel")
-        .replace("holder-2", "holder 2");
-    let second = line(&bad, "holder 2");
+        .replace("holder-2", "holder/2");
+    let second = line(&bad, "holder/2");
     assert_eq!(
         mistakes(&bad),
         [
@@ -90,8 +90,7 @@ fn every_mistake_is_named_at_once_by_line_and_field() {
                 line(&bad, "m = 4")
             ),
             format!(
-                "line {second}: `unlock.holders[2].name` is refused: \"holder 2\" is not a holder's name: \
-                 1 to 64 of A-Z a-z 0-9 . _ - @, beginning with a letter or digit"
+                "line {second}: `unlock.holders[2].name` is refused: \"holder/2\" is not a holder's name: it has the character U+002F; allowed are letters, digits, spaces and . _ - @ '"
             ),
             format!(
                 "line {}: `hsm.token_serial` is missing; expected a string",

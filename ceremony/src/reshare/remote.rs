@@ -18,8 +18,9 @@ use serde::{Deserialize, Serialize};
 
 use super::papers::{Confirmation, SignedProposal, Waiver, dealt};
 use crate::approval::SignedApproval;
+use crate::armour::{ArmourError, Armoured};
 use crate::confirmation::SetConfirmation;
-use crate::session::{ArmourError, Armoured, Envelope, SessionId, SignedSession};
+use crate::session::{Envelope, SessionId, SignedSession};
 
 /// An answer is never longer, in bytes of JSON.
 pub const LONGEST_RESHARE_ANSWER: usize = 64 * 1024;

@@ -6,7 +6,8 @@ use quorum::ManifestHash;
 
 use super::testroom::{Room, now, plan_text};
 use super::*;
-use crate::session::{Armoured, Asked, Seen, SessionPurpose, recognise};
+use crate::armour::Armoured;
+use crate::session::{Asked, Seen, SessionPurpose, recognise};
 use crate::sharefile;
 use crate::testing::Dealt;
 

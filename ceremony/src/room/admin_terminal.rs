@@ -5,14 +5,13 @@ use std::path::PathBuf;
 use quorum::Timestamp;
 
 use super::bring::{Asked, Brought, Judgement};
-use super::console::Quiet;
+use super::console::{self, Quiet};
 use super::desk::{CopyName, Desk, Seat};
 use super::error::{AskError, DeskError};
 use super::needed::Needed;
 use super::next_holder::NextHolder;
 use super::on_paper::OnPaper;
-use super::screens::TRIES;
-use super::{console, prompts, screens};
+use super::{prompts, screens};
 use crate::hand_over::{Medium, Printed};
 use crate::holder::{HolderName, HolderSecrets};
 use crate::paper::Page;
@@ -45,11 +44,12 @@ impl AdminTerminal {
     }
 
     /// This holder is called; whoever else is there leaves first.
-    fn seat(&mut self, name: &HolderName) {
+    fn seat(&mut self, name: &HolderName) -> Result<(), DeskError> {
         if self.there.as_ref().is_some_and(|there| there != name) {
-            screens::leave_the_keyboard();
+            screens::leave_the_keyboard()?;
         }
         self.there = Some(name.clone());
+        Ok(())
     }
 }
 
@@ -81,7 +81,7 @@ impl Desk for AdminTerminal {
     }
 
     fn call_if_here(&mut self, seat: Seat<'_>) -> Result<Option<HolderSecrets>, DeskError> {
-        self.seat(&seat.holder.name);
+        self.seat(&seat.holder.name)?;
         let key = ask_for_key(seat)?;
         if key.is_none() {
             self.there = None;
@@ -90,14 +90,14 @@ impl Desk for AdminTerminal {
     }
 
     fn pin(&mut self, seat: Seat<'_>, copy: u8) -> Result<Option<SharePin>, DeskError> {
-        self.seat(&seat.holder.name);
+        self.seat(&seat.holder.name)?;
         let name = seat.holder.name.as_str();
         if copy == 1 {
             console::say("");
             let text = format!("New admin share {} is for {name}.", seat.index);
             screens::print_wrapped("", &text);
         }
-        prompts::choose_pin(copy, name).map_err(|error| error.of_pin(&seat.holder.name, copy))
+        prompts::choose_pin(copy, name)
     }
 
     fn papers_ordered(&self) -> &[CopyName] {
@@ -126,34 +126,6 @@ fn ask_for_key(seat: Seat<'_>) -> Result<Option<HolderSecrets>, DeskError> {
         seat.index
     );
     screens::print_wrapped("", &text);
-    let mut tries = 1;
-    loop {
-        let Some(path) = ask_path("Key file: ")? else {
-            return Ok(None);
-        };
-        match screens::open_key(&path, None) {
-            Ok(key) if key.public().sign_key == seat.holder.sign_key => return Ok(Some(key)),
-            Ok(key) => {
-                let other = format!(
-                    "this is a key of {}, but not the key that the set names for {name}",
-                    key.name()
-                );
-                console::complain(&other, Some("open the key file of that holder"));
-            }
-            Err(error) if tries < TRIES && error.is_about_the_file() => {
-                console::complain(&error, error.remedy());
-            }
-            Err(error) => return Err(error),
-        }
-        if tries == TRIES {
-            return Ok(None);
-        }
-        tries += 1;
-    }
-}
-
-/// Nothing when only Enter is pressed.
-fn ask_path(prompt: &str) -> Result<Option<PathBuf>, DeskError> {
-    let entered = console::ask(prompt, Needed::ADMIN_SHARE)?;
-    Ok((!entered.is_empty()).then(|| PathBuf::from(entered)))
+    let opened = screens::ask_for_key("Key file: ", None, |key| seat.check(key))?;
+    Ok(opened.map(|(_, key)| key))
 }

@@ -79,6 +79,59 @@ pub fn ask(prompt: &str, needed: Needed) -> Result<String, DeskError> {
     Ok(line.trim().to_owned())
 }
 
+/// As [`ask()`], where the answer may be a path: quotes, `~/` and `*` work as in a shell.
+pub fn ask_path(prompt: &str, needed: Needed) -> Result<String, DeskError> {
+    loop {
+        match super::paths::resolve(&ask(prompt, needed)?, std::env::home_dir().as_deref()) {
+            Ok(path) => return Ok(path),
+            Err(several) => complain(
+                &format!("several files fit: {}", several.join(", ")),
+                Some("name one of them"),
+            ),
+        }
+    }
+}
+
+/// Asks until the answer is yes or no. Enter alone is no.
+pub fn ask_yes(question: &str) -> Result<bool, DeskError> {
+    loop {
+        match ask(&format!("{question} [y/N] "), Needed::CONSENT)?
+            .to_lowercase()
+            .as_str()
+        {
+            "y" | "yes" => return Ok(true),
+            "" | "n" | "no" => return Ok(false),
+            _ => complain(&"that is neither yes nor no", Some("type y or n")),
+        }
+    }
+}
+
+/// Whether a holder has finished, so that an end would undo the work of somebody else.
+static OTHERS_HAVE_FINISHED: AtomicBool = AtomicBool::new(false);
+
+/// From now on the interrupt key alone ends nothing.
+pub(super) fn guard_finished_work() {
+    OTHERS_HAVE_FINISHED.store(true, Ordering::Relaxed);
+}
+
+/// Whether the ceremony is to end. Once a holder has finished, that takes a word.
+pub(super) fn is_ended_on_purpose() -> Result<bool, DeskError> {
+    if !OTHERS_HAVE_FINISHED.load(Ordering::Relaxed) {
+        return Ok(true);
+    }
+    // Without echo: whoever mistyped a passphrase may go on typing it.
+    let _modes = Modes::set(Echo::Off);
+    note("\nThat would end the ceremony for everybody, and undo what others have finished.\n");
+    note("Press Enter to go on. To end it, the operator types end: ");
+    let answer = read_line().map(Zeroizing::new);
+    note("\n");
+    match answer {
+        Ok(word) => Ok(word.trim().eq_ignore_ascii_case("end")),
+        Err(DeskError::BrokenOff | DeskError::NotText) => Ok(false),
+        Err(error) => Err(error),
+    }
+}
+
 /// Asks, and reads a line that is never shown. The text is for a type that wipes it.
 ///
 /// # Errors
@@ -99,6 +152,7 @@ fn ask_until_text(prompt: &str, after: &str) -> Result<String, DeskError> {
         note(after);
         match line {
             Err(error @ DeskError::NotText) => complain(&error, error.remedy()),
+            Err(DeskError::BrokenOff) if !is_ended_on_purpose()? => {}
             line => return line,
         }
     }
@@ -289,6 +343,7 @@ pub(crate) fn heed_interrupt() -> Result<(), DeskError> {
         Ok(0) | Err(_) => Ok(()),
         Ok(_) => match read_line() {
             Ok(_) | Err(DeskError::NotText) => Ok(()),
+            Err(DeskError::BrokenOff) if !is_ended_on_purpose()? => Ok(()),
             Err(error) => Err(error),
         },
     }

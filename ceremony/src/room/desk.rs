@@ -124,6 +124,17 @@ pub struct Seat<'a> {
 }
 
 impl Seat<'_> {
+    /// Refuses any key but that of this holder.
+    pub(super) fn check(&self, key: &HolderSecrets) -> Result<(), DeskError> {
+        if key.public().sign_key == self.holder.sign_key {
+            return Ok(());
+        }
+        Err(DeskError::OtherKey {
+            have: key.name().clone(),
+            want: self.holder.name.clone(),
+        })
+    }
+
     /// A copy of the share that is given here.
     #[must_use]
     pub fn copy(&self, number: u8) -> CopyName {

@@ -27,13 +27,6 @@ pub enum DeskError {
         #[source]
         source: PassphraseError,
     },
-    #[error("there is no PIN for copy {copy} of {holder}")]
-    Pin {
-        holder: String,
-        copy: u8,
-        #[source]
-        source: Box<AskError>,
-    },
     #[error("copy {copy} of {holder} on paper is not read back")]
     Page {
         holder: String,
@@ -54,6 +47,9 @@ pub enum DeskError {
     NoTerminal(Needed),
     #[error("{} is missing, and --non-interactive forbids to ask for it", .0.what)]
     MayNotAsk(Needed),
+    /// The holder steps back, and is called again after the others.
+    #[error("the holder is not ready")]
+    Later,
     #[error("broken off at the keyboard")]
     BrokenOff,
     #[error("the terminal was closed")]
@@ -67,12 +63,6 @@ pub enum DeskError {
 }
 
 impl DeskError {
-    /// Whether another file may be better: a wrong path, something else than a key.
-    #[must_use]
-    pub fn is_about_the_file(&self) -> bool {
-        matches!(self, Self::Key { source, .. } if !matches!(source, HolderSecretsError::WrongPassphrase(_)))
-    }
-
     /// Whether nobody can be asked any more, be it this holder or another one.
     #[must_use]
     pub fn leaves_nobody_to_ask(&self) -> bool {
@@ -95,7 +85,7 @@ impl DeskError {
             }
             Self::Key { source, .. } => source.remedy(),
             Self::Passphrase { source, .. } => source.remedy(),
-            Self::Pin { source, .. } | Self::Page { source, .. } => source.remedy(),
+            Self::Page { source, .. } => source.remedy(),
             Self::NoScan { .. } => {
                 Some("print the page, scan it, and put what the scanner reads there")
             }
@@ -103,7 +93,7 @@ impl DeskError {
             Self::OtherKey { .. } => Some("name the key file that belongs to the plan"),
             Self::NotAwaited { .. } => Some("name the key file of a holder who is called"),
             Self::NoMedium(_) => Some("type file or paper"),
-            Self::BrokenOff | Self::HungUp | Self::Signalled => {
+            Self::Later | Self::BrokenOff | Self::HungUp | Self::Signalled => {
                 Some("run it again when everybody is ready")
             }
             Self::NotText => Some("set the terminal to UTF-8, or type ASCII"),
@@ -142,18 +132,6 @@ impl AskError {
         }
     }
 
-    /// As the error of a desk that asked `holder` for a new PIN.
-    pub(crate) fn of_pin(self, holder: &HolderName, copy: u8) -> DeskError {
-        match self {
-            Self::Desk(error) => error,
-            source => DeskError::Pin {
-                holder: holder.to_string(),
-                copy,
-                source: Box::new(source),
-            },
-        }
-    }
-
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
@@ -165,16 +143,9 @@ impl AskError {
         }
     }
 
-    /// Whether the person who was asked may try again.
-    pub(crate) fn can_be_mended(&self) -> bool {
-        match self {
-            Self::Desk(error) => error.is_about_the_file(),
-            _ => true,
-        }
-    }
-
     /// Whether nobody can be asked any more: it is not about this one holder.
-    pub(crate) fn leaves_nobody_to_ask(&self) -> bool {
+    #[must_use]
+    pub fn leaves_nobody_to_ask(&self) -> bool {
         matches!(self, Self::Desk(error) if error.leaves_nobody_to_ask())
     }
 

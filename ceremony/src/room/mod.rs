@@ -21,6 +21,7 @@ pub mod interrupt;
 mod needed;
 pub mod next_holder;
 mod on_paper;
+mod paths;
 pub mod practice;
 pub mod prompts;
 pub mod screens;

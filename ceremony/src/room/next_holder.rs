@@ -1,14 +1,14 @@
 //! The holders of a set at the terminal: one after another comes, each with share and key.
 //!
-//! Whoever fails is not the end of it. There are more holders than are needed, and what was accepted stays, so only Enter, the
-//! interrupt key or a dead terminal ends it.
+//! Whoever fails is not the end of it. There are more holders than are needed, and what was accepted stays, so only the
+//! operator or a dead terminal ends it.
 
 use std::fmt::Display;
 
+use super::DeskError;
 use super::bring::{Asked, Brought};
 use super::error::AskError;
 use super::needed::Needed;
-use super::screens::TRIES;
 use super::{console, prompts, screens};
 
 /// Calls them to the keyboard.
@@ -16,14 +16,6 @@ use super::{console, prompts, screens};
 pub struct NextHolder {
     /// How many shares the last holder left behind.
     have: u8,
-}
-
-/// What became of one holder's turn.
-enum Turn {
-    Brought(Box<Brought>),
-    Failed,
-    /// Only Enter was pressed.
-    NobodyComes,
 }
 
 impl NextHolder {
@@ -34,17 +26,22 @@ impl NextHolder {
     /// Only when nobody can be asked any more.
     pub fn bring(&mut self, set: &str, asked: Asked<'_>) -> Result<Option<Brought>, AskError> {
         if asked.have > self.have {
-            screens::leave_the_keyboard();
+            screens::leave_the_keyboard()?;
         }
         self.have = asked.have;
+        console::say("");
+        screens::print_wrapped("", &call(set, &asked.have, asked.set.threshold().m()));
         loop {
-            console::say("");
-            let m = asked.set.threshold().m();
-            screens::print_wrapped("", &call(set, &asked.have, m));
-            match one_turn()? {
-                Turn::Brought(brought) => return Ok(Some(*brought)),
-                Turn::NobodyComes => return Ok(None),
-                Turn::Failed => {}
+            let share = console::ask_path(
+                "Share file, or paper (Enter: nobody else comes): ",
+                Needed::SHARE,
+            )?;
+            if share.is_empty() {
+                if console::is_ended_on_purpose()? {
+                    return Ok(None);
+                }
+            } else if let Some(brought) = open(&share)? {
+                return Ok(Some(brought));
             }
         }
     }
@@ -55,31 +52,12 @@ pub(crate) fn call(set: &str, have: &dyn Display, m: u8) -> String {
     format!("{set}: {have} of {m} shares are there. The next holder, please.")
 }
 
-fn one_turn() -> Result<Turn, AskError> {
-    for _ in 0..TRIES {
-        let prompt = "Share file, or paper (Enter: nobody else comes): ";
-        let share = console::ask(prompt, Needed::SHARE)?;
-        if share.is_empty() {
-            return Ok(Turn::NobodyComes);
-        }
-        match open(&share) {
-            Ok(brought) => return Ok(Turn::Brought(Box::new(brought))),
-            Err(error) if error.leaves_nobody_to_ask() => return Err(error),
-            Err(error) if error.can_be_mended() => console::complain(&error, error.remedy()),
-            // The tries of this holder are used up already.
-            Err(error) => {
-                let remedy = "let another holder come, or this one again later";
-                console::complain(&error, Some(remedy));
-                break;
-            }
-        }
-    }
-    Ok(Turn::Failed)
-}
-
-fn open(share: &str) -> Result<Brought, AskError> {
-    let path = console::ask("Key file: ", Needed::KEY_FILE)?;
-    let key = screens::open_key(path.as_ref(), None)?;
-    let share = prompts::open_share(prompts::unseal_answer(share, &key)?, None)?;
-    Ok(Brought { key, share })
+/// `None` after a slip: this holder tries again, or another one comes.
+fn open(share: &str) -> Result<Option<Brought>, DeskError> {
+    let path = console::ask_path("Key file: ", Needed::KEY_FILE)?;
+    let Some(key) = screens::open_named_key(path.as_ref())? else {
+        return Ok(None);
+    };
+    let share = screens::forgive(prompts::open_answer(share, &key))?;
+    Ok(share.map(|share| Brought { key, share }))
 }

@@ -4,12 +4,11 @@ use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::console::complain;
+use super::console::{self, complain};
 use super::desk::CopyName;
 use super::error::{AskError, DeskError};
 use super::needed::Needed;
-use super::screens::{self, TRIES};
-use super::{console, prompts};
+use super::{prompts, screens};
 use crate::hand_over::{Medium, Printed};
 use crate::paper::{self, Page, PaperError};
 
@@ -56,7 +55,7 @@ impl OnPaper {
             return Ok(paper::read(scan)?);
         }
         screens::print_page(printed.files);
-        read_back(printed.page)
+        Ok(read_back(printed.page, false)?)
     }
 
     fn scan(&self, copy: &CopyName) -> Option<&Path> {
@@ -84,31 +83,24 @@ pub fn wait_for_scan(scan: &Path) -> Result<(), DeskError> {
     Ok(())
 }
 
-/// This very page as it comes back from its print: from a scanner's file, or from the keyboard, in three tries.
+/// Asks until this very page comes back from its print: from a scanner's file, or from the keyboard.
 ///
 /// # Errors
-/// [`AskError`]: nobody answers, or what is given at last is another page or none.
-pub(super) fn read_back(page: &Page) -> Result<Page, AskError> {
-    let mut tries = 1;
+/// When nobody answers; [`DeskError::Later`] where the holder `may_step_back`, for instance because no printer works.
+pub(super) fn read_back(page: &Page, may_step_back: bool) -> Result<Page, DeskError> {
     loop {
-        let read = read_once().and_then(|back| match back == *page {
-            true => Ok(back),
-            false => Err(PaperError::OtherPage.into()),
-        });
-        match read {
-            Err(error @ AskError::Desk(_)) => return Err(error),
-            Err(error) if tries < TRIES => complain(&error, error.remedy()),
-            read => return read,
+        let read =
+            match console::ask_path("File of a scan, or Enter to type the words: ", Needed::PAGE)?
+                .as_str()
+            {
+                "" => prompts::type_page(),
+                screens::LATER if may_step_back => return Err(DeskError::Later),
+                scan => paper::read(scan.as_ref()).map_err(AskError::from),
+            };
+        match screens::forgive(read)? {
+            Some(back) if back == *page => return Ok(back),
+            Some(_) => complain(&PaperError::OtherPage, PaperError::OtherPage.remedy()),
+            None => {}
         }
-        tries += 1;
-    }
-}
-
-fn read_once() -> Result<Page, AskError> {
-    let scan = console::ask("File of a scan, or Enter to type the words: ", Needed::PAGE)?;
-    if scan.is_empty() {
-        prompts::type_page()
-    } else {
-        Ok(paper::read(scan.as_ref())?)
     }
 }

@@ -11,7 +11,6 @@ use zeroize::Zeroizing;
 use super::desk::{Desk, Seat};
 use super::error::{AskError, DeskError};
 use super::needed::Needed;
-use super::screens::TRIES;
 use super::terminal::Terminal;
 use super::{console, prompts, screens};
 use crate::hand_over::{Medium, Printed};
@@ -51,7 +50,7 @@ impl Practice {
 
     /// The holder comes, names a key file and types its passphrase.
     pub(crate) fn call(&mut self, seat: Seat<'_>, key: KeyKind) -> Result<(), DeskError> {
-        self.terminal.free_the_keyboard();
+        self.terminal.free_the_keyboard()?;
         say_that_it_is_a_rehearsal(key);
         screens::print_turn(seat);
         if key == KeyKind::Own {
@@ -59,7 +58,11 @@ impl Practice {
         }
         let name = &seat.holder.name;
         let file = format!("{name}.holder");
+        screens::offer_later();
         let typed = console::ask(&format!("Key file [{file}]: "), Needed::KEY_FILE)?;
+        if typed.eq_ignore_ascii_case(screens::LATER) {
+            return Err(DeskError::Later);
+        }
         ask_for_passphrase(if typed.is_empty() { &file } else { &typed })
     }
 
@@ -91,7 +94,7 @@ impl Practice {
         note("leave it here today. The drill opens it, and then it is gone.");
     }
 
-    /// The drill: the holder enters the share in `file` as after a restart. `None` when it does not open in a few tries, and
+    /// The drill: the holder enters the share in `file` as after a restart. `None` when the holder gives up on its PIN, and
     /// another holder may come.
     pub(crate) fn enter(
         &mut self,
@@ -99,7 +102,7 @@ impl Practice {
         (key, kind): (&HolderSecrets, KeyKind),
         file: &Path,
     ) -> Result<Option<OpenedShare>, DeskError> {
-        self.terminal.free_the_keyboard();
+        self.terminal.free_the_keyboard()?;
         say_that_it_is_a_rehearsal(kind);
         console::say("");
         let name = &seat.holder.name;
@@ -108,23 +111,16 @@ impl Practice {
             seat.index, seat.set
         );
         screens::print_wrapped("", &text);
-        let mut tries = 1;
-        let opened = loop {
-            match take_once(name, (key, kind), file) {
-                // The PIN has its own few tries.
-                Ok(unsealed) => break prompts::open_share(unsealed, None),
-                Err(error) if tries == TRIES || error.leaves_nobody_to_ask() => break Err(error),
-                Err(error) => console::complain(&error, error.remedy()),
+        let unsealed = loop {
+            if let Some(unsealed) = screens::forgive(take_once(name, (key, kind), file))? {
+                break unsealed;
             }
-            tries += 1;
         };
-        match opened {
-            Ok(share) => return Ok(Some(share)),
-            Err(AskError::Desk(error)) if error.leaves_nobody_to_ask() => return Err(error),
-            Err(error) => console::complain(&error, error.remedy()),
+        let opened = screens::forgive(prompts::open_share(unsealed, None))?;
+        if opened.is_none() {
+            note("on the day another holder takes this place, as now.");
         }
-        note("on the day another holder takes this place, as now.");
-        Ok(None)
+        Ok(opened)
     }
 }
 
@@ -134,9 +130,7 @@ fn take_once(
     (key, kind): (&HolderSecrets, KeyKind),
     file: &Path,
 ) -> Result<Unsealed, AskError> {
-    let shown = file.file_name().unwrap_or_default().to_string_lossy();
-    let prompt = format!("Share file, or paper [{shown}]: ");
-    let typed = console::ask(&prompt, Needed::SHARE)?;
+    let typed = console::ask_path("Share file, or paper [your first copy]: ", Needed::SHARE)?;
     if kind == KeyKind::ThrowAway {
         ask_for_passphrase(&format!("{name}.holder"))?;
     }

@@ -1,15 +1,14 @@
-//! Questions about one share at the terminal: its PIN, and the words of a page. No echo for PINs, few tries, and a mistyped
+//! Questions about one share at the terminal: its PIN, and the words of a page. No echo for PINs, and a mistyped
 //! line of words is asked for again, alone.
 
 use std::io::{self, BufRead, IsTerminal};
 use std::path::Path;
 
 use super::bring::Brought;
-use super::console;
-use super::console::Quiet;
+use super::console::{self, Quiet};
 use super::error::{AskError, DeskError};
 use super::needed::Needed;
-use super::screens::TRIES;
+use super::screens::forgive;
 use crate::holder::{HolderSecrets, PluginDialogue};
 use crate::paper::{self, Entry, Page, PaperError};
 use crate::pin::SharePin;
@@ -25,7 +24,7 @@ pub const PLUGIN_DIALOGUE: PluginDialogue = PluginDialogue {
     ask_secret: |prompt| console::ask_secret(prompt, Needed::PLUGIN).ok(),
 };
 
-/// The share, with its PIN, if it has one, from `pin_file` or from the terminal, where it may be tried three times.
+/// The share, with its PIN, if it has one, from `pin_file` or from the terminal, where Enter alone gives up.
 ///
 /// # Errors
 /// [`AskError`]; the share is as it was.
@@ -45,31 +44,23 @@ pub fn open_share(unsealed: Unsealed, pin_file: Option<&Path>) -> Result<OpenedS
         })?;
     }
     let _quiet = Quiet::begin();
-    let mut tries = 1;
     loop {
-        let pin = console::ask_secret("PIN of this copy: ", Needed::PIN)?;
-        let pin = SharePin::entered(pin).map_err(AskError::Pin);
-        match pin.and_then(|pin| Ok(closed.open(&pin)?)) {
-            Err(error) if tries < TRIES && error.can_be_mended() => {
-                console::complain(&error, error.remedy());
-                tries += 1;
-            }
-            result => return result,
+        let pin = SharePin::entered(console::ask_secret("PIN of this copy: ", Needed::PIN)?);
+        if let Some(share) = forgive(closed.open(&pin.map_err(AskError::Pin)?))? {
+            return Ok(share);
         }
+        console::note("Enter alone puts this copy aside.\n");
     }
 }
 
 /// A new PIN for a copy, asked for twice; `None` when the holder presses Enter without typing.
-///
-/// # Errors
-/// [`AskError`] after three tries.
-pub fn choose_pin(copy: u8, holder: &str) -> Result<Option<SharePin>, AskError> {
+pub fn choose_pin(copy: u8, holder: &str) -> Result<Option<SharePin>, DeskError> {
     Needed::NEW_PIN.check()?;
     console::say(&format!(
         "A PIN for copy {copy}? 4 to 48 digits or a passphrase; Enter for none."
     ));
     let _quiet = Quiet::begin();
-    let mut tries = 1;
+
     loop {
         let first = console::ask_secret("PIN: ", Needed::NEW_PIN)?;
         if first.is_empty() {
@@ -84,12 +75,8 @@ pub fn choose_pin(copy: u8, holder: &str) -> Result<Option<SharePin>, AskError> 
                 false => Err(AskError::Differ),
             }
         });
-        match agreed {
-            Err(error) if tries < TRIES && error.can_be_mended() => {
-                console::complain(&error, error.remedy());
-                tries += 1;
-            }
-            result => return result.map(Some),
+        if let Some(pin) = forgive(agreed)? {
+            return Ok(Some(pin));
         }
     }
 }
@@ -115,6 +102,11 @@ pub fn unseal_answer(answer: &str, key: &HolderSecrets) -> Result<Unsealed, AskE
         ON_PAPER => Ok(type_page()?.unseal(key)?),
         path => unseal(path.as_ref(), key),
     }
+}
+
+/// [`unseal_answer`], and then the PIN is asked for if there is one.
+pub fn open_answer(answer: &str, key: &HolderSecrets) -> Result<OpenedShare, AskError> {
+    open_share(unseal_answer(answer, key)?, None)
 }
 
 /// As [`unseal`], with whichever of these keys opens it; its PIN, if it has one, is in `pin_file`.
@@ -158,35 +150,35 @@ pub fn type_page() -> Result<Page, AskError> {
 }
 
 fn type_lines() -> Result<Page, AskError> {
+    Needed::PAGE.check()?;
+    console::note("The first four letters of each word are enough.\n");
     let mut entry = Entry::default();
     while let Some(line) = entry.next_line() {
         let of = entry.of().map_or(String::new(), |of| format!(" of {of}"));
         let typed = console::ask(&format!("line {line}{of}: "), Needed::PAGE)?;
-        if let Err(error) = entry.enter(without_number(&typed, line)) {
+        if let Err(error) = entry.enter(&typed) {
             console::complain(&error, error.remedy());
         }
     }
     Ok(entry.finish()?)
 }
 
+/// Reads no further than the page goes: another one may follow.
 fn read_lines() -> Result<Page, AskError> {
     let mut entry = Entry::default();
     while let Some(line) = entry.next_line() {
         let mut typed = String::new();
-        let read = io::stdin()
+        if io::stdin()
             .lock()
             .read_line(&mut typed)
-            .map_err(DeskError::from)?;
-        if read == 0 {
+            .map_err(DeskError::from)?
+            == 0
+        {
             return Err(PaperError::Missing { line }.into());
         }
-        entry.enter(without_number(&typed, line))?;
+        if !typed.trim().is_empty() {
+            entry.enter(&typed)?;
+        }
     }
     Ok(entry.finish()?)
-}
-
-/// Whoever types the number of the line, too, has done nothing wrong.
-fn without_number(typed: &str, line: usize) -> &str {
-    let typed = typed.trim();
-    typed.strip_prefix(&format!("{line} ")).unwrap_or(typed)
 }

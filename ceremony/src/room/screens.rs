@@ -2,14 +2,16 @@
 //!
 //! Nothing secret is ever printed.
 
-use std::path::Path;
+use std::error::Error;
+use std::path::{Path, PathBuf};
 
+use aws_lc_rs::constant_time::verify_slices_are_equal;
 use quorum::{SetKind, Timestamp};
 use zeroize::Zeroizing;
 
+use super::AskError;
 use super::bring::Judgement;
-use super::console;
-use super::console::{Quiet, complain, wrapped};
+use super::console::{self, Quiet, complain, wrapped};
 use super::desk::Seat;
 use super::error::DeskError;
 use super::needed::Needed;
@@ -19,8 +21,8 @@ use crate::passphrase::{Passphrase, PassphraseError};
 use crate::transcript::StepRecord;
 use crate::words;
 
-/// How often a person may try a passphrase before the tool gives up.
-pub(crate) const TRIES: usize = 3;
+/// What a holder types who wants somebody else to be called first.
+pub const LATER: &str = "later";
 
 /// The machine's clock, to the second.
 #[must_use]
@@ -30,7 +32,7 @@ pub fn wall_clock() -> Timestamp {
         .expect("a machine's clock does not run beyond the year 9999")
 }
 
-/// Opens a holder's key file, with the passphrase from a file or from the terminal, where it may be tried three times.
+/// Opens a holder's key file, with the passphrase from a file or from the terminal, where it is asked for until it is right.
 pub fn open_key(path: &Path, passphrase_file: Option<&Path>) -> Result<HolderSecrets, DeskError> {
     let holder = path.display().to_string();
     if let Some(file) = passphrase_file {
@@ -41,86 +43,137 @@ pub fn open_key(path: &Path, passphrase_file: Option<&Path>) -> Result<HolderSec
         return HolderSecrets::open(path, &passphrase)
             .map_err(|source| DeskError::Key { holder, source });
     }
+    let _quiet = Quiet::begin();
+    loop {
+        match try_key(path, "")? {
+            Some(key) => return Ok(key),
+            None => complain(&PassphraseError::Empty, PassphraseError::Empty.remedy()),
+        }
+    }
+}
+
+/// Asks until the passphrase is right. `None` for Enter alone; `way_out` says after each slip what that does.
+fn try_key(path: &Path, way_out: &str) -> Result<Option<HolderSecrets>, DeskError> {
+    let refused = |source| DeskError::Key {
+        holder: path.display().to_string(),
+        source,
+    };
     Needed::PASSPHRASE.check()?;
     // A wrong path costs nobody a passphrase.
-    if let Err(source) = HolderSecrets::look_at(path) {
-        return Err(DeskError::Key { holder, source });
-    }
+    HolderSecrets::look_at(path).map_err(refused)?;
     let _quiet = Quiet::begin();
-    let mut tries = 1;
     loop {
-        let passphrase = match ask_passphrase(&format!("Passphrase for {}: ", path.display())) {
-            Ok(passphrase) => passphrase,
-            Err(DeskError::Passphrase { source, .. }) if tries < TRIES => {
-                complain(&source, source.remedy());
-                tries += 1;
-                continue;
-            }
-            Err(error) => return Err(error),
+        let typed = console::ask_secret(
+            &format!("Passphrase for {}: ", path.display()),
+            Needed::PASSPHRASE,
+        )?;
+        let Ok(passphrase) = Passphrase::entered(typed) else {
+            return Ok(None);
         };
         match HolderSecrets::open(path, &passphrase) {
-            Err(error @ HolderSecretsError::WrongPassphrase(_)) if tries < TRIES => {
-                complain(&error, error.remedy());
-                tries += 1;
-            }
-            result => return result.map_err(|source| DeskError::Key { holder, source }),
+            Err(error @ HolderSecretsError::WrongPassphrase(_)) => complain(
+                &error,
+                Some(&format!("{}{way_out}", error.remedy().unwrap_or_default())),
+            ),
+            opened => return opened.map(Some).map_err(refused),
         }
     }
 }
 
-/// Asks for the SO PIN that a token has now, without echo, once: a real HSM erases itself after a few wrong ones.
-pub fn ask_so_pin(token: &str) -> Result<Zeroizing<String>, DeskError> {
-    let prompt = format!("Present SO PIN of token {token}, offered once: ");
-    Ok(Zeroizing::new(console::ask_secret(
-        &prompt,
-        Needed::SO_PIN,
-    )?))
+/// Opens the key file that a holder has named. `None` after a slip, which is explained: the caller asks for a file again.
+pub fn open_named_key(path: &Path) -> Result<Option<HolderSecrets>, DeskError> {
+    Ok(forgive(try_key(path, ". Enter alone goes back"))?.flatten())
 }
 
-/// Asks for a new passphrase, twice, until it is good and both entries agree; three times at most.
+/// Asks for a key file until one opens that `check` takes. `None` for [`LATER`], and for Enter where there is no `default`.
+pub fn ask_for_key(
+    prompt: &str,
+    default: Option<&str>,
+    check: impl Fn(&HolderSecrets) -> Result<(), DeskError>,
+) -> Result<Option<(PathBuf, HolderSecrets)>, DeskError> {
+    loop {
+        let typed = console::ask_path(prompt, Needed::KEY_FILE)?;
+        let path = match (typed.as_str(), default) {
+            ("", None) => return Ok(None),
+            (word, _) if word.eq_ignore_ascii_case(LATER) => return Ok(None),
+            ("", Some(path)) | (path, _) => PathBuf::from(path),
+        };
+        if let Some(key) = open_named_key(&path)?
+            && forgive(check(&key))?.is_some()
+        {
+            return Ok(Some((path, key)));
+        }
+    }
+}
+
+/// Says how a holder who is not ready lets somebody else go first.
+pub fn offer_later() {
+    console::say(&format!(
+        "Not ready? Type {LATER} to call somebody else first."
+    ));
+}
+
+/// Explains a slip and gives `None`, so that the caller asks again. It fails only when nobody can be asked any more.
+pub fn forgive<T>(outcome: Result<T, impl Into<AskError>>) -> Result<Option<T>, DeskError> {
+    match outcome.map_err(Into::into) {
+        Ok(answer) => Ok(Some(answer)),
+        Err(AskError::Desk(error)) if error.leaves_nobody_to_ask() => Err(error),
+        Err(error) => {
+            let root = std::iter::successors(error.source(), |&cause| cause.source()).last();
+            let why = root.map(|root| format!(": {root}")).unwrap_or_default();
+            complain(&format!("{error}{why}"), error.remedy());
+            Ok(None)
+        }
+    }
+}
+
+/// Asks for the SO PIN that a token has now. It is typed blind, so twice: a real HSM erases itself after a few wrong ones.
+pub fn ask_so_pin(token: &str) -> Result<Zeroizing<String>, DeskError> {
+    ask_token_pin(
+        &format!("Present SO PIN of token {token}, offered once: "),
+        Needed::SO_PIN,
+    )
+}
+
+/// Asks for a PIN of a token until two entries agree.
+pub fn ask_token_pin(prompt: &str, needed: Needed) -> Result<Zeroizing<String>, DeskError> {
+    let _quiet = Quiet::begin();
+    let typed = |prompt| console::ask_secret(prompt, needed).map(Zeroizing::new);
+    loop {
+        let pin = typed(prompt)?;
+        if !pin.is_empty()
+            && verify_slices_are_equal(pin.as_bytes(), typed("The same again: ")?.as_bytes())
+                .is_ok()
+        {
+            return Ok(pin);
+        }
+        complain(
+            &"the PIN is empty, or the two entries differ",
+            Some("enter it again; the token has seen neither"),
+        );
+    }
+}
+
+/// Asks for a new passphrase, twice, until it is good and both entries agree.
 pub fn choose_passphrase(name: &HolderName) -> Result<Passphrase, DeskError> {
     let _quiet = Quiet::begin();
-    let mut tries = 1;
     loop {
-        match choose_once(name)? {
-            Ok(passphrase) => return Ok(passphrase),
-            Err(error) if tries < TRIES => {
-                complain(&error, error.remedy());
-                tries += 1;
-            }
-            Err(source) => {
-                return Err(DeskError::Passphrase {
-                    holder: name.to_string(),
-                    source,
-                });
-            }
-        }
+        let first = console::ask_secret(
+            &format!("New passphrase for the key of {name}: "),
+            Needed::PASSPHRASE,
+        )?;
+        let error = match Passphrase::chosen(first, name.as_str()) {
+            Ok(first) => match Passphrase::entered(console::ask_secret(
+                "The same again: ",
+                Needed::PASSPHRASE,
+            )?) {
+                Ok(again) if again.is_same_as(&first) => return Ok(first),
+                _ => PassphraseError::Differ,
+            },
+            Err(weak) => weak,
+        };
+        complain(&error, error.remedy());
     }
-}
-
-/// One attempt; the inner error is one that a person can mend by trying again.
-fn choose_once(name: &HolderName) -> Result<Result<Passphrase, PassphraseError>, DeskError> {
-    let prompt = format!("New passphrase for the key of {name}: ");
-    let first = console::ask_secret(&prompt, Needed::PASSPHRASE)?;
-    let first = match Passphrase::chosen(first, name.as_str()) {
-        Ok(first) => first,
-        Err(weak) => return Ok(Err(weak)),
-    };
-    let again = console::ask_secret("The same again: ", Needed::PASSPHRASE)?;
-    let same = Passphrase::entered(again).is_ok_and(|second| first.is_same_as(&second));
-    Ok(if same {
-        Ok(first)
-    } else {
-        Err(PassphraseError::Differ)
-    })
-}
-
-fn ask_passphrase(prompt: &str) -> Result<Passphrase, DeskError> {
-    let entered = console::ask_secret(prompt, Needed::PASSPHRASE)?;
-    Passphrase::entered(entered).map_err(|source| DeskError::Passphrase {
-        holder: prompt.trim_end_matches(": ").to_owned(),
-        source,
-    })
 }
 
 /// Prints what became of an old share that was brought: to standard error when it was not taken.
@@ -179,13 +232,14 @@ pub fn print_page(files: &PageFiles) {
 }
 
 /// Waits until a holder has gone, and clears what the next one should not see.
-pub fn leave_the_keyboard() {
-    // Who does not answer is not missed: the next question ends it.
-    let _ = console::ask(
+pub fn leave_the_keyboard() -> Result<(), DeskError> {
+    console::guard_finished_work();
+    let left = console::ask(
         "Press Enter when you have left the keyboard. ",
         Needed::KEY_FILE,
     );
     console::clear();
+    left.map(drop)
 }
 
 pub(crate) fn print_turn(seat: Seat<'_>) {
@@ -210,6 +264,14 @@ pub(crate) fn print_turn(seat: Seat<'_>) {
 pub fn print_wrapped(head: &str, text: &str) {
     for line in wrapped(head, text) {
         console::say(&line);
+    }
+}
+
+/// Ends the screen of a ceremony with its two hashes, so that nothing scrolls them away.
+pub fn read_out(hashes: [(&str, &[u8; 32]); 2]) {
+    console::say("Read both out and write them down:");
+    for (label, hash) in hashes {
+        print_hash(label, hash);
     }
 }
 

@@ -1,6 +1,6 @@
 //! A ceremony at the terminal: one holder after another comes, names a key file and enters its passphrase.
 //!
-//! One question at a time, each with three tries; between two holders the screen is cleared. For as long as the ceremony
+//! One question at a time, asked until it is answered; between two holders the screen is cleared. For as long as the ceremony
 //! goes on nothing is echoed but what is asked for openly.
 
 use std::path::PathBuf;
@@ -8,14 +8,13 @@ use std::path::PathBuf;
 use quorum::Timestamp;
 
 use super::bring::{Asked, Brought, Judgement};
-use super::console::{Quiet, complain};
+use super::console::{self, Quiet, complain};
 use super::desk::{Desk, Seat};
 use super::error::{AskError, DeskError};
 use super::needed::Needed;
 use super::next_holder::NextHolder;
 use super::on_paper::read_back;
-use super::screens::TRIES;
-use super::{console, prompts, screens};
+use super::{prompts, screens};
 use crate::hand_over::{Medium, Printed};
 use crate::holder::{HolderName, HolderSecrets};
 use crate::paper::Page;
@@ -50,10 +49,11 @@ impl Terminal {
     }
 
     /// Before a holder is called: whoever sat here leaves, and the screen is cleared.
-    pub(crate) fn free_the_keyboard(&mut self) {
+    pub(crate) fn free_the_keyboard(&mut self) -> Result<(), DeskError> {
         if std::mem::replace(&mut self.used, true) {
-            screens::leave_the_keyboard();
+            screens::leave_the_keyboard()?;
         }
+        Ok(())
     }
 }
 
@@ -67,47 +67,27 @@ impl Desk for Terminal {
     }
 
     fn call(&mut self, seat: Seat<'_>) -> Result<HolderSecrets, DeskError> {
-        let name = &seat.holder.name;
-        self.free_the_keyboard();
+        self.free_the_keyboard()?;
         screens::print_turn(seat);
-        let mut tries = 1;
-        loop {
-            let path = ask_path(
-                &format!("Key file [{name}.holder]: "),
-                &format!("{name}.holder"),
-            )?;
-            match screens::open_key(&path, None) {
-                Ok(key) if key.public().sign_key == seat.holder.sign_key => return Ok(key),
-                Ok(key) => {
-                    let error = DeskError::OtherKey {
-                        have: key.name().clone(),
-                        want: name.clone(),
-                    };
-                    if tries == TRIES {
-                        return Err(error);
-                    }
-                    complain(&error, error.remedy());
-                }
-                Err(error) if tries < TRIES && error.is_about_the_file() => {
-                    complain(&error, error.remedy());
-                }
-                Err(error) => return Err(error),
-            }
-            tries += 1;
-        }
+        screens::offer_later();
+        let file = format!("{}.holder", seat.holder.name);
+        let opened = screens::ask_for_key(&format!("Key file [{file}]: "), Some(&file), |key| {
+            seat.check(key)
+        })?;
+        self.used = opened.is_some();
+        opened.map(|(_, key)| key).ok_or(DeskError::Later)
     }
 
     fn pin(&mut self, seat: Seat<'_>, copy: u8) -> Result<Option<SharePin>, DeskError> {
-        let holder = &seat.holder.name;
-        prompts::choose_pin(copy, holder.as_str()).map_err(|error| error.of_pin(holder, copy))
+        prompts::choose_pin(copy, seat.holder.name.as_str())
     }
 
     fn medium(&mut self, seat: Seat<'_>, copy: u8) -> Result<Medium, DeskError> {
-        if seat.holder.recipient.plugin().is_some() {
+        if seat.holder.recipient.is_hardware() {
             // What only a hardware key opens cannot stand on paper.
             return Ok(Medium::File);
         }
-        let mut tries = 1;
+
         loop {
             let prompt = format!("Copy {copy}: a file, or on paper? [file]: ");
             let answer = console::ask(&prompt, Needed::KEY_FILE)?;
@@ -116,20 +96,17 @@ impl Desk for Terminal {
                 "p" | "paper" => return Ok(Medium::Paper),
                 _ => {
                     let error = DeskError::NoMedium(answer);
-                    if tries == TRIES {
-                        return Err(error);
-                    }
+
                     complain(&error, error.remedy());
                 }
             }
-            tries += 1;
         }
     }
 
-    fn read_page(&mut self, seat: Seat<'_>, printed: Printed<'_>) -> Result<Page, DeskError> {
+    fn read_page(&mut self, _: Seat<'_>, printed: Printed<'_>) -> Result<Page, DeskError> {
         screens::print_page(printed.files);
-        read_back(printed.page)
-            .map_err(|error| error.of_page(&seat.holder.name, printed.page.copy()))
+        screens::offer_later();
+        read_back(printed.page, true)
     }
 
     fn thank(&mut self, seat: Seat<'_>, files: &[PathBuf]) {
@@ -153,13 +130,4 @@ impl Desk for Terminal {
     fn judged(&mut self, judgement: &Judgement, _: &HolderName) {
         screens::print_judgement(judgement);
     }
-}
-
-fn ask_path(prompt: &str, default: &str) -> Result<PathBuf, DeskError> {
-    let entered = console::ask(prompt, Needed::KEY_FILE)?;
-    Ok(PathBuf::from(if entered.is_empty() {
-        default
-    } else {
-        &entered
-    }))
 }

@@ -102,9 +102,9 @@ impl Refused {
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
-            Self::Expired | Self::OtherSession => {
-                Some("run `dta unlock` again; it answers the session that is open")
-            }
+            Self::Expired | Self::OtherSession => Some(
+                "answer the session that is open now: `dta unlock` here, or `dta answer` with a new request from the operator",
+            ),
             Self::Stranger => Some("use the holder key whose public half is in the manifest"),
             Self::DoesNotOpen(_) => {
                 Some("run `dta unlock` again; the answer was damaged on its way")
@@ -120,9 +120,25 @@ impl Refused {
 pub struct QuorumSession {
     document: SignedSession,
     hash: SessionHash,
+    /// The hashes that the document had before each extension. Answers to those may still be on their way.
+    earlier: Vec<SessionHash>,
     set: SetDescription,
     deadline: Instant,
     pending: Option<Pending>,
+}
+
+/// A later end of a session, signed and not yet in force.
+#[derive(Debug)]
+pub struct Extension {
+    document: SignedSession,
+    by: Duration,
+}
+
+impl Extension {
+    #[must_use]
+    pub fn expires(&self) -> Timestamp {
+        self.document.session.expires
+    }
 }
 
 /// What must not outlive the session.
@@ -145,20 +161,11 @@ impl QuorumSession {
         }
         let (key, public) = SessionKey::generate().map_err(|_| OpenError::NoRandomness)?;
         let session = describe(&opening, public)?;
-        let bytes = session.signed_bytes();
-        let signature = sign(&bytes).map_err(OpenError::Sign)?;
-        let manifest = opening.chain.current();
-        let signature: Option<[u8; 64]> = manifest
-            .node_keys
-            .iter()
-            .find(|key| key.node == *opening.node)
-            .and_then(|key| key.verify(&bytes, &signature).ok())
-            .and_then(|()| signature.try_into().ok());
-        let signature = Hex(signature.ok_or_else(|| OpenError::NotThisNode(opening.node.clone()))?);
         Ok(Self {
-            hash: SessionHash::of(&bytes),
-            document: SignedSession { session, signature },
-            set: manifest.unlock.clone(),
+            hash: session.hash(),
+            earlier: Vec::new(),
+            document: signed(session, opening.chain, sign)?,
+            set: opening.chain.current().unlock.clone(),
             deadline: opening.now + lifetime,
             pending: Some(Pending {
                 key,
@@ -166,6 +173,39 @@ impl QuorumSession {
                 judged: BTreeMap::new(),
             }),
         })
+    }
+
+    /// Signs the document with a later end. Nothing changes before [`Self::extend`], so the caller can log it first.
+    pub fn extension<E: std::error::Error + 'static>(
+        &self,
+        by: Duration,
+        chain: &ManifestChain,
+        sign: impl FnOnce(&[u8]) -> Result<Vec<u8>, E>,
+    ) -> Result<Extension, OpenError<E>> {
+        let mut session = self.document.session.clone();
+        let end = session.expires.unix_seconds().saturating_add(by.as_secs());
+        let lifetime = Duration::from_secs(end - session.created.unix_seconds());
+        session.expires = Timestamp::from_unix_seconds(end)
+            .filter(|_| lifetime <= LONGEST_LIFETIME)
+            .ok_or(OpenError::Lifetime(lifetime))?;
+        Ok(Extension {
+            document: signed(session, chain, sign)?,
+            by,
+        })
+    }
+
+    /// Moves the end. Accepted shares stay, and answers to the earlier document still count.
+    pub fn extend(&mut self, extension: Extension) {
+        self.earlier.push(self.hash);
+        self.hash = extension.document.session.hash();
+        self.document = extension.document;
+        self.deadline += extension.by;
+    }
+
+    /// Whether this session has put that document before holders.
+    #[must_use]
+    pub fn has_asked(&self, document: &SignedSession) -> bool {
+        *document == self.document || self.earlier.contains(&document.session.hash())
     }
 
     /// What is sent to holders.
@@ -192,10 +232,11 @@ impl QuorumSession {
         let signer = self
             .set
             .holder(envelope.index)
-            .filter(|holder| {
-                holder.name == envelope.holder
-                    && envelope.is_signed_by(&holder.sign_key, &self.hash)
-            })
+            .filter(|holder| holder.name == envelope.holder)
+            .ok_or(Refused::Stranger)?;
+        let mut hashes = [&self.hash].into_iter().chain(&self.earlier);
+        let hash = hashes
+            .find(|hash| envelope.is_signed_by(&signer.sign_key, hash))
             .ok_or(Refused::Stranger)?;
         let judged = pending.judged.entry(signer.index).or_default();
         if judged.len() >= MOST_ANSWERS && !judged.contains(&envelope.digest()) {
@@ -204,12 +245,7 @@ impl QuorumSession {
         judged.insert(envelope.digest());
         let share = pending
             .key
-            .open(
-                &self.hash,
-                signer.index,
-                &envelope.enc,
-                &envelope.ciphertext,
-            )
+            .open(hash, signer.index, &envelope.enc, &envelope.ciphertext)
             .ok_or_else(|| Refused::DoesNotOpen(signer.name.clone()))?;
         Ok(pending.collector.offer(signer.index, &share))
     }
@@ -293,6 +329,24 @@ impl fmt::Debug for QuorumSession {
             self.threshold().m()
         )
     }
+}
+
+fn signed<E: std::error::Error>(
+    session: SessionDocument,
+    chain: &ManifestChain,
+    sign: impl FnOnce(&[u8]) -> Result<Vec<u8>, E>,
+) -> Result<SignedSession, OpenError<E>> {
+    let bytes = session.signed_bytes();
+    let signature = sign(&bytes).map_err(OpenError::Sign)?;
+    let signature: Option<[u8; 64]> = chain
+        .current()
+        .node_keys
+        .iter()
+        .find(|key| key.node == session.node)
+        .and_then(|key| key.verify(&bytes, &signature).ok())
+        .and_then(|()| signature.try_into().ok());
+    let signature = Hex(signature.ok_or_else(|| OpenError::NotThisNode(session.node.clone()))?);
+    Ok(SignedSession { session, signature })
 }
 
 fn describe<E: std::error::Error>(

@@ -4,10 +4,9 @@
 //! holder's tool examines that document against the manifest chain that begins with the genesis its share carries ([`examine`]),
 //! shows what is asked, and answers with an [`Envelope`]: the share sealed to the session, signed by the holder. The authority
 //! checks that signature before it opens anything. Holders who cannot reach the authority get the session as a [`SessionRequest`] in
-//! [armour](Armoured) and send the envelope back in the same manner. Nothing here does I/O but [`Seen`], the holder's memory of epochs and logs.
+//! [armour](crate::armour) and send the envelope back in the same manner. Nothing here does I/O but [`Seen`], the holder's memory of epochs and logs.
 
 mod answer;
-mod armour;
 mod authority;
 mod document;
 mod envelope;
@@ -20,9 +19,9 @@ mod shown_log;
 pub use answer::{
     Answerable, Asked, CLOCK_TOLERANCE, Question, Recognised, RosterChange, examine, recognise,
 };
-pub use armour::{ArmourError, Armoured, LONGEST_ARMOUR};
 pub use authority::{
-    DEFAULT_LIFETIME, LONGEST_LIFETIME, MOST_ANSWERS, OpenError, Opening, QuorumSession, Refused,
+    DEFAULT_LIFETIME, Extension, LONGEST_LIFETIME, MOST_ANSWERS, OpenError, Opening, QuorumSession,
+    Refused,
 };
 pub use document::{
     Checkpoint, LONGEST_SESSION, SESSION, SessionDocument, SessionError, SessionHash, SessionId,
@@ -31,7 +30,7 @@ pub use document::{
 pub use envelope::{ENVELOPE, Envelope, EnvelopeError, LONGEST_ENVELOPE};
 pub use refusal::AnswerError;
 pub use request::{AnswerTextError, RequestError, SessionRequest};
-pub use seen::{Seen, SeenError, SelfReport};
+pub use seen::{Seen, SeenError, SeenFile, SelfReport};
 pub use shown_log::LogCut;
 
 #[cfg(test)]

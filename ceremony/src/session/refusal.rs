@@ -74,7 +74,10 @@ impl AnswerError {
                 Some("do not answer; compare the manifest hash with the other holders")
             }
             Self::Log(_) => Some(LogCut::REMEDY),
-            Self::Expired { .. } | Self::FromTheFuture { .. } => {
+            Self::Expired { .. } => Some(
+                "ask the operator for a new request; if the session has not ended, set this machine's clock right",
+            ),
+            Self::FromTheFuture { .. } => {
                 Some("set this machine's clock right, then run `dta unlock` again")
             }
             Self::NotOnRoster { .. } => Some("use the holder key that belongs to this share"),

@@ -7,9 +7,9 @@ use base::json;
 use quorum::{ChainError, ManifestChain, SignedManifest, Version1};
 use serde::{Deserialize, Serialize};
 
-use super::armour::{ArmourError, Armoured};
 use super::document::SignedSession;
 use super::envelope::{Envelope, EnvelopeError};
+use crate::armour::{ArmourError, Armoured};
 
 /// What an authority asks, with what proves that it may.
 #[derive(Clone, Debug)]

@@ -1,4 +1,4 @@
-//! What a holder's tool remembers of the authorities it has answered: `NAME.holder.seen` beside the key file.
+//! What a holder's tool remembers of the authorities it has answered: `NAME.holder.seen`.
 //!
 //! Canonical JSON `{"v":1,"authorities":{"AUTHORITY ID":{"epoch":1,"manifest":"HASH","log":{"size":40,"root":"HASH"},
 //! "note":"SIGNED NOTE","nodes":{"NODE":{"binary":"HASH","config":"HASH"}}}}}`, `log` and `note` once one was shown. It holds no secret; its loss means that an
@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::path::PathBuf;
 
 use base::{Hex, json};
 use quorum::{AuthorityId, Epoch, ManifestHash, Name, Version1};
@@ -61,10 +62,70 @@ impl SeenError {
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
-            Self::File(error) => error.remedy(),
+            Self::File(_) => Some(
+                "name a file that you may write with --seen, or a directory with XDG_STATE_HOME",
+            ),
             Self::Damaged(_) => {
                 Some("compare the epoch on screen with a colleague's, then remove NAME.holder.seen")
             }
+        }
+    }
+}
+
+/// Where one holder's memory is kept.
+#[derive(Clone, Debug)]
+pub struct SeenFile {
+    beside_key: PathBuf,
+    /// Where it goes if it cannot be written beside the key, or if the holder says so.
+    elsewhere: Option<PathBuf>,
+    is_named: bool,
+}
+
+impl SeenFile {
+    /// `named` is the file of `--seen`. Without it, a key on a write-protected medium has its memory in the user's state directory.
+    #[must_use]
+    pub fn of(key_file: &Path, named: Option<&Path>) -> Self {
+        let beside_key = key_file.with_added_extension("seen");
+        let usual = || Some(base::paths::user_state()?.join(beside_key.file_name()?));
+        Self {
+            elsewhere: named.map(PathBuf::from).or_else(usual),
+            is_named: named.is_some(),
+            beside_key,
+        }
+    }
+
+    /// What both places remember. Of one authority the higher epoch counts, and then the file that was written last.
+    pub fn load(&self) -> Result<Seen, SeenError> {
+        let mut paths = vec![&self.beside_key];
+        paths.extend(
+            self.elsewhere
+                .iter()
+                .filter(|path| self.is_named || path.exists()),
+        );
+        paths.sort_by_cached_key(|path| path.metadata().and_then(|facts| facts.modified()).ok());
+        let mut seen = Seen::default();
+        for path in paths {
+            for (id, later) in Seen::load(path)?.authorities {
+                if seen
+                    .authorities
+                    .get(&id)
+                    .is_none_or(|earlier| earlier.epoch <= later.epoch)
+                {
+                    seen.authorities.insert(id, later);
+                }
+            }
+        }
+        Ok(seen)
+    }
+
+    pub fn save(&self, seen: &Seen) -> Result<(), SeenError> {
+        match &self.elsewhere {
+            Some(named) if self.is_named => seen.save(named),
+            Some(usual) => seen.save(&self.beside_key).or_else(|_| {
+                usual.parent().map(files::make_directories).transpose()?;
+                seen.save(usual)
+            }),
+            None => seen.save(&self.beside_key),
         }
     }
 }

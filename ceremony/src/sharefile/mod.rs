@@ -1,6 +1,6 @@
 //! Share files: one share, sealed to its holder.
 //!
-//! `SETID-EPOCH-INDEX-COPY.share` is an armored age file for the holder's recipient. Its plaintext is the line
+//! `LABEL-SETID-EPOCH-INDEX-COPY.share` is an armored age file for the holder's recipient. Its plaintext is the line
 //! `dta share file v1 plain\n` and then the encoding of [`quorum::Share`], or the line `dta share file v1 pin\n` and then
 //! that encoding under a PIN ([`crate::pin`]). A share has one or more copies, each with a PIN of its own or none. This
 //! module neither judges a share nor decides who gets it.
@@ -16,9 +16,10 @@ use quorum::{Share, ShareHeader};
 use zeroize::Zeroizing;
 
 pub use error::ShareFileError;
-pub use name::{BadShareFileName, ShareFileName};
+pub use name::{BadShareFileName, ShareFileName, ShareLabel};
 
 use crate::files::{self, Privacy};
+use crate::holder::PluginDialogue;
 use crate::holder::{CannotSeal, HolderSecrets, ShareRecipient};
 use crate::pin::{self, PinCost, PinnedShare, SharePin};
 
@@ -26,7 +27,7 @@ const PLAIN: &[u8] = b"dta share file v1 plain\n";
 const UNDER_PIN: &[u8] = b"dta share file v1 pin\n";
 const HEADER_BEGINS: &[u8] = b"dta share file ";
 const ARMOR_BEGINS: &[u8] = b"-----BEGIN AGE ENCRYPTED FILE-----";
-pub(crate) const LONGEST_FILE: u64 = 16 * 1024;
+pub(crate) const LONGEST_FILE: u64 = 256 * 1024;
 const LONGEST_PLAINTEXT: usize = 1024;
 
 /// Which copy of a share is written, and what lies over it.
@@ -34,12 +35,17 @@ const LONGEST_PLAINTEXT: usize = 1024;
 pub struct ShareCopy<'a> {
     number: u8,
     pin: Option<(&'a SharePin, PinCost)>,
+    label: Option<&'a ShareLabel>,
 }
 
 impl From<u8> for ShareCopy<'_> {
     /// Copy `number`, from 1, without a PIN.
     fn from(number: u8) -> Self {
-        Self { number, pin: None }
+        Self {
+            number,
+            pin: None,
+            label: None,
+        }
     }
 }
 
@@ -50,6 +56,16 @@ impl<'a> ShareCopy<'a> {
         Self {
             number,
             pin: pin.map(|pin| (pin, PinCost::STANDARD)),
+            label: None,
+        }
+    }
+
+    /// The same in a file whose name begins with `label`.
+    #[must_use]
+    pub fn labelled(self, label: &'a ShareLabel) -> Self {
+        Self {
+            label: Some(label),
+            ..self
         }
     }
 
@@ -60,6 +76,7 @@ impl<'a> ShareCopy<'a> {
         Self {
             number,
             pin: Some((pin, PinCost::weak())),
+            label: None,
         }
     }
 }
@@ -207,7 +224,7 @@ pub fn write<'a>(
         index: share.index(),
         copy: copy.number,
     };
-    let path = dir.join(name.to_string());
+    let path = dir.join(copy.label.unwrap_or(&ShareLabel::default()).file_name(name));
     let plaintext = plaintext(copy, share, &path)?;
     let sealed = recipient.seal(&plaintext).map_err(|error| match error {
         CannotSeal::Plugin(missing) => ShareFileError::NoPlugin(missing),
@@ -259,7 +276,7 @@ pub fn open(path: &Path, holder: &HolderSecrets) -> Result<OpenedShare, ShareFil
 /// # Errors
 /// Says whether the file, its kind, its holder or its contents are wrong.
 pub fn unseal(path: &Path, holder: &HolderSecrets) -> Result<Unsealed, ShareFileError> {
-    let sealed = files::read(path, LONGEST_FILE)?;
+    let sealed = files::read_age(path, LONGEST_FILE)?;
     Unsealed::parse(&decrypt(path, &sealed, holder)?, path)
 }
 
@@ -288,7 +305,7 @@ pub struct Outside {
 /// # Errors
 /// When it is no share file.
 pub fn look_at(path: &Path) -> Result<Outside, ShareFileError> {
-    let sealed = files::read(path, LONGEST_FILE)?;
+    let sealed = files::read_age(path, LONGEST_FILE)?;
     decryptor(path, &sealed)?;
     let name = path.file_name().and_then(|name| name.to_str());
     Ok(Outside {
@@ -297,6 +314,20 @@ pub fn look_at(path: &Path) -> Result<Outside, ShareFileError> {
 }
 
 fn decrypt(
+    path: &Path,
+    sealed: &[u8],
+    holder: &HolderSecrets,
+) -> Result<Zeroizing<Vec<u8>>, ShareFileError> {
+    loop {
+        match decrypt_once(path, sealed, holder) {
+            Err(error @ (ShareFileError::Plugin(_) | ShareFileError::NoPlugin(_)))
+                if PluginDialogue::tries_again(&error) => {}
+            outcome => return outcome,
+        }
+    }
+}
+
+fn decrypt_once(
     path: &Path,
     sealed: &[u8],
     holder: &HolderSecrets,

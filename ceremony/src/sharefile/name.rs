@@ -1,11 +1,53 @@
 //! What a share file is called.
 
 use std::fmt;
+use std::path::Path;
 use std::str::FromStr;
 
 use quorum::{Epoch, SetId, ShareIndex};
+use quorum::{Name, SetKind};
+use unicode_normalization::UnicodeNormalization;
 
-/// The name of a share file: `SETID-EPOCH-INDEX-COPY.share`.
+/// The beginning of the name, for people: `east-unlock-alice-`. No program relies on it, and older files have none.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ShareLabel(String);
+
+impl ShareLabel {
+    /// Accents are dropped and other signs become `_`, so that any keyboard types it and no shell needs quotes.
+    #[must_use]
+    pub fn new(authority: &Name, set: SetKind, holder: &Name) -> Self {
+        let plain = |c: char| match c.nfd().next() {
+            Some(letter) if letter.is_ascii_alphanumeric() => letter,
+            _ if c.is_alphanumeric() || "-.".contains(c) => c,
+            _ => '_',
+        };
+        let label = format!("{authority}-{set}-{holder}-");
+        Self(
+            label
+                .trim_start_matches(['-', '.'])
+                .chars()
+                .map(plain)
+                .collect(),
+        )
+    }
+
+    /// What stands before the set id in the name of a share file or a page.
+    #[must_use]
+    pub fn of(path: &Path, set_id: SetId) -> Self {
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        let parts = name.rsplit_once(&set_id.to_string());
+        parts
+            .map(|(label, _)| Self(label.to_owned()))
+            .unwrap_or_default()
+    }
+
+    #[must_use]
+    pub fn file_name(&self, end: ShareFileName) -> String {
+        format!("{}{end}", self.0)
+    }
+}
+
+/// The end of the name, for programs: `SETID-EPOCH-INDEX-COPY.share`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ShareFileName {
     /// The set it belongs to, 32 hex digits.
@@ -40,9 +82,9 @@ impl FromStr for ShareFileName {
         let mut parts = text
             .strip_suffix(".share")
             .ok_or(BadShareFileName)?
-            .split('-');
+            .rsplit('-');
         let mut part = || parts.next().ok_or(BadShareFileName);
-        let (set_id, epoch, index, copy) = (part()?, part()?, part()?, part()?);
+        let (copy, index, epoch, set_id) = (part()?, part()?, part()?, part()?);
         let name = Self {
             set_id: set_id.parse().map_err(|_| BadShareFileName)?,
             epoch: Epoch::new(epoch.parse().map_err(|_| BadShareFileName)?),
@@ -53,8 +95,8 @@ impl FromStr for ShareFileName {
                 .ok_or(BadShareFileName)?,
             copy: copy.parse().map_err(|_| BadShareFileName)?,
         };
-        // One name, one spelling: leading zeros, signs and further parts do not print the same.
-        if name.to_string() == text {
+        // One name, one spelling: leading zeros and signs do not print the same.
+        if text.ends_with(&name.to_string()) {
             Ok(name)
         } else {
             Err(BadShareFileName)

@@ -181,10 +181,10 @@ pub fn plan_for(
 /// The share files of a set.
 pub fn shares_of(report: &Report, kind: SetKind) -> Vec<PathBuf> {
     let (_, set_id) = report.sets.iter().find(|(set, _)| *set == kind).unwrap();
-    let begins = format!("{set_id}-");
+    let of_set = format!("{set_id}-");
     let of_it = |path: &&PathBuf| {
         let name = path.file_name().unwrap().to_str().unwrap();
-        name.starts_with(&begins)
+        name.contains(&of_set)
     };
     report.shares.iter().filter(of_it).cloned().collect()
 }
@@ -198,11 +198,11 @@ pub fn sealing_key(
 ) -> SealingKey {
     let chain = state.chain();
     let mut collector = Collector::new(chain);
-    let begins = format!("{}-", collector.set().set_id());
+    let of_set = format!("{}-", collector.set().set_id());
     for entry in fs::read_dir(out).unwrap() {
         let path = entry.unwrap().path();
         let name = path.file_name().unwrap().to_str().unwrap();
-        if name.starts_with(&begins) && !collector.is_complete() {
+        if name.contains(&of_set) && !collector.is_complete() {
             let mut keys = holders.iter();
             let share = keys
                 .find_map(|key| sharefile::open(&path, key).ok())

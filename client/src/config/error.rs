@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use base::paths::shell_word;
 use wire::keys::KeyError;
 
 /// Why a configuration is refused.
@@ -95,8 +96,13 @@ impl ConfigError {
                 "configure D-TAs of different operators: one alone could impersonate your users"
                     .into(),
             ),
-            ConfigError::OpenKeyFile { path } => Some(format!("chmod 600 {}", path.display())),
-            ConfigError::KeyFile { source, .. } => source.remedy().map(str::to_owned),
+            ConfigError::OpenKeyFile { path } => Some(format!(
+                "chmod 600 {}; in a container, mount it with mode 0440, owned by root",
+                shell_word(path)
+            )),
+            ConfigError::KeyFile { source, path } => source
+                .remedy()
+                .map(|remedy| remedy.replace("FILE", &shell_word(path))),
         }
     }
 }

@@ -21,8 +21,7 @@ pub(super) struct File {
     pub(super) attempts: u32,
     #[serde(default = "default_deadline_seconds")]
     pub(super) deadline_seconds: u64,
-    #[serde(default = "default_seen_dir")]
-    pub(super) seen_dir: PathBuf,
+    pub(super) seen_dir: Option<PathBuf>,
     #[serde(default)]
     pub(super) dta: Vec<DtaTable>,
     #[serde(default)]
@@ -39,10 +38,6 @@ fn default_attempts() -> u32 {
 
 fn default_deadline_seconds() -> u64 {
     Retry::default().deadline.as_secs()
-}
-
-fn default_seen_dir() -> PathBuf {
-    "seen".into()
 }
 
 #[derive(Deserialize)]
@@ -107,7 +102,7 @@ impl DtaTable {
             None => Roots::web(),
             Some(file) => {
                 let file = directory.join(file);
-                Roots::from_pem(&read(&file)?)
+                base::text::parse(&read(&file)?, Roots::from_pem)
                     .map_err(|reason| ConfigError::value(at("ca_file"), reason))?
             }
         };

@@ -201,8 +201,9 @@ async fn an_unsigned_refusal_is_shown_and_not_believed() {
     let error = client_share_under(Trick::Sealed).await;
     assert_eq!(
         error.to_string(),
-        "says, without proof of being the D-TA, sealed: 0 of 3 shares"
+        "is locked (sealed): nothing is issued until its holders unlock it"
     );
+    assert!(matches!(error, DtaError::Unverified { .. }));
     assert!(error.remedy().unwrap().contains("dta unlock"));
     let error = client_share_under(Trick::NoResponseKey).await;
     assert!(matches!(error, DtaError::NoResponseKey), "{error}");

@@ -10,14 +10,24 @@
 //!   generator, hashing, checked decoding and arithmetic on such points;
 //! - multiplying by a scalar takes time that does not depend on the scalar.
 
+#[cfg(feature = "blst")]
 mod blst;
+#[cfg(feature = "blst")]
 mod blst_ffi;
 mod zkcrypto;
 
 use zeroize::{Zeroize, Zeroizing};
 
+#[cfg(feature = "blst")]
 pub use self::blst::Blst;
 pub use self::zkcrypto::Zkcrypto;
+
+/// The backend of every type that names none.
+#[cfg(feature = "blst")]
+pub type DefaultCurve = Blst;
+/// The backend of every type that names none.
+#[cfg(not(feature = "blst"))]
+pub type DefaultCurve = Zkcrypto;
 
 /// Characteristic `p` of the base field, 48 bytes big endian.
 pub(crate) const FIELD: [u8; 48] = [

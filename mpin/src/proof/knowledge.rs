@@ -5,7 +5,7 @@ use std::fmt;
 use sha2::{Digest, Sha256};
 
 use super::{ProofError, Response, Transcript, hedged_nonce};
-use crate::{Blst, Commitment, Curve, MasterSecret, Suite, random};
+use crate::{Commitment, Curve, DefaultCurve, MasterSecret, Suite, random};
 
 const CONTEXT_STRING: &[u8] = b"DTA-V1-POK-BLS12381G1-SHA256";
 
@@ -18,7 +18,7 @@ const CONTEXT_STRING: &[u8] = b"DTA-V1-POK-BLS12381G1-SHA256";
 /// z         = k - c * s
 /// proof     = c || z
 /// ```
-pub struct KnowledgeProof<C: Curve = Blst>(Response<C>);
+pub struct KnowledgeProof<C: Curve = DefaultCurve>(Response<C>);
 
 impl<C: Curve> MasterSecret<C> {
     /// Proves knowledge of this secret, bound to `context` (see [`KeyContext`]).

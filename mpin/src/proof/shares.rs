@@ -6,8 +6,8 @@ use sha2::{Digest, Sha256};
 
 use super::{ProofError, Response, Transcript, hedged_nonce};
 use crate::{
-    Blst, ClientShare, Commitment, Curve, IdentityPoint, MasterSecret, PermitPoint, TimePermit,
-    random,
+    ClientShare, Commitment, Curve, DefaultCurve, IdentityPoint, MasterSecret, PermitPoint,
+    TimePermit, random,
 };
 
 const CONTEXT_STRING: &[u8] = b"DTA-V1-DLEQ-BLS12381G1-SHA256";
@@ -16,7 +16,7 @@ const CONTEXT_STRING: &[u8] = b"DTA-V1-DLEQ-BLS12381G1-SHA256";
 pub const MAX_PROOF_STATEMENTS: usize = 256;
 
 /// One claim of a [`ShareProof`]: this share is `s` times this point.
-pub struct Statement<'a, C: Curve = Blst> {
+pub struct Statement<'a, C: Curve = DefaultCurve> {
     base: &'a C::G1,
     share: &'a C::G1,
 }
@@ -55,7 +55,7 @@ impl<'a, C: Curve> Statement<'a, C> {
 /// dishonest prover can choose the errors of many pairs so that they cancel (a generalised
 /// birthday: some 2^28 work for 256 pairs). Here the seed covers all pairs, so changing one
 /// changes every weight.
-pub struct ShareProof<C: Curve = Blst>(Response<C>);
+pub struct ShareProof<C: Curve = DefaultCurve>(Response<C>);
 
 impl<C: Curve> MasterSecret<C> {
     /// Proves that these shares were made with this secret, bound to `context`.

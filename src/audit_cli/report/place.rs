@@ -28,8 +28,8 @@ impl Place {
             "client-share" | "server-share" | "time-permits" | "identity-revoked"
             | "revocation-lifted" => Self::Activity,
             "refused" | "refusal-counts" => Self::Refusals,
-            "session-opened" | "session-closed" | "unlock-share" | "unlocked" | "unlock-failed"
-            | "locked" => Self::Unlocks,
+            "session-opened" | "session-extended" | "session-closed" | "unlock-share"
+            | "unlocked" | "unlock-failed" | "locked" => Self::Unlocks,
             "ceremony-init" | "ceremony-recover" | "reshare-opened" | "reshare-consent"
             | "reshare-confirmed" | "reshare-waiver" | "reshare-closed" | "reshared" | "drill"
             | "drill-overdue" | "backup-made" | "restored" => Self::Ceremonies,

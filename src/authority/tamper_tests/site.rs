@@ -5,6 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use base::error::causes;
 use base::time::unix_seconds;
 use bytes::Bytes;
 use ceremony::approval::Approved;
@@ -27,7 +28,6 @@ use crate::authority::start::{self, Digests};
 use crate::authority::testing::signed;
 use crate::authority::{Config, Parts, assemble};
 use crate::operator::{Answer, Op};
-use crate::service::process::causes;
 use crate::service::routes::Call;
 
 /// In the end `active` is served, `suspended` is suspended, the key of `robbed` is revoked, and `limited` gets no client shares.

@@ -22,7 +22,8 @@ use self::machine::{Machine, open_hsms, open_log, open_state, sign_log};
 use self::people::{People, desk};
 use super::copy_args::{ForCopies, ForCopy, Medium};
 use super::failure::hsm_error;
-use super::plan::{read_approvals, read_plan};
+use super::plan::read_approvals;
+use crate::cli::plan_file::PlanFile;
 use crate::owner::GiveBack;
 use crate::term::{CliError, CliResult, Exit, print_json};
 
@@ -49,8 +50,8 @@ struct Next {
     /// same holders get it.
     #[arg(long, value_name = "FILE", conflicts_with = "copies")]
     plan: Option<PathBuf>,
-    /// An approver's signature on this very plan, from `dta ceremony approve`; repeat for each.
-    #[arg(long = "approval", value_name = "FILE", requires = "plan")]
+    /// An approver's signature on this very plan, from `dta ceremony approve`; repeat for each, or name their directory.
+    #[arg(long = "approval", value_name = "FILE|DIR", requires = "plan")]
     approvals: Vec<PathBuf>,
     /// How many copies of each new share.
     #[arg(long, value_name = "NUMBER", default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=9))]
@@ -346,7 +347,7 @@ impl Planned {
         let Some(path) = &next.plan else {
             return Ok(None);
         };
-        let plan = read_plan(path, json)?;
+        let plan = PlanFile::approved(path, &next.approvals)?.plan(json)?;
         let approved = read_approvals(&next.approvals, &plan)?;
         Ok(Some(Self { plan, approved }))
     }

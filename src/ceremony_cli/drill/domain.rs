@@ -91,7 +91,7 @@ fn say_judgement(args: &DrillArgs, judgement: &Judgement, (path, key): (&Path, &
 
 /// Tells the authority of a drill that was held offline.
 pub(super) fn record(args: &DrillArgs, path: &Path) -> CliResult {
-    let signed = SignedReport::parse(&files::read(path, LONGEST_REPORT as u64)?)?;
+    let signed = SignedReport::parse(files::read_json(path, LONGEST_REPORT as u64)?.as_bytes())?;
     give_text(&args.socket, &signed.to_bytes())?;
     let status: StatusReport = args.socket.call(Op::DrillRecord {})?;
     say(args, &status, drill::RECORDED)

@@ -8,12 +8,13 @@ mod domain;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
+use ceremony::armour::LONGEST_ARMOUR;
 use ceremony::drill;
 use ceremony::files::{self, Privacy};
 use ceremony::holder::HolderSecrets;
-use ceremony::room::{Needed, console, screens};
+use ceremony::room::{console, screens};
 use ceremony::session::{
-    Answerable, Envelope, LONGEST_ARMOUR, SessionPurpose, SessionRequest, SignedSession,
+    Answerable, Envelope, SeenFile, SessionPurpose, SessionRequest, SignedSession,
 };
 use ceremony::sharefile::OpenedShare;
 use serde_json::json;
@@ -269,7 +270,7 @@ fn answer(
     share: &OpenedShare,
 ) -> CliResult<Envelope> {
     let holder = ShareHolder {
-        key_file: path,
+        seen: SeenFile::of(path, None),
         key,
         share,
     };
@@ -300,8 +301,7 @@ fn confirm(args: &DrillArgs) -> CliResult {
     if !args.passphrase_files.is_empty() || !console::can_ask() {
         return Ok(());
     }
-    let answer = console::ask("Give your share for a drill? [y/N] ", Needed::CONSENT)?;
-    if matches!(answer.as_str(), "y" | "Y" | "yes") {
+    if console::ask_yes("Give your share for a drill?")? {
         return Ok(());
     }
     Err(CliError::new(Exit::Refused, "you did not give your share"))

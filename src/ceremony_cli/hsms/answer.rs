@@ -3,12 +3,12 @@
 
 use std::path::Path;
 
-use ceremony::holder::{HolderSecrets, seen_path};
+use ceremony::holder::HolderSecrets;
 use ceremony::hsms::{Candidate, HsmAnswer, ReviewedChange, examine};
 use ceremony::plan::{HsmPlan, PlannedChange};
 use ceremony::reshare::ChangeRequest;
 use ceremony::room::{console, screens};
-use ceremony::session::{Asked, Recognised, Seen, recognise};
+use ceremony::session::{Asked, Recognised, Seen, SeenFile, recognise};
 use ceremony::words;
 use quorum::Version1;
 use serde_json::json;
@@ -18,6 +18,7 @@ use crate::ceremony_cli::answering::{self, Answering};
 use crate::ceremony_cli::asking::{agree, tell_lines};
 use crate::ceremony_cli::papers::refuse_existing;
 use crate::ceremony_cli::share_args::open_keys;
+use crate::cli::plan_file::PlanFile;
 use crate::term::CliResult;
 
 pub(in crate::ceremony_cli) fn run(
@@ -26,14 +27,18 @@ pub(in crate::ceremony_cli) fn run(
     request: ChangeRequest,
 ) -> CliResult {
     // The plans are compared first: another one costs nobody a passphrase.
-    let (plan, text) = read_plan_of(change, args.plan, args.outbox.json)?;
+    let (plan, text) = read_plan_of(
+        change,
+        PlanFile::read(args.plan)?.like_request(&request.plan),
+        args.outbox.json,
+    )?;
     request.compare_plan(&text)?;
     refuse_existing(args.outbox.file.map(Path::to_owned))?;
     let path = args.key_file()?;
     let opened = open_keys(args.given.holder_keys, args.given.passphrase_files)?;
     let holder = &opened[0];
-    let memory = seen_path(path);
-    let seen = Seen::load(&memory)?;
+    let memory = SeenFile::of(path, args.seen);
+    let seen = memory.load()?;
     let (recognised, reviewed) = review(&request, &plan, &seen)?;
     // Refused before anything is shown, if the key is none of a holder in force.
     let signature = reviewed.sign(holder)?;
@@ -42,7 +47,7 @@ pub(in crate::ceremony_cli) fn run(
     if args.asks() {
         agree()?;
     }
-    recognised.remember().save(&memory)?;
+    memory.save(&recognised.remember())?;
     let answer = HsmAnswer {
         v: Version1,
         session: request.session.session.session,

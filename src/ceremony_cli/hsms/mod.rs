@@ -21,10 +21,11 @@ use super::answering::{Answering, Outbox};
 use super::asking::{Asking, request_from, write_request_file};
 use super::copy_args::ForCopies;
 use super::modes::ModeArgs;
-use super::plan::{print_notices, read_approvals, read_hsm_plan, read_plan_text};
+use super::plan::{print_notices, read_approvals};
 use super::reshare::{header, roster};
 use super::share_args::Given;
 use crate::ceremony_cli::asking::read_text;
+use crate::cli::plan_file::PlanFile;
 use crate::cli::socket::{SocketArgs, problem_error};
 use crate::operator::{HsmChangeReply, HsmListReply, HsmProgress, Op, StatusReport};
 use crate::term::{CliError, CliResult, Exit, print_json};
@@ -125,8 +126,8 @@ struct ChangeArgs {
     /// With --remote: write the answer into this new file instead of to standard output.
     #[arg(long, value_name = "FILE", hide = true, requires = "remote")]
     answer: Option<PathBuf>,
-    /// An approver's signature on this very plan, from `dta ceremony approve`; repeat for each.
-    #[arg(long = "approval", value_name = "FILE")]
+    /// An approver's signature on this very plan, from `dta ceremony approve`; repeat for each, or name their directory.
+    #[arg(long = "approval", value_name = "FILE|DIR")]
     approvals: Vec<PathBuf>,
     /// A holder's key file; repeat for M holders of the set in force. Without any the holders are called to the terminal.
     #[arg(long = "holder-key", value_name = "FILE")]
@@ -159,6 +160,7 @@ fn change(args: &ChangeArgs, change: PlannedChange) -> CliResult {
     if let Some(request) = &mode.remote {
         let request = ChangeRequest::from_hsm_armour(&read_text(request)?)?;
         let holder = Answering {
+            seen: None,
             plan: args.plan_file()?,
             given: Given {
                 holder_keys: &args.holder_keys,
@@ -197,14 +199,18 @@ fn change(args: &ChangeArgs, change: PlannedChange) -> CliResult {
 }
 
 /// The reviewed plan of this change, and its text.
-fn read_plan_of(wanted: PlannedChange, path: &Path, json: bool) -> CliResult<(HsmPlan, String)> {
-    let plan = read_hsm_plan(path, json)?;
+fn read_plan_of(
+    wanted: PlannedChange,
+    file: PlanFile<'_>,
+    json: bool,
+) -> CliResult<(HsmPlan, String)> {
+    let plan = file.hsm_plan(json)?;
     if plan.change != wanted {
         let message = format!("the plan says `{}`, not `{wanted}`", plan.change);
         let remedy = Some("use the command that the plan is for");
         return Err(CliError::new(Exit::Usage, message).with_remedy(remedy));
     }
-    Ok((plan, read_plan_text(path)?))
+    Ok((plan, file.text))
 }
 
 impl ChangeArgs {
@@ -292,7 +298,11 @@ fn request_of(socket: &SocketArgs, reply: &HsmChangeReply) -> CliResult<ChangeRe
 }
 
 fn open(args: &ChangeArgs, change: PlannedChange) -> CliResult {
-    let (plan, text) = read_plan_of(change, args.plan_file()?, args.json)?;
+    let (plan, text) = read_plan_of(
+        change,
+        PlanFile::approved(args.plan_file()?, &args.approvals)?,
+        args.json,
+    )?;
     let op = args.opening(&plan, &text)?;
     if !args.json {
         print_notices(&plan.notices());

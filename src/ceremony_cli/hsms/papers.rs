@@ -65,9 +65,7 @@ pub(super) fn commit(args: &ChangeArgs, request: &ChangeRequest, keys: &[&Path])
         }));
     }
     say_destroyed(&done.destroyed);
-    screens::print_hash("manifest  ", hash.as_bytes());
-    screens::print_hash("transcript", transcript.hash().as_bytes());
-    println!("Read both out and write them down. Files:");
+    println!("Files:");
     for path in files {
         println!("  {}", path.display());
     }
@@ -75,6 +73,10 @@ pub(super) fn commit(args: &ChangeArgs, request: &ChangeRequest, keys: &[&Path])
         screens::print_wrapped("note: ", &format!("not everything is done: {why}."));
     }
     screens::print_wrapped("Next: ", BACKUP_NEXT);
+    screens::read_out([
+        ("manifest  ", hash.as_bytes()),
+        ("transcript", transcript.hash().as_bytes()),
+    ]);
     Ok(())
 }
 

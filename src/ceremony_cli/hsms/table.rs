@@ -5,12 +5,12 @@
 
 use std::path::{Path, PathBuf};
 
-use ceremony::holder::{HolderSecrets, seen_path};
+use ceremony::holder::HolderSecrets;
 use ceremony::hsms::{HsmAnswer, HsmTableStep, check_plan};
 use ceremony::plan::{HsmPlan, PlannedChange};
 use ceremony::reshare::ChangeRequest;
 use ceremony::room::screens;
-use ceremony::session::Seen;
+use ceremony::session::SeenFile;
 use ceremony::transcript::StepRecord;
 use quorum::{ManifestChain, Version1};
 use serde_json::json;
@@ -22,13 +22,18 @@ use crate::ceremony_cli::papers::{PaperKind, make_directory};
 use crate::ceremony_cli::plan::print_notices;
 use crate::ceremony_cli::reshare::call_signers;
 use crate::ceremony_cli::share_args::open_keys;
+use crate::cli::plan_file::PlanFile;
 use crate::cli::socket::{SocketArgs, manifest_chain};
 use crate::operator::{HsmChangeReply, HsmProgress, Op, StatusReport};
 use crate::term::{CliError, CliResult, Exit, print_json};
 
 pub(super) fn run(args: &ChangeArgs, change: PlannedChange) -> CliResult {
     let out = args.out()?;
-    let (plan, text) = super::read_plan_of(change, args.plan_file()?, args.json)?;
+    let (plan, text) = super::read_plan_of(
+        change,
+        PlanFile::approved(args.plan_file()?, &args.approvals)?,
+        args.json,
+    )?;
     let open = find_open(&args.socket)?;
     let op = match &open {
         Some(_) => None,
@@ -125,8 +130,8 @@ impl Ceremony<'_> {
 
     /// One holder: everything is checked against what this one has seen, then signed.
     fn sign(&mut self, path: &Path, holder: &HolderSecrets, first: bool) -> CliResult<HsmProgress> {
-        let memory = seen_path(path);
-        let seen = Seen::load(&memory)?;
+        let memory = SeenFile::of(path, None);
+        let seen = memory.load()?;
         let (recognised, reviewed) = review(self.request, self.plan, &seen)?;
         if first && !self.args.json {
             for line in described(&reviewed) {
@@ -134,7 +139,7 @@ impl Ceremony<'_> {
             }
         }
         let signature = reviewed.sign(holder)?;
-        recognised.remember().save(&memory)?;
+        memory.save(&recognised.remember())?;
         let answer = HsmAnswer {
             v: Version1,
             session: self.request.session.session.session,

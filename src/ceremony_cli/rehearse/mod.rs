@@ -20,11 +20,12 @@ use self::founding::Founding;
 use self::room::Room;
 use self::succession::Succession;
 use super::copy_args::{self, ForCopy, Medium};
-use super::plan::{print_notices, read_plan, read_plan_text};
+use super::plan::print_notices;
 use super::share_args::open_keys;
 use super::throw_away::{self, ThrowAway};
 use super::verify::read_manifest_in_force;
 use crate::ceremony_cli::copy_args::Dealt;
+use crate::cli::plan_file::PlanFile;
 use crate::term::{CliError, CliResult, Exit, print_json};
 
 /// Rehearse a plan: every step of the ceremony on a throw-away SoftHSM2 token, then a drill. Nothing is kept.
@@ -89,7 +90,7 @@ enum Succeeding {
 }
 
 pub(super) fn run_rehearse(args: RehearseArgs) -> CliResult {
-    let plan = read_plan(&args.plan, args.json)?;
+    let plan = PlanFile::read(&args.plan)?.plan(args.json)?;
     let in_force = args.in_force(&plan)?;
     let papers = copy_args::on_paper(&args.onto, Dealt::Planned(&plan))?;
     let keys = open_keys(&args.holder_keys, &args.passphrase_files)?;
@@ -178,7 +179,7 @@ impl RehearseArgs {
                 shows: !self.json,
             },
             plan,
-            text: &read_plan_text(&self.plan)?,
+            text: &PlanFile::read(&self.plan)?.text,
             in_force,
             practise,
         };

@@ -11,13 +11,13 @@ use ceremony::passphrase::Passphrase;
 use ceremony::plan::{self, Plan, TokenChoice};
 use ceremony::room::practice::PASSPHRASE;
 use ceremony::room::screens;
-use ceremony::sharefile::ShareFileName;
 use ceremony::stand_ins::StandIns;
 use quorum::{Holder, HolderKey, Manifest, SetDescription, SetKind};
 
 use super::room::{Room, failed, within};
 use super::token::Token;
 use crate::ceremony_cli::failure::hsm_error;
+use crate::ceremony_cli::papers::first_copy;
 use crate::ceremony_cli::verify::read_manifest_in_force;
 use crate::cli::socket::manifest_chain;
 use crate::operator::{AuthorityState, Op, StatusReport};
@@ -130,7 +130,7 @@ impl Succession<'_> {
         let manifest = read_manifest_in_force(&papers.join("manifest.json"))?;
         for (kind, set) in manifest.sets() {
             for holder in set.roster() {
-                let share = papers.join(share_of(set, holder));
+                let share = papers.join(first_copy(&manifest.authority, kind, set, holder));
                 let here = self.room.directory.join(share_name(kind, holder));
                 std::fs::rename(share, here).map_err(failed)?;
             }
@@ -237,7 +237,10 @@ impl Succession<'_> {
         let chain = manifest_chain(&socket)?;
         let set = &chain.current().unlock;
         for holder in set.roster().iter().rev() {
-            let share = format!("{out}/{}", share_of(set, holder));
+            let share = format!(
+                "{out}/{}",
+                first_copy(&chain.current().authority, SetKind::Unlock, set, holder)
+            );
             let key = twin.people.file(&holder.sign_key)?;
             let words = words(&["unlock", "--share", &share, "--holder-key", key]);
             let mut more = vec!["--no-wait".to_owned()];
@@ -309,17 +312,6 @@ fn everybody(twin: &Twin, plan: &Plan, old: SetKind) -> CliResult<Vec<String>> {
 /// As many of a set's holders as are needed.
 fn first(set: &SetDescription) -> &[Holder] {
     &set.roster()[..usize::from(set.threshold().m())]
-}
-
-/// The name under which a ceremony writes the first copy of a share.
-fn share_of(set: &SetDescription, holder: &Holder) -> String {
-    ShareFileName {
-        set_id: set.set_id(),
-        epoch: set.epoch(),
-        index: holder.index,
-        copy: 1,
-    }
-    .to_string()
 }
 
 /// The name of an old share in the room: one that can be typed.

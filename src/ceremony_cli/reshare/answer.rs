@@ -3,13 +3,13 @@
 
 use std::path::PathBuf;
 
-use ceremony::holder::{HolderSecrets, seen_path};
+use ceremony::holder::HolderSecrets;
 use ceremony::plan::Plan;
 use ceremony::reshare::{Candidate, ChangeRequest, Consent, ReshareAnswer, Reviewed, examine};
 use ceremony::room::console::{self, Quiet};
 use ceremony::room::screens;
 use ceremony::session::{
-    self, Answerable, Asked, Question, Recognised, Seen, SessionPurpose, recognise,
+    self, Answerable, Asked, Question, Recognised, Seen, SeenFile, SessionPurpose, recognise,
 };
 use ceremony::words;
 use quorum::{Holder, SetDescription, SetKind};
@@ -20,16 +20,16 @@ use crate::ceremony_cli::answering::{self, Answering};
 use crate::ceremony_cli::asking::{agree, tell_lines};
 use crate::ceremony_cli::copy_args::{NewCopies, NewSlot};
 use crate::ceremony_cli::papers::{make_directory, refuse_existing};
-use crate::ceremony_cli::plan::{read_plan, read_plan_text};
 use crate::ceremony_cli::share_args::Table;
+use crate::cli::plan_file::PlanFile;
 use crate::term::{CliError, CliResult, Exit};
 
 pub(in crate::ceremony_cli) fn run(args: &Answering<'_>, request: ChangeRequest) -> CliResult {
     // The plans are compared first: another one costs nobody a passphrase.
     let _quiet = args.asks().then(Quiet::begin);
-    let path = args.plan;
-    let plan = read_plan(path, args.outbox.json)?;
-    request.compare_plan(&read_plan_text(path)?)?;
+    let file = PlanFile::read(args.plan)?.like_request(&request.plan);
+    let plan = file.plan(args.outbox.json)?;
+    request.compare_plan(&file.text)?;
     refuse_existing(args.outbox.file.map(PathBuf::from))?;
     // Where the answer goes to standard output nothing else does.
     if args.outbox.file.is_none() {
@@ -37,9 +37,9 @@ pub(in crate::ceremony_cli) fn run(args: &Answering<'_>, request: ChangeRequest)
     }
     let asks = args.asks();
     let mut copies = NewCopies::read(args.copies, &plan, asks)?;
-    let memory = seen_path(args.key_file()?);
+    let memory = SeenFile::of(args.key_file()?, args.seen);
     let table = Table::gather(&args.given)?;
-    let seen = Seen::load(&memory)?;
+    let seen = memory.load()?;
     let reply = Reply {
         args,
         request: &request,
@@ -61,7 +61,7 @@ pub(in crate::ceremony_cli) fn run(args: &Answering<'_>, request: ChangeRequest)
     let part = reply.part(&reviewed, answerable.is_some())?;
     reply.show(&recognised, &reviewed, &part)?;
     reply.ask()?;
-    recognised.remember().save(&memory)?;
+    memory.save(&recognised.remember())?;
     if asks {
         for slot in NewSlot::of(&plan, &reply.key()) {
             copies.choose_pins(&slot)?;

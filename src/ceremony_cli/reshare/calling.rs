@@ -1,12 +1,13 @@
 //! Everybody at one terminal, and nobody's files on the command line: the holders are called one after another.
 
+use std::collections::VecDeque;
 use std::path::PathBuf;
 
 use ceremony::holder::HolderSecrets;
 use ceremony::plan::Plan;
 use ceremony::reshare::SetChange;
-use ceremony::room::console::{Quiet, complain};
-use ceremony::room::{AskError, DeskError, Judgement, Needed, console, prompts, screens};
+use ceremony::room::console::{self, Quiet, complain};
+use ceremony::room::{DeskError, Judgement, Needed, prompts, screens};
 use ceremony::sharefile::OpenedShare;
 use quorum::{Collector, Holder, HolderKey, ManifestChain, SetDescription};
 
@@ -17,11 +18,6 @@ use crate::ceremony_cli::copy_args::{NewCopies, NewSlot};
 use crate::ceremony_cli::share_args::Table;
 use crate::operator::ReshareProgress;
 use crate::term::CliResult;
-
-/// How often a holder may name a file.
-const TRIES: usize = 3;
-/// How the key is asked for of whoever is called.
-const KEY_FILE: &str = "Key file: ";
 
 /// What those who are here are here for.
 pub(super) struct Room<'a> {
@@ -71,7 +67,7 @@ impl Room<'_> {
             if slots.iter().all(|slot| copies.has_pins(slot)) {
                 continue;
             }
-            turns.call(&format!("It is the turn of {}.", key.name()));
+            turns.call(&format!("It is the turn of {}.", key.name()))?;
             for slot in &slots {
                 copies.choose_pins(slot)?;
             }
@@ -102,7 +98,7 @@ impl Room<'_> {
         let elsewhere = |holder: &Holder| spoke(consented, holder);
         let mut collector = Collector::new(self.chain);
         while consented.len() + table.shares.len() < need {
-            turns.next();
+            turns.next()?;
             self.say_changes();
             let turn = format!(
                 "Old share {} of the {need} that are needed. A holder of the set in force, please.",
@@ -114,8 +110,10 @@ impl Room<'_> {
                 !table.has(key) && slot.is_some_and(|holder| !elsewhere(holder))
             };
             let brought = self.ask_key(fits, "it is none that is waited for here")?;
-            let Some((path, key)) = brought else {
-                break;
+            let (path, key) = match brought {
+                Some(brought) => brought,
+                None if self.before.is_some() => break,
+                None => continue,
             };
             turns.taken = true;
             if let Some(share) = ask_share(&key, &mut collector)? {
@@ -134,7 +132,8 @@ impl Room<'_> {
         (table, copies): (&mut Table, &mut NewCopies),
         turns: &mut Turns,
     ) -> CliResult {
-        for (kind, planned) in self.people.awaited(self.plan) {
+        let mut waiting: VecDeque<_> = self.people.awaited(self.plan).collect();
+        while let Some((kind, planned)) = waiting.pop_front() {
             let name = planned.name.as_str();
             let confirmed = self.before.is_some_and(|it| has_confirmed(it, kind, name));
             if confirmed || table.has(&planned.sign_key) {
@@ -143,8 +142,11 @@ impl Room<'_> {
             turns.call(&format!(
                 "A new {}share is for {name}. It is the turn of {name}.",
                 of_set(kind)
-            ));
+            ))?;
             let wrong = format!("the plan names another one for {name}");
+            if self.before.is_none() {
+                screens::offer_later();
+            }
             let brought = self.ask_key(|key| *key == planned.sign_key, &wrong)?;
             if let Some(brought) = brought {
                 turns.taken = true;
@@ -152,24 +154,22 @@ impl Room<'_> {
                     copies.choose_pins(&slot)?;
                 }
                 table.keys.push(brought);
+            } else if self.before.is_none() {
+                waiting.push_back((kind, planned));
             }
         }
         Ok(())
     }
 
-    /// The key of whoever is called; nothing when nobody comes, which only a reshare with holders elsewhere can bear.
+    /// The key of whoever is called; nothing when that holder comes later, or answers from elsewhere.
     fn ask_key(
         &self,
         fits: impl Fn(&HolderKey) -> bool,
         wrong: &str,
     ) -> Result<Option<(PathBuf, HolderSecrets)>, DeskError> {
-        if self.before.is_none() {
-            return ask_key(fits, wrong).map(Some);
-        }
-        let first = console::ask("Key file (Enter: not here): ", Needed::KEY_FILE)?;
-        match first.as_str() {
-            "" => Ok(None),
-            first => open_key(first.to_owned(), fits, wrong).map(Some),
+        match self.before {
+            None => ask_key("Key file: ", fits, wrong),
+            Some(_) => ask_key("Key file (Enter: not here): ", fits, wrong),
         }
     }
 }
@@ -187,16 +187,16 @@ pub(in crate::ceremony_cli) fn call_signers(
         turns.call(&format!(
             "Signature {} of the {need} that are needed. A holder of the set in force, please.",
             keys.len() + 1
-        ));
+        ))?;
         let fits = |key: &HolderKey| {
             let here = keys
                 .iter()
                 .any(|(_, other)| other.public().sign_key == *key);
             !here && set.holder_by_key(key).is_some()
         };
-        let brought = ask_key(fits, "it is none that is waited for here")?;
-        turns.taken = true;
-        keys.push(brought);
+        let brought = ask_key("Key file: ", fits, "it is none that is waited for here")?;
+        turns.taken = brought.is_some();
+        keys.extend(brought);
     }
     console::clear();
     Ok(keys)
@@ -211,62 +211,34 @@ pub(super) struct Turns {
 
 impl Turns {
     /// Calls the next one, when whoever was there has left.
-    pub(super) fn call(&mut self, turn: &str) {
-        self.next();
+    pub(super) fn call(&mut self, turn: &str) -> Result<(), DeskError> {
+        self.next()?;
         screens::print_wrapped("", turn);
+        Ok(())
     }
 
     /// An empty screen, when whoever was there has left.
-    fn next(&mut self) {
+    fn next(&mut self) -> Result<(), DeskError> {
         if std::mem::take(&mut self.taken) {
-            screens::leave_the_keyboard();
+            screens::leave_the_keyboard()?;
         }
         console::say("");
+        Ok(())
     }
 }
 
 fn ask_key(
+    prompt: &str,
     fits: impl Fn(&HolderKey) -> bool,
     wrong: &str,
-) -> Result<(PathBuf, HolderSecrets), DeskError> {
-    open_key(ask_key_file()?, fits, wrong)
-}
-
-/// Enter alone names nothing, and is no try.
-fn ask_key_file() -> Result<String, DeskError> {
-    loop {
-        let answer = console::ask(KEY_FILE, Needed::KEY_FILE)?;
-        if !answer.is_empty() {
-            return Ok(answer);
-        }
-    }
-}
-
-/// The key in the file that is named first, or in another one after a slip.
-fn open_key(
-    first: String,
-    fits: impl Fn(&HolderKey) -> bool,
-    wrong: &str,
-) -> Result<(PathBuf, HolderSecrets), DeskError> {
-    let mut path = PathBuf::from(first);
-    let mut tries = 1;
-    loop {
-        let error = match screens::open_key(&path, None) {
-            Ok(key) if fits(&key.public().sign_key) => return Ok((path, key)),
-            Ok(key) => DeskError::NotAwaited {
-                have: key.name().clone(),
-                why: wrong.to_owned(),
-            },
-            Err(error) if error.is_about_the_file() => error,
-            Err(error) => return Err(error),
-        };
-        if tries == TRIES {
-            return Err(error);
-        }
-        complain(&error, error.remedy());
-        tries += 1;
-        path = PathBuf::from(ask_key_file()?);
-    }
+) -> Result<Option<(PathBuf, HolderSecrets)>, DeskError> {
+    screens::ask_for_key(prompt, None, |key| match fits(&key.public().sign_key) {
+        true => Ok(()),
+        false => Err(DeskError::NotAwaited {
+            have: key.name().clone(),
+            why: wrong.to_owned(),
+        }),
+    })
 }
 
 /// The share of an old holder, judged as it comes; nothing when it cannot be taken and another holder is to come. What others
@@ -274,36 +246,19 @@ fn open_key(
 fn ask_share(
     key: &HolderSecrets,
     collector: &mut Collector,
-) -> Result<Option<OpenedShare>, AskError> {
-    for tries_left in (0..TRIES).rev() {
-        let answer = console::ask("Share file, or paper: ", Needed::SHARE)?;
+) -> Result<Option<OpenedShare>, DeskError> {
+    loop {
+        let answer = console::ask_path("Share file, or paper: ", Needed::SHARE)?;
         if answer.is_empty() {
             return Ok(None);
         }
-        let opened = prompts::unseal_answer(&answer, key)
-            .map(|unsealed| prompts::open_share(unsealed, None));
-        match opened {
-            Err(error @ AskError::Desk(_)) | Ok(Err(error @ AskError::Desk(_))) => {
-                return Err(error);
+        if let Some(share) = screens::forgive(prompts::open_answer(&answer, key))? {
+            let judgement = Judgement::of(collector, key, &share);
+            if judgement.is_accepted() {
+                return Ok(Some(share));
             }
-            Err(error) => complain(&error, error.remedy()),
-            // Its PIN was tried as often as it may be.
-            Ok(Err(error)) => {
-                complain(&error, error.remedy());
-                break;
-            }
-            Ok(Ok(share)) => {
-                let judgement = Judgement::of(collector, key, &share);
-                if judgement.is_accepted() {
-                    return Ok(Some(share));
-                }
-                complain(&refusal(&answer, key, &judgement), judgement.remedy());
-            }
+            complain(&refusal(&answer, key, &judgement), judgement.remedy());
         }
-        if tries_left > 0 {
-            console::say("Enter alone: another holder comes.");
-        }
+        console::say("Enter alone: another holder comes.");
     }
-    console::say("This share is not taken; another holder is needed.");
-    Ok(None)
 }

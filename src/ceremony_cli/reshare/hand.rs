@@ -8,9 +8,8 @@ use ceremony::paper;
 use ceremony::plan::{self, Plan};
 use ceremony::reshare::{ChangeRequest, ReshareAnswer, SignedReshareTranscript};
 use ceremony::room::screens;
-use ceremony::sharefile::ShareFileName;
 use ceremony::verify::{self, ResharePapers};
-use quorum::{Holder, Manifest, ManifestChain, SetDescription, SetKind};
+use quorum::{Holder, Manifest, ManifestChain, SetKind};
 use serde_json::json;
 
 use crate::ceremony_cli::papers::{self, BACKUP_NEXT, DRILL_NEXT, PaperKind};
@@ -21,17 +20,16 @@ use crate::term::{CliError, CliResult, Exit, print_json};
 /// Writes the new share of a holder who does not confirm it, as the authority sealed it. One that is there already is as good.
 pub(super) fn keep_share(
     out: &Path,
-    set: &SetDescription,
+    manifest: &Manifest,
     absent: &Holder,
     sealed: &str,
 ) -> CliResult<PathBuf> {
-    let name = ShareFileName {
-        set_id: set.set_id(),
-        epoch: set.epoch(),
-        index: absent.index,
-        copy: 1,
-    };
-    let path = out.join(name.to_string());
+    let path = out.join(papers::first_copy(
+        &manifest.authority,
+        SetKind::Unlock,
+        &manifest.unlock,
+        absent,
+    ));
     let is_there = |path: &Path| {
         let length = u64::try_from(sealed.len()).unwrap_or(u64::MAX);
         files::read(path, length).is_ok_and(|kept| *kept == sealed.as_bytes())
@@ -49,13 +47,13 @@ pub(super) fn keep_waived(
     request: &ChangeRequest,
     progress: &ReshareProgress,
 ) -> CliResult<Vec<PathBuf>> {
-    let set = &request.proposal.proposal.manifest.unlock;
+    let manifest = &request.proposal.proposal.manifest;
     let mut paths = Vec::new();
     for (kind, holder, sealed) in request.sealed() {
         let mut confirmed = progress.confirmed.iter();
         let confirmed = confirmed.any(|word| word.index == holder.index.get());
         if kind == SetKind::Unlock && !confirmed {
-            paths.push(keep_share(out, set, holder, sealed)?);
+            paths.push(keep_share(out, manifest, holder, sealed)?);
         }
     }
     Ok(paths)
@@ -194,9 +192,7 @@ impl<'a> Completion<'a> {
             "\nFrom now on {} holders open it; the old shares open nothing.",
             set.threshold()
         );
-        screens::print_hash("manifest  ", hash.as_bytes());
-        screens::print_hash("transcript", done.transcript.hash().as_bytes());
-        println!("Read both out and write them down. Files:");
+        println!("Files:");
         let mut said = None;
         for path in files {
             let whose = whose(done.chain.current(), path);
@@ -218,6 +214,10 @@ impl<'a> Completion<'a> {
         if done.chain.current().domain != self.request.chain.current().domain {
             screens::print_wrapped("Then: ", DRILL_NEXT);
         }
+        screens::read_out([
+            ("manifest  ", hash.as_bytes()),
+            ("transcript", done.transcript.hash().as_bytes()),
+        ]);
         Ok(())
     }
 }

@@ -23,8 +23,9 @@ use super::asking::{Asking, request_from, write_request_file};
 use super::copy_args::{ForCopy, Medium};
 use super::modes::ModeArgs;
 use super::papers::make_directory;
-use super::plan::{print_notices, read_approvals, read_plan, read_plan_text};
+use super::plan::{print_notices, read_approvals};
 use crate::ceremony_cli::asking::read_text;
+use crate::cli::plan_file::PlanFile;
 use crate::cli::socket::{SocketArgs, manifest_chain, problem_error};
 use crate::operator::{Op, ReshareReply, StatusReport};
 use crate::term::{CliError, CliResult, Exit, print_json};
@@ -71,8 +72,8 @@ pub(crate) struct ReshareArgs {
     /// With --remote: write the answer into this new file instead of to standard output.
     #[arg(long, value_name = "FILE", hide = true, requires = "remote")]
     answer: Option<PathBuf>,
-    /// An approver's signature on this very plan, from `dta ceremony approve`; repeat for each.
-    #[arg(long = "approval", value_name = "FILE")]
+    /// An approver's signature on this very plan, from `dta ceremony approve`; repeat for each, or name their directory.
+    #[arg(long = "approval", value_name = "FILE|DIR")]
     approvals: Vec<PathBuf>,
     #[command(flatten)]
     people: PeopleArgs,
@@ -127,6 +128,7 @@ pub(super) fn run(args: ReshareArgs) -> CliResult {
     if let Some(request) = &mode.remote {
         let request = ChangeRequest::from_armour(&read_text(request)?)?;
         let holder = Answering {
+            seen: None,
             plan: args.plan()?,
             given: args.people.given(),
             copies: args.people.for_copies(),
@@ -178,10 +180,11 @@ impl ReshareArgs {
 
 /// The operation that opens a reshare by the plan at `path`, with approvals that count.
 fn opening(args: &ReshareArgs, path: &Path, minutes: Option<u16>) -> CliResult<Op> {
-    let plan = read_plan(path, args.json)?;
+    let file = PlanFile::approved(path, &args.approvals)?;
+    let plan = file.plan(args.json)?;
     let approved = read_approvals(&args.approvals, &plan)?;
     Ok(Op::ReshareOpen {
-        plan: read_plan_text(path)?,
+        plan: file.text,
         approvals: approved.approvals().to_vec(),
         minutes,
     })
@@ -221,7 +224,7 @@ fn open(args: &ReshareArgs) -> CliResult {
     let path = args.plan()?;
     let op = opening(args, path, args.minutes)?;
     if !args.json {
-        print_notices(&read_plan(path, false)?.notices());
+        print_notices(&PlanFile::read(path)?.plan(false)?.notices());
     }
     let reply: ReshareReply = args.socket.call(op)?;
     if args.json {

@@ -8,6 +8,7 @@ use ceremony::holder::HolderSecrets;
 use ceremony::plan::Plan;
 use ceremony::reshare::{Confirmation, ReshareAnswer, Reviewed};
 use ceremony::room::CopyName;
+use ceremony::sharefile::ShareLabel;
 use ceremony::sharefile::{self, OpenedShare};
 use quorum::SetKind;
 
@@ -84,6 +85,7 @@ pub(super) fn take_share(
             recipient: &key.public().recipient,
             key,
             directory: holder.out,
+            label: &ShareLabel::new(&holder.plan.authority, kind, &opened.share().holder),
         };
         let read_back = make_own(&new, files, |printed| Ok(papers.read_back(&copy, printed)?))?;
         // What is confirmed is what was read back.

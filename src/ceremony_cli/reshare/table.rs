@@ -6,14 +6,14 @@
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
-use ceremony::holder::{HolderSecrets, seen_path};
+use ceremony::holder::HolderSecrets;
 use ceremony::plan::Plan;
 use ceremony::reshare::{
     Candidate, ChangeRequest, Consent, ReshareAnswer, Reviewed, TableStep, check_plan, examine,
 };
 use ceremony::room::console::{self, Quiet};
 use ceremony::room::screens;
-use ceremony::session::{self, Question, Seen, SessionPurpose};
+use ceremony::session::{self, Question, SeenFile, SessionPurpose};
 use ceremony::sharefile::OpenedShare;
 use ceremony::transcript::StepRecord;
 use quorum::{Holder, SetKind};
@@ -28,8 +28,9 @@ use super::progress::say_progress;
 use super::{ReshareArgs, find_open, opening, request_of};
 use crate::ceremony_cli::copy_args::NewCopies;
 use crate::ceremony_cli::papers::{PaperKind, make_directory, remember};
-use crate::ceremony_cli::plan::{print_notices, read_plan, read_plan_text};
+use crate::ceremony_cli::plan::print_notices;
 use crate::ceremony_cli::share_args::Table;
+use crate::cli::plan_file::PlanFile;
 use crate::cli::socket::manifest_chain;
 use crate::operator::{DestroyedKey, Op, ReshareProgress, ReshareReply, StatusReport};
 use crate::term::{CliError, CliResult, Exit, print_json};
@@ -40,8 +41,9 @@ const A_DAY: u16 = 1440;
 pub(super) fn run(args: &ReshareArgs) -> CliResult {
     let _quiet = args.asks().then(Quiet::begin);
     let (path, out) = (args.plan()?, args.out()?);
-    let plan = read_plan(path, args.json)?;
-    let text = read_plan_text(path)?;
+    let file = PlanFile::approved(path, &args.approvals)?;
+    let plan = file.plan(args.json)?;
+    let text = file.text;
     let before = match find_open(&args.socket)? {
         Some(reply) => Some(Open::read(args, reply, &text)?),
         None => None,
@@ -286,8 +288,8 @@ impl Ceremony<'_> {
         share: &OpenedShare,
     ) -> CliResult<Option<ReshareProgress>> {
         let (path, holder) = &self.table.keys[at];
-        let memory = seen_path(path);
-        let seen = Seen::load(&memory)?;
+        let memory = SeenFile::of(path, None);
+        let seen = memory.load()?;
         let answerable = session::examine(Question {
             session: &self.request.session,
             chain: &self.request.chain,
@@ -297,7 +299,7 @@ impl Ceremony<'_> {
             holder,
             share,
         })?;
-        answerable.recognised().remember().save(&memory)?;
+        memory.save(&answerable.recognised().remember())?;
         let mut answer = self.answer();
         answer.consent = Some(Consent {
             envelope: answerable.answer()?,
@@ -330,7 +332,7 @@ impl Ceremony<'_> {
         };
         let typed_back = self.copies.is_typed_back(kind, name);
         if typed_back {
-            self.turns.call(&format!("It is the turn of {name}."));
+            self.turns.call(&format!("It is the turn of {name}."))?;
         }
         let new = NewHolder {
             key,
@@ -359,8 +361,7 @@ impl Ceremony<'_> {
         absent: &Holder,
         sealed: &str,
     ) -> CliResult<Option<ReshareProgress>> {
-        let set = &reviewed.manifest().unlock;
-        let path = hand::keep_share(self.out, set, absent, sealed)?;
+        let path = hand::keep_share(self.out, reviewed.manifest(), absent, sealed)?;
         self.files.push(path);
         let mut answer = self.answer();
         for (at, _) in &self.table.shares {

@@ -2,23 +2,56 @@
 
 use super::*;
 
+/// `X` and `Y` stand for two identities.
+fn parsed(text: &str) -> Result<identities::List, String> {
+    identities::parse(
+        text.replace('X', &"ab".repeat(32))
+            .replace('Y', &"CD".repeat(32))
+            .as_bytes(),
+    )
+}
+
 #[test]
-fn a_list_is_one_identity_a_line_and_a_bad_line_is_named() {
-    let (one, other) = ("ab".repeat(32), "CD".repeat(32));
-    let list = parse_list(&format!("{one}\n\n  {other} \r\n")).unwrap();
-    assert_eq!(list.len(), 2);
-    for (text, expected) in [
-        (String::new(), "there is no identity in it"),
-        (
-            format!("{one}\nabc\n"),
-            "line 2: expected 64 hexadecimal digits",
-        ),
-        (
-            format!("{one}\n{other}\n\n{one}"),
-            "line 4 is line 1 once more",
-        ),
+fn a_table_out_of_a_spreadsheet_gives_each_identity_once() {
+    let wanted = [0xab, 0xcd].map(|byte| IdentityHex::from_bytes([byte; 32]));
+    for text in [
+        "X\n\n  Y \r\n",
+        "X\nY\nX",
+        "\u{feff}identity\r\n\"X\"\r\n\"Y\"\r\n",
+        "X,\nY,\n,\n",
+        "X\nY;",
+        "sep=;\nDevices\n\nuser;hash\n\"a;b\";X\nc, d;Y",
+        "=\"X\"\n'Y",
+        "old\tIdentity\nY\tX\nX\tY",
+        "# all\nX\n# new\nY",
+        "\"two\nlines\",X\nb,Y",
+        " identity\n------\n X\n Y",
     ] {
-        let error = parse_list(&text).unwrap_err();
+        assert_eq!(parsed(text).expect(text).identities, wanted, "{text}");
+    }
+    assert_eq!(parsed("id\nX\nX").unwrap().notes.len(), 2);
+}
+
+#[test]
+fn what_is_no_identity_is_named_by_line_and_cause() {
+    for (text, expected) in [
+        ("", "there is no identity in it"),
+        (
+            "X\n\nabc\n",
+            "line 3: expected 64 hexadecimal digits, got 3",
+        ),
+        ("X0\nY", "line 1: expected 64"),
+        ("1.23E+63\nY", "line 1: a spreadsheet has rounded"),
+        (
+            "X\nbob@example.com\nab-c",
+            "line 2: it is a user's name, not the SHA-256 of an mpin_id; line 3: character 3",
+        ),
+        ("X,Y", "line 1: more than one cell"),
+        ("X,\"a\nY,b", "line 1: a quotation mark"),
+        ("identity,user\n,a\nX,b", "line 2: expected 64"),
+        ("PK\x03\x04", "it is an office document"),
+    ] {
+        let error = parsed(text).unwrap_err();
         assert!(error.starts_with(expected), "{error}");
     }
 }

@@ -1,9 +1,10 @@
 //! `dta request time-permit --from-file`: permits for a list of any length, written as they come.
 //!
 //! While it is not whole the result stands in `OUT.part`, in whole chunks, each durable before the next is asked for. The
-//! same command goes on where the last one stopped, whatever stopped it; nothing is overwritten, and `OUT` is there
-//! only when it is whole.
+//! same command goes on where the last one stopped, whatever stopped it; `OUT` is there only when it is whole. Nothing
+//! is overwritten without `--replace`, and with it nothing but permits.
 
+mod identities;
 mod part;
 
 use std::path::{Path, PathBuf};
@@ -31,11 +32,15 @@ pub(super) struct Order<'a> {
     pub(super) days: DayRange,
     pub(super) encoding: Encoding,
     pub(super) out: &'a Path,
+    /// Whether permits of another day or list give way, in `OUT` and in `OUT.part`.
+    pub(super) replace: bool,
 }
 
 /// Fetches all, or what is left of all.
 pub(super) fn fetch(order: &Order<'_>) -> CliResult {
-    refuse_existing(order.out)?;
+    if !(order.replace && Head::of_file(order.out).is_some()) {
+        refuse_existing(order.out)?;
+    }
     let identities = read_list(order.list)?;
     let client = order.target.client()?;
     let path = part_path(order.out);
@@ -47,7 +52,7 @@ pub(super) fn fetch(order: &Order<'_>) -> CliResult {
         days: order.days.days,
         encoding: order.encoding.to_string(),
     };
-    let mut part = Part::open(&path, &head, &identities)?;
+    let mut part = Part::open(&path, &head, &identities, order.replace)?;
     let before = part.identities();
     if before > 0 {
         println!("going on behind identity {before} of {}", identities.len());
@@ -137,34 +142,17 @@ fn write(
     part.end_chunk(chunk.identities)
 }
 
-/// The identities of a file, one a line; empty lines are skipped.
 fn read_list(path: &Path) -> CliResult<Vec<IdentityHex>> {
     let wrong = |error: String| CliError::new(Exit::Usage, error);
-    let text = std::fs::read_to_string(path)
+    let bytes = base::text::read_bytes(path, identities::LONGEST_LIST)
         .map_err(|error| wrong(format!("cannot read {}: {error}", path.display())))?;
-    parse_list(&text).map_err(|error| wrong(format!("{}: {error}", path.display())))
-}
-
-fn parse_list(text: &str) -> Result<Vec<IdentityHex>, String> {
-    let mut seen = std::collections::HashMap::new();
-    let mut identities = Vec::new();
-    for (number, line) in (1..).zip(text.lines()) {
-        let line = line.trim();
-        if line.is_empty() {
-            continue;
-        }
-        let identity: IdentityHex = line
-            .parse()
-            .map_err(|error| format!("line {number}: {error}"))?;
-        if let Some(first) = seen.insert(identity, number) {
-            return Err(format!("line {number} is line {first} once more"));
-        }
-        identities.push(identity);
+    let list = identities::parse(&bytes).map_err(|error| {
+        wrong(format!("{}: {error}", path.display())).with_remedy(Some(identities::REMEDY))
+    })?;
+    for note in &list.notes {
+        console::print_complaint("note: ", &format!("{}: {note}", path.display()));
     }
-    if identities.is_empty() {
-        return Err("there is no identity in it".to_owned());
-    }
-    Ok(identities)
+    Ok(list.identities)
 }
 
 fn digest(identities: &[IdentityHex]) -> String {

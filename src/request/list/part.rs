@@ -36,6 +36,17 @@ pub(super) struct Head {
     pub(super) encoding: String,
 }
 
+impl Head {
+    /// The first line of a file, if that is a list of permits.
+    pub(super) fn of_file(path: &Path) -> Option<Self> {
+        let file = path.is_file().then(|| File::open(path).ok())??;
+        serde_json::Deserializer::from_reader(file.take(1_024))
+            .into_iter()
+            .next()?
+            .ok()
+    }
+}
+
 /// With which master keys.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -84,6 +95,7 @@ struct Line {
 pub(super) struct Part {
     path: PathBuf,
     file: File,
+    replace: bool,
     made: Option<Made>,
     whole: Whole,
     /// Identities that were whole when it was opened.
@@ -105,7 +117,12 @@ struct Whole {
 
 impl Part {
     /// Makes it, or opens what is left of an earlier command for the same permits.
-    pub(super) fn open(path: &Path, head: &Head, list: &[IdentityHex]) -> CliResult<Self> {
+    pub(super) fn open(
+        path: &Path,
+        head: &Head,
+        list: &[IdentityHex],
+        replace: bool,
+    ) -> CliResult<Self> {
         let failed = |error: std::io::Error| failed(path, &error);
         let mut file = OpenOptions::new()
             .read(true)
@@ -123,9 +140,12 @@ impl Part {
         let length = file.metadata().map_err(failed)?.len();
         let mut text = Zeroizing::new(Vec::with_capacity(usize::try_from(length).unwrap_or(0) + 1));
         file.read_to_end(&mut text).map_err(failed)?;
+        if replace && Head::of_file(path).is_some_and(|earlier| earlier != *head) {
+            text.clear();
+        }
         let (made, whole) = read(&text, head, list).map_err(|error| {
             let error = format!("{}: {error}", path.display());
-            let remedy = "name another --out, or remove that file to begin anew";
+            let remedy = "name another --out, or remove that file to begin anew; a nightly job passes --replace";
             CliError::new(Exit::Conflict, error).with_remedy(Some(remedy))
         })?;
         file.set_len(whole.length as u64).map_err(failed)?;
@@ -133,6 +153,7 @@ impl Part {
         let mut part = Self {
             path: path.to_owned(),
             file,
+            replace,
             made,
             before: whole.identities,
             whole,
@@ -219,8 +240,13 @@ impl Part {
         Ok(())
     }
 
-    /// Gives it its name; nothing is overwritten.
+    /// Gives it its name.
     pub(super) fn finish(self, out: &Path) -> CliResult {
+        if self.replace {
+            return std::fs::rename(&self.path, out)
+                .and_then(|()| sync_directory(out))
+                .map_err(|error| failed(out, &error));
+        }
         let linked = std::fs::hard_link(&self.path, out)
             .and_then(|()| sync_directory(out))
             .and_then(|()| std::fs::remove_file(&self.path));

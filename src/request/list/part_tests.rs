@@ -30,7 +30,7 @@ fn made(commitment: &str) -> Made {
 }
 
 fn open(directory: &TempDir) -> CliResult<Part> {
-    Part::open(&directory.path().join("out.part"), &head(), &list())
+    Part::open(&directory.path().join("out.part"), &head(), &list(), false)
 }
 
 /// Adds one identity with its permits.
@@ -102,7 +102,7 @@ fn what_was_begun_otherwise_is_refused_and_left_as_it_is() {
     drop(part);
     let before = std::fs::read(&path).unwrap();
     let other = Head { days: 1, ..head() };
-    let error = Part::open(&path, &other, &list()).unwrap_err();
+    let error = Part::open(&path, &other, &list(), false).unwrap_err();
     assert!(
         message(&error).contains("begun for another list, other days or another encoding"),
         "{}",

@@ -14,6 +14,7 @@ pub mod process;
 pub mod proxy;
 pub mod pty;
 pub mod search;
+pub mod typed;
 pub mod watched;
 
 use std::os::unix::fs::OpenOptionsExt;
@@ -141,12 +142,21 @@ impl Dta {
 
     /// The share file of holder `number`.
     pub fn share(&self, number: u8) -> PathBuf {
-        let wanted = format!("-{number}-1.share");
+        self.path(&self.dealt(&format!("-{number}-1.share")))
+    }
+
+    /// `out/NAME`, for the file of the ceremony whose name ends like this.
+    pub fn dealt(&self, end: &str) -> String {
         let files = std::fs::read_dir(self.path("out")).expect("the ceremony's output");
         files
-            .map(|file| file.expect("a readable directory").path())
-            .find(|path| path.to_string_lossy().ends_with(&wanted))
-            .unwrap_or_else(|| panic!("no share file ...{wanted}"))
+            .map(|file| {
+                format!(
+                    "out/{}",
+                    file.expect("a readable directory").file_name().display()
+                )
+            })
+            .find(|path| path.ends_with(end))
+            .unwrap_or_else(|| panic!("no share file ...{end}"))
     }
 
     /// How many holders the plan names.

@@ -123,6 +123,12 @@ impl Pty {
         self.expect(prompt).type_line(answer)
     }
 
+    /// Ends a ceremony in which a holder has finished.
+    #[track_caller]
+    pub fn break_off(&mut self) -> &mut Self {
+        self.press(CTRL_C).answer("the operator types end:", "end")
+    }
+
     /// Whether the terminal shows what is typed, and heeds the interrupt key.
     pub fn is_as_before(&self) -> bool {
         let modes = tcgetattr(&self.keyboard).unwrap().local_modes;
@@ -278,6 +284,11 @@ pub fn assert_plain(screen: &str) {
             line.bytes().all(|byte| (b' '..=b'~').contains(&byte)),
             "not plain: {line:?} in\n{screen}"
         );
+        // How long a path is that somebody types is not up to the screen.
+        let line = line
+            .rsplit_once(": ")
+            .filter(|_| line.starts_with("Share file"))
+            .map_or(line, |(question, _)| question);
         let alone = !line.trim().contains(' ');
         assert!(
             line.len() <= 80 || alone,

@@ -36,5 +36,5 @@ admin_shares() {
   local set
   set=$(command dta ceremony admin status --state-dir west --hsm-config hsm.toml --json |
     sed 's/.*"set_id":"\([0-9a-f]*\)".*/\1/')
-  printf -- '--share %s ' */"$set"-*-[12]-1.share
+  printf -- '--share %s ' */*"$set"-*-[12]-1.share
 }

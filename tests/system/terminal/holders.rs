@@ -17,14 +17,11 @@ fn come(terminal: &mut Pty, share: &str, key: &str, passphrases: &[&str]) {
 /// Somebody who has forgotten the passphrase, and somebody whose files are not there.
 fn two_fail(terminal: &mut Pty, share: &str, key: &str) {
     terminal.expect("The next holder, please.");
-    come(terminal, share, key, &[WRONG; 3]);
-    terminal.expect("try: let another holder come");
-    terminal.expect("The next holder, please.");
-    for _ in 0..3 {
+    come(terminal, share, key, &[WRONG, WRONG, WRONG, WRONG, ""]);
+    for _ in 0..5 {
         come(terminal, "nowhere.share", "nowhere.holder", &[]);
         terminal.expect("error: the key of nowhere.holder cannot be opened");
     }
-    terminal.expect("The next holder, please.");
 }
 
 /// A D-TA with a domain set of fred, gina and hans, sealed, and a backup of it.
@@ -54,6 +51,9 @@ fn a_domain_holder_who_fails_ends_neither_a_recovery_nor_a_drill() {
     terminal.expect("share 2 of gina is accepted");
     terminal.answer("Press Enter when you have left the keyboard.", "");
     terminal.expect("1 of 2 shares are there");
+    terminal
+        .answer(CALL, "")
+        .answer("the operator types end:", "");
     come(&mut terminal, &unlock, &key, &[PASSPHRASE]);
     terminal.expect("error: the key of passed-holder-1 belongs to no holder of this");
     come(&mut terminal, &share(3), "hans.holder", &[PASSPHRASE]);

@@ -115,7 +115,7 @@ impl Long {
         let wanted = format!("-{index}-1.share");
         let files = std::fs::read_dir(self.dta.path(dir)).unwrap();
         let mut names = files.map(|file| file.unwrap().file_name().into_string().unwrap());
-        let name = names.find(|name| name.starts_with(set) && name.ends_with(&wanted));
+        let name = names.find(|name| name.contains(set) && name.ends_with(&wanted));
         format!("{dir}/{}", name.unwrap())
     }
 }

@@ -9,6 +9,7 @@ mod practice;
 mod reshare;
 mod reshare_domain;
 mod reshare_slips;
+mod slips;
 mod unlock;
 mod widths;
 
@@ -79,10 +80,6 @@ impl Dta {
             "out",
         ];
         self.on_terminal_with(term, &arguments, environment)
-    }
-
-    pub fn key_name(&self, number: u8) -> String {
-        format!("holders/{}.holder", self.holder(number))
     }
 
     /// Nothing is left of a ceremony that was given up: no directories, no keys on the token.
@@ -158,7 +155,7 @@ fn a_ceremony_at_a_serial_console_asks_again_and_shows_no_secret() {
     );
     assert!(first.contains("[ 1/"), "{first}");
 
-    // What was made opens, and the PIN is asked for without echo, three times at most.
+    // What was made opens, and the PIN is asked for without echo, until the holder gives up.
     dta.start();
     let share = dta.share(1);
     let before = std::fs::read(&share).unwrap();
@@ -171,6 +168,7 @@ fn a_ceremony_at_a_serial_console_asks_again_and_shows_no_secret() {
             .answer("PIN of this copy:", "0000")
             .expect("wrong PIN");
     }
+    terminal.answer("PIN of this copy:", "");
     let Ran { code, stdout, .. } = terminal.end();
     assert_eq!(code, 4, "{stdout}");
     assert_eq!(
@@ -224,46 +222,6 @@ fn between_two_holders_the_screen_and_what_can_be_scrolled_back_to_are_cleared()
             "$ dta ceremony run plan.toml --state-dir state --hsm-config hsm.toml --out out\n{said}"
         ),
     );
-}
-
-#[test]
-fn three_wrong_answers_end_a_ceremony_and_nothing_is_lost() {
-    let dta = Dta::before_the_ceremony("thrice", 2, 2);
-    let mut terminal = dta.ceremony("vt100");
-    for _ in 0..3 {
-        terminal.answer("Key file [", "nowhere.holder");
-    }
-    let Ran { code, stdout, .. } = terminal.end();
-    assert_eq!(code, 1, "{stdout}");
-    assert!(stdout.contains("removed: key dta-seal-"), "{stdout}");
-    assert!(
-        stdout.contains("caused by: cannot read nowhere.holder"),
-        "{stdout}"
-    );
-    assert!(stdout.contains("try: "), "{stdout}");
-    dta.assert_nothing_was_founded();
-
-    let mut terminal = dta.ceremony("vt100");
-    sit_down(&mut terminal, &dta, 1);
-    terminal.answer("Press Enter", "");
-    terminal.answer("Key file [", &dta.key_name(2));
-    for _ in 0..3 {
-        terminal.answer("Passphrase for", WRONG);
-    }
-    let Ran { code, stdout, .. } = terminal.end();
-    assert_eq!(code, 4, "{stdout}");
-    assert!(
-        stdout.contains("error: the key of holders/thrice-holder-2.holder"),
-        "{stdout}"
-    );
-    assert!(
-        stdout.contains("caused by: wrong passphrase for"),
-        "{stdout}"
-    );
-    assert_no_secret(&stdout);
-    assert_plain(&stdout);
-    dta.assert_nothing_was_founded();
-    dta.run_ceremony().ok();
 }
 
 #[test]

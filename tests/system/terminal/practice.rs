@@ -65,7 +65,7 @@ fn holders_practise_at_the_terminal_with_throw_away_keys_and_the_drill_asks_for_
     open_again(&mut terminal, "0000");
     terminal.answer("PIN of this copy:", "0000");
     terminal.answer("PIN of this copy:", "0000");
-    terminal.expect("wrong PIN");
+    terminal.expect("wrong PIN").answer("PIN of this copy:", "");
     terminal.expect("another holder takes this place");
     for number in [2, 1] {
         terminal.answer("Press Enter when you have left the keyboard.", "");
@@ -132,7 +132,11 @@ fn a_rehearsal_is_broken_off_at_any_question_and_leaves_nothing() {
         };
         let mut terminal = begin();
         come_to(&mut terminal);
-        terminal.press(CTRL_C);
+        if question.starts_with("Share") {
+            terminal.break_off();
+        } else {
+            terminal.press(CTRL_C);
+        }
         let Ran { code, stdout, .. } = terminal.end();
         assert_eq!(code, 1, "{stdout}");
         assert!(

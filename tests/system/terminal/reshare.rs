@@ -24,7 +24,9 @@ pub(super) fn near(dta: &Dta, path: &Path) -> String {
 
 /// The turn of an old holder, without a slip.
 pub(super) fn old_holder(terminal: &mut Pty, dta: &Dta, number: u8) {
-    terminal.answer("Key file:", &dta.key_name(number));
+    terminal
+        .expect("Key file")
+        .answer(":", &dta.key_name(number));
     terminal.answer("Passphrase for", PASSPHRASE);
     terminal.answer("Share file, or paper:", &near(dta, &dta.share(number)));
 }
@@ -54,7 +56,7 @@ fn a_reshare_at_the_terminal_calls_its_holders_one_after_another() {
     terminal.answer("Passphrase for", PASSPHRASE);
     terminal.answer("PIN:", "").answer("Press Enter", "");
     terminal.expect("It is the turn of golden-new-2.");
-    terminal.expect("Enter to type the words:").press(CTRL_C);
+    terminal.expect("Enter to type the words:").break_off();
     let given_up = terminal.end();
     assert_eq!(given_up.code, 1, "{}", given_up.stdout);
     assert!(
@@ -65,7 +67,7 @@ fn a_reshare_at_the_terminal_calls_its_holders_one_after_another() {
         given_up.stdout
     );
     assert!(
-        given_up.stdout.contains("removed: reshare/"),
+        given_up.stdout.contains("removed:\n         reshare/"),
         "{}",
         given_up.stdout
     );
@@ -86,7 +88,7 @@ fn a_reshare_at_the_terminal_calls_its_holders_one_after_another() {
     terminal.answer("Key file:", &dta.key_name(2));
     terminal.answer("Passphrase for", PASSPHRASE);
     terminal.answer("Share file, or paper:", &name(dta.share(3)));
-    terminal.expect("it is another holder's share");
+    terminal.expect("is not sealed to the key of golden-holder-2");
     terminal.answer("Share file, or paper:", &name(dta.share(2)));
     terminal.answer("Press Enter", "");
     terminal.expect("It is the turn of golden-new-2.");

@@ -41,7 +41,7 @@ fn what_is_typed_ahead_in_a_reshare_is_never_shown() {
     plan.opened_for_holders_elsewhere();
     let mut terminal = first_holder_answers_from_afar(&dta);
     terminal.answer("Go on? [y/N]", "y");
-    type_ahead(&mut terminal, "is your new share");
+    type_ahead(&mut terminal, "your new share:");
     let Ran { code, stdout, .. } = terminal.end();
     assert_eq!(code, 0, "{stdout}");
     assert_no_secret(&stdout);
@@ -117,7 +117,7 @@ fn a_share_of_an_earlier_set_is_named_at_entry_and_the_others_stay() {
     sits_down(&mut terminal, 1);
     terminal.answer("Share file, or paper:", &earlier);
     terminal.expect("stale-holder-1: this");
-    terminal.expect("is of epoch 1, which epoch 2 has replaced");
+    terminal.expect("is of epoch 1, which epoch 2 has");
     terminal.expect("try: use the share of the latest ceremony");
     // It was the only one at hand: somebody else may come, and here the same holder with another one.
     terminal.answer("Share file, or paper:", "");
@@ -126,9 +126,9 @@ fn a_share_of_an_earlier_set_is_named_at_entry_and_the_others_stay() {
     sits_down(&mut terminal, 1);
     for _ in 0..3 {
         terminal.answer("Share file, or paper:", &earlier);
-        terminal.expect("has replaced");
+        terminal.expect("is of epoch 1, which epoch 2 has");
     }
-    terminal.expect("another holder is needed");
+    terminal.answer("Share file, or paper:", "");
     terminal.answer("Press Enter", "");
     sits_down(&mut terminal, 1);
     terminal.answer("Share file, or paper:", &near(&dta, &plan.share(1)));

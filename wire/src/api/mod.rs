@@ -46,6 +46,14 @@ pub const AUTHORITY_PATH: &str = "/v1/authority";
 /// The media type of every request body and every positive reply.
 pub const JSON_MEDIA_TYPE: &str = "application/json";
 
+/// Whether a `Content-Type` says JSON. Many libraries add the one charset that JSON has (RFC 9110, section 8.3.1).
+pub(crate) fn is_json(content_type: &str) -> bool {
+    let content_type = content_type.to_ascii_lowercase();
+    let mut parts = content_type.split(';').map(str::trim);
+    parts.next() == Some(JSON_MEDIA_TYPE)
+        && parts.all(|parameter| matches!(parameter, "" | "charset=utf-8" | "charset=\"utf-8\""))
+}
+
 /// The media type of a reply in lines, to be asked for in `Accept`: time permits only.
 pub const NDJSON_MEDIA_TYPE: &str = "application/x-ndjson";
 

@@ -233,7 +233,9 @@ pub enum ResponseError {
     #[error("the response's signature does not fit: it was altered or answers another request")]
     BadSignature,
     /// Signed too long ago, or in the future.
-    #[error("the response was signed at {created}, but it is {now} here (seconds since 1970)")]
+    #[error("this machine's clock is {} s {} the D-TA's: the response was signed at {created}, but it is {now} here",
+        now.abs_diff(*created),
+        if now > created { "ahead of" } else { "behind" })]
     Stale {
         /// When it was signed.
         created: u64,

@@ -141,11 +141,19 @@ impl Shape {
 
     pub(super) fn check_time(&self, now: u64) -> Result<(), Problem> {
         if self.created > now.saturating_add(SKEW_SECONDS) {
-            let detail = format!("`created` is {}, but it is {now} here", self.created);
+            let detail = format!(
+                "`created` is {}, but it is {now} here: your clock is {} s ahead of the D-TA's",
+                self.created,
+                self.created - now
+            );
             return Err(Problem::new(ProblemType::TooEarly, detail));
         }
         if self.expires.saturating_add(SKEW_SECONDS) < now {
-            let detail = format!("`expires` was {}, but it is {now} here", self.expires);
+            let detail = format!(
+                "`expires` was {}, but it is {now} here: your clock is {} s behind the D-TA's, or the request was held up",
+                self.expires,
+                now - self.created
+            );
             return Err(Problem::new(ProblemType::Expired, detail));
         }
         Ok(())
@@ -201,7 +209,7 @@ fn check_coverage(components: &[Component], content: Content) -> Result<(), Prob
 
 /// The digest that the request claims for its body.
 fn check_content(kind: Option<&str>, digest: Option<&str>) -> Result<[u8; 32], Problem> {
-    if kind != Some(crate::api::JSON_MEDIA_TYPE) {
+    if !kind.is_some_and(crate::api::is_json) {
         let detail = format!("`content-type` must be {}", crate::api::JSON_MEDIA_TYPE);
         return Err(malformed(detail));
     }

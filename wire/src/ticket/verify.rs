@@ -8,6 +8,7 @@ use super::{
     TicketOperation, jose_name,
 };
 use crate::api::{AuthorityIdHex, FieldError, Fields, IdentityHex, JSON_MEDIA_TYPE, RecipientHex};
+use crate::keys::Algorithm;
 use crate::keys::VerifyingKey;
 use crate::problem::{Problem, ProblemType};
 use crate::signature::{Expected, RequestParts, SKEW_SECONDS, check_target, single_field};
@@ -103,7 +104,7 @@ pub fn verify_ticket(
         Problem::new(ProblemType::UnknownKey, detail)
     })?;
     let bad = |detail: String| Problem::new(ProblemType::BadSignature, detail);
-    if jws.algorithm != jose_name(key.algorithm()) {
+    if jws.algorithm != key.algorithm() {
         let own = jose_name(key.algorithm());
         return Err(bad(format!("`alg` must be {own:?}, that of this key")));
     }
@@ -150,7 +151,9 @@ fn find<'a>(parts: &RequestParts<'a>) -> Result<&'a str, Problem> {
     if field("content-encoding")?.is_some() {
         return Err(malformed("`content-encoding` is not supported"));
     }
-    let text = authorization.and_then(|value| value.strip_prefix(SCHEME)?.strip_prefix(' '));
+    let text = authorization
+        .and_then(|value| value.split_once(' '))
+        .and_then(|(scheme, text)| scheme.eq_ignore_ascii_case(SCHEME).then_some(text));
     let text = text.ok_or_else(|| {
         let detail = format!("expected `authorization: {SCHEME} ` and the ticket");
         match carried_ticket(parts) {
@@ -158,7 +161,7 @@ fn find<'a>(parts: &RequestParts<'a>) -> Result<&'a str, Problem> {
             None => Problem::new(ProblemType::Unsigned, detail),
         }
     })?;
-    if field("content-type")? != Some(JSON_MEDIA_TYPE) {
+    if !field("content-type")?.is_some_and(crate::api::is_json) {
         return Err(malformed(format!(
             "`content-type` must be {JSON_MEDIA_TYPE}"
         )));
@@ -168,12 +171,17 @@ fn find<'a>(parts: &RequestParts<'a>) -> Result<&'a str, Problem> {
 
 fn check_time(expires: u64, now: u64) -> Result<(), Problem> {
     if expires.saturating_add(SKEW_SECONDS) < now {
-        let detail = format!("`exp` was {expires}, but it is {now} here");
+        let detail = format!(
+            "`exp` was {expires}, but it is {now} here: by the D-TA's clock it ended {} s ago",
+            now - expires
+        );
         return Err(Problem::new(ProblemType::Expired, detail));
     }
     if expires > now.saturating_add(LIFE_SECONDS + SKEW_SECONDS) {
-        let detail =
-            format!("`exp` is {expires}, more than {LIFE_SECONDS} seconds from now, {now}");
+        let detail = format!(
+            "`exp` is {expires}, more than {LIFE_SECONDS} seconds from now, {now}: it lives {} s too long, or its maker's clock is ahead",
+            expires - now - LIFE_SECONDS
+        );
         return Err(Problem::new(ProblemType::TooEarly, detail));
     }
     Ok(())
@@ -182,7 +190,7 @@ fn check_time(expires: u64, now: u64) -> Result<(), Problem> {
 /// A ticket taken apart.
 struct Jws<'a> {
     keyid: String,
-    algorithm: String,
+    algorithm: Algorithm,
     ticket: Ticket,
     /// What is signed: the first two parts.
     signed: &'a str,
@@ -221,7 +229,7 @@ fn decode(part: &str, text: &str) -> Result<Vec<u8>, Problem> {
 }
 
 /// `kid` and `alg`.
-fn header_of(json: &[u8]) -> Result<(String, String), FieldError> {
+fn header_of(json: &[u8]) -> Result<(String, Algorithm), FieldError> {
     let mut fields = Fields::parse(json)?;
     let kind = fields.required_text("typ")?;
     let keyid = fields.required_text("kid")?;
@@ -233,10 +241,12 @@ fn header_of(json: &[u8]) -> Result<(String, String), FieldError> {
     if keyid.is_empty() || keyid.len() > 64 {
         return Err(FieldError::new("kid", "expected 1 to 64 characters"));
     }
-    if !["EdDSA", "ES256"].contains(&algorithm.as_str()) {
-        return Err(FieldError::new("alg", "expected \"EdDSA\" or \"ES256\""));
+    match algorithm.as_str() {
+        // RFC 9864 names the curve where RFC 8037 named the family.
+        "EdDSA" | "Ed25519" => Ok((keyid, Algorithm::Ed25519)),
+        "ES256" => Ok((keyid, Algorithm::EcdsaP256Sha256)),
+        _ => Err(FieldError::new("alg", "expected \"EdDSA\" or \"ES256\"")),
     }
-    Ok((keyid, algorithm))
 }
 
 fn claims_of(json: &[u8]) -> Result<Ticket, FieldError> {

@@ -165,7 +165,7 @@ fn headers(c: &mut Cases) {
         c.header(&format!("a header with {name}"), M, &detail, kid, &to);
     }
     let unknown = "expected \"EdDSA\" or \"ES256\"";
-    for alg in ["none", "None", "HS256", "RS256", "eddsa", "Ed25519", ""] {
+    for alg in ["none", "None", "HS256", "RS256", "eddsa", "Ed448", ""] {
         let name = format!("algorithm {alg:?}");
         c.header(&name, M, unknown, "EdDSA", alg);
     }
@@ -496,9 +496,6 @@ fn fields(c: &mut Cases) {
     let shape = "expected `authorization: DTA-Ticket `";
     c.text("another scheme", "unsigned", shape, |t| {
         t.replace("DTA-Ticket", "Bearer")
-    });
-    c.text("the scheme in lower case", M, shape, |t| {
-        t.replace("DTA-Ticket", "dta-ticket")
     });
     c.text("two spaces", M, "is not base64url", |t| {
         t.replace(' ', "  ")

@@ -1,4 +1,4 @@
-//! Armour: a document of a session, of a reshare or of a change of HSMs, as text that survives mail, chat, a serial console and a printer.
+//! Armour: a request, an answer, a holder's public file or an approval, as text that survives mail, chat, a serial console and a printer.
 //!
 //! ```text
 //! -----BEGIN DTA SESSION REQUEST-----
@@ -9,10 +9,10 @@
 //!
 //! The label is `REQUEST` or `ANSWER` for sessions, and the whole title, such as `RESHARE REQUEST` or `HSM ANSWER`, otherwise.
 //!
-//! What mail does is read through: text around the block, CRLF, blank lines, spaces at the ends of lines, `>` before
-//! them, other line lengths. Anything else shows in the checksum. The checksum finds accidents only; who wrote the
+//! [`base::text`] reads through what mail does. Anything else shows in the checksum. It finds accidents only; who wrote the
 //! document is for its signature to say.
 
+use base::text::{self, Block, NotText};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use sha2::{Digest, Sha256};
@@ -39,17 +39,22 @@ pub enum Armoured {
     /// What an authority asks its holders when an HSM comes or goes.
     HsmRequest,
     HsmAnswer,
+    /// `NAME.holder.pub`
+    Holder,
+    Approval,
 }
 
 impl Armoured {
     /// Every kind there is.
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 8] = [
         Self::Request,
         Self::Answer,
         Self::ChangeRequest,
         Self::ReshareAnswer,
         Self::HsmRequest,
         Self::HsmAnswer,
+        Self::Holder,
+        Self::Approval,
     ];
 
     fn title(self) -> &'static str {
@@ -60,6 +65,8 @@ impl Armoured {
             Self::ReshareAnswer => "RESHARE ANSWER",
             Self::HsmRequest => "HSM REQUEST",
             Self::HsmAnswer => "HSM ANSWER",
+            Self::Holder => "HOLDER",
+            Self::Approval => "APPROVAL",
         }
     }
 
@@ -72,6 +79,8 @@ impl Armoured {
             Self::ReshareAnswer => "an answer to a reshare",
             Self::HsmRequest => "a request of a change of HSMs",
             Self::HsmAnswer => "an answer to a change of HSMs",
+            Self::Holder => "a holder's public file",
+            Self::Approval => "an approval",
         }
     }
 
@@ -106,88 +115,75 @@ impl Armoured {
         text
     }
 
-    /// Takes the one document of this kind out of a text.
-    ///
-    /// # Errors
-    /// Says what is wrong with the armour, and where.
+    /// Takes the document of this kind out of a text. Of several in a mail thread the newest counts: the least quoted.
     pub fn read(self, text: &[u8]) -> Result<Vec<u8>, ArmourError> {
-        if text.len() > LONGEST_ARMOUR {
-            return Err(ArmourError::TooLong(text.len()));
-        }
-        let text = String::from_utf8_lossy(text);
-        let lines = text.lines().enumerate();
-        let mut lines = lines.map(|(at, line)| (at + 1, unquoted(line)));
-        self.find_begin(&mut lines)?;
-        let mut body = String::new();
-        let checksum = loop {
-            match lines.next() {
-                Some((_, "")) => {}
-                Some((_, line)) if line.starts_with('=') => break &line[1..],
-                Some((_, line)) if line.starts_with(END) => return Err(ArmourError::NoChecksum),
-                Some((_, line)) if is_base64(line) => body.push_str(line),
-                Some((number, _)) => return Err(ArmourError::Line(number)),
-                None => return Err(ArmourError::CutOff),
-            }
-        };
-        let end = lines.find(|(_, line)| !line.is_empty());
-        if end.is_none_or(|(_, line)| line != format!("{END}{}{DASHES}", self.title())) {
-            return Err(ArmourError::CutOff);
-        }
-        if lines.any(|(_, line)| line.starts_with(BEGIN)) {
+        let blocks = ours(text)?;
+        let mut wanted = blocks.iter().filter(|block| Self::of(block) == Some(self));
+        let block = wanted.next().ok_or_else(|| match blocks.first() {
+            None => ArmourError::NoBegin(self.title()),
+            Some(other) => ArmourError::OtherKind {
+                found: Self::of(other).map_or("something else", Self::described),
+                wanted: self.described(),
+            },
+        })?;
+        if wanted.any(|other| other.quoted == block.quoted && other.body != block.body) {
             return Err(ArmourError::Several);
         }
-        let document = STANDARD.decode(body).map_err(|_| ArmourError::Mangled)?;
-        if self.checksum(&document) == checksum {
-            Ok(document)
-        } else {
-            Err(ArmourError::Mangled)
+        if !block.is_whole {
+            return Err(ArmourError::CutOff);
+        }
+        if let Some(line) = block.damaged_line {
+            return Err(ArmourError::Line(line));
+        }
+        let parts = block
+            .body
+            .rsplit_once('=')
+            .filter(|(_, checksum)| !checksum.is_empty());
+        let (body, checksum) = parts.ok_or(ArmourError::NoChecksum)?;
+        let document = STANDARD.decode(body).ok();
+        document
+            .filter(|document| self.checksum(document) == checksum)
+            .ok_or(ArmourError::Mangled)
+    }
+
+    /// The same for a document that is also found as bare JSON.
+    pub(crate) fn read_or_bare(self, text: &[u8]) -> Result<Vec<u8>, ArmourError> {
+        match self.read(text) {
+            Err(ArmourError::NoBegin(_)) => Ok(text::unwrapped_json(&text::decode(text)?)
+                .as_bytes()
+                .to_vec()),
+            read => read,
         }
     }
 
-    /// What the first block in `text` says it is.
+    /// The kind of the newest request in `text`.
     #[must_use]
-    pub fn kind_of(text: &[u8]) -> Option<Self> {
-        let text = String::from_utf8_lossy(text);
-        Self::begun_by(
-            text.lines()
-                .map(unquoted)
-                .find(|line| line.starts_with(BEGIN))?,
-        )
+    pub fn request_in(text: &[u8]) -> Option<Self> {
+        let is_request =
+            |kind: &Self| matches!(kind, Self::Request | Self::ChangeRequest | Self::HsmRequest);
+        ours(text)
+            .ok()?
+            .iter()
+            .filter_map(Self::of)
+            .find(is_request)
     }
 
-    fn begun_by(line: &str) -> Option<Self> {
+    fn of(block: &Block) -> Option<Self> {
         Self::ALL
             .into_iter()
-            .find(|kind| line == format!("{BEGIN}{}{DASHES}", kind.title()))
-    }
-
-    fn find_begin<'a>(
-        self,
-        lines: &mut impl Iterator<Item = (usize, &'a str)>,
-    ) -> Result<(), ArmourError> {
-        let (_, begin) = lines
-            .find(|(_, line)| line.starts_with(BEGIN))
-            .ok_or(ArmourError::NoBegin(self.title()))?;
-        match Self::begun_by(begin) {
-            Some(kind) if kind == self => Ok(()),
-            other => Err(ArmourError::OtherKind {
-                found: other.map_or("something else", |kind| kind.described()),
-                wanted: self.described(),
-            }),
-        }
+            .find(|kind| block.label.strip_prefix("DTA ") == Some(kind.title()))
     }
 }
 
-/// A line without what mail puts around it; `>` is no character of armour.
-fn unquoted(line: &str) -> &str {
-    line.trim_start_matches(|c: char| c == '>' || c.is_whitespace())
-        .trim_end()
-}
-
-/// Base64, its padding at the end included; a line of padding alone is taken for a checksum and shows there.
-fn is_base64(line: &str) -> bool {
-    line.bytes()
-        .all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'+' | b'/' | b'='))
+/// The blocks that `dta` wrote, the least quoted first.
+fn ours(text: &[u8]) -> Result<Vec<Block>, ArmourError> {
+    if text.len() > LONGEST_ARMOUR {
+        return Err(ArmourError::TooLong(text.len()));
+    }
+    let mut blocks = text::blocks(&text::decode(text)?);
+    blocks.retain(|block| block.label.starts_with("DTA "));
+    blocks.sort_by_key(|block| block.quoted);
+    Ok(blocks)
 }
 
 /// What is wrong with an armoured text.
@@ -197,6 +193,8 @@ pub enum ArmourError {
     /// More than [`LONGEST_ARMOUR`] bytes.
     #[error("the text has {0} bytes; at most {LONGEST_ARMOUR} are read")]
     TooLong(usize),
+    #[error(transparent)]
+    NotText(#[from] NotText),
     #[error("there is no line `-----BEGIN DTA {0}-----`")]
     NoBegin(&'static str),
     #[error("this is {found}, where {wanted} is expected")]
@@ -290,7 +288,7 @@ mod tests {
             "the end of the block is missing: it was cut off"
         );
         assert_eq!(
-            refusal(&format!("{text}{text}")),
+            refusal(&format!("{text}{}", Armoured::Request.write(b"x"))),
             "there is more than one block"
         );
         assert_eq!(
@@ -330,11 +328,11 @@ mod tests {
             let at = at.index(text.len());
             let mut changed = text.clone().into_bytes();
             changed[at] = if changed[at] == b'A' { b'B' } else { b'A' };
-            prop_assert!(Armoured::Request.read(&changed).is_err());
             let mut lost = text.clone().into_bytes();
-            // A line feed less only joins two lines; in the body that changes nothing.
-            if lost.remove(at) != b'\n' {
-                prop_assert!(Armoured::Request.read(&lost).is_err());
+            // Dashes and white space may come and go; they never change the document.
+            let is_layout = b"- \n".contains(&lost.remove(at));
+            for read in [changed, lost].iter().flat_map(|text| Armoured::Request.read(text)) {
+                prop_assert!(is_layout && read == document);
             }
         }
     }

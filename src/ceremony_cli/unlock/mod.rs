@@ -1,13 +1,17 @@
 //! `dta unlock`: one holder gives one share to a sealed authority, over its socket or in armour over any channel.
 
+mod dialogue;
+mod search;
+
 use std::fmt::Display;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use ceremony::holder::HolderSecrets;
-use ceremony::room::{AskError, Needed, console, screens};
-use ceremony::session::{Answerable, Envelope, SessionPurpose, SessionRequest};
+use ceremony::room::{AskError, Brought, console, screens};
+use ceremony::session::{Answerable, Envelope, SeenFile, SessionPurpose, SessionRequest};
 use ceremony::sharefile::{OpenedShare, ShareFileError, ShareFileName};
+use clap::builder::Resettable;
 use quorum::Name;
 use serde_json::{Value, json};
 use wire::Problem;
@@ -22,20 +26,28 @@ use crate::term::{CliError, CliResult, Exit, print_json};
 
 /// Give one holder's share to a sealed authority.
 ///
+/// Without flags it says which D-TA asks, offers the files that it finds, and asks for the passphrase.
+///
 /// The share is opened here, checked against the authority that asks, and sealed to its session; it never leaves this
 /// machine in the clear. Holders elsewhere use `dta answer`. Exits with 0 when the share was accepted
 /// and with 4 when it was refused.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Example: dta unlock --share 5eed...-1-2-1.share --holder-key alice.holder")]
+#[command(
+    after_help = "Examples:\n  dta unlock\n  dta unlock --share east-unlock-alice-...share --holder-key alice.holder",
+    mut_arg("share", |share| share.required_unless_present(Resettable::Reset))
+)]
 pub(crate) struct UnlockArgs {
     #[command(flatten)]
     source: ShareArgs,
     /// The holder's key file.
     #[arg(long, value_name = "FILE")]
-    holder_key: PathBuf,
+    holder_key: Option<PathBuf>,
     /// Take the key's passphrase from the first line of this file.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", requires = "holder_key")]
     passphrase_file: Option<PathBuf>,
+    /// Keep what you have seen of the authority in this file, and not beside the key.
+    #[arg(long, value_name = "FILE")]
+    seen: Option<PathBuf>,
     /// Answer the request in this file (`-`: standard input) that `dta session request` wrote.
     #[arg(long, value_name = "FILE", hide = true, conflicts_with_all = ["socket", "wait", "no_wait"])]
     remote: Option<PathBuf>,
@@ -53,7 +65,8 @@ pub(crate) struct UnlockArgs {
 
 /// A holder who gives a share to an unlock or a drill.
 pub(super) struct Giver<'a> {
-    pub(super) source: &'a ShareArgs,
+    /// `--seen`
+    pub(super) seen: Option<&'a Path>,
     pub(super) key_file: &'a Path,
     pub(super) passphrase_file: Option<&'a Path>,
     pub(super) purpose: SessionPurpose,
@@ -74,47 +87,73 @@ pub(crate) fn run_unlock(args: UnlockArgs) -> CliResult {
         .as_deref()
         .map(asking::read_request)
         .transpose()?;
-    let giver = Giver {
-        source: &args.source,
-        key_file: &args.holder_key,
-        passphrase_file: args.passphrase_file.as_deref(),
-        purpose: SessionPurpose::Unlock,
-        asker: remote
-            .as_ref()
-            .map_or(Asker::Socket(&args.socket), Asker::Text),
-        outbox: Outbox {
-            file: args.out.as_deref(),
-            json: args.json,
-        },
-    };
-    if remote.is_some() {
-        return giver.write_answer();
+    match (&args.holder_key, args.source.is_named(), &remote) {
+        (Some(key_file), true, Some(request)) => args
+            .giver(key_file, Asker::Text(request))
+            .write_answer(&args.source),
+        (Some(key_file), true, None) => {
+            let giver = args.giver(key_file, Asker::Socket(&args.socket));
+            args.give(&giver, giver.open(&args.source)?)
+        }
+        (.., Some(_)) => Err(CliError::new(
+            Exit::Usage,
+            "--remote needs --share and --holder-key",
+        )),
+        (.., None) => {
+            let (key_file, brought) = dialogue::hold(&args)?;
+            args.give(&args.giver(&key_file, Asker::Socket(&args.socket)), brought)
+        }
     }
-    let (request, envelope, asked) = giver.answer()?;
-    let reply = asking::give(&args.socket, &request.session, &envelope)?;
-    let reply = reply.map_err(|problem| refusal(args.json, problem))?;
-    report(&args, &request, (&reply, &asked))
+}
+
+impl UnlockArgs {
+    fn giver<'a>(&'a self, key_file: &'a Path, asker: Asker<'a>) -> Giver<'a> {
+        Giver {
+            seen: self.seen.as_deref(),
+            key_file,
+            passphrase_file: self.passphrase_file.as_deref(),
+            purpose: SessionPurpose::Unlock,
+            asker,
+            outbox: Outbox {
+                file: self.out.as_deref(),
+                json: self.json,
+            },
+        }
+    }
+
+    fn give(&self, giver: &Giver<'_>, brought: Brought) -> CliResult {
+        let (request, envelope, asked) = giver.answer(brought)?;
+        let reply = asking::give(&self.socket, &request.session, &envelope)?;
+        let reply = reply.map_err(|problem| refusal(self.json, problem))?;
+        report(self, &request, (&reply, &asked))
+    }
 }
 
 impl Giver<'_> {
     /// Answers in armour, for any channel.
-    pub(super) fn write_answer(&self) -> CliResult {
-        let (_, envelope, asked) = self.answer()?;
+    pub(super) fn write_answer(&self, source: &ShareArgs) -> CliResult {
+        let (_, envelope, asked) = self.answer(self.open(source)?)?;
         self.outbox.deliver(&envelope.to_armour(), json!({ "asked": asked }), |file| vec![format!(
             "{file} is written: only the session of this authority can read the share in it. Send it to the operator, over any \
              channel, before the session ends."
         )])
     }
 
-    fn answer(&self) -> CliResult<(SessionRequest, Envelope, Value)> {
-        let key = &screens::open_key(self.key_file, self.passphrase_file)?;
-        let share = &open_share(self, key)?;
+    fn open(&self, source: &ShareArgs) -> CliResult<Brought> {
+        let key = screens::open_key(self.key_file, self.passphrase_file)?;
+        let share = open_share(self, source, &key)?;
+        Ok(Brought { key, share })
+    }
+
+    /// Key and share are wiped when it returns, before anybody waits for the others.
+    fn answer(&self, brought: Brought) -> CliResult<(SessionRequest, Envelope, Value)> {
+        let Brought { key, share } = &brought;
         let request = match self.asker {
             Asker::Text(request) => request.clone(),
             Asker::Socket(socket) => asking::open_or_join(socket)?,
         };
         let holder = ShareHolder {
-            key_file: self.key_file,
+            seen: SeenFile::of(self.key_file, self.seen),
             key,
             share,
         };
@@ -132,13 +171,17 @@ impl Giver<'_> {
     }
 }
 
-fn open_share(args: &Giver<'_>, holder: &HolderSecrets) -> CliResult<OpenedShare> {
-    args.source.open(holder).map_err(|error| {
+fn open_share(
+    args: &Giver<'_>,
+    source: &ShareArgs,
+    holder: &HolderSecrets,
+) -> CliResult<OpenedShare> {
+    source.open(holder).map_err(|error| {
         let Some(verdict) = error.verdict() else {
             return CliError::from(error);
         };
         let owner = match error {
-            AskError::Share(ShareFileError::NotForThisHolder { .. }) => owner(args),
+            AskError::Share(ShareFileError::NotForThisHolder { .. }) => owner(args, source),
             _ => None,
         };
         let why = match owner {
@@ -150,8 +193,8 @@ fn open_share(args: &Giver<'_>, holder: &HolderSecrets) -> CliResult<OpenedShare
 }
 
 /// Whose share the file is by its name, which says its set and its index.
-fn owner(args: &Giver<'_>) -> Option<Name> {
-    let file = args.source.file()?.file_name()?;
+fn owner(args: &Giver<'_>, source: &ShareArgs) -> Option<Name> {
+    let file = source.file()?.file_name()?;
     let name: ShareFileName = file.to_str()?.parse().ok()?;
     let chain = match args.asker {
         Asker::Text(request) => &request.chain,
@@ -215,8 +258,7 @@ fn confirm(args: &Giver<'_>, answerable: &Answerable<'_>) -> CliResult {
     if !asked || !console::can_ask() {
         return Ok(());
     }
-    let answer = console::ask("Give your share? [y/N] ", Needed::CONSENT)?;
-    if matches!(answer.as_str(), "y" | "Y" | "yes") {
+    if console::ask_yes("Give your share?")? {
         return Ok(());
     }
     Err(CliError::new(Exit::Refused, "you did not give your share"))

@@ -1,0 +1,20 @@
+//! Paths that depend on the user, and paths in commands that a message suggests.
+
+use std::path::{Path, PathBuf};
+
+/// Where this user's `dta` keeps what it must remember (XDG Base Directory Specification). It need not exist yet.
+pub fn user_state() -> Option<PathBuf> {
+    let variable = |name| {
+        std::env::var_os(name)
+            .map(PathBuf::from)
+            .filter(|path| path.is_absolute())
+    };
+    let state =
+        variable("XDG_STATE_HOME").or_else(|| Some(variable("HOME")?.join(".local/state")))?;
+    Some(state.join("dta"))
+}
+
+/// The path as one word of a shell command.
+pub fn shell_word(path: &Path) -> String {
+    shlex::try_quote(&path.to_string_lossy()).map_or_else(|_| "FILE".to_owned(), String::from)
+}

@@ -1,0 +1,112 @@
+//! Blocks between `-----BEGIN LABEL-----` and `-----END LABEL-----`: PEM, age's armour and ours.
+
+use super::{Text, tidy, unquoted};
+
+/// A text is searched for no more blocks than this. A bundle of all public root certificates has a sixth of it.
+const MOST_BLOCKS: usize = 1_000;
+
+/// One block, wherever it stood in a text.
+pub struct Block {
+    pub label: String,
+    /// What is between the two lines, without white space and quoting.
+    pub body: Text,
+    /// How often a mail has quoted it.
+    pub quoted: usize,
+    /// Whether its last line is there.
+    pub is_whole: bool,
+    /// The first line with a character that base64 does not have, counted from 1 in the whole text.
+    pub damaged_line: Option<usize>,
+}
+
+/// The blocks of a text. Line breaks count for nothing, so a block may be wrapped anew or stand on one line.
+pub fn blocks(text: &str) -> Vec<Block> {
+    let text = tidy(text);
+    let mut pieces = text.split("-BEGIN");
+    let mut before = pieces.next().unwrap_or_default();
+    let mut line = 1;
+    let block = |piece| {
+        line += before.matches('\n').count();
+        let quoted = before
+            .chars()
+            .rev()
+            .take_while(|c| *c != '\n')
+            .filter(|c| *c == '>')
+            .count();
+        before = piece;
+        Block::read(piece, line, quoted)
+    };
+    pieces.take(MOST_BLOCKS).filter_map(block).collect()
+}
+
+impl Block {
+    /// `piece` follows the word `BEGIN`, which stands on `line`.
+    fn read(piece: &str, line: usize, quoted: usize) -> Option<Self> {
+        let (label, rest) = split_label(piece)?;
+        let (inside, end) = rest.split_once("-END").unwrap_or((rest, ""));
+        // A mail that was saved with its transfer encoding. Base64 has no digit behind `=`, and our checksums no capital.
+        let is_quoted_printable = inside.contains("=3D");
+        let mut body = Text::new(String::with_capacity(inside.len()));
+        let mut damaged_line = None;
+        for (number, line) in (line..).zip(inside.trim_matches('-').lines().map(unquoted)) {
+            let start = body.len();
+            for word in line.split_whitespace() {
+                match is_quoted_printable {
+                    true => body.extend(
+                        word.trim_end_matches('=')
+                            .split_inclusive("=3D")
+                            .map(without_escape),
+                    ),
+                    false => body.push_str(word),
+                }
+            }
+            if body[start..].contains(|c: char| !c.is_ascii_alphanumeric() && !"+/=".contains(c)) {
+                damaged_line.get_or_insert(number);
+            }
+        }
+        let is_whole = split_label(end).is_some_and(|(last, _)| last == label);
+        Some(Self {
+            label,
+            body,
+            quoted,
+            is_whole,
+            damaged_line,
+        })
+    }
+
+    /// The block in the strict form of RFC 7468, for a library that reads no other.
+    pub fn to_pem(&self) -> Text {
+        let mut pem = Text::new(String::with_capacity(
+            2 * (self.body.len() + self.label.len()) + 64,
+        ));
+        pem.extend(["-----BEGIN ", &self.label, "-----"]);
+        for (at, character) in self.body.chars().enumerate() {
+            if at % 64 == 0 {
+                pem.push('\n');
+            }
+            pem.push(character);
+        }
+        if self.is_whole {
+            pem.extend(["\n-----END ", &self.label, "-----\n"]);
+        }
+        pem
+    }
+}
+
+fn without_escape(part: &str) -> &str {
+    part.strip_suffix("3D")
+        .filter(|rest| rest.ends_with('='))
+        .unwrap_or(part)
+}
+
+/// The label up to the next dash, and what follows it.
+fn split_label(text: &str) -> Option<(String, &str)> {
+    let (label, rest) = text
+        .split_once('-')
+        .filter(|(label, _)| label.len() <= 64)?;
+    let words: Vec<_> = label
+        .lines()
+        .map(unquoted)
+        .flat_map(str::split_whitespace)
+        .collect();
+    Some((words.join(" "), rest))
+}

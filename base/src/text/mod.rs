@@ -1,0 +1,181 @@
+//! The one reader for texts that people hand over.
+//!
+//! Such a text went through mail, Notepad, a word processor or a password manager. [`decode`] undoes the encoding, [`tidy`] what
+//! happened to lines and punctuation, [`blocks()`] and [`unwrapped_json`] the wrapping. Nothing here makes a text trustworthy:
+//! signatures and checksums are checked afterwards, on the result.
+//!
+//! Every step takes linear time. A text may be secret, so each buffer is allocated once and wiped.
+
+mod blocks;
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::Path;
+
+use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
+use zeroize::Zeroizing;
+
+pub use blocks::{Block, blocks};
+
+pub type Text = Zeroizing<String>;
+
+/// A configuration, a key or a list of certificates is never longer, in bytes.
+pub const LONGEST_FILE: u64 = 4 << 20;
+
+/// What a file is that is no plain text.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("it is {0}, not plain text; save it as plain text in UTF-8")]
+pub struct NotText(&'static str);
+
+/// Reads a file of at most `limit` bytes.
+pub fn read_bytes(path: &Path, limit: u64) -> io::Result<Zeroizing<Vec<u8>>> {
+    let too_long = || {
+        io::Error::new(
+            io::ErrorKind::FileTooLarge,
+            format!("it has more than {limit} bytes"),
+        )
+    };
+    let file = File::open(path)?;
+    let length = file.metadata()?.len();
+    if length > limit {
+        return Err(too_long());
+    }
+    // A pipe has no length. Secrets that come through one fit into the margin.
+    let mut bytes = Zeroizing::new(Vec::with_capacity(
+        usize::try_from(length).unwrap_or(0) + 16 * 1024,
+    ));
+    match file.take(limit + 1).read_to_end(&mut bytes)? as u64 {
+        read if read > limit => Err(too_long()),
+        _ => Ok(bytes),
+    }
+}
+
+/// Reads a file of at most [`LONGEST_FILE`] bytes, and decodes it.
+pub fn read(path: &Path) -> io::Result<Text> {
+    decode(&read_bytes(path, LONGEST_FILE)?)
+        .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
+}
+
+/// UTF-8 or UTF-16, with or without a byte-order mark; otherwise Windows-1252, which Notepad calls ANSI.
+pub fn decode(bytes: &[u8]) -> Result<Text, NotText> {
+    let (encoding, mark) = match bytes {
+        [b'P', b'K', 3, 4, ..] | [0xd0, 0xcf, 0x11, 0xe0, ..] => {
+            return Err(NotText("an office document or an archive"));
+        }
+        _ if bytes.starts_with(b"%PDF-") => return Err(NotText("a PDF document")),
+        _ if bytes.starts_with(br"{\rtf") => return Err(NotText("rich text (RTF)")),
+        [1..=127, 0, ..] => (UTF_16LE, 0),
+        [0, 1..=127, ..] => (UTF_16BE, 0),
+        _ => Encoding::for_bom(bytes)
+            .unwrap_or_else(|| (str::from_utf8(bytes).map_or(WINDOWS_1252, |_| UTF_8), 0)),
+    };
+    let mut decoder = encoding.new_decoder_without_bom_handling();
+    let room = decoder.max_utf8_buffer_length_without_replacement(bytes.len());
+    let mut text = Text::new(String::with_capacity(room.unwrap_or_default()));
+    match decoder.decode_to_string_without_replacement(&bytes[mark..], &mut text, true) {
+        (encoding_rs::DecoderResult::InputEmpty, _) if !text.contains('\0') => Ok(text),
+        _ => Err(NotText("binary data")),
+    }
+}
+
+/// The same lines, each ended by one line feed: without blanks at their ends, invisible characters or typographic spaces, dashes
+/// and quotes, and without mail's `> ` where every line has it. Line numbers stay.
+pub fn tidy(text: &str) -> Text {
+    let mut plain = Text::new(String::with_capacity(text.len()));
+    plain.extend(text.chars().filter_map(as_typed));
+    let lines = || {
+        plain
+            .lines()
+            .flat_map(|line| line.trim_end().split('\r'))
+            .map(str::trim_end)
+    };
+    let is_quoted = lines().all(|line| line.is_empty() || line.starts_with('>'));
+    let mut tidy = Text::new(String::with_capacity(plain.len() + 1));
+    for line in lines() {
+        tidy.push_str(if is_quoted { unquoted(line) } else { line });
+        tidy.push('\n');
+    }
+    tidy
+}
+
+/// [`tidy`], and without empty lines before and after: as `dta` writes its own texts.
+pub fn trimmed(text: &str) -> Text {
+    Text::new([tidy(text).trim(), "\n"].concat())
+}
+
+/// [`trimmed`] for a checkpoint or a proof, whose signature lines begin with a real em dash (c2sp.org/signed-note).
+pub fn signed_note(text: &str) -> String {
+    trimmed(text).replace("\n- ", "\n\u{2014} ")
+}
+
+/// Parses the text as it stands, and tidied only if that fails: a dash in a quoted path is meant as it is.
+pub fn parse<T, E>(text: &str, parser: impl Fn(&str) -> Result<T, E>) -> Result<T, E> {
+    parser(text).or_else(|_| parser(&tidy(text)))
+}
+
+/// The first line that has something on it.
+pub fn first_line(text: &str) -> &str {
+    text.lines()
+        .find(|line| !line.trim().is_empty())
+        .unwrap_or_default()
+}
+
+/// JSON that was written on one line, out of a mail that wrapped it.
+pub fn unwrapped_json(text: &str) -> Text {
+    if serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok() {
+        return Text::new(text.to_owned());
+    }
+    let text = tidy(text);
+    let lines: Vec<_> = text
+        .lines()
+        .map(unquoted)
+        .filter(|line| !line.is_empty())
+        .collect();
+    let first = lines
+        .iter()
+        .position(|line| line.starts_with('{') || line.starts_with("[{"))
+        .unwrap_or(0);
+    let lines = &lines[first..];
+    let end = lines
+        .iter()
+        .rposition(|line| line.ends_with('}') || line.ends_with("}]"));
+    let lines = end.map_or(lines, |last| &lines[..=last]);
+    let width = |line: &str| line.chars().count();
+    let margin = lines.iter().map(|line| width(line)).max();
+    let mut json = Text::new(String::with_capacity(text.len()));
+    for line in lines {
+        json.push_str(line);
+        // A line that stops before the margin was broken at a space.
+        if Some(width(line)) < margin {
+            json.push(' ');
+        }
+    }
+    json
+}
+
+/// A line without the indentation and the `>` of a mail reply.
+pub fn unquoted(line: &str) -> &str {
+    line.trim_start_matches(|c: char| c == '>' || c.is_whitespace())
+}
+
+/// Byte-order marks, zero-width and directional marks, the soft hyphen, and the end-of-file mark of DOS.
+pub fn is_invisible(character: char) -> bool {
+    matches!(character, '\u{1a}' | '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | '\u{feff}')
+}
+
+/// The key that was pressed for this character.
+fn as_typed(character: char) -> Option<char> {
+    Some(match character {
+        _ if is_invisible(character) => return None,
+        '\u{b}' | '\u{c}' | '\u{85}' | '\u{2028}' | '\u{2029}' => '\n',
+        '\u{2010}'..='\u{2015}' | '\u{2212}' => '-',
+        '\u{2018}'..='\u{201b}' => '\'',
+        '\u{201c}'..='\u{201f}' | '«' | '»' => '"',
+        _ if !character.is_ascii() && character.is_whitespace() => ' ',
+        _ => character,
+    })
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests;

@@ -1,0 +1,97 @@
+//! What holders and approvers are called.
+
+use std::fmt;
+use std::str::FromStr;
+
+use unicode_normalization::UnicodeNormalization;
+use unicode_security::{GeneralSecurityProfile, MixedScript, skeleton};
+
+/// Letters of any alphabet, digits, single inner spaces and `. _ - @ '`; in NFC, and at most 64 bytes.
+///
+/// It is the stem of a file name, and people recognise a holder by it. So it has no invisible character, and no word of it mixes
+/// alphabets (Unicode Technical Standard 39).
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct HolderName(String);
+
+/// Why a text is not a holder's name.
+#[derive(Debug, thiserror::Error, PartialEq, Eq)]
+#[error("{text:?} is not a holder's name: {why}")]
+pub struct BadName {
+    text: String,
+    why: String,
+}
+
+impl HolderName {
+    #[must_use]
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+
+    /// The same as a manifest writes it.
+    #[must_use]
+    pub fn to_name(&self) -> quorum::Name {
+        self.0
+            .parse()
+            .expect("it was checked as a name of a manifest")
+    }
+
+    /// Whether every version of `dta` reads it. The first one knows `A-Z a-z 0-9 . _ - @` only.
+    #[must_use]
+    pub fn is_plain(&self) -> bool {
+        self.0
+            .bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || b"._-@".contains(&byte))
+    }
+
+    /// What a reader sees of it: names that look alike give the same.
+    pub(crate) fn looks(&self) -> String {
+        skeleton(&self.0).flat_map(char::to_lowercase).collect()
+    }
+}
+
+impl FromStr for HolderName {
+    type Err = BadName;
+
+    fn from_str(text: &str) -> Result<Self, BadName> {
+        let name: String = text
+            .nfc()
+            .map(|c| if c == '’' { '\'' } else { c })
+            .collect();
+        let is_allowed =
+            |c: char| " ._-@'".contains(c) || (c.is_alphanumeric() && c.identifier_allowed());
+        let why = if let Some(other) = name.chars().find(|c| !is_allowed(*c)) {
+            format!(
+                "it has the character U+{:04X}; allowed are letters, digits, spaces and . _ - @ '",
+                u32::from(other)
+            )
+        } else if let Err(error) = name.parse::<quorum::Name>() {
+            error.to_string()
+        } else if !name.starts_with(char::is_alphanumeric) {
+            "it must begin with a letter or digit".to_owned()
+        } else if !name
+            .split(|c: char| !c.is_alphanumeric())
+            .all(MixedScript::is_single_script)
+        {
+            "a word of it mixes alphabets, so it may look like another name; type it anew"
+                .to_owned()
+        } else {
+            return Ok(Self(name));
+        };
+        Err(BadName {
+            text: text.chars().take(80).collect(),
+            why,
+        })
+    }
+}
+
+impl fmt::Display for HolderName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(&self.0)
+    }
+}
+
+impl fmt::Debug for HolderName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "HolderName({})", self.0)
+    }
+}

@@ -1,0 +1,166 @@
+//! From a URL to a TLS stream: over whichever address of the name answers, and through the proxy that the environment names.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use http::header::{HOST, PROXY_AUTHORIZATION};
+use http_body_util::Empty;
+use hyper::client::conn::http1;
+use hyper_util::client::proxy::matcher::{Intercept, Matcher};
+use hyper_util::rt::TokioIo;
+use rustls::ClientConfig;
+use rustls_pki_types::ServerName;
+use tokio::net::{TcpStream, lookup_host};
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
+
+use crate::config::Endpoint;
+use crate::error::DtaError;
+
+/// How long an address has before the next one is tried beside it.
+const HEAD_START: Duration = Duration::from_secs(2);
+
+pub(crate) async fn dial(
+    endpoint: &Endpoint,
+    tls: &Arc<ClientConfig>,
+) -> Result<TlsStream<TcpStream>, DtaError> {
+    let name = &ServerName::try_from(endpoint.host.clone()).map_err(|_| DtaError::Request)?;
+    let proxy = &proxy_for(endpoint);
+    let first_hop = match proxy.as_ref().map(Intercept::uri) {
+        Some(uri) => (
+            uri.host().unwrap_or_default().trim_matches(['[', ']']),
+            uri.port_u16().unwrap_or(80),
+        ),
+        None => (endpoint.host.as_str(), endpoint.port),
+    };
+    let unreachable = |error: io::Error| {
+        DtaError::Connect(match proxy {
+            Some(_) => io::Error::new(
+                error.kind(),
+                format!(
+                    "HTTPS_PROXY {}:{}: {error}; NO_PROXY={} goes around it",
+                    first_hop.0, first_hop.1, endpoint.host
+                ),
+            ),
+            None => error,
+        })
+    };
+    if proxy
+        .as_ref()
+        .is_some_and(|proxy| proxy.uri().scheme_str() != Some("http"))
+    {
+        return Err(unreachable(io::Error::other("expected http://HOST:PORT")));
+    }
+    let connect = |address: SocketAddr| async move {
+        let mut tcp = TcpStream::connect(address).await.map_err(unreachable)?;
+        tcp.set_nodelay(true).map_err(unreachable)?;
+        if let Some(proxy) = proxy {
+            tcp = tunnel(tcp, proxy, endpoint).await.map_err(unreachable)?;
+        }
+        TlsConnector::from(Arc::clone(tls))
+            .connect(name.clone(), tcp)
+            .await
+            .map_err(DtaError::Tls)
+    };
+    let attempts = lookup_host(first_hop)
+        .await
+        .map_err(unreachable)?
+        .map(connect);
+    first_to_answer(attempts.collect(), HEAD_START).await
+}
+
+/// Starts one attempt after another. A slow one goes on meanwhile: it may be the only one that works.
+async fn first_to_answer<T>(
+    attempts: Vec<impl Future<Output = Result<T, DtaError>>>,
+    head_start: Duration,
+) -> Result<T, DtaError> {
+    let (mut waiting, mut running) = (attempts.into_iter(), FuturesUnordered::new());
+    let mut failure = DtaError::Connect(io::Error::other("the name has no address"));
+    loop {
+        running.extend(waiting.next());
+        match tokio::time::timeout(head_start, running.next()).await {
+            Ok(Some(Ok(connected))) => return Ok(connected),
+            // A wrong certificate says more than a closed port at another address.
+            Ok(Some(Err(error))) if !matches!(failure, DtaError::Tls(_)) => failure = error,
+            Ok(None) => return Err(failure),
+            Ok(Some(Err(_))) | Err(_) => {}
+        }
+    }
+}
+
+fn proxy_for(endpoint: &Endpoint) -> Option<Intercept> {
+    let variable = |names: [&str; 2]| {
+        names
+            .into_iter()
+            .flat_map(std::env::var)
+            .find(|value| !value.is_empty())
+    };
+    let proxy = variable(["https_proxy", "HTTPS_PROXY"])?;
+    let exceptions = variable(["no_proxy", "NO_PROXY"]).unwrap_or_default();
+    let matcher = Matcher::builder().https(proxy).no(exceptions).build();
+    matcher.intercept(
+        &format!("https://{}", endpoint.public_authority)
+            .parse()
+            .ok()?,
+    )
+}
+
+/// `CONNECT` (RFC 9110, section 9.3.6). The proxy sees nothing but TLS afterwards.
+async fn tunnel(tcp: TcpStream, proxy: &Intercept, endpoint: &Endpoint) -> io::Result<TcpStream> {
+    let target = match endpoint.port {
+        443 => format!("{}:443", endpoint.public_authority),
+        _ => endpoint.public_authority.clone(),
+    };
+    let mut request = http::Request::connect(&target).header(HOST, &target);
+    if let Some(credentials) = proxy.basic_auth() {
+        request = request.header(PROXY_AUTHORIZATION, credentials);
+    }
+    let request = request
+        .body(Empty::<Bytes>::new())
+        .map_err(io::Error::other)?;
+    let (mut sender, connection) = http1::handshake(TokioIo::new(tcp))
+        .await
+        .map_err(io::Error::other)?;
+    // Its error also reaches the request that waits on it.
+    tokio::spawn(async move { connection.with_upgrades().await.ok() });
+    let reply = sender
+        .send_request(request)
+        .await
+        .map_err(io::Error::other)?;
+    if !reply.status().is_success() {
+        return Err(io::Error::other(format!("it answers {}", reply.status())));
+    }
+    let upgraded = hyper::upgrade::on(reply).await.map_err(io::Error::other)?;
+    Ok(upgraded
+        .downcast::<TokioIo<TcpStream>>()
+        .expect("it is the stream of the handshake")
+        .io
+        .into_inner())
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+    use futures_util::future::{err, ok, pending};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_silent_and_a_closed_address_keep_nobody_from_the_third() {
+        let closed = || err(DtaError::Connect(io::ErrorKind::ConnectionRefused.into())).boxed();
+        let found = first_to_answer(
+            vec![pending().boxed(), closed(), ok(3).boxed()],
+            Duration::ZERO,
+        )
+        .await;
+        assert_eq!(found.ok(), Some(3));
+        let foreign = err(DtaError::Tls(io::ErrorKind::InvalidData.into())).boxed();
+        let failed = first_to_answer(vec![foreign, closed()], Duration::ZERO).await;
+        assert!(matches!(failed, Err(DtaError::Tls(_))));
+    }
+}

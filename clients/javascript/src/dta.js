@@ -1,0 +1,110 @@
+// One D-TA: calls that are signed, repeated where that helps, and believed only with its signature.
+import { randomBytes } from 'node:crypto';
+import { setTimeout as sleep } from 'node:timers/promises';
+
+import { Refused, Unavailable } from './errors.js';
+import { send, signedPost, verify } from './http.js';
+import { ed25519Key, keyid, sha256 } from './keys.js';
+import { mpin } from './mpin.js';
+import { Seen, certificateMark, checkpointMark } from './seen.js';
+
+/** @import { Agent } from 'node:http' */
+/** @import { Config, MasterKey, Pins } from './config.js' */
+
+/** @param {Buffer} bytes */
+const json = (bytes) => JSON.parse(bytes.toString());
+
+export class Dta {
+  /** @type {import('./keys.js').Key | undefined} */
+  #responseKey;
+
+  /** @param {Config} config @param {Pins} pins @param {Agent} [agent] */
+  constructor(config, pins, agent) {
+    this.config = config;
+    this.pins = pins;
+    this.agent = agent;
+    this.log = new Seen(config.seenDir, pins, 'checkpoint', checkpointMark);
+    this.certificate = new Seen(config.seenDir, pins, 'response-key', certificateMark);
+  }
+
+  /**
+   * A share or one chunk of permits. It travels sealed to a key that is made for this call.
+   * @param {string} path @param {MasterKey} key @param {object} body
+   */
+  async issue(path, key, body) {
+    const seed = randomBytes(32);
+    const recipient = mpin('recipient', seed).toString('hex');
+    const { base, reply } = await this.post(path, { ...body, key: key.version, recipient });
+    const [sealed] = reply.chunks ?? [reply];
+    const info = Buffer.concat([Buffer.from('dta reply v1'), Buffer.from(this.pins.authority, 'hex'), sha256(base)]);
+    return json(mpin('open', seed, info, sealed.enc, sealed.ciphertext));
+  }
+
+  /** @param {string} what @param {MasterKey} key @param {string} proof @param {string[]} statements */
+  checkProof(what, key, proof, statements) {
+    const context = `dta share proof v1\n${this.pins.authority}\n${key.version}\n${key.suite}\n`;
+    mpin(`check-${what}`, key.suite, key.commitment, Buffer.from(context), proof, ...statements);
+  }
+
+  /** @param {string} path @param {object} body */
+  async post(path, body) {
+    const end = performance.now() + this.config.deadlineMs;
+    for (let attempt = 1; ; attempt += 1) {
+      try {
+        return await this.#postOnce(path, body);
+      } catch (error) {
+        const waitMs = 1000 * waitAfter(error, attempt);
+        if (attempt >= this.config.attempts || performance.now() + waitMs > end) throw error;
+        await sleep(waitMs);
+      }
+    }
+  }
+
+  /** @param {string} path @param {object} body */
+  async #postOnce(path, body) {
+    let key = this.#responseKey ?? (await this.#fetchResponseKey());
+    const before = await this.log.newest();
+    const request = signedPost(this.pins, this.config.key, path, JSON.stringify(body));
+    const reply = await this.#send(request);
+    // Each unlock makes a new one.
+    if (!reply.fields['signature-input']?.includes(keyid(key))) key = await this.#fetchResponseKey();
+    await this.log.compare(before, verify(reply, request, key));
+    if (reply.status !== 200) throw new Refused(this.pins.name, json(reply.body), true);
+    return { base: request.base, reply: json(reply.body) };
+  }
+
+  async #fetchResponseKey() {
+    const before = await this.certificate.newest();
+    // A D-TA that issues nothing gives its response key only to a request without further fields.
+    const request = { method: 'GET', path: '/v1/authority', fields: {} };
+    const reply = await this.#send(request);
+    const certificate = json(reply.body).response_key;
+    await this.certificate.compare(before, JSON.stringify(certificate));
+    const key = ed25519Key(Buffer.from(certificate.statement.public_key, 'hex'));
+    verify(reply, request, key);
+    this.#responseKey = key;
+    return key;
+  }
+
+  /** @param {import('./http.js').Request} request */
+  async #send(request) {
+    const reply = await send(this.pins, request, this.config.timeoutMs, this.agent);
+    const { name } = this.pins;
+    if (reply.fields.signature) return reply;
+    if (reply.fields['content-type'] === 'application/problem+json') throw new Refused(name, json(reply.body), false);
+    if (reply.status >= 500) throw new Unavailable(name, `something before it answers ${reply.status}`);
+    throw new Error(`its reply, with status ${reply.status}, is not signed`);
+  }
+}
+
+/**
+ * Seconds until the next attempt; Infinity if none can help (docs/api.md, Retries).
+ * @param {unknown} error @param {number} attempt
+ */
+function waitAfter(error, attempt) {
+  const backoff = (2 ** Math.min(attempt, 6) * (1 + Math.random())) / 16;
+  if (!(error instanceof Refused)) return error instanceof Unavailable ? backoff : Infinity;
+  if (error.signed && error.type === 'rate-limited') return backoff + error.retryAfter;
+  const passes = error.status >= 500 && !['sealed', 'hsm-unavailable'].includes(error.type);
+  return passes ? backoff + Math.min(error.retryAfter, 10) : Infinity;
+}

@@ -1,0 +1,47 @@
+// What can go wrong. No message holds a share.
+
+/** customer.toml, or a file that it names, cannot be used. */
+export class ConfigError extends Error {
+  name = 'ConfigError';
+}
+
+/** The D-TA named in `dta` did not give what it was asked for. */
+export class DtaError extends Error {
+  /** @param {string} dta @param {string} message */
+  constructor(dta, message) {
+    super(`D-TA ${dta}: ${message}`);
+    this.name = new.target.name;
+    this.dta = dta;
+  }
+}
+
+/** No connection, or no answer in time. */
+export class Unavailable extends DtaError {}
+
+/** The reply cannot be believed. Nothing of it was used. */
+export class Unverified extends DtaError {}
+
+/** A problem document; `type` is a name of docs/problems.md. Act on it only if it is `signed`. */
+export class Refused extends DtaError {
+  /**
+   * @param {string} dta
+   * @param {{type: string, detail: string, status: number, retry_after?: number}} problem
+   * @param {boolean} signed
+   */
+  constructor(dta, problem, signed) {
+    const type = problem.type.replace('/problems/', '');
+    super(dta, type === 'sealed' ? 'it is locked until its holders unlock it' : `${type}: ${problem.detail}`);
+    this.type = type;
+    this.status = problem.status;
+    this.retryAfter = Math.max(0, Number(problem.retry_after) || 0);
+    this.signed = signed;
+  }
+}
+
+/** @param {unknown} error @returns {string} */
+export function reason(error) {
+  // JSON.parse quotes the text that it stumbles over.
+  if (error instanceof SyntaxError) return 'it is not JSON';
+  if (error instanceof AggregateError) return error.errors.map(reason).join(', ');
+  return error instanceof Error ? error.message : String(error);
+}

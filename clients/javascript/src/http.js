@@ -1,0 +1,99 @@
+// One HTTPS request, and the two signature profiles of RFC 9421 (docs/api.md).
+import { randomBytes } from 'node:crypto';
+import https from 'node:https';
+
+import { Unavailable, reason } from './errors.js';
+import { algorithm, hasSigned, keyid, sha256, sign } from './keys.js';
+
+/** @import { Agent, IncomingHttpHeaders, IncomingMessage } from 'node:http' */
+/** @import { Pins } from './config.js' */
+/** @import { Key } from './keys.js' */
+/** @typedef {{method: string, path: string, fields: Record<string, string>, body?: string}} Request */
+/** @typedef {{status: number, fields: IncomingHttpHeaders, body: Buffer}} Reply */
+
+const LONGEST_REPLY = 1 << 20;
+
+const unixSeconds = () => Math.floor(Date.now() / 1000);
+
+/** @param {string | Buffer} body */
+const digest = (body) => `sha-256=:${sha256(body).toString('base64')}:`;
+
+/** @param {string | string[] | undefined} field */
+const betweenColons = (field) => Buffer.from(String(field).split(':')[1] ?? '', 'base64');
+
+/** @param {[string, unknown][]} covered @param {string} parameters */
+function signatureBase(covered, parameters) {
+  const input = `(${covered.map(([name]) => name).join(' ')})${parameters}`;
+  return { input, base: [...covered, ['"@signature-params"', input]].map((line) => line.join(': ')).join('\n') };
+}
+
+/**
+ * @param {Pins} pins @param {Key} key @param {string} path @param {string} body
+ * @returns {Request & {base: string}}
+ */
+export function signedPost(pins, key, path, body) {
+  const content = { 'content-digest': digest(body), 'content-type': 'application/json', 'dta-authority': pins.authority };
+  const values = { '@method': 'POST', '@authority': pins.host, '@path': path, '@query': '?', ...content };
+  const now = unixSeconds();
+  const { input, base } = signatureBase(
+    Object.entries(values).map(([name, value]) => [`"${name}"`, value]),
+    `;created=${now};expires=${now + 60};nonce="${randomBytes(16).toString('base64url')}"` +
+      `;keyid="${keyid(key)}";alg="${algorithm(key)}";tag="dta-v1"`,
+  );
+  const signature = `dta=:${sign(key, base).toString('base64')}:`;
+  return { method: 'POST', path, fields: { ...content, 'signature-input': `dta=${input}`, signature }, body, base };
+}
+
+/**
+ * Checks that `key` has signed this reply to this very request, and gives the checkpoint that it names.
+ * @param {Reply} reply @param {Request} request @param {Key} key
+ * @returns {string}
+ */
+export function verify({ status, fields, body }, request, key) {
+  /** @type {[string, unknown][]} */
+  const covered = [
+    ['"@status"', status],
+    ['"content-digest"', digest(body)],
+    ['"content-type"', fields['content-type']],
+    ['"dta-checkpoint"', fields['dta-checkpoint']],
+    ['"@method";req', request.method],
+    ['"@path";req', request.path],
+  ];
+  if (request.fields.signature) covered.push(['"signature";req', request.fields.signature]);
+  const created = Number(/;created=(\d+)/.exec(String(fields['signature-input']))?.[1] ?? 0);
+  const parameters = `;created=${created};keyid="${keyid(key)}";alg="ed25519";tag="dta-v1-response"`;
+  if (!hasSigned(key, signatureBase(covered, parameters).base, betweenColons(fields.signature))) {
+    throw new Error('the signature of its reply does not fit');
+  }
+  const ahead = unixSeconds() - created;
+  if (Math.abs(ahead) > 65) {
+    throw new Error(`this machine's clock is ${Math.abs(ahead)} s ${ahead > 0 ? 'ahead of' : 'behind'} the D-TA's`);
+  }
+  return betweenColons(fields['dta-checkpoint']).toString();
+}
+
+/**
+ * @param {Pins} pins @param {Request} request @param {number} timeoutMs @param {Agent} [agent]
+ * @returns {Promise<Reply>}
+ */
+export async function send({ name, host, ca }, { method, path, fields, body }, timeoutMs, agent) {
+  const signal = AbortSignal.timeout(timeoutMs);
+  /** @type {https.RequestOptions & {autoSelectFamily: boolean}} */
+  const options = { method, headers: fields, ca, minVersion: 'TLSv1.3', autoSelectFamily: true, agent, signal };
+  try {
+    /** @type {IncomingMessage} */
+    const response = await new Promise((resolve, reject) => {
+      https.request(`https://${host}${path}`, options, resolve).on('error', reject).end(body);
+    });
+    const pieces = [];
+    let length = 0;
+    for await (const piece of response) {
+      length += piece.length;
+      if (length > LONGEST_REPLY) throw new Error('the reply is too long');
+      pieces.push(piece);
+    }
+    return { status: response.statusCode ?? 0, fields: response.headers, body: Buffer.concat(pieces) };
+  } catch (error) {
+    throw new Unavailable(name, `no answer from ${host}: ${signal.aborted ? 'timed out' : reason(error)}`);
+  }
+}

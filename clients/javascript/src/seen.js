@@ -1,0 +1,84 @@
+// What a D-TA's node key has signed, and the newest of it that was seen. The files are those of `dta request`.
+import { randomUUID } from 'node:crypto';
+import fs from 'node:fs/promises';
+import { dirname, join } from 'node:path';
+
+import { ConfigError, reason } from './errors.js';
+import { hasSigned } from './keys.js';
+
+/** @import { Pins } from './config.js' */
+/** @typedef {{number: number, root?: string}} Mark A number that only grows, and the one root that belongs to it. */
+
+/**
+ * When a response key was made, if a pinned node key certifies it.
+ * @param {Pins} pins @param {string} text
+ * @returns {Mark | undefined}
+ */
+export function certificateMark(pins, text) {
+  const { statement, signature } = JSON.parse(text);
+  const message = `dta response key v1\n${JSON.stringify(statement, Object.keys(statement).sort())}`;
+  const isSigned = pins.nodeKeys.some((key) => hasSigned(key, message, Buffer.from(signature, 'hex')));
+  const isOurs = statement.v === 1 && statement.authority === pins.authority;
+  return isSigned && isOurs ? { number: statement.created } : undefined;
+}
+
+/**
+ * Size and root of the audit log, if a pinned node key has signed them.
+ * @param {Pins} pins @param {string} note
+ * @returns {Mark | undefined}
+ */
+export function checkpointMark(pins, note) {
+  const [body, lines] = note.split('\n\n');
+  const [origin, size, root] = body.split('\n');
+  const signatures = lines.trim().split('\n').map((line) => Buffer.from(line.split(' ')[2], 'base64').subarray(4));
+  const isSigned = pins.nodeKeys.some((key) => signatures.some((signature) => hasSigned(key, `${body}\n`, signature)));
+  return isSigned && origin === `dta/${pins.authority}` ? { number: Number(size), root } : undefined;
+}
+
+/** One file. Of two writers at once the older may win, which forgets a little and refuses nothing wrongly. */
+export class Seen {
+  /** @param {string} directory @param {Pins} pins @param {string} what @param {typeof checkpointMark} markOf */
+  constructor(directory, pins, what, markOf) {
+    this.what = what;
+    this.path = join(directory, `dta-${pins.authority}.${what}`);
+    this.refusedPath = join(directory, `dta-${pins.authority}.refused-${what}`);
+    this.markOf = markOf.bind(null, pins);
+  }
+
+  async newest() {
+    try {
+      return this.markOf(await fs.readFile(this.path, 'utf8'));
+    } catch (error) {
+      if (/** @type {NodeJS.ErrnoException} */ (error).code === 'ENOENT') return undefined;
+      throw new ConfigError(`${this.path} cannot be read: ${reason(error)}`);
+    }
+  }
+
+  /**
+   * Refuses what is older than `before`, which was known when the request left, and keeps the newest.
+   * @param {Mark | undefined} before @param {string} text
+   */
+  async compare(before, text) {
+    const mark = this.markOf(text);
+    if (!mark) throw new Error(`no pinned node key has signed its ${this.what}`);
+    if (mark.number === before?.number && mark.root === before.root) return;
+    if (before && mark.number <= before.number) {
+      await replace(this.refusedPath, text);
+      throw new Error(`its ${this.what} contradicts ${this.path}: an old state was put back; tell the operators`);
+    }
+    if (mark.number > ((await this.newest())?.number ?? -1)) await replace(this.path, text);
+  }
+}
+
+/** @param {string} path @param {string} text */
+async function replace(path, text) {
+  const draft = `${path}.${randomUUID()}`;
+  try {
+    await fs.mkdir(dirname(path), { recursive: true, mode: 0o700 });
+    // The flag `as` writes through to the disk.
+    await fs.writeFile(draft, text, { flag: 'as', mode: 0o600 });
+    await fs.rename(draft, path);
+  } catch (error) {
+    throw new ConfigError(`${reason(error)}; name a directory that you may write as seen_dir`);
+  }
+}

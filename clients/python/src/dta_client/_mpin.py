@@ -1,0 +1,37 @@
+"""The curve, HPKE and the text reader: the D-TA's own code, as WebAssembly. wasm/src lists the requests."""
+
+import threading
+from functools import cache
+from importlib.resources import files
+from typing import Any
+
+import wasmtime
+
+_lock = threading.Lock()
+
+
+@cache
+def _instance() -> tuple[wasmtime.Store, Any]:
+    config = wasmtime.Config()
+    # Compiler threads would not survive the fork of a pre-forking web server.
+    config.parallel_compilation = False
+    store = wasmtime.Store(wasmtime.Engine(config))
+    module = wasmtime.Module(store.engine, files("dta_client").joinpath("mpin.wasm").read_bytes())
+    return store, wasmtime.Instance(store, module, []).exports(store)
+
+
+def mpin(*words: str | bytes) -> bytes:
+    """The answer to one request; ValueError with the reason if it is refused."""
+    request = " ".join(word.hex() if isinstance(word, bytes) else word for word in words).encode()
+    if request.count(b" ") != len(words) - 1:
+        raise ValueError("a value has a space in it")
+    with _lock:
+        store, exports = _instance()
+        exports["memory"].write(store, request, exports["reserve"](store, len(request)))
+        length = exports["run"](store)
+        address = exports["address"](store)
+        verdict, _, answer = exports["memory"].read(store, address, address + length).decode().partition(" ")
+        exports["reserve"](store, 0)
+    if verdict != "ok":
+        raise ValueError(answer)
+    return bytes.fromhex(answer)

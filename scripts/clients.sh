@@ -1,0 +1,39 @@
+#!/usr/bin/env bash
+# The Python and JavaScript packages.
+#   install   what their tests and checks need, in the pinned versions
+#   lint      linters and type checkers, and whether the generated files are up to date
+#   build     mpin.wasm and the type declarations
+set -euo pipefail
+cd "$(dirname "$0")/.."
+root=$PWD home=$PWD/target/clients
+export npm_config_audit=false npm_config_fund=false npm_config_update_notifier=false
+
+python_tools() {
+  cmp -s tests/clients.txt "$home/clients.txt" && return
+  echo "installing: tests/clients.txt into target/clients"
+  python3 -m venv --clear "$home"
+  "$home/bin/pip" install --quiet --disable-pip-version-check --no-deps -r tests/clients.txt
+  cp tests/clients.txt "$home"
+}
+declarations() { cd "$root/clients/javascript"; npm ci --ignore-scripts; npx tsc --outDir "$root/target/types"; }
+
+case ${1:-} in
+  install) python_tools ;;
+  lint)
+    scripts/wasm.sh check
+    python_tools
+    cd clients/python
+    "$home/bin/ruff" format --no-cache --check src tests
+    "$home/bin/ruff" check --no-cache src tests
+    "$home/bin/mypy" --cache-dir "$home/mypy" src
+    declarations
+    npx eslint --max-warnings 0 .
+    for file in index errors; do
+      diff "types/$file.d.ts" "$root/target/types/$file.d.ts" || { echo "try: make clients" >&2; exit 1; }
+    done ;;
+  build)
+    scripts/wasm.sh build
+    declarations
+    install -D -m 644 -t types "$root"/target/types/{index,errors}.d.ts ;;
+  *) echo "usage: $0 install|lint|build" >&2; exit 2 ;;
+esac

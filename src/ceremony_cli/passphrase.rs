@@ -1,0 +1,51 @@
+//! `dta holder passphrase`.
+
+use std::path::PathBuf;
+
+use ceremony::Passphrase;
+use ceremony::room::{Needed, screens};
+use serde_json::json;
+
+use crate::term::{CliResult, print_json};
+
+const NEW: Needed = Needed {
+    what: "the new passphrase",
+    instead: "pass --new-passphrase-file, or run it on a terminal",
+};
+
+/// Change the passphrase of your key file.
+///
+/// The key stays the same, so your shares and your public file stay good. Other copies of the file keep the old passphrase.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Example: dta holder passphrase --holder-key alice.holder")]
+pub(crate) struct PassphraseArgs {
+    /// Your key file.
+    #[arg(long, value_name = "FILE")]
+    holder_key: PathBuf,
+    /// Take the present passphrase from the first line of this file.
+    #[arg(long, value_name = "FILE")]
+    passphrase_file: Option<PathBuf>,
+    /// Take the new one from the first line of this file instead of asking twice.
+    #[arg(long, value_name = "FILE")]
+    new_passphrase_file: Option<PathBuf>,
+    /// Print one JSON object.
+    #[arg(long)]
+    json: bool,
+}
+
+pub(super) fn run(args: &PassphraseArgs) -> CliResult {
+    let key = screens::open_key(&args.holder_key, args.passphrase_file.as_deref())?;
+    let new = match &args.new_passphrase_file {
+        Some(file) => Passphrase::chosen_from_file(file, key.name().as_str())?,
+        None => NEW
+            .check()
+            .and_then(|()| screens::choose_passphrase(key.name()))?,
+    };
+    key.rewrite(&args.holder_key, &new)?;
+    if args.json {
+        return print_json(&json!({ "name": key.name().as_str(), "key_file": args.holder_key }));
+    }
+    println!("{} has the new passphrase.", args.holder_key.display());
+    println!("Replace your other copies of it: they still open with the old one.");
+    Ok(())
+}

@@ -1,0 +1,188 @@
+//! `dta unlock` without flags: the holder is told what is asked, and picks key and share from a list.
+
+use std::path::{Path, PathBuf};
+
+use ceremony::holder::HolderSecrets;
+use ceremony::paper;
+use ceremony::room::console::{self, Quiet};
+use ceremony::room::{Brought, DeskError, Judgement, Needed, prompts, screens};
+use ceremony::sharefile::OpenedShare;
+use quorum::{Collector, Holder, ManifestChain};
+
+use super::{UnlockArgs, search};
+use crate::cli::socket::manifest_chain;
+use crate::operator::{AuthorityState, StatusReport};
+use crate::term::{CliError, CliResult, Exit};
+
+const FILES: Needed = Needed {
+    what: "a holder's key and share",
+    instead: "pass --holder-key, and --share or --paper; or run it on a terminal",
+};
+
+/// A list fits on one screen.
+const MOST_OFFERED: usize = 16;
+
+/// Asks for whatever the command line does not name, until a key and its share are open.
+pub(super) fn hold(args: &UnlockArgs) -> CliResult<(PathBuf, Brought)> {
+    FILES.check()?;
+    let status = args.socket.status()?;
+    let chain = manifest_chain(&args.socket)?;
+    if status.state == AuthorityState::Unlocked {
+        let done = format!("{} is unlocked already", chain.current().authority);
+        return Err(CliError::new(Exit::Conflict, done).with_remedy(Some("nobody else is needed")));
+    }
+    let dialogue = Dialogue {
+        chain,
+        status,
+        files: search::files(),
+    };
+    let _quiet = Quiet::begin();
+    dialogue.introduce();
+    let (path, key) = match &args.holder_key {
+        Some(path) => (
+            path.clone(),
+            screens::open_key(path, args.passphrase_file.as_deref())?,
+        ),
+        None => dialogue.key()?,
+    };
+    let share = match args.source.is_named() {
+        true => args.source.open(&key)?,
+        false => dialogue.share(&key)?,
+    };
+    Ok((path, Brought { key, share }))
+}
+
+struct Dialogue {
+    chain: ManifestChain,
+    status: StatusReport,
+    files: Vec<PathBuf>,
+}
+
+impl Dialogue {
+    fn introduce(&self) {
+        let manifest = self.chain.current();
+        let why = "is sealed, as after every start and every `dta lock`. It issues nothing until";
+        screens::print_wrapped(
+            "",
+            &format!(
+                "The D-TA {} {why} {} holders have given their shares.",
+                manifest.authority,
+                manifest.unlock.threshold()
+            ),
+        );
+        for holder in manifest.unlock.roster() {
+            console::say(&format!(
+                "  {}{}",
+                holder.name,
+                if self.has_come(holder) {
+                    " (has come)"
+                } else {
+                    ""
+                }
+            ));
+        }
+        console::say("");
+    }
+
+    fn has_come(&self, holder: &Holder) -> bool {
+        self.status
+            .accepted
+            .iter()
+            .any(|share| share.index == holder.index.get())
+    }
+
+    fn awaited(&self, key: &HolderSecrets) -> Result<&Holder, DeskError> {
+        let why = match self
+            .chain
+            .current()
+            .unlock
+            .holder_by_key(&key.public().sign_key)
+        {
+            Some(holder) if !self.has_come(holder) => return Ok(holder),
+            Some(_) => "that share is there already",
+            None => "it is not one that unlocks this D-TA",
+        };
+        Err(DeskError::NotAwaited {
+            have: key.name().clone(),
+            why: why.to_owned(),
+        })
+    }
+
+    fn key(&self) -> Result<(PathBuf, HolderSecrets), DeskError> {
+        let roster = self.chain.current().unlock.roster();
+        let is_awaited = |file: &Path| {
+            roster.iter().any(|holder| {
+                !self.has_come(holder)
+                    && file
+                        .file_stem()
+                        .is_some_and(|stem| stem == holder.name.as_str())
+            })
+        };
+        let mut offered: Vec<_> = self.ending_in("holder").collect();
+        offered.sort_by_key(|file| !is_awaited(file));
+        loop {
+            let path = PathBuf::from(choose("Key file", &offered)?);
+            if let Some(key) = screens::open_named_key(&path)?
+                && screens::forgive(self.awaited(&key))?.is_some()
+            {
+                return Ok((path, key));
+            }
+        }
+    }
+
+    fn share(&self, key: &HolderSecrets) -> Result<OpenedShare, DeskError> {
+        let own = (
+            self.chain.current().unlock.set_id(),
+            self.awaited(key)?.index,
+        );
+        let place = |file: &Path| {
+            paper::copy_of(file.file_name()?.to_str()?).map(|name| (name.set_id, name.index))
+        };
+        // A file that was renamed may be the right one too.
+        let mut offered: Vec<_> = self
+            .ending_in("share")
+            .filter(|file| place(file).is_none_or(|place| place == own))
+            .collect();
+        offered.sort_by_key(|file| place(file).is_none());
+        loop {
+            let answer = choose("Share file, or paper", &offered)?;
+            if let Some(share) = screens::forgive(prompts::open_answer(&answer, key))? {
+                match Judgement::of(&mut Collector::new(&self.chain), key, &share) {
+                    judgement if judgement.is_accepted() => return Ok(share),
+                    judgement => screens::print_judgement(&judgement),
+                }
+            }
+        }
+    }
+
+    fn ending_in(&self, ending: &str) -> impl Iterator<Item = &Path> {
+        self.files
+            .iter()
+            .map(PathBuf::as_path)
+            .filter(move |file| file.extension().is_some_and(|found| found == ending))
+    }
+}
+
+/// One of the offered files by its number, or whatever else is typed.
+fn choose(what: &str, offered: &[&Path]) -> Result<String, DeskError> {
+    for (number, file) in (1..=MOST_OFFERED).zip(offered) {
+        console::say(&format!("  {number:>2}  {}", file.display()));
+    }
+    let prompt = match offered {
+        [] => format!("{what} (none was found; type its path): "),
+        _ => format!("{what} (a number or a path) [1]: "),
+    };
+    loop {
+        let typed = console::ask_path(&prompt, FILES)?;
+        let number = if typed.is_empty() {
+            Some(1)
+        } else {
+            typed.parse::<usize>().ok()
+        };
+        match number.and_then(|number| offered.get(number.checked_sub(1)?)) {
+            Some(file) => return Ok(file.display().to_string()),
+            None if typed.is_empty() => {}
+            None => return Ok(typed),
+        }
+    }
+}

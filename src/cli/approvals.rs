@@ -1,0 +1,56 @@
+//! Approvals that are named on a command line, as files or as a directory.
+
+use std::path::{Path, PathBuf};
+
+use ceremony::approval::{LONGEST_APPROVAL, SignedApproval};
+use ceremony::files::{self, FileError};
+
+use crate::term::{CliError, CliResult, Exit};
+
+/// Every approval with its path. A directory may hold those of earlier plans too: they are passed over if it has any that
+/// `is_wanted`, and are otherwise left in, so that the refusal names them.
+pub(crate) fn read(
+    paths: &[PathBuf],
+    is_wanted: impl Fn(&SignedApproval) -> bool,
+) -> CliResult<Vec<(String, SignedApproval)>> {
+    let mut approvals = Vec::new();
+    for path in paths {
+        let mut found = files_at(path)?
+            .iter()
+            .map(|file| read_one(file))
+            .collect::<CliResult<Vec<_>>>()?;
+        if found.iter().any(|(_, signed)| is_wanted(signed)) {
+            found.retain(|(_, signed)| is_wanted(signed));
+        }
+        approvals.extend(found);
+    }
+    Ok(approvals)
+}
+
+fn files_at(path: &Path) -> Result<Vec<PathBuf>, FileError> {
+    if !path.is_dir() {
+        return Ok(vec![path.to_owned()]);
+    }
+    let entries = path.read_dir().map_err(|source| FileError::Io {
+        verb: "read",
+        path: path.to_owned(),
+        source,
+    })?;
+    // macOS leaves `._NAME` beside each file on a stick.
+    let is_approval = |name: &str| name.ends_with(".approval") && !name.starts_with('.');
+    let mut files: Vec<_> = entries
+        .flatten()
+        .filter(|entry| is_approval(&entry.file_name().to_string_lossy()))
+        .map(|entry| entry.path())
+        .collect();
+    files.sort();
+    Ok(files)
+}
+
+fn read_one(path: &Path) -> CliResult<(String, SignedApproval)> {
+    let signed = SignedApproval::parse(&files::read(path, LONGEST_APPROVAL)?).map_err(|error| {
+        CliError::new(Exit::Refused, format!("{}: {error}", path.display()))
+            .with_remedy(Some("pass the file that `dta ceremony approve` wrote"))
+    })?;
+    Ok((path.display().to_string(), signed))
+}

@@ -1,0 +1,128 @@
+//! A plan that is named on a command line.
+//!
+//! People sign a plan by the SHA-256 of its file, and an editor changes that hash without changing a word. So a file has two
+//! readings: as it stands, and tidied, which gives back what `dta ceremony plan` wrote. The first counts, unless it is no plan or
+//! a signed paper names the second. The reading that counts is the one that is checked, shown and carried out.
+
+use std::path::{Path, PathBuf};
+
+use base::{Hash, sha256, text};
+use ceremony::files;
+use ceremony::plan::{self, AnyPlan, HsmPlan, LONGEST_PLAN, Mistakes, Plan};
+use ceremony::room::console;
+use serde_json::json;
+
+use super::approvals;
+use crate::term::{CliError, CliResult, Exit, print_json};
+
+pub(crate) struct PlanFile<'a> {
+    pub(crate) path: &'a Path,
+    /// The reading that counts.
+    pub(crate) text: String,
+}
+
+impl<'a> PlanFile<'a> {
+    pub(crate) fn read(path: &'a Path) -> CliResult<Self> {
+        let bytes = files::read(path, LONGEST_PLAN)?;
+        let decoded = files::decode(path, &bytes)?;
+        let trimmed = text::trimmed(&decoded);
+        let mut readings = str::from_utf8(&bytes).into_iter().chain([trimmed.as_str()]);
+        let good = readings.find(|text| plan::check_any(text).is_ok());
+        // Mistakes are told by the line numbers of the file.
+        let text = good.map_or_else(|| text::tidy(&decoded).to_string(), str::to_owned);
+        Ok(Self { path, text })
+    }
+
+    /// The reading that most of these approvals are for.
+    pub(crate) fn approved(path: &'a Path, approvals: &[PathBuf]) -> CliResult<Self> {
+        let (file, approvals) = (Self::read(path)?, approvals::read(approvals, |_| true)?);
+        Ok(file.most_named(|hash| {
+            approvals
+                .iter()
+                .filter(|(_, signed)| signed.approval.plan == hash)
+                .count()
+        }))
+    }
+
+    /// The reading whose hash stands in this transcript.
+    pub(crate) fn named_in(self, transcript: &str) -> Self {
+        self.most_named(|hash| transcript.matches(&hash.to_string()).count())
+    }
+
+    /// The authority's text, if it differs from the file only in how it was saved.
+    pub(crate) fn like_request(mut self, asked: &str) -> Self {
+        let tidied = text::trimmed(asked);
+        // An invisible character must not hide a line, or change a value.
+        let values = |text: &str| text.parse::<toml::Table>().ok();
+        if tidied == text::trimmed(&self.text) && values(asked) == values(&self.text) {
+            asked.clone_into(&mut self.text);
+        }
+        self
+    }
+
+    pub(crate) fn tidied(&self) -> Self {
+        Self {
+            path: self.path,
+            text: text::trimmed(&self.text).to_string(),
+        }
+    }
+
+    /// What people who compare hashes should know of a file that an editor has saved anew.
+    pub(crate) fn notice(&self) -> Option<String> {
+        let tidied = self.tidied();
+        (tidied.text != self.text).then(|| format!(
+            "This file has Windows line ends, a byte-order mark or stray blanks, and they count for its hash. Without them it is {}. \
+             If the others read out that one, approve with --tidy.", tidied.hash()))
+    }
+
+    pub(crate) fn plan(&self, json: bool) -> CliResult<Plan> {
+        self.checked(json, plan::check)
+    }
+
+    pub(crate) fn any_plan(&self, json: bool) -> CliResult<AnyPlan> {
+        self.checked(json, plan::check_any)
+    }
+
+    pub(crate) fn hsm_plan(&self, json: bool) -> CliResult<HsmPlan> {
+        self.checked(json, plan::check_hsm)
+    }
+
+    fn hash(&self) -> Hash {
+        sha256(self.text.as_bytes())
+    }
+
+    fn most_named(self, count: impl Fn(Hash) -> usize) -> Self {
+        let tidied = self.tidied();
+        if count(tidied.hash()) > count(self.hash()) {
+            tidied
+        } else {
+            self
+        }
+    }
+
+    /// Prints the mistakes, one to a line.
+    fn checked<T>(&self, json: bool, check: fn(&str) -> Result<T, Mistakes>) -> CliResult<T> {
+        let path = self.path.display();
+        let mistakes = match check(&self.text) {
+            Ok(plan) => return Ok(plan),
+            Err(mistakes) => mistakes,
+        };
+        if json {
+            let list = mistakes
+                .0
+                .iter()
+                .map(|m| json!({"line": m.line, "field": m.field, "message": m.message}));
+            print_json(&json!({ "mistakes": list.collect::<Vec<_>>() }))?;
+        } else {
+            for mistake in &mistakes.0 {
+                console::print_complaint("", &format!("{path}: {mistake}"));
+            }
+        }
+        let count = mistakes.0.len();
+        let noun = if count == 1 { "mistake" } else { "mistakes" };
+        Err(
+            CliError::new(Exit::Refused, format!("{path} has {count} {noun}"))
+                .with_remedy(mistakes.remedy()),
+        )
+    }
+}

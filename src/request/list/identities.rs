@@ -1,0 +1,188 @@
+//! A list of identities: one a line, or a column of a table that a spreadsheet or a database has saved.
+//!
+//! Messages name lines and causes, and never repeat a cell: it may be a user's name.
+
+use std::collections::HashSet;
+
+use base::text;
+use wire::api::IdentityHex;
+
+/// In bytes: 16 million identities.
+pub(super) const LONGEST_LIST: u64 = 1 << 30;
+
+pub(super) const REMEDY: &str = "give one identity a line, 64 hexadecimal digits; in a table, call their column `identity` and format it as text";
+
+/// So many wrong lines are named before the rest is counted.
+const MOST_NAMED: usize = 10;
+
+#[derive(Debug, Default)]
+pub(super) struct List {
+    /// In the order of the file, each once.
+    pub(super) identities: Vec<IdentityHex>,
+    /// What was passed over.
+    pub(super) notes: Vec<String>,
+}
+
+pub(super) fn parse(bytes: &[u8]) -> Result<List, String> {
+    let text = text::tidy(&text::decode(bytes).map_err(|error| error.to_string())?);
+    let (column, first_line) = find_column(&text)?;
+    let (mut list, mut seen) = (List::default(), HashSet::new());
+    let (mut named, mut wrong, mut doubles) = (Vec::new(), 0, 0);
+    if rows(&text).next().is_some_and(|row| row.line < first_line) {
+        list.notes.push(format!(
+            "what stands before line {first_line} is taken as a heading"
+        ));
+    }
+    for row in rows(&text).skip_while(|row| row.line < first_line) {
+        match row.identity(column) {
+            Ok(identity) if seen.insert(identity) => list.identities.push(identity),
+            Ok(_) => doubles += 1,
+            Err(cause) => {
+                wrong += 1;
+                named.extend((wrong <= MOST_NAMED).then(|| format!("line {}: {cause}", row.line)));
+            }
+        }
+    }
+    named.extend((wrong > MOST_NAMED).then(|| format!("{wrong} such lines in all")));
+    list.notes.extend(
+        (doubles > 0).then(|| format!("lines that repeat an identity are passed over: {doubles}")),
+    );
+    if named.is_empty() {
+        Ok(list)
+    } else {
+        Err(named.join("; "))
+    }
+}
+
+/// Where a row has its identity.
+#[derive(Clone, Copy)]
+enum Column {
+    /// Under the heading `identity`.
+    Named(usize),
+    /// In the one cell that is one.
+    Any,
+}
+
+/// The column, and the line on which the data begins.
+fn find_column(text: &str) -> Result<(Column, usize), String> {
+    let mut column = Column::Any;
+    for row in rows(text) {
+        if matches!(column, Column::Named(_)) || row.cells().any(looks_like_data) {
+            return Ok((column, row.line));
+        }
+        if let Some(at) = row
+            .cells()
+            .position(|cell| cell.eq_ignore_ascii_case("identity"))
+        {
+            column = Column::Named(at);
+        }
+    }
+    Err("there is no identity in it".to_owned())
+}
+
+/// A damaged identity in the first line must not pass for a heading.
+fn looks_like_data(cell: &str) -> bool {
+    let has_digits = cell
+        .split(|c: char| !c.is_ascii_hexdigit())
+        .any(|run| run.len() >= 16);
+    has_digits || cell.contains('@') || is_rounded(cell)
+}
+
+fn is_rounded(cell: &str) -> bool {
+    cell.starts_with(|c: char| c.is_ascii_digit()) && cell.contains("E+")
+}
+
+struct Row {
+    line: usize,
+    record: csv::StringRecord,
+}
+
+/// The rows that have something in them.
+fn rows(text: &str) -> impl Iterator<Item = Row> {
+    let sample = text
+        .lines()
+        .find(|line| looks_like_data(line))
+        .unwrap_or_default();
+    let outside_quotes = || sample.split('"').step_by(2).flat_map(str::bytes);
+    let delimiter = b"\t;|,"
+        .iter()
+        .find(|sign| outside_quotes().any(|byte| byte == **sign));
+    let reader = csv::ReaderBuilder::new()
+        .has_headers(false)
+        .flexible(true)
+        .delimiter(*delimiter.unwrap_or(&b','))
+        .from_reader(text.as_bytes());
+    let row = |record: csv::Result<csv::StringRecord>| {
+        let record = record.expect("UTF-8 in memory, with rows of any length");
+        let position = record.position().expect("it was read");
+        // The position is that before any empty lines.
+        let empty = text.as_bytes()[position.byte() as usize..]
+            .iter()
+            .take_while(|byte| **byte == b'\n');
+        Row {
+            line: position.line() as usize + empty.count(),
+            record,
+        }
+    };
+    reader.into_records().map(row).filter(|row| !row.is_blank())
+}
+
+impl Row {
+    /// Without what keeps a spreadsheet from reading a number: `="..."`, or a leading apostrophe.
+    fn cells(&self) -> impl Iterator<Item = &str> {
+        self.record
+            .iter()
+            .map(|cell| cell.trim_matches([' ', '\t', '=', '"', '\'', ',', ';']))
+    }
+
+    /// Empty, a comment, or the rule under a heading.
+    fn is_blank(&self) -> bool {
+        let all = self.record.as_slice();
+        !all.contains(char::is_alphanumeric) || (all.starts_with("# ") && self.record.len() == 1)
+    }
+
+    fn identity(&self, column: Column) -> Result<IdentityHex, String> {
+        // An open quote swallows the lines after it, and their identities would get no permits.
+        if self.cells().any(|cell| {
+            cell.contains('\n')
+                && cell
+                    .lines()
+                    .any(|line| line.len() >= 64 && looks_like_data(line))
+        }) {
+            return Err("a quotation mark is not closed".to_owned());
+        }
+        let cell = match column {
+            Column::Named(at) => self.cells().nth(at),
+            Column::Any => {
+                let mut good = self
+                    .cells()
+                    .filter(|cell| cell.parse::<IdentityHex>().is_ok());
+                match (good.next(), good.next()) {
+                    (_, Some(_)) => {
+                        return Err("more than one cell could be the identity".to_owned());
+                    }
+                    (found, None) => found.or_else(|| {
+                        self.cells()
+                            .max_by_key(|cell| (is_rounded(cell), cell.len()))
+                    }),
+                }
+            }
+        };
+        let cell = cell.unwrap_or_default();
+        cell.parse().map_err(|_| cause(cell))
+    }
+}
+
+fn cause(cell: &str) -> String {
+    match cell.chars().position(|c| !c.is_ascii_hexdigit()) {
+        _ if is_rounded(cell) => {
+            "a spreadsheet has rounded it to a number, so its digits are lost".to_owned()
+        }
+        _ if cell.contains('@') => "it is a user's name, not the SHA-256 of an mpin_id".to_owned(),
+        Some(at) => format!("character {} is no hexadecimal digit", at + 1),
+        None if cell.len() > 64 && cell.starts_with("7b") => {
+            "it is an mpin_id, not its SHA-256".to_owned()
+        }
+        None => format!("expected 64 hexadecimal digits, got {}", cell.len()),
+    }
+}

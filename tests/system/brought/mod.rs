@@ -1,0 +1,90 @@
+//! What people bring: files that went through Windows, mail, a word processor or a spreadsheet, and other people's networks.
+
+mod customers;
+mod holders;
+mod http;
+mod night;
+
+use std::path::Path;
+
+use crate::common::process::Ran;
+use crate::common::write_private;
+
+type Saved = Vec<(&'static str, Vec<u8>)>;
+
+/// What may happen to any text.
+fn saved_anew(text: &str) -> Saved {
+    let windows = text.replace('\n', "\r\n");
+    let marked = format!("\u{feff}{windows}");
+    let wide =
+        |text: &str, order: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(order).collect();
+    vec![
+        ("CRLF", windows.clone().into()),
+        ("CR", text.replace('\n', "\r").into()),
+        ("byte-order mark", marked.clone().into()),
+        ("UTF-16 LE", wide(&marked, u16::to_le_bytes)),
+        ("UTF-16 BE", wide(&marked, u16::to_be_bytes)),
+        ("UTF-16 without a mark", wide(&windows, u16::to_le_bytes)),
+        ("blanks at line ends", text.replace('\n', " \t\n").into()),
+        ("empty lines around", format!("\n{text}\n\n").into()),
+        ("no last line end", text.trim_end().into()),
+        ("end-of-file mark", format!("{windows}\u{1a}").into()),
+        ("no-break spaces", text.replace(' ', "\u{a0}").into()),
+        (
+            "dashes and quotes",
+            text.replace("-----", "––-").replace('"', "”").into(),
+        ),
+        ("quoted", quoted(text).into()),
+    ]
+}
+
+/// And what may happen to a block of armour.
+fn mailed(text: &str) -> Saved {
+    let wrap = |line: &str| {
+        line.as_bytes()
+            .chunks(50)
+            .flat_map(|piece| [piece, b"\n"].concat())
+            .collect::<Vec<_>>()
+    };
+    let mut saved = saved_anew(text);
+    saved.extend([
+        ("wrapped", text.lines().flat_map(wrap).collect()),
+        ("on one line", text.replace('\n', " ").into()),
+        (
+            "double spaced and indented",
+            text.replace('\n', "\n\n    ").into(),
+        ),
+        (
+            "in a thread",
+            format!(
+                "Here it is.\n\nBob wrote:\n{}\n-- \nAlice\n",
+                quoted(&quoted(text))
+            )
+            .into(),
+        ),
+    ]);
+    saved
+}
+
+fn quoted(text: &str) -> String {
+    text.lines().map(|line| format!("> {line}\n")).collect()
+}
+
+/// Writes `file` again in each way, and expects what `run` gave for the clean one.
+#[track_caller]
+fn same_result(file: &Path, ways: fn(&str) -> Saved, run: impl Fn() -> Ran) {
+    let (text, clean) = (std::fs::read_to_string(file).unwrap(), run().ok());
+    assert!(!clean.is_empty());
+    for (way, bytes) in ways(&text) {
+        std::fs::write(file, bytes).unwrap();
+        let ran = run();
+        assert_eq!(
+            (ran.code, &ran.stdout),
+            (0, &clean),
+            "{}, {way}: {}",
+            file.display(),
+            ran.stderr
+        );
+    }
+    write_private(file, &text);
+}

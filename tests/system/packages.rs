@@ -1,0 +1,263 @@
+//! The Python and JavaScript packages: installed into an empty folder, and used against two live D-TAs.
+
+use std::path::Path;
+
+use crate::common::customer::{Customer, new_identity};
+use crate::common::evil_proxy::{EvilProxy, Mischief};
+use crate::common::process::Ran;
+use crate::common::typed::{says, shell};
+use crate::common::{Dta, write_private};
+
+const ROOT: &str = env!("CARGO_MANIFEST_DIR");
+
+struct Package {
+    folder: &'static str,
+    ending: &'static str,
+    /// From the folder, and from a git URL. What they depend on is installed by `scripts/clients.sh`.
+    install: [&'static str; 2],
+    program: &'static str,
+}
+
+const PYTHON: Package = Package {
+    folder: "python",
+    ending: "py",
+    install: [
+        "$PIP ./checkout/clients/python",
+        "rm -r lib; $PIP git+file://$PWD/checkout#subdirectory=clients/python",
+    ],
+    program: "PYTHONPATH=lib $ROOT/target/clients/bin/python",
+};
+
+const JAVASCRIPT: Package = Package {
+    folder: "javascript",
+    ending: "mjs",
+    install: [
+        "echo {} >package.json; $NPM ./checkout/clients/javascript",
+        "echo {} >package.json; rm -r node_modules; $NPM git+file://$PWD/checkout",
+    ],
+    program: "node",
+};
+
+fn sh(directory: &Path, script: &str) -> Ran {
+    let pip = format!(
+        "{ROOT}/target/clients/bin/pip install --no-index --no-deps --no-build-isolation --target lib"
+    );
+    let npm = "npm install --no-audit --no-update-notifier --no-package-lock";
+    shell(directory, script)
+        .envs([("ROOT", ROOT), ("PIP", &pip), ("NPM", npm)])
+        .output()
+        .unwrap()
+        .into()
+}
+
+/// A developer with a package, and the D-TAs of that customer.
+struct Developer {
+    package: Package,
+    dtas: [Dta; 2],
+    customer: Customer,
+}
+
+impl Developer {
+    fn installs(package: Package) -> Self {
+        let dtas = ["east", "west"].map(Dta::unlocked);
+        let customer = Customer::of(&dtas.each_ref(), "acme");
+        let (
+            here,
+            Package {
+                folder,
+                ending,
+                program,
+                ..
+            },
+        ) = (customer.path("."), &package);
+        sh(&here, &format!("mkdir checkout; tar -C $ROOT --exclude node_modules -c clients package.json | tar -C checkout -x
+            cp checkout/clients/{folder}/tests/drive.* .
+            cd checkout; git init; git add .; git -c user.name=a -c user.email=a@example.com commit -m all")).ok();
+        let readme = std::fs::read_to_string(format!("{ROOT}/clients/{folder}/README.md")).unwrap();
+        let (_, example) = readme
+            .split("```")
+            .nth(3)
+            .unwrap()
+            .split_once('\n')
+            .unwrap();
+        write_private(&here.join(format!("first.{ending}")), example);
+        for install in package.install {
+            says(
+                sh(&here, &format!("{install}; {program} first.{ending}")).ok(),
+                "a client share of 48 bytes\na permit for 2",
+            );
+        }
+        Self {
+            package,
+            dtas,
+            customer,
+        }
+    }
+
+    /// With `customer.toml` as the filter `edit` leaves it.
+    fn calls_with(&self, edit: &str, call: &str) -> Ran {
+        let Package {
+            program, ending, ..
+        } = self.package;
+        sh(
+            &self.customer.path("."),
+            &format!("{edit} <customer.toml >used.toml; {program} drive.{ending} used.toml {call}"),
+        )
+    }
+
+    fn calls(&self, call: &str) -> Ran {
+        self.calls_with("cat", call)
+    }
+
+    /// Each call that issues, and the same for `dta request`.
+    fn issuing(&self) -> [(String, String); 3] {
+        let [a, b, c] = [(); 3].map(|()| new_identity());
+        let day = self.tomorrow();
+        [
+            (
+                format!("client-share {a}"),
+                format!("client-share --identity {a} --encoding milagro"),
+            ),
+            ("server-share k1".to_owned(), "server-share".to_owned()),
+            (
+                format!("permits {day} {a} {b} {a} {c}"),
+                format!(
+                    "time-permit --from {day} --days 2 --identity {a} --identity {b} --identity {c}"
+                ),
+            ),
+        ]
+    }
+
+    fn tomorrow(&self) -> String {
+        self.customer
+            .sh("date -ud tomorrow +%F")
+            .ok()
+            .trim()
+            .to_owned()
+    }
+
+    fn gets_what_dta_request_gets(self) -> Self {
+        for dta in &self.dtas {
+            dta.sh(
+                "echo 'permit_window_days = 3' >policy; dta customer policy set acme --file policy",
+            )
+            .ok();
+        }
+        for (call, command) in self.issuing() {
+            let expected = self
+                .customer
+                .sh(&format!("dta request {command} --raw"))
+                .ok();
+            assert_eq!(
+                self.calls_with("iconv -t UTF-16", &call).ok(),
+                expected,
+                "{call}"
+            );
+        }
+        let (lost, day) = (new_identity(), self.tomorrow());
+        assert!(self.calls(&format!("revoke {lost}")).ok().trim() <= day.as_str());
+        for (others, lines) in [(String::new(), 1), (new_identity(), 3)] {
+            let given = self.calls(&format!("permits {day} {lost} {others}")).ok();
+            assert_eq!(
+                (given.lines().next(), given.lines().count()),
+                (Some("revoked at east"), lines)
+            );
+        }
+        self
+    }
+
+    fn signs_with_p256(self) -> Self {
+        self.customer.sh("openssl ecparam -name prime256v1 -genkey -out ec.key; openssl pkey -in ec.key -pubout -out ec.pub").ok();
+        for dta in &self.dtas {
+            self.customer
+                .add_key(dta, &self.customer.arg("ec.pub"), &[])
+                .ok();
+        }
+        let call = format!("client-share {}", new_identity());
+        assert_eq!(
+            self.calls_with("sed s/customer.key/ec.key/", &call).ok(),
+            self.calls(&call).ok()
+        );
+        self
+    }
+
+    fn believes_nothing_but_its_pins(mut self) {
+        // West gets the pin of east.
+        let mixed = |key: &str| format!("awk '/^{key}/ {{ if (first) $0 = first; first = $0 }} 1'");
+        for (call, _) in self.issuing() {
+            let said = self.calls_with(&mixed("commitment"), &call).failed(1);
+            says(&said, "Unverified: D-TA west");
+            says(&said, "commitment");
+        }
+        let call = &format!("client-share {}", new_identity());
+        says(
+            self.calls_with(&mixed("node_key"), call).failed(1),
+            "no pinned node key",
+        );
+        says(
+            self.calls_with("sed s/^url/uri/", call).failed(1),
+            "unknown key uri",
+        );
+        says(
+            self.calls("server-share k2").failed(1),
+            "ConfigError: D-TA east: pass key",
+        );
+
+        let evil = EvilProxy::of(&mut self.dtas[1]);
+        self.calls(call).ok();
+        evil.begin(Mischief::AnswerWith(evil.seen().pop().unwrap().1));
+        says(
+            self.calls(call).failed(1),
+            "the signature of its reply does not fit",
+        );
+        evil.begin(Mischief::ChangeReply(Box::new(|reply| {
+            drop(reply.headers_mut().remove("signature"))
+        })));
+        says(self.calls(call).failed(1), "is not signed");
+        drop(evil);
+        says(self.calls(call).failed(1), "Unavailable: D-TA west");
+        self.dtas[0].sh("dta lock").ok();
+        says(
+            self.calls(call).failed(1),
+            "Refused: D-TA east: it is locked",
+        );
+    }
+}
+
+#[test]
+fn the_python_package_works_from_an_empty_folder() {
+    Developer::installs(PYTHON)
+        .gets_what_dta_request_gets()
+        .signs_with_p256()
+        .believes_nothing_but_its_pins();
+}
+
+#[test]
+fn the_javascript_package_works_from_an_empty_folder() {
+    Developer::installs(JAVASCRIPT)
+        .gets_what_dta_request_gets()
+        .signs_with_p256()
+        .believes_nothing_but_its_pins();
+}
+
+#[test]
+fn a_generated_client_has_no_warning_and_returns_refusals() {
+    let dta = Dta::unlocked("generated");
+    write_private(
+        &dta.path("ask.py"),
+        &format!(
+            r#"import ssl
+from generated import Client
+from generated.api.issuing import issue_client_share
+from generated.models import ClientShareRequest
+client = Client("https://{}", verify_ssl=ssl.create_default_context(cafile="ca.pem"))
+print(issue_client_share.sync(client=client, body=ClientShareRequest("5a" * 32)).type_)
+"#,
+            dta.public_authority()
+        ),
+    );
+    let script = "PATH=$ROOT/target/clients/bin:$PATH
+        openapi-python-client generate --path $ROOT/docs/openapi.json --meta none --output-path generated --fail-on-warning
+        python ask.py";
+    says(sh(&dta.path("."), script).ok(), "/problems/unsigned");
+}

@@ -1,0 +1,46 @@
+//! `mpin.wasm`: the curve, HPKE and the text reader for hosts that are not Rust.
+//!
+//! The module imports nothing, so every host loads the same file without glue code. A call takes three steps:
+//!
+//! 1. `reserve(length)` gives the address to which the host writes a request: words of ASCII, separated by spaces.
+//! 2. `run()` replaces the request by its answer and gives that length. The answer is `ok` and hex digits, or `no` and a reason.
+//! 3. The host reads the answer at `address()`, and wipes it with `reserve(0)`.
+//!
+//! The requests are listed in `requests.rs`.
+#![allow(
+    unsafe_code,
+    reason = "exported names are unmangled; there is no unsafe block"
+)]
+
+mod requests;
+
+use std::cell::RefCell;
+
+use zeroize::Zeroizing;
+
+thread_local! {
+    static BUFFER: RefCell<Zeroizing<Vec<u8>>> = RefCell::default();
+}
+
+#[unsafe(no_mangle)]
+pub extern "C" fn reserve(length: usize) -> *mut u8 {
+    BUFFER.set(Zeroizing::new(vec![0; length]));
+    address()
+}
+
+#[unsafe(no_mangle)]
+pub extern "C" fn address() -> *mut u8 {
+    BUFFER.with_borrow_mut(|buffer| buffer.as_mut_ptr())
+}
+
+#[unsafe(no_mangle)]
+pub extern "C" fn run() -> usize {
+    BUFFER.with_borrow_mut(|buffer| {
+        let answer = match requests::answer(buffer) {
+            Ok(bytes) => ["ok ", &Zeroizing::new(hex::encode(bytes))].concat(),
+            Err(reason) => format!("no {reason}"),
+        };
+        *buffer = Zeroizing::new(answer.into_bytes());
+        buffer.len()
+    })
+}

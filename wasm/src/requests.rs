@@ -1,0 +1,152 @@
+//! What a host can ask. Bytes are in hex, points are compressed, days count from 1970.
+//!
+//! | request | answer |
+//! |---|---|
+//! | `text FILE` | its text in UTF-8, tidied |
+//! | `toml FILE` | its table as JSON |
+//! | `recipient SEED` | the X25519 public key of 32 random bytes |
+//! | `open SEED INFO ENC CIPHERTEXT` | the plaintext of a sealed reply |
+//! | `check-client-share SUITE COMMITMENT CONTEXT PROOF IDENTITY SHARE` | empty |
+//! | `check-permits SUITE COMMITMENT CONTEXT PROOF (IDENTITY DAY SHARE)...` | empty |
+//! | `check-server-share COMMITMENT SHARE` | empty |
+//! | `add-g1 ENCODING POINT...`, `add-g2 ENCODING POINT...` | the sum, in that encoding |
+
+use base::hpke::PrivateKey;
+use base::text;
+use mpin::{
+    ClientShare, Commitment, Day, IdentityPoint, PermitPoint, ServerShare, ShareProof, Statement,
+    Suite, TimePermit,
+};
+use zeroize::Zeroizing;
+
+type Bytes = Zeroizing<Vec<u8>>;
+type Outcome<T = Bytes> = Result<T, Box<dyn std::error::Error>>;
+
+pub(crate) fn answer(request: &[u8]) -> Outcome {
+    let words: Vec<_> = std::str::from_utf8(request)?.split(' ').collect();
+    match words.as_slice() {
+        ["text", file] => Ok(text::trimmed(&text::decode(&bytes(file)?)?)
+            .as_bytes()
+            .to_vec()
+            .into()),
+        ["toml", file] => {
+            let table = text::parse(&text::decode(&bytes(file)?)?, str::parse::<toml::Table>)?;
+            Ok(serde_json::to_vec(&table)?.into())
+        }
+        ["recipient", seed] => Ok(recipient(seed)?.public().to_vec().into()),
+        ["open", seed, info, enc, ciphertext] => {
+            let opened =
+                recipient(seed)?.open(&bytes(enc)?, &bytes(info)?, &bytes(ciphertext)?, &[]);
+            Ok(opened.ok_or("it is sealed to another key or for another request")?)
+        }
+        [
+            "check-client-share",
+            suite,
+            pin,
+            context,
+            proof,
+            identity,
+            share,
+        ] => {
+            let point = IdentityPoint::hash(suite.parse()?, &identity.parse()?);
+            check(
+                pin,
+                context,
+                proof,
+                &[Statement::client_share(&point, &g1(share)?)],
+            )
+        }
+        ["check-permits", suite, pin, context, proof, rest @ ..] => {
+            let permits = rest
+                .chunks(3)
+                .map(|words| permit(suite.parse()?, words))
+                .collect::<Outcome<Vec<_>>>()?;
+            let statements: Vec<_> = permits
+                .iter()
+                .map(|(point, permit)| Statement::time_permit(point, permit))
+                .collect();
+            check(pin, context, proof, &statements)
+        }
+        ["check-server-share", pin, share] => {
+            g2(share)?.verify(&commitment(pin)?)?;
+            Ok(Bytes::default())
+        }
+        ["add-g1", encoding, points @ ..] => {
+            let points = points
+                .iter()
+                .copied()
+                .map(g1)
+                .collect::<Outcome<Vec<_>>>()?;
+            Ok(ClientShare::combine(&points)?.encode(encoding.parse()?))
+        }
+        ["add-g2", encoding, points @ ..] => {
+            let points = points
+                .iter()
+                .copied()
+                .map(g2)
+                .collect::<Outcome<Vec<_>>>()?;
+            Ok(ServerShare::combine(&points)?.encode(encoding.parse()?))
+        }
+        _ => Err("unknown request, or a wrong number of words".into()),
+    }
+}
+
+fn check(pin: &str, context: &str, proof: &str, statements: &[Statement<'_>]) -> Outcome {
+    ShareProof::from_bytes(&bytes(proof)?)?.verify(
+        &commitment(pin)?,
+        statements,
+        &bytes(context)?,
+    )?;
+    Ok(Bytes::default())
+}
+
+fn permit(suite: Suite, words: &[&str]) -> Outcome<(PermitPoint, TimePermit)> {
+    let [identity, day, share] = words else {
+        return Err("a permit has three words".into());
+    };
+    let point = PermitPoint::hash(suite, Day::new(day.parse()?), &identity.parse()?);
+    Ok((point, TimePermit::from_compressed(&bytes(share)?)?))
+}
+
+fn recipient(seed: &str) -> Outcome<PrivateKey> {
+    Ok(PrivateKey::derive(bytes(seed)?.as_slice().try_into()?))
+}
+
+fn commitment(word: &str) -> Outcome<Commitment> {
+    Ok(Commitment::from_compressed(&bytes(word)?)?)
+}
+
+fn g1(word: &str) -> Outcome<ClientShare> {
+    Ok(ClientShare::from_compressed(&bytes(word)?)?)
+}
+
+fn g2(word: &str) -> Outcome<ServerShare> {
+    Ok(ServerShare::from_compressed(&bytes(word)?)?)
+}
+
+fn bytes(word: &str) -> Outcome {
+    let mut bytes = Zeroizing::new(vec![0; word.len() / 2]);
+    hex::decode_to_slice(word, &mut bytes).map_err(|_| "expected hex digits")?;
+    Ok(bytes)
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_malformed_request_is_refused_with_its_reason() {
+        for (request, reason) in [
+            ("", "unknown request"),
+            ("recipient", "unknown request"),
+            ("recipient xy", "expected hex digits"),
+            ("add-g1 compressed", "no share to combine"),
+            ("check-permits RO 00 00 00 00", "three words"),
+            ("check-client-share BN 00 00 00 00 00", "is not a suite"),
+        ] {
+            let error = answer(request.as_bytes()).unwrap_err().to_string();
+            assert!(error.contains(reason), "{request}: {error}");
+        }
+    }
+}

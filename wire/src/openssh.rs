@@ -1,0 +1,67 @@
+//! Keys as `ssh-keygen` writes them (PROTOCOL.key of OpenSSH). They are read here because no stock tool converts an Ed25519 one.
+
+use zeroize::Zeroizing;
+
+use crate::keys::{KeyError, KeyForm, SigningKey, VerifyingKey};
+
+/// The second word of a `.pub` file, decoded.
+pub(crate) fn public_key(bytes: &[u8]) -> Result<VerifyingKey, KeyError> {
+    Fields(bytes).public_key()
+}
+
+/// The contents of an `OPENSSH PRIVATE KEY` block.
+pub(crate) fn private_key(bytes: &[u8]) -> Result<SigningKey, KeyError> {
+    let mut file = Fields(
+        bytes
+            .strip_prefix(b"openssh-key-v1\0")
+            .ok_or(KeyForm::Damaged)?,
+    );
+    let (cipher, _kdf, _options, _count) = (
+        file.string()?,
+        file.string()?,
+        file.string()?,
+        file.number()?,
+    );
+    let public = public_key(file.string()?)?;
+    if cipher != b"none" {
+        return Err(KeyForm::EncryptedSsh.into());
+    }
+    let mut private = Fields(file.string()?);
+    let (_check, _check_again, _public) =
+        (private.number()?, private.number()?, private.public_key()?);
+    let stored = private.string()?;
+    let significant = match public {
+        // The seed, and the public key once more.
+        VerifyingKey::Ed25519(_) => stored.get(..32).ok_or(KeyForm::Damaged)?,
+        // A signed integer in as few bytes as it takes.
+        VerifyingKey::EcdsaP256(_) => &stored[stored.len().saturating_sub(32)..],
+    };
+    let mut secret = Zeroizing::new([0; 32]);
+    secret[32 - significant.len()..].copy_from_slice(significant);
+    SigningKey::from_parts(&secret, &public)
+}
+
+/// The data types of RFC 4251, section 5.
+struct Fields<'a>(&'a [u8]);
+
+impl<'a> Fields<'a> {
+    fn number(&mut self) -> Result<u32, KeyForm> {
+        let (number, rest) = self.0.split_first_chunk().ok_or(KeyForm::Damaged)?;
+        self.0 = rest;
+        Ok(u32::from_be_bytes(*number))
+    }
+
+    fn string(&mut self) -> Result<&'a [u8], KeyForm> {
+        let length = self.number()? as usize;
+        self.0.split_off(..length).ok_or(KeyForm::Damaged)
+    }
+
+    fn public_key(&mut self) -> Result<VerifyingKey, KeyError> {
+        match self.string()? {
+            b"ssh-ed25519" => {}
+            b"ecdsa-sha2-nistp256" if self.string()? == b"nistp256" => {}
+            _ => return Err(KeyForm::OtherAlgorithm.into()),
+        }
+        VerifyingKey::from_raw(self.string()?)
+    }
+}
