@@ -5,6 +5,8 @@ set -uo pipefail
 cd "$(dirname "$0")/.."
 # Every server of the tests is on this machine.
 export no_proxy="localhost,127.0.0.1,::1,${no_proxy:-${NO_PROXY:-}}"
+# The gate draws the same cases every time. The long run looks for new ones.
+[ -n "${DTA_TEST_LONG:-}" ] || export PROPTEST_RNG_SEED=${PROPTEST_RNG_SEED:-1}
 log=target/test.log
 mkdir -p target
 cargo test --workspace --locked --no-run "$@" || exit

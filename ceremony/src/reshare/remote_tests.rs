@@ -202,8 +202,12 @@ proptest! {
         }
         let text = TEXT.with(Clone::clone);
         let at = at.index(text.len());
-        let mut changed = text.into_bytes();
+        // Dashes and line ends are layout: mail may change them, and they never change the answer.
+        let is_layout = b"- \n".contains(&text.as_bytes()[at]);
+        let mut changed = text.clone().into_bytes();
         changed[at] = if changed[at] == b'A' { b'B' } else { b'A' };
-        prop_assert!(ReshareAnswer::from_armour(&changed).is_err());
+        if let Ok(read) = ReshareAnswer::from_armour(&changed) {
+            prop_assert!(is_layout && read.to_armour() == text);
+        }
     }
 }
