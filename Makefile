@@ -30,12 +30,13 @@ test: ## every test, and target/release/dta
 	cargo build --release --locked
 	@scripts/test.sh
 
-test-long: ## the same with the long counts (1,000 and more of everything), and the package
+test-long: ## the same with the long counts (1,000 and more of everything), other HSMs, and the package
 	@scripts/prerequisites.sh long-tests
 	@scripts/schemathesis.sh
 	@scripts/clients.sh install
 	cargo build --release --locked
 	@DTA_TEST_LONG=1 scripts/test.sh
+	@scripts/hsms.sh
 	@packaging/build.sh
 	@tests/package/run.sh
 	@scripts/wasm.sh compare

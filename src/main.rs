@@ -91,7 +91,7 @@ enum Command {
     Manual(install::ManualArgs),
 }
 
-/// Run the process around the PKCS#11 module; or list, add and remove the HSMs of a running D-TA.
+/// Run the process around the PKCS#11 module; check an HSM; or list, add and remove the HSMs of a running D-TA.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  dta hsm --config /etc/dta/hsm.toml\n  dta hsm list",
@@ -101,6 +101,9 @@ struct HsmArgs {
     /// The configuration file.
     #[arg(long, value_name = "FILE", default_value = "/etc/dta/hsm.toml")]
     config: PathBuf,
+    /// Offer the PIN once even if the token says that one try is left.
+    #[arg(long)]
+    spend_last_try: bool,
     #[command(subcommand)]
     command: Option<ceremony_cli::HsmCommand>,
 }
@@ -164,7 +167,7 @@ fn run(command: Command) -> CliResult {
     service::process::forbid_core_dumps().map_err(|error| CliError::new(Exit::Failed, error))?;
     match command {
         Command::Hsm(args) => match args.command {
-            None => run_hsm(&args.config),
+            None => run_hsm(&args.config, ceremony_cli::last_try(args.spend_last_try)),
             Some(command) => ceremony_cli::run_hsm(command),
         },
         Command::Demo(args) => install::demo(&args),
@@ -190,9 +193,9 @@ fn run(command: Command) -> CliResult {
     }
 }
 
-fn run_hsm(config: &Path) -> CliResult {
+fn run_hsm(config: &Path, last_try: hsm::LastTry) -> CliResult {
     service::process::begin(service::process::carry_on)?;
-    hsm::run_process(config).map_err(|error| {
+    hsm::run_process(config, last_try).map_err(|error| {
         let remedy = error.remedy();
         CliError::new(Exit::Hsm, error).with_remedy(remedy)
     })

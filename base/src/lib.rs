@@ -6,6 +6,7 @@ mod hex;
 pub mod hpke;
 pub mod json;
 pub mod paths;
+pub mod seal;
 pub mod sync;
 pub mod text;
 pub mod time;

@@ -375,6 +375,7 @@ mod tests {
             token: &TokenChoice {
                 label: "l".into(),
                 serial: "s".into(),
+                seal: Default::default(),
             },
         });
         check(&text.unwrap()).unwrap()

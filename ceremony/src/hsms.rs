@@ -114,11 +114,19 @@ impl HsmChange<'_> {
 
     /// The first part in which it is not what the plan says.
     pub(crate) fn differs_from(&self, plan: &HsmPlan) -> Option<&'static str> {
-        let TokenChoice { label, serial } = &plan.token;
+        let TokenChoice {
+            label,
+            serial,
+            seal,
+        } = &plan.token;
         let parts = [
             ("change", self.planned() != plan.change),
             ("token serial", self.key().hsm.as_str() != serial),
             ("token label", self.key().token_label.as_str() != label),
+            (
+                "way of sealing",
+                matches!(self, Self::Added(key, _) if key.seal.way() != *seal),
+            ),
         ];
         let mut parts = parts.into_iter();
         parts.find_map(|(part, differs)| differs.then_some(part))

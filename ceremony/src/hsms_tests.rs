@@ -39,6 +39,7 @@ fn plan_text(dealt: &Dealt, approvers: &[HolderPublic]) -> String {
         token: &TokenChoice {
             label: current.hsm_keys[0].token_label.to_string(),
             serial: "8a4b".to_owned(),
+            seal: Default::default(),
         },
         approvers,
     };

@@ -96,6 +96,7 @@ impl StandIns {
         }
         let hsm = plan.get_mut("hsm").and_then(Value::as_table_mut);
         let hsm = hsm.expect(CHECKED);
+        hsm.remove("seal");
         for (key, value) in [
             ("token_label", &token.label),
             ("token_serial", &token.serial),
@@ -160,6 +161,7 @@ mod tests {
         TokenChoice {
             label: "throw-away".to_owned(),
             serial: "0123456789abcdef".to_owned(),
+            seal: Default::default(),
         }
     }
 

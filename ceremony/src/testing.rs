@@ -97,6 +97,7 @@ pub(crate) fn genesis(m: u8, n: u8) -> (ManifestDraft, Vec<HolderSecrets>, NodeS
             hsm: "7f3a".parse().unwrap(),
             token_label: "dta".parse().unwrap(),
             key_label: "seal-1".parse().unwrap(),
+            seal: Default::default(),
         },
         node_key: NodeKey::new(node.clone(), NodeAlgorithm::Ed25519, public).unwrap(),
         check_value: CheckValue::from_bytes([7; 32]),

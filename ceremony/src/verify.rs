@@ -57,7 +57,7 @@ pub fn verify(papers: FoundingPapers<'_>) -> Result<Proven, Misfit> {
     }
     let node = signed_by_node(papers.transcript, chain.genesis())?;
     check_manifest(transcript, &chain, chain.genesis())?;
-    check_plan(transcript, plan)?;
+    check_plan(transcript, plan, chain.genesis())?;
     let further = check_holders(transcript, &chain, plan)?;
     let approvals = check_approvals(&transcript.approvals, plan)?;
     check_steps(&transcript.steps, &init::recorded(plan))?;

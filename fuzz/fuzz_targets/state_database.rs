@@ -34,7 +34,7 @@ static WORLD: LazyLock<World> = LazyLock::new(|| {
     let wrap = |hsm_key: &quorum::HsmKey| Wrap {
         key: hsm_key.clone(),
         sealed: hsm::Sealed {
-            iv: [3; 12],
+            iv: vec![3; 12],
             ciphertext: vec![5; 48],
         },
     };

@@ -17,6 +17,7 @@ use crate::PinSource;
 use crate::client::HsmClient;
 use crate::config::Config;
 use crate::error::HsmError;
+use crate::types::LastTry;
 
 /// Set to `stdin` in the environment of a `dta hsm` process that shall end when its standard input
 /// is closed.
@@ -51,7 +52,13 @@ impl HsmChild {
         config: &Path,
         environment: &[(OsString, OsString)],
     ) -> Result<Self, HsmError> {
-        Self::spawn_in(&std::env::temp_dir(), exe, config, environment)
+        Self::spawn_in(
+            &std::env::temp_dir(),
+            exe,
+            config,
+            environment,
+            LastTry::Spare,
+        )
     }
 
     /// As [`HsmChild::spawn_with`], with the directory of its socket inside `place`.
@@ -60,6 +67,7 @@ impl HsmChild {
         exe: &Path,
         config: &Path,
         environment: &[(OsString, OsString)],
+        last_try: LastTry,
     ) -> Result<Self, HsmError> {
         let mut command = like_the_service(exe, config)?;
         let config = Config::read(config)?;
@@ -74,6 +82,9 @@ impl HsmChild {
             }
         }
         command.arg(&file);
+        if last_try == LastTry::Spend {
+            command.arg("--spend-last-try");
+        }
         // The interrupt key and a hang-up of the terminal are for whoever asked; it still needs the HSM to take back what it made.
         command.process_group(0);
         command.envs(environment.iter().map(|(name, value)| (name, value)));

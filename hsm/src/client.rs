@@ -15,8 +15,12 @@ use rustix::net::{RecvFlags, SocketAddrUnix, SocketFlags, SocketType, sockopt};
 use zeroize::Zeroizing;
 
 use crate::error::HsmError;
+use crate::oaep::OaepHash;
 use crate::protocol::{self, Broken, Frame, MAX_AAD_BYTES, Reply, Request};
-use crate::types::{NodeKey, Sealed, TokenInfo};
+use crate::types::{KeyLabel, NodeKey, Sealed, TokenInfo};
+
+/// A TPM or a smart card may search for primes for minutes.
+const RSA_KEY_WITHIN: Duration = Duration::from_secs(240);
 
 /// How long the client waits.
 #[derive(Debug, Clone, Copy)]
@@ -107,6 +111,38 @@ impl HsmClient {
         )
     }
 
+    /// Returns its public key.
+    pub(crate) fn create_rsa_seal_key(&self, label: &str) -> Result<Vec<u8>, HsmError> {
+        let label = label.parse()?;
+        Ok(self
+            .expect_bytes(&Request::CreateRsaSealKey { label }, &[])?
+            .to_vec())
+    }
+
+    pub(crate) fn open_oaep(
+        &self,
+        label: &str,
+        hash: OaepHash,
+        aad: &[u8],
+        ciphertext: &[u8],
+    ) -> Result<Zeroizing<Vec<u8>>, HsmError> {
+        let (label, aad) = (label.parse()?, bounded_aad(aad)?);
+        self.expect_bytes(&Request::OpenOaep { label, hash, aad }, ciphertext)
+    }
+
+    /// The labels of the secret and private keys that begin with `prefix`; at most 500.
+    pub fn list_keys(&self, prefix: &str) -> Result<Vec<KeyLabel>, HsmError> {
+        let prefix = prefix.parse()?;
+        match self.ask(&Request::ListKeys { prefix }, &[])?.head {
+            Reply::Labels { labels } => Ok(labels),
+            other => Err(unexpected(&other)),
+        }
+    }
+
+    pub(crate) fn try_data(&self) -> Result<(), HsmError> {
+        self.expect_done(&Request::TryData {}, &[])
+    }
+
     /// Makes a signing key: Ed25519 (`CKM_EC_EDWARDS_KEY_PAIR_GEN`) where the token can, else ECDSA
     /// P-256 (`CKM_EC_KEY_PAIR_GEN`). A test signature is verified outside the token.
     pub fn create_node_key(&self, label: &str) -> Result<NodeKey, HsmError> {
@@ -156,7 +192,7 @@ impl HsmClient {
         )
     }
 
-    /// AES-256-GCM inside the token with a fresh 12-byte IV and a 128-bit tag.
+    /// AES-256-GCM inside the token with a fresh IV and a 128-bit tag.
     /// At most 32,768 bytes of plaintext and 4,096 of AAD.
     pub fn seal(&self, label: &str, aad: &[u8], plaintext: &[u8]) -> Result<Sealed, HsmError> {
         let request = Request::Seal {
@@ -186,7 +222,7 @@ impl HsmClient {
         let request = Request::Open {
             label: label.parse()?,
             aad: bounded_aad(aad)?,
-            iv: sealed.iv,
+            iv: sealed.iv.clone(),
         };
         self.expect_bytes(&request, &sealed.ciphertext)
     }
@@ -212,7 +248,7 @@ impl HsmClient {
     /// 32,768 bytes.
     ///
     /// # Errors
-    /// [`HsmError::AmbiguousKey`] when two objects carry the label.
+    /// [`HsmError::NoDataObjects`] if the token keeps none.
     pub fn put_data(&self, label: &str, bytes: &[u8]) -> Result<(), HsmError> {
         self.expect_done(
             &Request::PutData {
@@ -220,6 +256,14 @@ impl HsmClient {
             },
             bytes,
         )
+    }
+
+    /// As [`HsmClient::put_data`], but does nothing on a token that keeps no data objects.
+    pub fn put_data_if_kept(&self, label: &str, bytes: &[u8]) -> Result<(), HsmError> {
+        match self.put_data(label, bytes) {
+            Err(HsmError::NoDataObjects { .. }) => Ok(()),
+            done => done,
+        }
     }
 
     /// The value of the private data object of that label.
@@ -274,7 +318,7 @@ impl HsmClient {
     /// One request, one reply; a failure reported by the process becomes this call's error.
     fn ask(&self, request: &Request, body: &[u8]) -> Result<Frame<Reply>, HsmError> {
         request.check_body(body)?;
-        let deadline = Instant::now() + self.shared.timeouts.request;
+        let deadline = Instant::now() + self.patience(request);
         let mut connection = self.connection();
         let mut outcome = self.exchange(&mut connection, request, body, deadline);
         if matches!(outcome, Err(HsmError::ConnectionLost { .. })) && request.is_repeatable() {
@@ -300,11 +344,18 @@ impl HsmClient {
             Some(stream) => stream,
             None => self.open_connection()?,
         };
-        let broken = |broken| self.explain(broken, request.doing(), self.shared.timeouts.request);
+        let broken = |broken| self.explain(broken, request.doing(), self.patience(request));
         protocol::send(&stream, request, body, deadline).map_err(broken)?;
         let frame = protocol::receive(&stream, deadline).map_err(broken)?;
         *connection = Some(stream);
         Ok(frame)
+    }
+
+    fn patience(&self, request: &Request) -> Duration {
+        match request {
+            Request::CreateRsaSealKey { .. } => RSA_KEY_WITHIN,
+            _ => self.shared.timeouts.request,
+        }
     }
 
     fn open_connection(&self) -> Result<UnixStream, HsmError> {

@@ -4,15 +4,16 @@
 //! file holds no secret: the PIN is in a file of its own. Relative paths count from the directory of
 //! the configuration file.
 
-use std::fmt;
-use std::fs;
 use std::path::{Path, PathBuf};
+use std::{fmt, fs};
 
 use serde::Deserialize;
 
 use crate::error::HsmError;
 use crate::pin::PinSource;
+use crate::types::{LastTry, plain_name};
 
+const LABEL_BYTES: usize = 32;
 const KEYS: [&str; 6] = [
     "module",
     "token_label",
@@ -28,7 +29,7 @@ pub struct Config {
     /// The vendor's PKCS#11 library. A name without a directory is looked up by the loader.
     pub module: PathBuf,
     pub token_label: String,
-    /// Its serial number; needed only where two tokens share the label.
+    /// Its serial number; needed where two tokens share the label. A token that has none goes by this one.
     pub token_serial: Option<String>,
     /// Where the user PIN is.
     pub pin_file: PinSource,
@@ -36,6 +37,8 @@ pub struct Config {
     pub socket: PathBuf,
     /// Users beside root and the process's own that may connect.
     pub allow_users: Vec<User>,
+    /// No key of the file: only `--spend-last-try` sets it.
+    pub last_try: LastTry,
 }
 
 /// A user of this machine, resolved when the configuration is read.
@@ -82,7 +85,11 @@ impl Config {
             return Err(Problem::unknown(unknown));
         }
         let raw: Raw = toml::from_str(text).map_err(Problem::syntax)?;
-        if raw.token_label.is_empty() || raw.token_label.len() > 32 {
+        // Tools cut a label at 32 bytes, even inside its last letter.
+        let label = raw.token_label.trim_end();
+        let fits = label.char_indices().all(|(at, _)| at < LABEL_BYTES);
+        let token_label = plain_name(&label[..label.floor_char_boundary(LABEL_BYTES)]);
+        if token_label.is_empty() || !fits {
             return Err(Problem("`token_label` must have 1 to 32 bytes".to_owned()));
         }
         if raw
@@ -100,8 +107,9 @@ impl Config {
         };
         Ok(Self {
             module,
-            token_label: raw.token_label,
-            token_serial: raw.token_serial,
+            token_label,
+            token_serial: raw.token_serial.as_deref().map(plain_name),
+            last_try: LastTry::Spare,
             pin_file: PinSource::parse(&raw.pin_file, directory),
             socket: directory.join(raw.socket),
             allow_users: raw

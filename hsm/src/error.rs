@@ -57,7 +57,7 @@ pub enum HsmError {
     /// Too many wrong PINs were offered: the token accepts none any more.
     #[error("the user PIN of token {token} is locked")]
     PinLocked { token: TokenId },
-    /// The token has no user PIN yet, or wants it changed first.
+    /// The token has no user PIN yet, wants it changed first, or has only one try left.
     #[error("the user PIN of token {token} is not usable: {problem}")]
     PinUnusable { token: TokenId, problem: String },
     #[error("the token {token} refused the security officer's PIN ({tries})")]
@@ -132,6 +132,11 @@ pub enum HsmError {
         /// The mechanism, by its PKCS#11 name.
         mechanism: String,
     },
+    #[error("the token keeps no data objects ({problem})")]
+    NoDataObjects { problem: String },
+    /// Everything that [`crate::fitness`] found lacking.
+    #[error("this HSM will not do: {}", lacks.join("; "))]
+    Unfit { lacks: Vec<String> },
     /// The ciphertext, its IV or its AAD is not what was sealed under this key. The HSM is well.
     #[error(
         "the ciphertext does not open under key {label:?}: it, its IV or its context differs from what was sealed"
@@ -203,6 +208,13 @@ pub enum HsmError {
 impl HsmError {
     /// What the operator can do about it; printed after `try:`.
     pub fn remedy(&self) -> Option<&'static str> {
+        if let Self::Pkcs11 { code: said, .. }
+        | Self::PinUnusable { problem: said, .. }
+        | Self::TokenRemoved { problem: said, .. } = self
+            && let Some(remedy) = remedy_for_answer(said)
+        {
+            return Some(remedy);
+        }
         Some(match self {
             Self::ModuleNotFound { .. } => {
                 "set `module` in hsm.toml to the vendor's PKCS#11 library (SoftHSM2 on Debian: \
@@ -218,7 +230,7 @@ impl HsmError {
                  plug in or initialise the right one"
             }
             Self::AmbiguousToken { .. } => {
-                "set `token_serial` in hsm.toml to the one that is meant"
+                "set `token_serial` in hsm.toml to the one that is meant; if their serial numbers are the same, give one another label"
             }
             Self::PinFile { .. } => {
                 "write the PIN to that file, owned by the user that runs dta, mode 0600; nothing else \
@@ -228,12 +240,12 @@ impl HsmError {
                 tries: PinState::FinalTry,
                 ..
             } => {
-                "one try is left before the token locks: make sure of the PIN before you write it to \
-                 `pin_file`; the same PIN is not offered again"
+                "one try is left, and no PIN is offered any more: correct `pin_file`, run `dta hsm check --config hsm.toml \
+                 --spend-last-try` once, then `systemctl restart dta-hsm@NAME`"
             }
             Self::WrongPin { .. } => {
                 "correct the PIN in `pin_file`; it is read again on the next request and the same PIN \
-                 is not offered again"
+                 is not offered again. systemd hands over a copy at the start, so there: systemctl restart dta-hsm@NAME"
             }
             Self::PinLocked { .. } => {
                 "have the security officer reset the user PIN, write it to `pin_file`, then restart \
@@ -286,8 +298,14 @@ impl HsmError {
                  its attributes"
             }
             Self::MechanismUnsupported { .. } => {
-                "use a token with AES-GCM and with Ed25519 or ECDSA P-256; on a FIPS token check the \
+                "see what `dta hsm check` says: it needs AES-GCM or RSA-OAEP, and Ed25519 or ECDSA P-256; on a FIPS token check the \
                  policy of the partition"
+            }
+            Self::NoDataObjects { .. } => {
+                "leave the admin set out of the plan; if the token is only full, make room"
+            }
+            Self::Unfit { .. } => {
+                "`dta hsm check --config hsm.toml` says what to do about each; docs/hsm.md says what to set on which HSM"
             }
             Self::DoesNotOpen { .. } => {
                 "the HSM is well: check that the state directory and the token belong together and \
@@ -337,11 +355,20 @@ impl HsmError {
                 | Self::BadLabel { .. }
                 | Self::TooLarge { .. }
                 | Self::MechanismUnsupported { .. }
+                | Self::NoDataObjects { .. }
+                | Self::Unfit { .. }
         )
     }
 }
 
 impl HsmError {
+    pub(crate) fn unsafe_key(label: &str, problem: &str) -> Self {
+        Self::UnsafeKey {
+            label: label.to_owned(),
+            problem: problem.to_owned(),
+        }
+    }
+
     pub(crate) fn timeout(doing: &str, waited: Duration) -> Self {
         let milliseconds = u64::try_from(waited.as_millis()).unwrap_or(u64::MAX);
         Self::Timeout {
@@ -357,4 +384,34 @@ fn list_tokens(tokens: &[TokenId]) -> String {
     }
     let names: Vec<String> = tokens.iter().map(ToString::to_string).collect();
     format!("present: {}", names.join(", "))
+}
+
+/// The answers of a token that a person can mend. They are no causes of their own, because an older authority could not read those.
+fn remedy_for_answer(said: &str) -> Option<&'static str> {
+    said.split([' ', '(', ')']).find_map(|word| {
+        Some(match word {
+            "FINAL_TRY" => {
+                "make sure of the PIN in `pin_file`, run `dta hsm check --config hsm.toml --spend-last-try` once (a right PIN resets \
+                 the count), then `systemctl restart dta-hsm@NAME`"
+            }
+            "CKR_PIN_EXPIRED" | "CKR_PIN_TOO_WEAK" => {
+                "the token wants a new PIN: change it with the vendor's tool or `pkcs11-tool --change-pin`, write it to its file, then \
+                 `systemctl restart dta-hsm@NAME`"
+            }
+            "CKR_USER_PIN_NOT_INITIALIZED" => {
+                "have the security officer set the user PIN, write it to `pin_file`, then `systemctl restart dta-hsm@NAME`"
+            }
+            "CKR_DEVICE_MEMORY" => "the token is full: remove objects that nobody needs with the vendor's tool",
+            "CKR_SESSION_COUNT" => "the token has no session left: stop other programs that use it, or raise its limit",
+            "CKR_TOKEN_WRITE_PROTECTED" | "CKR_SESSION_READ_ONLY" => {
+                "let this user write to the token; a library that keeps files needs their directory in ReadWritePaths of dta-hsm@NAME"
+            }
+            "CKR_ACTION_PROHIBITED" | "CKR_FUNCTION_REJECTED" | "CKR_KEY_FUNCTION_NOT_PERMITTED" => {
+                "the HSM's policy forbids it: have its administrator allow it for this user (docs/hsm.md)"
+            }
+            "CKR_USER_ANOTHER_ALREADY_LOGGED_IN" | "CKR_USER_TOO_MANY_TYPES" => "end the security officer's session in the vendor's tool",
+            "CKR_TOKEN_NOT_RECOGNIZED" => "initialise the token with the vendor's tool if it is new; else check that `module` is its library",
+            _ => return None,
+        })
+    })
 }

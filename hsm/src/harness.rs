@@ -29,7 +29,7 @@ use crate::config::Config;
 use crate::error::HsmError;
 use crate::officer::Officer;
 use crate::pin::{Pin, PinSource};
-use crate::types::TokenId;
+use crate::types::{LastTry, TokenId, random};
 
 /// The test that [`crate::enable_test_server!`] declares.
 const SERVER_TEST: &str = "dta_hsm_test_server";
@@ -306,7 +306,7 @@ pub fn serve_if_asked() {
     let Some(config) = std::env::var_os(CONFIG_VARIABLE) else {
         return;
     };
-    let code = match crate::server::run_process(Path::new(&config)) {
+    let code = match crate::server::run_process(Path::new(&config), LastTry::Spare) {
         Ok(()) => 0,
         Err(e) => {
             // This process has no other way to tell the test that started it.
@@ -394,12 +394,7 @@ fn write_private(path: &Path, text: &str) -> Result<(), HsmError> {
 
 /// 32 hex digits of 16 random bytes.
 fn random_hex() -> Result<String, HsmError> {
-    let mut bytes = [0; 16];
-    aws_lc_rs::rand::fill(&mut bytes).map_err(|_| HsmError::Io {
-        path: "/dev/urandom".into(),
-        problem: "the system has no randomness".to_owned(),
-    })?;
-    Ok(hex::encode(bytes))
+    random::<16>().map(hex::encode)
 }
 
 fn explain(error: &HsmError) -> String {

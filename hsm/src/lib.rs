@@ -11,6 +11,7 @@
 //! | authority, ceremonies | [`HsmClient`], [`HsmError`], [`Sealed`], [`NodeKey`], [`TokenInfo`] |
 //! | offline ceremonies | [`HsmChild`]: a private `dta hsm` child on a socket of its own |
 //! | ceremonies with the admin set | [`Officer`]: a private process for the security officer |
+//! | `dta hsm check`, and ceremonies before they begin | [`fitness`] |
 //! | the binary | [`run_process`] for `dta hsm --config FILE` |
 //! | tests, the demo, rehearsals | [`harness`] (cargo feature `harness`): private SoftHSM2 tokens |
 //!
@@ -24,12 +25,15 @@ mod child;
 mod client;
 mod config;
 mod error;
+pub mod fitness;
 #[cfg(feature = "harness")]
 pub mod harness;
 mod new_token;
+mod oaep;
 mod officer;
 mod pin;
 pub mod protocol;
+mod seal_key;
 pub mod server;
 mod token;
 mod types;
@@ -39,7 +43,11 @@ pub use client::{HsmClient, Timeouts};
 pub use config::{Config, User};
 pub use error::HsmError;
 pub use new_token::make_software_token;
-pub use officer::{LastTry, Officer, OfficerSession};
+pub use officer::{Officer, OfficerSession};
 pub use pin::{Pin, PinSource};
+pub use seal_key::SealKey;
 pub use server::run_process;
-pub use types::{KeyLabel, NodeKey, NodeKeyAlg, OfficerInfo, PinState, Sealed, TokenId, TokenInfo};
+pub use types::{
+    KeyLabel, LastTry, NodeKey, NodeKeyAlg, OfficerInfo, PinState, Sealed, TokenId, TokenInfo,
+    plain_name,
+};

@@ -19,13 +19,16 @@
 
 mod io;
 
+pub use crate::oaep::OaepHash;
+
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
-pub(crate) use self::io::{Broken, has_left, receive, send, wait_for_input};
 use crate::error::HsmError;
-use crate::types::{IV_BYTES, KeyLabel, NodeKey, TAG_BYTES, TokenInfo};
+use crate::types::{KeyLabel, NodeKey, TAG_BYTES, TokenInfo};
+
+pub(crate) use self::io::{Broken, has_left, receive, send, wait_for_input};
 
 /// The version of this protocol.
 pub const VERSION: u8 = 1;
@@ -54,6 +57,19 @@ pub enum Request {
         /// Its label; must be free.
         label: KeyLabel,
     },
+    /// Make the RSA-2048 key of that label. The reply's body is its public key.
+    CreateRsaSealKey { label: KeyLabel },
+    /// RSA-OAEP decrypt; body: the ciphertext. The plaintext must begin with SHA-256 of `aad`, and the rest is returned.
+    OpenOaep {
+        label: KeyLabel,
+        hash: OaepHash,
+        #[serde(with = "hex::serde")]
+        aad: Vec<u8>,
+    },
+    /// The labels of the keys that begin with `prefix`.
+    ListKeys { prefix: KeyLabel },
+    /// Write a throw-away data object, read it and destroy it.
+    TryData {},
     /// Make the signing key of that label.
     CreateNodeKey {
         /// Its label; must be free.
@@ -79,9 +95,9 @@ pub enum Request {
         /// The additional authenticated data.
         #[serde(with = "hex::serde")]
         aad: Vec<u8>,
-        /// The IV, 12 bytes.
+        /// The IV, as `seal` returned it.
         #[serde(with = "hex::serde")]
-        iv: [u8; IV_BYTES],
+        iv: Vec<u8>,
     },
     /// Sign; body: the message, not its digest.
     Sign {
@@ -106,15 +122,17 @@ impl Request {
     pub fn doing(&self) -> &'static str {
         match self {
             Self::TokenInfo {} => "reading the token's description",
-            Self::CreateSealKey { .. } => "making a seal key",
+            Self::CreateRsaSealKey { .. } | Self::CreateSealKey { .. } => "making a seal key",
             Self::CreateNodeKey { .. } => "making a node key",
-            Self::FindNodeKey { .. } | Self::SealKeyExists { .. } => "looking for a key",
+            Self::FindNodeKey { .. } | Self::ListKeys { .. } | Self::SealKeyExists { .. } => {
+                "looking for a key"
+            }
             Self::CheckSealKey { .. } => "checking the seal key",
             Self::Seal { .. } => "sealing",
-            Self::Open { .. } => "opening a ciphertext",
+            Self::OpenOaep { .. } | Self::Open { .. } => "opening a ciphertext",
             Self::Sign { .. } => "signing",
             Self::Random { .. } => "drawing random bytes",
-            Self::PutData { .. } => "writing a data object",
+            Self::TryData {} | Self::PutData { .. } => "writing a data object",
             Self::GetData { .. } => "reading a data object",
             Self::DestroyKey { .. } => "destroying a key",
         }
@@ -141,7 +159,7 @@ impl Request {
     pub(crate) fn is_repeatable(&self) -> bool {
         !matches!(
             self,
-            Self::CreateSealKey { .. } | Self::CreateNodeKey { .. }
+            Self::CreateRsaSealKey { .. } | Self::CreateSealKey { .. } | Self::CreateNodeKey { .. }
         )
     }
 }
@@ -166,6 +184,9 @@ pub enum Reply {
         /// Its public half.
         key: NodeKey,
     },
+    Labels {
+        labels: Vec<KeyLabel>,
+    },
     /// Whether the key is there.
     Exists {
         /// True when it is.
@@ -175,7 +196,7 @@ pub enum Reply {
     Sealed {
         /// The IV that was used.
         #[serde(with = "hex::serde")]
-        iv: [u8; IV_BYTES],
+        iv: Vec<u8>,
     },
     /// Body: the plaintext, signature, random bytes or data value.
     Bytes {},
@@ -308,7 +329,7 @@ mod tests {
         let request = Request::Open {
             label: "x".repeat(64).parse().unwrap(),
             aad: vec![0xff; MAX_AAD_BYTES],
-            iv: [0xff; IV_BYTES],
+            iv: vec![0xff; 16],
         };
         let body = vec![7; MAX_BODY_BYTES + TAG_BYTES];
         request.check_body(&body).unwrap();
@@ -318,7 +339,7 @@ mod tests {
             encode(&request, &[7; MAX_FRAME_BYTES])
                 .unwrap_err()
                 .to_string(),
-            "the frame has 73860 bytes, at most 65536 are allowed"
+            "the frame has 73868 bytes, at most 65536 are allowed"
         );
     }
 
@@ -367,7 +388,7 @@ mod tests {
         #![proptest_config(ProptestConfig { failure_persistence: None, ..Default::default() })]
 
         #[test]
-        fn what_is_encoded_is_parsed(aad: Vec<u8>, iv: [u8; IV_BYTES], body: Vec<u8>) {
+        fn what_is_encoded_is_parsed(aad: Vec<u8>, iv: Vec<u8>, body: Vec<u8>) {
             let request = Request::Open { label: label(), aad, iv };
             let frame = encode(&request, &body).unwrap();
             let parsed = parse::<Request>(&frame[4..]).unwrap();

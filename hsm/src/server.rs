@@ -17,8 +17,8 @@ use std::fs;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::Path;
-use std::sync::Arc;
-use std::time::Duration;
+use std::sync::{Arc, mpsc};
+use std::time::{Duration, Instant};
 
 use rustix::event::{PollFd, PollFlags, Timespec};
 
@@ -29,6 +29,7 @@ use crate::error::HsmError;
 use crate::new_token;
 use crate::officer::{self, ROLE, ROLE_VARIABLE};
 use crate::token::Token;
+use crate::types::LastTry;
 
 /// The most connections at a time; each costs a thread.
 pub const MAX_CONNECTIONS: usize = 64;
@@ -38,6 +39,9 @@ const LOOK_AGAIN: Timespec = Timespec {
     tv_nsec: 500_000_000,
 };
 
+const FIRST_LOGIN_WITHIN: Duration = Duration::from_secs(1);
+/// Some libraries recover only in a new process, and nothing else ends a call that hangs.
+const START_ANEW_AFTER: Duration = Duration::from_secs(300);
 /// How long the requests in hand may take after the order to stop.
 const DRAIN_WITHIN: Duration = Duration::from_secs(10);
 
@@ -48,8 +52,11 @@ const DRAIN_WITHIN: Duration = Duration::from_secs(10);
 /// # Errors
 /// [`HsmError::Config`], [`HsmError::AlreadyRunning`], [`HsmError::Io`]. A token that is away is no
 /// reason not to start.
-pub fn run_process(config_path: &Path) -> Result<(), HsmError> {
-    let config = Config::read(config_path)?;
+pub fn run_process(config_path: &Path, last_try: LastTry) -> Result<(), HsmError> {
+    let config = Config {
+        last_try,
+        ..Config::read(config_path)?
+    };
     forbid_core_dumps()?;
     let mut shutdown = Shutdown::on_signals()?;
     if std::env::var_os(ROLE_VARIABLE).is_some_and(|role| role == ROLE) {
@@ -70,14 +77,19 @@ pub fn run_process(config_path: &Path) -> Result<(), HsmError> {
 pub fn run(config: &Config, shutdown: &Shutdown) -> Result<(), HsmError> {
     let mut listener = listener::bind(config)?;
     let token = Token::new(config.clone());
-    match token.ping() {
-        Ok(id) => tracing::info!(token = %id, "logged in to the token"),
-        Err(e) => tracing::error!(error = %e, "the token is not available; trying on each request"),
-    }
-    let connections = Arc::new(Connections::new(token, config));
+    let first_login = log_in_beside(token.clone())?;
+    // Ends when the thread does. A login that hangs must not keep the process from being ready.
+    let _ = first_login.recv_timeout(FIRST_LOGIN_WITHIN);
+    let connections = Arc::new(Connections::new(token.clone(), config));
+    let mut outcome = Ok(());
     tracing::info!(socket = %config.socket.display(), "dta hsm is ready");
     supervisor::tell("READY=1");
     while shutdown.wait_for(listener.as_fd()) {
+        if supervisor::is_there() && token.away_for(Instant::now()) >= START_ANEW_AFTER {
+            tracing::error!("the token stays away; ending, so that systemd loads its library anew");
+            outcome = Err(HsmError::timeout("looking for its token", START_ANEW_AFTER));
+            break;
+        }
         accept(&listener, &connections);
         if let Err(error) = listener.renew(config) {
             tracing::error!(%error, "the socket was removed, and cannot be made again");
@@ -91,7 +103,27 @@ pub fn run(config: &Config, shutdown: &Shutdown) -> Result<(), HsmError> {
     if !connections.drain(DRAIN_WITHIN) {
         tracing::warn!("requests were still being worked on when dta hsm stopped");
     }
-    Ok(())
+    // Libraries crash if the process ends during a call.
+    let _ = first_login.recv_timeout(FIRST_LOGIN_WITHIN);
+    outcome
+}
+
+/// Logs in on a thread of its own. The channel closes when that is over.
+fn log_in_beside(token: Token<'static>) -> Result<mpsc::Receiver<()>, HsmError> {
+    let (running, ended) = mpsc::channel();
+    let log_in = move || {
+        if let Err(error) = token.ping() {
+            tracing::error!(%error, remedy = error.remedy(), "the token is not available; trying on each request");
+        }
+        drop((token, running));
+    };
+    let spawned = std::thread::Builder::new()
+        .name("first login".to_owned())
+        .spawn(log_in);
+    spawned.map(|_| ended).map_err(|e| HsmError::Io {
+        path: "dta hsm".into(),
+        problem: format!("cannot start a thread: {e}"),
+    })
 }
 
 /// PIN and opened keys pass through this process: neither a core file nor a debugger of the same user

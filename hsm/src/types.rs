@@ -7,10 +7,24 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::HsmError;
 
-/// Bytes of an AES-GCM IV.
+/// Bytes of an AES-GCM IV that we choose.
 pub(crate) const IV_BYTES: usize = 12;
 /// Bytes of an AES-GCM tag.
 pub(crate) const TAG_BYTES: usize = 16;
+/// How the labels of throw-away objects begin.
+pub(crate) const THROW_AWAY: &str = "dta-check-";
+/// The AAD of values that are sealed only to see that a key works.
+pub(crate) const PROBE_AAD: &[u8] = b"dta seal key check v1";
+
+/// Bytes from the operating system's generator.
+pub(crate) fn random<const N: usize>() -> Result<[u8; N], HsmError> {
+    let mut bytes = [0; N];
+    aws_lc_rs::rand::fill(&mut bytes).map_err(|_| HsmError::Io {
+        path: "/dev/urandom".into(),
+        problem: "the operating system has no randomness".to_owned(),
+    })?;
+    Ok(bytes)
+}
 
 /// The label (`CKA_LABEL`) of an object on the token: 1 to 64 characters of `a-z A-Z 0-9 . _ : -`.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -18,6 +32,11 @@ pub(crate) const TAG_BYTES: usize = 16;
 pub struct KeyLabel(String);
 
 impl KeyLabel {
+    /// A fresh label for an object that is destroyed again at once.
+    pub(crate) fn throw_away() -> Result<Self, HsmError> {
+        Ok(Self(format!("{THROW_AWAY}{}", hex::encode(random::<8>()?))))
+    }
+
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -68,14 +87,14 @@ impl fmt::Display for KeyLabel {
     }
 }
 
-/// AES-256-GCM output made inside the HSM (`CKM_AES_GCM`, 128-bit tag). The AAD is not part of it.
+/// What only a seal key opens. The AAD is not part of it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Sealed {
-    /// The 12-byte IV that the token used (lower-case hex in JSON).
+    /// The IV that the token used: 12 or 16 bytes for AES-GCM, none for RSA-OAEP.
     #[serde(with = "hex::serde")]
-    pub iv: [u8; IV_BYTES],
-    /// Ciphertext, as long as the plaintext, then the 16-byte tag (lower-case hex in JSON).
+    pub iv: Vec<u8>,
+    /// For AES-GCM it is as long as the plaintext, and the 16-byte tag follows.
     #[serde(with = "hex::serde")]
     pub ciphertext: Vec<u8>,
 }
@@ -126,6 +145,26 @@ pub struct TokenId {
     pub label: String,
     /// The serial number given by the manufacturer or the library.
     pub serial: String,
+}
+
+impl TokenId {
+    /// TPMs and NSS report zeros, so their serial number tells no two tokens apart.
+    pub fn lacks_serial(&self) -> bool {
+        self.serial.bytes().all(|digit| digit == b'0')
+    }
+}
+
+/// A token's label or serial number in the form that is compared, and that a manifest can hold.
+///
+/// Padding goes, and so does a last letter that the field's width cut in two. Runs of blanks become one blank. Anything else that
+/// is no letter, digit or ASCII punctuation becomes `?`.
+pub fn plain_name(text: &str) -> String {
+    let text = text.trim_end_matches([' ', '\0', char::REPLACEMENT_CHARACTER]);
+    let is_plain = |c: char| c == ' ' || c.is_ascii_punctuation() || c.is_alphanumeric();
+    text.split_whitespace()
+        .collect::<Vec<_>>()
+        .join(" ")
+        .replace(|c| !is_plain(c), "?")
 }
 
 impl fmt::Display for TokenId {
@@ -205,4 +244,14 @@ impl TokenInfo {
             serial: self.serial.clone(),
         }
     }
+}
+
+/// What to do when the token says that one wrong try is left.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum LastTry {
+    /// Do not try.
+    Spare,
+    /// Try all the same.
+    Spend,
 }

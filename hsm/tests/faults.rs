@@ -271,7 +271,7 @@ fn a_key_brought_in_from_outside_is_refused() {
         };
         assert_eq!(label, "seal-1");
         assert!(
-            problem.contains("CKA_LOCAL is false, expected true"),
+            problem.contains("CKA_ALWAYS_SENSITIVE is false, expected true"),
             "{problem}"
         );
         assert!(error.remedy().unwrap().starts_with("do not use this key"));

@@ -242,7 +242,7 @@ fn a_second_process_does_not_take_over_the_socket_of_a_live_one() {
     let second = TestServer::start(&softhsm.config_path(), &[softhsm.environment()]);
     drop(second);
     softhsm.client().token_info().unwrap();
-    let error = hsm::run_process(&softhsm.config_path()).unwrap_err();
+    let error = hsm::run_process(&softhsm.config_path(), hsm::LastTry::Spare).unwrap_err();
     let expected = format!(
         "another process already listens on {}",
         softhsm.socket().display()
@@ -254,7 +254,7 @@ fn a_second_process_does_not_take_over_the_socket_of_a_live_one() {
 fn a_socket_that_another_program_listens_on_is_left_alone() {
     let softhsm = SoftHsm::new().unwrap();
     let _other = UnixListener::bind(softhsm.socket()).unwrap();
-    let error = hsm::run_process(&softhsm.config_path()).unwrap_err();
+    let error = hsm::run_process(&softhsm.config_path(), hsm::LastTry::Spare).unwrap_err();
     assert!(matches!(error, HsmError::AlreadyRunning { .. }), "{error}");
     assert!(UnixStream::connect(softhsm.socket()).is_ok());
 }
@@ -268,7 +268,7 @@ fn a_stale_socket_is_replaced_and_another_file_is_not() {
     softhsm.stop();
 
     fs::write(softhsm.socket(), "precious").unwrap();
-    let error = hsm::run_process(&softhsm.config_path())
+    let error = hsm::run_process(&softhsm.config_path(), hsm::LastTry::Spare)
         .unwrap_err()
         .to_string();
     assert!(

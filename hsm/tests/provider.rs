@@ -7,8 +7,9 @@ use std::collections::HashSet;
 use std::path::PathBuf;
 
 use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED, ED25519, UnparsedPublicKey};
+use base::seal::SealWay;
 use hsm::harness::{SoftHsm, TestServer};
-use hsm::{HsmClient, HsmError, NodeKey, NodeKeyAlg};
+use hsm::{HsmClient, HsmError, NodeKey, NodeKeyAlg, SealKey};
 use proptest::prelude::*;
 
 hsm::enable_test_server!();
@@ -154,11 +155,11 @@ fn no_iv_is_used_twice() {
     };
     with_each_module(|client, label| {
         client.create_seal_key(label).unwrap();
-        let ivs: HashSet<[u8; 12]> = (0..seals)
+        let ivs: HashSet<Vec<u8>> = (0..seals)
             .map(|_| client.seal(label, b"", b"same").unwrap().iv)
             .collect();
         assert_eq!(ivs.len(), seals);
-        assert!(!ivs.contains(&[0; 12]));
+        assert!(!ivs.contains(&vec![0; 12]));
     });
 }
 
@@ -285,4 +286,43 @@ fn verifies(key: &NodeKey, message: &[u8], signature: &[u8]) -> bool {
             .verify(message, signature)
             .is_ok(),
     }
+}
+
+#[test]
+fn an_rsa_seal_key_opens_only_what_was_sealed_to_it_for_the_same_context() {
+    let softhsm = SoftHsm::start();
+    let client = &softhsm.client();
+    let [own, other] =
+        ["own", "other"].map(|label| SealKey::make(client, label, SealWay::RsaOaepSha1).unwrap());
+    let key = SealKey {
+        client,
+        label: "own",
+        seal: &own,
+    };
+    let sealed = key.seal(b"context", &[7; 32]).unwrap();
+    assert_eq!((sealed.iv.len(), sealed.ciphertext.len()), (0, 256));
+    let (mut flipped, mut cut) = (sealed.clone(), sealed.clone());
+    flipped.ciphertext[100] ^= 1;
+    cut.ciphertext.truncate(10);
+    let refusals = [
+        key.open(b"another", &sealed).err(),
+        key.open(b"context", &flipped).err(),
+        key.open(b"context", &cut).err(),
+        SealKey {
+            seal: &other,
+            ..key
+        }
+        .check()
+        .err(),
+    ];
+    for refusal in refusals {
+        assert!(
+            matches!(refusal, Some(HsmError::DoesNotOpen { .. })),
+            "{refusal:?}"
+        );
+    }
+    assert_eq!(*key.open(b"context", &sealed).unwrap(), [7; 32]);
+    assert!(client.seal_key_exists("own").unwrap());
+    client.destroy_key("own").unwrap();
+    assert_eq!(client.list_keys("o").unwrap(), ["other".parse().unwrap()]);
 }

@@ -5,6 +5,7 @@
 //! worth depends on the manifests before: see [`crate::ManifestChain`].
 
 use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED, ED25519, UnparsedPublicKey};
+use base::seal::Seal;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
@@ -202,8 +203,11 @@ pub struct HsmKey {
     pub hsm: Name,
     /// The token's label.
     pub token_label: Name,
-    /// The label of the AES-256 key.
+    /// The label of the key.
     pub key_label: Name,
+    /// The way and the public key. Absent for AES-GCM.
+    #[serde(default, skip_serializing_if = "Seal::is_aes_gcm")]
+    pub seal: Seal,
 }
 
 /// The key of one node.

@@ -154,6 +154,7 @@ pub(crate) fn manifest_of(set: &SetDescription) -> Manifest {
             hsm: "7f3a9b2c".parse().unwrap(),
             token_label: "dta-one".parse().unwrap(),
             key_label: "dta seal 1".parse().unwrap(),
+            seal: Default::default(),
         }],
         node_keys: vec![NodeKey::new(node, NodeAlgorithm::Ed25519, node_key).unwrap()],
         check_value: CheckValue::from_bytes([7; 32]),

@@ -90,6 +90,8 @@ pub(super) struct DeskState {
     pub(super) changing: Option<Box<Changing>>,
     /// When to look again for seal keys that must not exist any more.
     pub(super) retire_again: Option<Instant>,
+    /// The seal key of the last reshare that this process opened. It stands in for the note that a token without data objects cannot keep.
+    pub(super) newest_key: Option<quorum::Name>,
     /// An open drill, or a backup that was given for one.
     pub(super) drills: Drills,
 }
@@ -111,6 +113,7 @@ impl Desk {
                 changing: None,
                 // A reshare may have been cut short by the end of the process before.
                 retire_again: Some(Instant::now()),
+                newest_key: None,
                 drills: Drills::default(),
             }),
         }

@@ -116,7 +116,7 @@ impl OtherHsms {
             };
             let token = Token::behind(client, &ThisNode::known(member.node));
             if let Err(error @ TokenError::Anchor(AnchorError::RolledBack { .. })) =
-                token.refuse_older(chain)
+                token.refuse_older(chain, &member.key)
             {
                 return Err(error);
             }

@@ -185,6 +185,7 @@ mod tests {
                 hsm: hsm.parse().unwrap(),
                 token_label: format!("token-{hsm}").parse().unwrap(),
                 key_label: label.parse().unwrap(),
+                seal: Default::default(),
             }
         };
         let world = World::new();

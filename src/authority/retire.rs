@@ -10,7 +10,7 @@ use std::time::Instant;
 use audit::Event;
 use hsm::HsmError;
 use quorum::{AuthorityId, HsmKey, ManifestChain, Name};
-use state::{AnchorObject, PendingObject};
+use state::{PendingObject, SEAL_KEY_PREFIX};
 use wire::{Problem, ProblemType};
 
 use super::desk::{Desk, DeskState, RETIRE_PAUSE};
@@ -19,9 +19,6 @@ use super::other_hsms::{Member, OtherHsms};
 use super::owed::SUPERSEDED;
 use super::token::{Token, TokenError, with_remedy};
 use crate::operator::DestroyedKey;
-
-/// What the label of every seal key begins with: nothing else is destroyed because a token says so.
-const SEAL_KEY_PREFIX: &str = "dta-seal-";
 
 /// What became of the keys that must not exist.
 #[derive(Default)]
@@ -40,7 +37,7 @@ impl Desk {
         let mut retired = Retired::default();
         desk.retire_again = None;
         match desk.state.settle() {
-            Ok(()) => self.retire_each(desk.state.chain(), &mut retired),
+            Ok(()) => self.retire_each(desk, &mut retired),
             // The key of an epoch that the next start may find is none to destroy.
             Err(doubt) => {
                 let problem = Problem::new(ProblemType::Conflict, doubt.to_string());
@@ -53,9 +50,10 @@ impl Desk {
         retired
     }
 
-    fn retire_each(&self, chain: &ManifestChain, retired: &mut Retired) {
+    fn retire_each(&self, desk: &DeskState, retired: &mut Retired) {
+        let chain = desk.state.chain();
         let own = &self.equipment.token;
-        let done = self.retire_on(own, chain, &mut retired.destroyed);
+        let done = self.retire_on(own, desk, &mut retired.destroyed);
         let in_use_agrees = done.is_ok();
         let members = Member::all(chain);
         let (here, others): (Vec<_>, Vec<_>) = members
@@ -68,7 +66,7 @@ impl Desk {
         for member in others {
             let done = self
                 .find_member(member)
-                .and_then(|token| self.retire_on(&token, chain, &mut retired.destroyed));
+                .and_then(|token| self.retire_on(&token, desk, &mut retired.destroyed));
             self.note_reached(member, &done);
             retired.left.extend(done.err());
         }
@@ -121,13 +119,18 @@ impl Desk {
     fn retire_on(
         &self,
         token: &Token,
-        chain: &ManifestChain,
+        desk: &DeskState,
         destroyed: &mut Vec<DestroyedKey>,
     ) -> Result<(), Problem> {
         let owed = self.equipment.status.owed_keys();
         let owes = |key: &HsmKey| owed.iter().any(|member| member.key == *key);
         let log = |event: Event| self.log(event).map_err(Retiring);
-        let retired = token.retire(chain, (owes, log), destroyed);
+        let retired = token.retire(
+            desk.state.chain(),
+            desk.newest_key.as_ref(),
+            (owes, log),
+            destroyed,
+        );
         retired.map_err(|Retiring(problem)| problem)
     }
 
@@ -139,7 +142,9 @@ impl Desk {
         chain: &ManifestChain,
         destroyed: &mut Vec<DestroyedKey>,
     ) -> Result<(), Problem> {
-        token.refuse_older(chain).map_err(|error| error.problem())?;
+        token
+            .refuse_older(chain, &member.key)
+            .map_err(|error| error.problem())?;
         let label = &member.key.key_label;
         token.destroy(label).map_err(|error| error.problem())?;
         self.log(gone(&member.key.hsm, label, "removed"))?;
@@ -177,7 +182,7 @@ impl Token {
     ) -> Result<(), HsmError> {
         let object = PendingObject::new(authority, key);
         self.client()
-            .put_data(&PendingObject::label(&authority), &object.encode())
+            .put_data_if_kept(&PendingObject::label(&authority), &object.encode())
     }
 
     fn pending(&self, authority: AuthorityId) -> Result<Option<Name>, TokenError> {
@@ -196,12 +201,18 @@ impl Token {
     fn retire<E: From<TokenError>>(
         &self,
         chain: &ManifestChain,
+        newest: Option<&Name>,
         (owes, log): (impl Fn(&HsmKey) -> bool, impl Fn(Event) -> Result<(), E>),
         destroyed: &mut Vec<DestroyedKey>,
     ) -> Result<(), E> {
         let authority = chain.authority_id();
         let current = self.compare(chain)?;
-        let pending = self.pending(authority)?;
+        let pending = match (self.pending(authority)?, newest) {
+            (None, Some(label)) if *label != current.key_label && self.has(label)? => {
+                Some(label.clone())
+            }
+            (noted, _) => noted,
+        };
         let mut retire = |label: &Name, reason: &str| -> Result<(), E> {
             self.destroy(label)?;
             log(gone(&current.hsm, label, reason))?;
@@ -227,13 +238,6 @@ impl Token {
             self.note_pending(authority, None)
                 .map_err(TokenError::Hsm)?;
         }
-        Ok(())
-    }
-
-    /// Refuses a disk that is older than what this token has seen.
-    pub(super) fn refuse_older(&self, chain: &ManifestChain) -> Result<(), TokenError> {
-        let label = AnchorObject::label(&chain.authority_id());
-        AnchorObject::decode(&self.client().get_data(&label)?)?.compare(chain)?;
         Ok(())
     }
 

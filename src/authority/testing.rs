@@ -371,6 +371,7 @@ fn found(path: &std::path::Path) -> (StateDir, SealingKey) {
         hsm: "7f3a9b2c".parse().unwrap(),
         token_label: "dta".parse().unwrap(),
         key_label: "dta-seal".parse().unwrap(),
+        seal: Default::default(),
     };
     let node = holder_key.public().as_bytes().to_vec();
     let manifest = Manifest {
@@ -393,7 +394,7 @@ fn found(path: &std::path::Path) -> (StateDir, SealingKey) {
     let key = SealingKey::derive(&k_hsm, &secret.k_quorum(&set_id), context).unwrap();
     let signature = manifest.sign(&manifest.unlock, &holder_key).unwrap();
     let sealed = hsm::Sealed {
-        iv: [1; 12],
+        iv: vec![1; 12],
         ciphertext: vec![2; 48],
     };
     let genesis = Genesis {

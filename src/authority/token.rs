@@ -8,7 +8,10 @@ use std::time::Duration;
 use audit::Log;
 use hsm::{HsmClient, HsmError, Timeouts, TokenId};
 use quorum::{HsmKey, ManifestChain, Name, NodeKey};
-use state::{AnchorCheck, AnchorError, AnchorObject, OpenKHsmError, checkpoint_label};
+use state::{
+    AnchorCheck, AnchorError, AnchorObject, OpenKHsmError, checkpoint_label, compare_anchor,
+    seal_key,
+};
 use thiserror::Error;
 use wire::{Problem, ProblemType};
 
@@ -70,22 +73,32 @@ impl Token {
             .iter()
             .find(|key| key.hsm.as_str() == token.serial)
             .ok_or(TokenError::NotListed(token))?;
-        self.client.check_seal_key(key.key_label.as_str())?;
+        let checked = seal_key(&self.client, key).check();
+        // The likeliest reason for a missing key is a disk from before a reshare.
+        if matches!(checked, Err(HsmError::KeyMissing { .. })) {
+            self.refuse_older(chain, key)?;
+        }
+        checked?;
         Ok(key)
+    }
+
+    /// Refuses a disk that is older than what this token has seen. By that disk, the token holds `key`.
+    pub(super) fn refuse_older(
+        &self,
+        chain: &ManifestChain,
+        key: &HsmKey,
+    ) -> Result<AnchorCheck, TokenError> {
+        Ok(compare_anchor(&self.client, chain, key)??)
     }
 
     /// Checks that the disk is not older than what the token has seen, that the token is one of the
     /// manifest's, and that it holds the node key of the manifest.
     pub(super) fn compare<'a>(&self, chain: &'a ManifestChain) -> Result<&'a HsmKey, TokenError> {
         let key = self.check_key(chain)?;
-        let label = AnchorObject::label(&chain.authority_id());
-        let anchor = AnchorObject::decode(&self.client.get_data(&label)?)?;
-        match anchor.compare(chain)? {
-            AnchorCheck::Same => {}
-            AnchorCheck::TokenBehind => {
-                self.client
-                    .put_data(&label, &AnchorObject::of(chain).encode())?;
-            }
+        if self.refuse_older(chain, key)? == AnchorCheck::TokenBehind {
+            let label = AnchorObject::label(&chain.authority_id());
+            self.client
+                .put_data_if_kept(&label, &AnchorObject::of(chain).encode())?;
         }
         self.node.find_out(&self.client)?;
         let node = self.node();

@@ -14,6 +14,7 @@ mod duplicate;
 mod failure;
 mod forget_log;
 mod holder;
+mod hsm_check;
 mod hsms;
 mod modes;
 mod papers;
@@ -33,6 +34,7 @@ mod unlock;
 mod verify;
 mod watch;
 
+pub(crate) use self::spawn::last_try;
 pub(crate) use answer::{AnswerArgs, run_answer};
 pub(crate) use failure::hsm_error;
 pub(crate) use hsms::{HsmCommand, run_hsm};

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use base::seal::SealWay;
 use ceremony::approval::Approved;
 use ceremony::holder::{HolderName, HolderPublic, LONGEST_PUBLIC_FILE};
 use ceremony::plan::{
@@ -14,6 +15,8 @@ use quorum::{Name, SetKind};
 use serde_json::json;
 
 use super::failure::hsm_error;
+use super::hsm_check::{self, Trial};
+use super::spawn::last_try;
 use super::verify::read_manifest_in_force;
 use crate::cli::approvals;
 use crate::cli::plan_file::PlanFile;
@@ -52,9 +55,20 @@ pub(crate) struct PlanArgs {
     /// An approver's public file (made by `dta holder new`); at least twice, or not at all.
     #[arg(long = "approver-pub", value_name = "FILE")]
     approvers: Vec<PathBuf>,
-    /// The machine's hsm.toml: which token. Without a token_serial in it the token is asked for its own.
+    /// The machine's hsm.toml: which token. It is tried as by `dta hsm check`. With a token_serial in the file, it may be away.
     #[arg(long, value_name = "FILE")]
     hsm_config: PathBuf,
+    /// With an admin set: the token's present SO PIN, to try now what its security officer can do.
+    #[arg(
+        long,
+        value_name = "FILE",
+        requires = "admin",
+        conflicts_with = "follows"
+    )]
+    so_pin_file: Option<PathBuf>,
+    /// Offer a PIN even if the token says that one try is left.
+    #[arg(long)]
+    spend_last_try: bool,
     /// For a reshare or a recovery: the manifest in force, as its file or its hash.
     #[arg(long, value_name = "MANIFEST", conflicts_with_all = ["follows", "admin"])]
     succeeds: Option<String>,
@@ -84,7 +98,7 @@ pub(super) fn run_plan(args: PlanArgs) -> CliResult {
     let admin = read_people(&args.admin)?;
     let domain = read_people(&args.domain)?;
     let approvers = read_people(&args.approvers)?;
-    let token = token_of(&args.hsm_config)?;
+    let token = token_of(&args)?;
     let input = TemplateInput {
         authority: &args.authority,
         m: args.m,
@@ -277,20 +291,42 @@ struct PublicFile {
     source: ceremony::holder::HolderPublicError,
 }
 
-fn token_of(hsm_config: &Path) -> CliResult<TokenChoice> {
-    let config = hsm::Config::read(hsm_config).map_err(hsm_error)?;
-    if let Some(serial) = config.token_serial {
-        return Ok(TokenChoice {
-            label: config.token_label,
-            serial,
-        });
+fn token_of(args: &PlanArgs) -> CliResult<TokenChoice> {
+    let config = hsm::Config::read(&args.hsm_config).map_err(hsm_error)?;
+    let untried = |label, serial| TokenChoice {
+        label,
+        serial,
+        seal: SealWay::AesGcm,
+    };
+    // A later admin set makes no keys, and is planned when the user PIN may be lost.
+    if let (Some(_), Some(serial)) = (&args.follows, &config.token_serial) {
+        return Ok(untried(config.token_label, serial.clone()));
     }
-    let child = super::spawn::spawn_hsm(hsm_config)?;
-    let info = child.client().token_info().map_err(hsm_error)?;
-    Ok(TokenChoice {
-        label: info.label,
-        serial: info.serial,
-    })
+    let trial = match (
+        Trial::begin(&args.hsm_config, last_try(args.spend_last_try)),
+        config.token_serial,
+    ) {
+        (Ok(trial), _) if args.follows.is_some() => {
+            return Ok(untried(trial.info.label, trial.info.serial));
+        }
+        (Ok(trial), _) => trial,
+        (Err(error), Some(serial)) => {
+            console::print_complaint(
+                "note: ",
+                &format!(
+                    "the HSM was not tried ({error}); run `dta hsm check` before the holders come"
+                ),
+            );
+            return Ok(untried(config.token_label, serial));
+        }
+        (Err(error), None) => return Err(hsm_error(error)),
+    };
+    let so_pin = hsm_check::read_so_pin(args.so_pin_file.as_deref())?;
+    let mut fitness = trial.as_user();
+    if args.admin_m.is_some() {
+        trial.as_officer(&mut fitness, so_pin.as_ref());
+    }
+    hsm_check::choose(trial.info, &fitness)
 }
 
 /// Reads and checks the approvals; those that do not count are named even when there are enough without them.

@@ -13,11 +13,11 @@ use hsm::{HsmClient, Pin, PinSource};
 use quorum::SetKind;
 use serde_json::json;
 
+use super::again;
 use super::deal_args::DealArgs;
 use super::failure::hsm_error;
 use super::plan::{print_notices, read_approvals};
-use super::spawn::{spawn_hsm, spawn_officer};
-use super::{admin, again};
+use super::spawn::{last_try, spawn_hsm_in, spawn_officer};
 use crate::cli::plan_file::PlanFile;
 use crate::owner::GiveBack;
 use crate::term::{CliError, CliResult, print_json};
@@ -50,7 +50,7 @@ pub(crate) struct RunArgs {
     /// and replaced at the end by the one that the admin set shares.
     #[arg(long, value_name = "FILE")]
     so_pin_file: Option<PathBuf>,
-    /// Offer the SO PIN even when the token says that one wrong try is left.
+    /// Offer the user PIN and the SO PIN even when the token says that one wrong try is left.
     #[arg(long)]
     spend_last_try: bool,
     /// Print one JSON object at the end, and nothing else.
@@ -66,7 +66,14 @@ pub(super) fn run(args: RunArgs) -> CliResult {
     if !args.json {
         print_notices(&plan.notices());
     }
-    let child = spawn_hsm(&args.hsm_config)?;
+    let last_try = last_try(args.spend_last_try);
+    let child = spawn_hsm_in(
+        &std::env::temp_dir(),
+        &args.hsm_config,
+        Vec::new(),
+        last_try,
+    )
+    .map_err(hsm_error)?;
     let hsm = child.client();
     let so_pin = so_pin(&args, &plan)?;
     let officer = match so_pin {
@@ -82,11 +89,7 @@ pub(super) fn run(args: RunArgs) -> CliResult {
         state_dir: &args.state_dir,
         out_dir: &args.out,
         tool: TOOL,
-        officer: officer.map(|(hsm, pin)| FirstOfficer {
-            hsm,
-            pin,
-            last_try: admin::last_try(args.spend_last_try),
-        }),
+        officer: officer.map(|(hsm, pin)| FirstOfficer { hsm, pin, last_try }),
     };
     let report = init::run(order, desk.as_mut()).map_err(|failure| {
         let refused = matches!(failure.error(), InitError::Exists(_));

@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
-use hsm::{HsmChild, HsmError, Officer, TokenId};
+use hsm::{HsmChild, HsmError, LastTry, Officer, TokenId};
 
 use super::failure::hsm_error;
 use crate::term::CliResult;
@@ -11,7 +11,19 @@ use crate::term::CliResult;
 /// A private `dta hsm` of this very program. Its log would run across the screen of a ceremony: without `DTA_LOG` it
 /// says only what went wrong, and nothing of the mechanisms that the PKCS#11 binding does not know.
 pub(super) fn spawn_hsm(config: &Path) -> CliResult<HsmChild> {
-    spawn_hsm_in(&std::env::temp_dir(), config, Vec::new()).map_err(hsm_error)
+    spawn_hsm_in(&std::env::temp_dir(), config, Vec::new(), LastTry::Spare).map_err(hsm_error)
+}
+
+/// The same for a trial of the HSM, whose findings say all that its log would.
+pub(super) fn spawn_for_trial(config: &Path, last_try: LastTry) -> Result<HsmChild, HsmError> {
+    let log = std::env::var_os("DTA_LOG").unwrap_or_else(|| "off".into());
+    HsmChild::spawn_in(
+        &std::env::temp_dir(),
+        &this_program()?,
+        config,
+        &[("DTA_LOG".into(), log)],
+        last_try,
+    )
 }
 
 /// The security officer's process in front of `token`, as quiet as the user's.
@@ -32,11 +44,12 @@ pub(super) fn spawn_hsm_in(
     place: &Path,
     config: &Path,
     mut environment: Vec<(OsString, OsString)>,
+    last_try: LastTry,
 ) -> Result<HsmChild, HsmError> {
     if std::env::var_os("DTA_LOG").is_none() {
         environment.push(("DTA_LOG".into(), "warn,cryptoki=off".into()));
     }
-    HsmChild::spawn_in(place, &this_program()?, config, &environment)
+    HsmChild::spawn_in(place, &this_program()?, config, &environment, last_try)
 }
 
 pub(super) fn this_program() -> Result<PathBuf, HsmError> {
@@ -44,4 +57,13 @@ pub(super) fn this_program() -> Result<PathBuf, HsmError> {
         program: "dta".into(),
         problem: error.to_string(),
     })
+}
+
+/// What `--spend-last-try` means.
+pub(crate) fn last_try(spend: bool) -> LastTry {
+    if spend {
+        LastTry::Spend
+    } else {
+        LastTry::Spare
+    }
 }

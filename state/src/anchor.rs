@@ -1,6 +1,7 @@
 //! What is kept on the token to tell a rolled-back disk: authority, manifest hash and epoch.
 
-use quorum::{AuthorityId, Epoch, ManifestChain, ManifestHash, Version1};
+use hsm::{HsmClient, HsmError, KeyLabel};
+use quorum::{AuthorityId, Epoch, HsmKey, ManifestChain, ManifestHash, Version1};
 use serde::{Deserialize, Serialize};
 
 /// The content of the token's data object (`CKO_DATA`): canonical JSON of `authority`, `epoch`,
@@ -72,6 +73,51 @@ impl AnchorObject {
     }
 }
 
+/// A seal key's label is this, the set id, a dash and the epoch.
+pub const SEAL_KEY_PREFIX: &str = "dta-seal-";
+
+/// Compares the token behind `client` with `chain`, by which it holds the seal key `key`.
+///
+/// Without an anchor object the labels of its seal keys tell. The disk is older if its key is gone and one of a later epoch is there.
+/// A later key beside the disk's own says nothing: it may be of a reshare that was not committed, or of another D-TA.
+///
+/// # Errors
+/// The outer one if the token cannot be asked, the inner one if it does not fit the disk.
+pub fn compare_anchor(
+    client: &HsmClient,
+    chain: &ManifestChain,
+    key: &HsmKey,
+) -> Result<Result<AnchorCheck, AnchorError>, HsmError> {
+    match client.get_data(&AnchorObject::label(&chain.authority_id())) {
+        Err(HsmError::KeyMissing { .. }) => {}
+        bytes => return Ok(AnchorObject::decode(&bytes?).and_then(|anchor| anchor.compare(chain))),
+    }
+    if client.seal_key_exists(key.key_label.as_str())? {
+        return Ok(Ok(AnchorCheck::TokenBehind));
+    }
+    let disk = chain.current().unlock.epoch();
+    let epoch_of = |label: &KeyLabel| {
+        label
+            .as_str()
+            .rsplit_once('-')?
+            .1
+            .parse()
+            .ok()
+            .map(Epoch::new)
+    };
+    Ok(
+        match client
+            .list_keys(SEAL_KEY_PREFIX)?
+            .iter()
+            .filter_map(epoch_of)
+            .max()
+        {
+            Some(token) if token > disk => Err(AnchorError::RolledBack { token, disk }),
+            _ => Ok(AnchorCheck::Same),
+        },
+    )
+}
+
 /// The label of the data object in which a token keeps the audit log's last checkpoint: one per authority.
 pub fn checkpoint_label(authority: &AuthorityId) -> String {
     format!("dta-log-{}", &authority.to_string()[..16])
@@ -80,9 +126,9 @@ pub fn checkpoint_label(authority: &AuthorityId) -> String {
 /// What the token says of the disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum AnchorCheck {
-    /// Both are at the same manifest.
+    /// The token knows of no other manifest.
     Same,
-    /// The disk is further: a ceremony stopped after the disk and before the token. The caller writes
+    /// The disk is further: a ceremony stopped after the disk and before the token, or the token has no object. The caller writes
     /// the token's object anew.
     TokenBehind,
 }

@@ -243,7 +243,7 @@ impl StateDir {
         check_private(&database)?;
         let db = db::open(&database)?;
         let chain = read_chain(&db)?;
-        let wraps = read_wraps(&db)?;
+        let wraps = read_wraps(&db, &chain)?;
         check_wraps(&chain, &wraps)?;
         Ok(Self {
             path: path.to_owned(),
@@ -394,7 +394,8 @@ fn read_chain(db: &Connection) -> Result<ManifestChain, StateError> {
     Ok(ManifestChain::verify(manifests)?)
 }
 
-fn read_wraps(db: &Connection) -> Result<Vec<Wrap>, StateError> {
+/// The way of each is not in the table: the signed manifest says it.
+fn read_wraps(db: &Connection, chain: &ManifestChain) -> Result<Vec<Wrap>, StateError> {
     let failed = |e| StateError::database("reading the wraps", e);
     let sql =
         "SELECT hsm, token_label, key_label, iv, ciphertext FROM wrap ORDER BY hsm, key_label";
@@ -406,9 +407,12 @@ fn read_wraps(db: &Connection) -> Result<Vec<Wrap>, StateError> {
         })
     };
     let wrap = |row: &rusqlite::Row<'_>| {
+        let hsm = name(row, 0)?;
+        let listed = chain.current().hsm_keys.iter().find(|key| key.hsm == hsm);
         Ok(Wrap {
             key: quorum::HsmKey {
-                hsm: name(row, 0)?,
+                hsm,
+                seal: listed.map(|key| key.seal.clone()).unwrap_or_default(),
                 token_label: name(row, 1)?,
                 key_label: name(row, 2)?,
             },

@@ -1,6 +1,6 @@
 //! `k_hsm`, the half of the lock that the HSM keeps, and its wraps.
 //!
-//! A wrap is made **inside** the HSM: AES-256-GCM under the seal key of the epoch, with
+//! A wrap opens only **inside** the HSM: by AES-256-GCM or RSA-OAEP under the seal key of the epoch, with
 //! AAD = `dta k_hsm v1\n || authority id (32) || set id (16) || be32(epoch) || be16(n) || serial of
 //! the token (n) || be16(l) || label of the seal key (l)`. The manifest carries a check value:
 //! HMAC-SHA256(k_hsm, `dta k_hsm check v1 || set id || be32(epoch)`).
@@ -8,7 +8,7 @@
 use std::fmt;
 
 use hmac::{Hmac, Mac};
-use hsm::{HsmClient, HsmError, Sealed};
+use hsm::{HsmClient, HsmError, SealKey, Sealed};
 use quorum::{CheckValue, Epoch, HsmKey, SetId};
 use sha2::Sha256;
 use subtle::ConstantTimeEq;
@@ -55,7 +55,7 @@ impl fmt::Debug for KHsm {
     }
 }
 
-/// `k_hsm` as one HSM keeps it: ciphertext made inside it, under a key that cannot leave it.
+/// `k_hsm` as one HSM keeps it: ciphertext under a key that cannot leave it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Wrap {
     /// The key, by token and label, as in the manifest.
@@ -63,7 +63,16 @@ pub struct Wrap {
     pub sealed: Sealed,
 }
 
-/// Wraps `k_hsm` under the seal key `key`, inside the HSM.
+/// The key that a manifest names, on the token behind `client`.
+pub fn seal_key<'a>(client: &'a HsmClient, key: &'a HsmKey) -> SealKey<'a> {
+    SealKey {
+        client,
+        label: key.key_label.as_str(),
+        seal: &key.seal,
+    }
+}
+
+/// Wraps `k_hsm` under the seal key `key`.
 ///
 /// # Errors
 /// Whatever the HSM says.
@@ -73,11 +82,7 @@ pub fn wrap_k_hsm(
     context: &SealContext,
     k_hsm: &KHsm,
 ) -> Result<Wrap, HsmError> {
-    let sealed = client.seal(
-        key.key_label.as_str(),
-        &wrap_aad(key, context),
-        k_hsm.bytes(),
-    )?;
+    let sealed = seal_key(client, key).seal(&wrap_aad(key, context), k_hsm.bytes())?;
     Ok(Wrap {
         key: key.clone(),
         sealed,
@@ -94,8 +99,7 @@ pub fn open_k_hsm(
     context: &SealContext,
     check_value: &CheckValue,
 ) -> Result<KHsm, OpenKHsmError> {
-    let label = wrap.key.key_label.as_str();
-    let opened = client.open(label, &wrap_aad(&wrap.key, context), &wrap.sealed)?;
+    let opened = seal_key(client, &wrap.key).open(&wrap_aad(&wrap.key, context), &wrap.sealed)?;
     let bytes: &[u8; 32] = opened
         .as_slice()
         .try_into()

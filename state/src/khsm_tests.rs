@@ -125,6 +125,7 @@ fn the_wraps_context_and_the_check_value_are_byte_for_byte_as_documented() {
         hsm: "7f3a".parse().unwrap(),
         token_label: "not part of it".parse().unwrap(),
         key_label: "seal-1".parse().unwrap(),
+        seal: Default::default(),
     };
     let expected = [
         b"dta k_hsm v1\n".as_slice(),

@@ -45,7 +45,9 @@ mod seal;
 mod testing;
 
 pub use admin::{AdminNote, admin_record_label};
-pub use anchor::{AnchorCheck, AnchorError, AnchorObject, checkpoint_label};
+pub use anchor::{
+    AnchorCheck, AnchorError, AnchorObject, SEAL_KEY_PREFIX, checkpoint_label, compare_anchor,
+};
 pub use change::{Change, NewCustomer, NewMasterKey, NewSigningKey};
 pub use customer::{
     Customer, CustomerStatus, KeyAlgorithm, KeyState, KeyValidity, MasterKey, PublicKeyError, Role,
@@ -55,7 +57,7 @@ pub use dir::{Genesis, StateDir};
 pub use error::{ChangeError, StateError};
 pub use escrow::{EscrowedSecret, open_escrow};
 pub use hsms::HsmChange;
-pub use khsm::{KHsm, OpenKHsmError, Wrap, open_k_hsm, wrap_k_hsm};
+pub use khsm::{KHsm, OpenKHsmError, Wrap, open_k_hsm, seal_key, wrap_k_hsm};
 pub use locked::{LockMemoryError, try_locking};
 pub use names::{
     CustomerId, CustomerIdError, KeyId, KeyIdError, KeyVersion, KeyVersionError, UnknownName,

@@ -228,7 +228,7 @@ impl World {
     pub(crate) fn wraps(&self) -> Vec<Wrap> {
         let key = self.manifest.manifest.hsm_keys[0].clone();
         let sealed = hsm::Sealed {
-            iv: [1; 12],
+            iv: vec![1; 12],
             ciphertext: vec![2; 48],
         };
         vec![Wrap { key, sealed }]
@@ -352,6 +352,7 @@ fn manifest(set: SetDescription, k_hsm: &KHsm) -> Manifest {
             hsm: "7f3a9b2c".parse().unwrap(),
             token_label: "dta-one".parse().unwrap(),
             key_label: "dta-seal-1".parse().unwrap(),
+            seal: Default::default(),
         }],
         node_keys: vec![
             NodeKey::new("node-1".parse().unwrap(), NodeAlgorithm::Ed25519, node_key).unwrap(),

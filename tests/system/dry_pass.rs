@@ -7,7 +7,7 @@ use crate::common::Dta;
 use crate::common::faulty_hsm::{Fault, FaultyHsm, compile, objects};
 use crate::common::process::Ran;
 
-/// The ceremony ended in its dry pass because of `cause`, and took everything back.
+/// The ceremony ended in the trial of its HSM or in its dry pass because of `cause`, and took everything back.
 #[track_caller]
 fn assert_ended_there(dta: &Dta, ran: Ran, (code, cause): (i32, &str)) {
     let Ran { stdout, .. } = &ran;
@@ -17,7 +17,10 @@ fn assert_ended_there(dta: &Dta, ran: Ran, (code, cause): (i32, &str)) {
     }
     let said = ran.failed(code);
     let flat = said.split_whitespace().collect::<Vec<_>>().join(" ");
-    let wanted = "error: the dry pass failed, and nothing real was made caused by: ";
+    let wanted = match code {
+        5 => "error: this HSM will not do: ",
+        _ => "error: the dry pass failed, and nothing real was made caused by: ",
+    };
     assert!(flat.contains(wanted), "{said}");
     assert!(flat.contains(cause), "{cause}: {said}");
     assert!(flat.contains("try: "), "{said}");
@@ -29,7 +32,7 @@ fn assert_ended_there(dta: &Dta, ran: Ran, (code, cause): (i32, &str)) {
 }
 
 #[test]
-fn an_hsm_that_refuses_any_function_of_the_ceremony_fails_the_dry_pass_and_keeps_nothing() {
+fn an_hsm_that_refuses_any_function_of_the_ceremony_fails_its_trial_and_keeps_nothing() {
     let dta = Dta::before_the_ceremony("balking", 2, 3);
     let hsm = FaultyHsm::in_front_of(&dta.hsm);
     for function in [

@@ -10,6 +10,7 @@ mod admin;
 mod admin_faults;
 mod admin_terminal;
 mod answer;
+mod any_hsm;
 mod audit_files;
 mod audit_log;
 mod audit_older;

@@ -82,9 +82,9 @@ impl AdminHsm {
         }
     }
 
-    /// Offers a PIN once and logs out again.
-    pub(crate) fn check(&mut self, pin: &Pin, last_try: LastTry) -> Result<(), HsmError> {
-        self.officer.log_in(pin, last_try).map(drop)
+    /// Offers the SO PIN once, and tries all that an admin set does.
+    pub(crate) fn try_duties(&mut self, pin: &Pin, last_try: LastTry) -> Result<(), HsmError> {
+        self.officer.log_in(pin, last_try)?.try_duties()
     }
 
     /// Offers once the PIN that this set has together.
@@ -94,7 +94,7 @@ impl AdminHsm {
         last_try: LastTry,
     ) -> Result<(), HsmError> {
         let pin = so_pin(secret, set, self.serial());
-        self.check(&pin, last_try)
+        self.officer.log_in(&pin, last_try).map(drop)
     }
 
     /// Offers a user PIN once.

@@ -66,7 +66,7 @@ impl HsmStep<'_> {
             Self::Approvals { names } => approved_by(names, plan),
             Self::Token { token } => token.to_string(),
             Self::Keys { key, node } => format!(
-                "AES-256 seal key {key} and node key {node} made on token {}; they cannot leave it",
+                "{} seal key {key} and node key {node} made on token {}; they cannot leave it", plan.token.seal.key_kind(),
                 plan.token.serial
             ),
             Self::Manifest { hash, predecessor } => {

@@ -79,7 +79,7 @@ impl Commit<'_> {
         let label = AnchorObject::label(&self.chain.authority_id());
         leftovers.anchor(&label, self.chain);
         self.hsm
-            .put_data(&label, &AnchorObject::of(self.chain).encode())?;
+            .put_data_if_kept(&label, &AnchorObject::of(self.chain).encode())?;
         Ok(())
     }
 }

@@ -30,7 +30,7 @@ pub struct FirstOfficer<'a> {
 }
 
 impl Ceremony<'_> {
-    /// One try of the SO PIN that the token has, where there is to be an admin set.
+    /// For an admin set: one try of the present SO PIN, and a trial of everything that the set will do.
     pub(super) fn check_so_pin(&mut self) -> Result<(), InitError> {
         if self.init.plan.admin.is_none() {
             return Ok(());
@@ -39,7 +39,7 @@ impl Ceremony<'_> {
         let mut hsm = officer.hsm.borrow_mut();
         hsm.look()?
             .check_length(SoPin::LENGTH, "security officer's")?;
-        hsm.check(officer.pin, officer.last_try)?;
+        hsm.try_duties(officer.pin, officer.last_try)?;
         drop(hsm);
         self.done(Step::SoPinCheck);
         Ok(())

@@ -4,7 +4,9 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use hsm::{HsmError, NodeKeyAlg, TokenInfo};
+use base::seal::SealWay;
+use hsm::fitness::Fitness;
+use hsm::{NodeKeyAlg, SealKey, TokenInfo};
 use quorum::{Epoch, HsmKey, Name, NodeAlgorithm, NodeKey, SetId};
 use state::StateError;
 
@@ -61,15 +63,8 @@ impl Ceremony<'_> {
                 found: info.id(),
             });
         }
-        if !info
-            .mechanisms
-            .iter()
-            .any(|mechanism| mechanism == "CKM_AES_GCM")
-        {
-            return Err(unsupported(&info, "CKM_AES_GCM"));
-        }
-        if info.node_key_alg.is_none() {
-            return Err(unsupported(&info, "CKM_EDDSA or CKM_ECDSA"));
+        if self.init.purpose != Purpose::Rehearse {
+            Fitness::of(self.init.hsm, &info, Some(wanted.seal)).verdict()?;
         }
         self.leftovers.on(info.id());
         self.done(Step::Token {
@@ -92,9 +87,12 @@ impl Ceremony<'_> {
         let key_label = seal_key_label(set_id, epoch);
         // Noted before it is made: a reply that is lost does not say whether it was.
         self.leftovers.key(key_label.as_str());
-        hsm.create_seal_key(key_label.as_str())?;
-        hsm.check_seal_key(key_label.as_str())?;
-
+        let way = match (self.init.plan.token.seal, self.init.purpose) {
+            // SoftHSM2 has OAEP with SHA-1 only.
+            (SealWay::RsaOaepSha256, Purpose::Rehearse) => SealWay::RsaOaepSha1,
+            (planned, _) => planned,
+        };
+        let seal = SealKey::make(hsm, key_label.as_str(), way)?;
         let node = node_name(set_id);
         self.leftovers.key(node.as_str());
         let made = hsm.create_node_key(node.as_str())?;
@@ -108,6 +106,7 @@ impl Ceremony<'_> {
                 hsm: token_name("serial number", &info.serial)?,
                 token_label,
                 key_label,
+                seal,
             },
             node: NodeKey::new(node, algorithm, made.public_key).map_err(InitError::NodeKey)?,
             info: info.clone(),
@@ -179,14 +178,6 @@ fn refuse_open(dir: &Path) -> Result<(), InitError> {
         .into()),
         _ => Ok(()),
     }
-}
-
-fn unsupported(info: &TokenInfo, mechanism: &str) -> InitError {
-    HsmError::MechanismUnsupported {
-        token: info.id(),
-        mechanism: mechanism.to_owned(),
-    }
-    .into()
 }
 
 fn token_name(what: &'static str, text: &str) -> Result<Name, InitError> {

@@ -15,7 +15,7 @@ use quorum::{
     AuthorityId, Epoch, HolderSignature, ManifestHash, Name, NodeKey, NodeSignature, SetId,
     SetKind, Threshold,
 };
-use state::{KHsm, SealContext, SealingKey, StateDir, open_k_hsm, wrap_k_hsm};
+use state::{KHsm, SEAL_KEY_PREFIX, SealContext, SealingKey, StateDir, open_k_hsm, wrap_k_hsm};
 
 use super::commit::{self, Commit};
 use super::draft::{Dealing, DraftFacts, Founded, ManifestDraft};
@@ -29,8 +29,7 @@ use crate::approval::Approved;
 use crate::hand_over::NewCopy;
 use crate::logbook::verifier_key;
 use crate::plan::Plan;
-use crate::room::DeskError;
-use crate::room::{Desk, Seat};
+use crate::room::{Desk, DeskError, Seat};
 use crate::sharefile::ShareLabel;
 use crate::transcript::StepRecord;
 
@@ -99,7 +98,7 @@ pub struct Report {
 /// The label on the token of the seal key of a set.
 #[must_use]
 pub fn seal_key_label(set_id: SetId, epoch: Epoch) -> Name {
-    label(format!("dta-seal-{set_id}-{epoch}"))
+    label(format!("{SEAL_KEY_PREFIX}{set_id}-{epoch}"))
 }
 
 /// The name of the node that a ceremony makes, which is also the label of its key on the token.

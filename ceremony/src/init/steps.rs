@@ -226,7 +226,10 @@ impl Step<'_> {
                 if further { "s" } else { "" },
             ),
             Self::SealKey { label } => {
-                format!("AES-256 seal key {label} made on the token; it cannot leave it")
+                format!(
+                    "{} seal key {label} made on the token; it cannot leave it",
+                    plan.token.seal.key_kind()
+                )
             }
             Self::NodeKey {
                 algorithm,

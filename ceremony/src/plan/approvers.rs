@@ -180,6 +180,7 @@ mod tests {
             token: &TokenChoice {
                 label: "l".into(),
                 serial: "s".into(),
+                seal: Default::default(),
             },
         })
     }

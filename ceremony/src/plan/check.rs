@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use base::seal::SealWay;
 use mpin::Suite;
 use quorum::{ManifestHash, Name, SetId};
 use toml::de::DeTable;
@@ -209,10 +210,15 @@ pub(super) fn read_token(reader: &mut Reader<'_>, section: &Section<'_>) -> Opti
             reader.mistake(found, section.field(secret), message);
         }
     }
-    reader.only_but(section, &["token_label", "token_serial"], &of_the_machine);
+    reader.only_but(
+        section,
+        &["token_label", "token_serial", "seal"],
+        &of_the_machine,
+    );
     let mut field = |key| {
         let text = reader.string(section, key)?;
-        if text.value.trim().is_empty() || text.value.len() > 64 {
+        let plain = hsm::plain_name(text.value);
+        if plain.is_empty() || text.value.len() > 64 {
             reader.mistake(
                 text.line,
                 section.field(key),
@@ -220,11 +226,16 @@ pub(super) fn read_token(reader: &mut Reader<'_>, section: &Section<'_>) -> Opti
             );
             return None;
         }
-        Some(text.value.to_owned())
+        Some(plain)
     };
     let (label, serial) = (field("token_label"), field("token_serial"));
+    let seal = match reader.optional_string(section, "seal") {
+        Some(way) => parsed(reader, section.field("seal"), way)?,
+        None => SealWay::AesGcm,
+    };
     Some(TokenChoice {
         label: label?,
         serial: serial?,
+        seal,
     })
 }

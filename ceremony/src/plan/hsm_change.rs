@@ -11,7 +11,7 @@ use quorum::{HolderKey, ManifestHash, Name};
 use super::check::{Mistakes, check_with, read_token, read_version};
 use super::reader::{Reader, Section, parsed, read_parsed};
 use super::sets::Sets;
-use super::template::{INTO_A_STRING, quoted, write_approvers};
+use super::template::{INTO_A_STRING, quoted, write_approvers, write_seal};
 use super::{
     Approvable, ApprovalPlan, HOLDERS_APPROVE, PlanHash, TemplateError, TokenChoice, approvers,
     notice_of_approvers,
@@ -77,6 +77,7 @@ impl HsmPlan {
     pub fn notices(&self) -> Vec<String> {
         notice_of_approvers(self.approval.as_ref(), None)
             .into_iter()
+            .chain(self.token.notice())
             .collect()
     }
 
@@ -206,6 +207,7 @@ pub fn hsm_template(input: HsmTemplate<'_>) -> Result<String, TemplateError> {
         serial = quoted(&input.token.serial),
     )
     .expect(INTO_A_STRING);
+    write_seal(&mut text, input.token);
     write_approvers(&mut text, input.approvers);
     Ok(text)
 }

@@ -20,6 +20,7 @@ fn written(approvers: &[HolderPublic]) -> String {
         token: &TokenChoice {
             label: "spare".into(),
             serial: "8a4b".into(),
+            seal: Default::default(),
         },
         approvers,
     })

@@ -14,6 +14,7 @@ mod template;
 use std::fmt;
 
 use base::Hex;
+use base::seal::SealWay;
 use mpin::Suite;
 use quorum::{
     Commitments, Epoch, Holder, HolderKey, ManifestHash, Name, SetDescription, SetError, SetId,
@@ -197,6 +198,24 @@ pub struct TokenChoice {
     pub label: String,
     /// Its serial number.
     pub serial: String,
+    /// How its seal key opens `k_hsm`.
+    pub seal: SealWay,
+}
+
+impl TokenChoice {
+    /// What holders should know about a way other than AES-GCM.
+    #[must_use]
+    pub fn notice(&self) -> Option<String> {
+        let hash = match self.seal {
+            SealWay::AesGcm => return None,
+            SealWay::RsaOaepSha256 => "SHA-256",
+            SealWay::RsaOaepSha1 => "SHA-1, because it has nothing better",
+        };
+        Some(format!(
+            "The HSM opens its half of the lock by RSA-OAEP with {hash}. An older dta refuses such a manifest: every holder and \
+             auditor needs this release or a later one."
+        ))
+    }
 }
 
 /// SHA-256 of a plan file.
@@ -306,6 +325,7 @@ impl Plan {
         }
         notices.extend(notice_of_approvers(self.approval.as_ref(), self.succeeds));
         notices.extend(notice_of_names(self.names()));
+        notices.extend(self.token.notice());
         if self.suites.contains(&Suite::Milagro) {
             notices.push(
                 "Suite MILAGRO: revocation cannot be enforced against a customer who may enrol under it.".to_owned(),

@@ -27,6 +27,7 @@ fn try_written(sets: [(u8, &[HolderPublic]); 3]) -> Result<String, TemplateError
         token: &TokenChoice {
             label: "l".into(),
             serial: "s".into(),
+            seal: Default::default(),
         },
     })
 }

@@ -2,8 +2,8 @@
 
 use std::fmt::Write as _;
 
-use quorum::{ManifestHash, SetId};
-use quorum::{Name, SetKind, Threshold, ThresholdError};
+use base::seal::SealWay;
+use quorum::{ManifestHash, Name, SetId, SetKind, Threshold, ThresholdError};
 
 use super::{ONE_ALONE, TokenChoice};
 use crate::holder::HolderPublic;
@@ -134,7 +134,20 @@ suites = [\"RO\", \"NU\"]",
         quoted(&input.token.serial),
     )
     .expect(INTO_A_STRING);
+    write_seal(&mut text, input.token);
     Ok(text)
+}
+
+/// Nothing for AES-GCM, so that an older `dta` still reads the plan.
+pub(super) fn write_seal(text: &mut String, token: &TokenChoice) {
+    if token.seal != SealWay::AesGcm {
+        writeln!(
+            text,
+            "# It has no usable AES-GCM. An older dta does not read this line.\nseal = \"{}\"",
+            token.seal
+        )
+        .expect(INTO_A_STRING);
+    }
 }
 
 fn write_set(text: &mut String, kind: SetKind, set: TemplateSet<'_>) -> Result<(), TemplateError> {

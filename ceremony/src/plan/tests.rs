@@ -16,6 +16,7 @@ fn written(m: u8, n: usize) -> String {
     let token = TokenChoice {
         label: "dta east".into(),
         serial: "7f3a\"9b2c".into(),
+        seal: Default::default(),
     };
     let authority = "D-TA \"East\"".parse().unwrap();
     template(TemplateInput {
@@ -179,6 +180,7 @@ fn thresholds_out_of_bounds_are_named() {
     let token = TokenChoice {
         label: "l".into(),
         serial: "s".into(),
+        seal: Default::default(),
     };
     let error = template(TemplateInput {
         authority: &authority,
@@ -236,6 +238,7 @@ fn a_plan_for_a_later_admin_set_names_the_one_in_force() {
     let token = TokenChoice {
         label: "dta".into(),
         serial: "7f3a".into(),
+        seal: Default::default(),
     };
     let founding = template(TemplateInput {
         authority: &"east".parse().unwrap(),

@@ -128,7 +128,8 @@ impl RecoverError {
             Self::StrangeAnchor { .. } => "plan for another token, and find out who wrote that",
             Self::NoDomainSet => "use `dta ceremony restore` if HSM and unlock set remain",
             Self::SameToken(_) => {
-                "if that token is there, use `dta ceremony restore`; otherwise plan for another one"
+                "if that token is there, use `dta ceremony restore`; otherwise plan for another one. A new token whose serial number is \
+                 only zeros gets one of its own by `token_serial` in hsm.toml"
             }
             Self::BackupCheckpoint(_) => {
                 "do not use this file; take another copy, or an earlier backup"

@@ -1,9 +1,10 @@
 //! The holders' side: examine what is proposed, sign it; open the new share, confirm it.
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
+use base::seal::SealWay;
 use quorum::{
-    Holder, Manifest, ManifestChain, ManifestSignature, NotAHolder, SetDescription, SetKind,
-    Version1,
+    Holder, HsmKey, Manifest, ManifestChain, ManifestSignature, NotAHolder, SetDescription,
+    SetKind, Version1,
 };
 
 use super::change::SetChange;
@@ -136,6 +137,12 @@ pub fn check_plan(plan: &Plan, in_force: &Manifest) -> Result<(), ExamineError> 
     if plan.authority != in_force.authority {
         return Err(ExamineError::NotThePlan("authority"));
     }
+    // Each HSM keeps its way. A plan need not repeat it, and must not name another one.
+    let differs =
+        |key: &HsmKey| key.hsm.as_str() == plan.token.serial && key.seal.way() != plan.token.seal;
+    if plan.token.seal != SealWay::AesGcm && in_force.hsm_keys.iter().any(differs) {
+        return Err(ExamineError::NotThePlan("way of sealing"));
+    }
     if plan.admin.is_some() {
         return Err(ExamineError::AdminSet);
     }
@@ -164,13 +171,13 @@ pub(crate) fn holder_who_approves<'p>(plan: &'p Plan, in_force: &Manifest) -> Op
 fn check_successor(next: &Manifest, current: &Manifest) -> Result<(), ExamineError> {
     let hsms = |manifest: &Manifest| -> Vec<_> {
         let keys = manifest.hsm_keys.iter();
-        keys.map(|key| (key.hsm.clone(), key.token_label.clone()))
+        keys.map(|key| (key.hsm.clone(), key.token_label.clone(), key.seal.way()))
             .collect()
     };
-    let reused = next
-        .hsm_keys
-        .iter()
-        .any(|key| current.hsm_keys.contains(key));
+    let is_same = |(new, old): (&HsmKey, &HsmKey)| {
+        new.key_label == old.key_label || (!new.seal.is_aes_gcm() && new.seal == old.seal)
+    };
+    let reused = next.hsm_keys.iter().zip(&current.hsm_keys).any(is_same);
     let faults = [
         ("predecessor", next.predecessor != Some(current.hash())),
         ("authority", next.authority != current.authority),

@@ -5,6 +5,7 @@
 
 use std::fmt::Display;
 
+use base::seal::SealWay;
 use quorum::Timestamp;
 
 use crate::approval::approved_by;
@@ -31,6 +32,7 @@ pub enum ReshareStep<'a> {
     },
     /// A seal key was made.
     SealKey {
+        way: SealWay,
         label: &'a dyn Display,
         /// The serial number of the token that it is on.
         serial: &'a dyn Display,
@@ -104,8 +106,11 @@ impl ReshareStep<'_> {
                     "a fresh unlock secret is dealt {threshold}, set {set_id}, epoch {epoch}{domain}"
                 )
             }
-            Self::SealKey { label, serial } => {
-                format!("AES-256 seal key {label} made on token {serial}; it cannot leave it")
+            Self::SealKey { way, label, serial } => {
+                format!(
+                    "{} seal key {label} made on token {serial}; it cannot leave it",
+                    way.key_kind()
+                )
             }
             Self::KHsm => {
                 "a fresh half of the lock is wrapped inside the HSM by each new seal key".to_owned()

@@ -59,6 +59,7 @@ pub(crate) fn plan_with_domain(
     let token = TokenChoice {
         label: "dta".to_owned(),
         serial: "7f3a".to_owned(),
+        seal: Default::default(),
     };
     let text = plan::template(TemplateInput {
         authority: &dealt.chain.current().authority,
@@ -211,6 +212,7 @@ pub(crate) fn propose(dealt: &Dealt, plan: &Plan, opened: Instant) -> Reshare {
             hsm: "7f3a".parse().unwrap(),
             token_label: "dta".parse().unwrap(),
             key_label: "seal-2".parse().unwrap(),
+            seal: Default::default(),
         }],
         check_value: CheckValue::from_bytes([8; 32]),
         created: now(),
@@ -252,6 +254,7 @@ impl Room {
                 epoch: word,
             },
             ReshareStep::SealKey {
+                way: Default::default(),
                 label: word,
                 serial: word,
             },

@@ -19,13 +19,14 @@ use base::Hex;
 use hsm::{HsmClient, HsmError};
 use quorum::{HsmKey, ManifestChain, Name, NodeKey};
 use state::backup::Backup;
-use state::{AnchorError, AnchorObject, SealContext, StateDir, checkpoint_label, open_k_hsm};
+use state::{AnchorError, SealContext, StateDir, checkpoint_label, compare_anchor, open_k_hsm};
 
-pub use self::error::{RestoreError, RestoreFailure};
-pub use self::steps::RestoreStep;
 use crate::hsms::node_on;
 use crate::init::{Leftovers, STATE_FILES};
 use crate::logbook::{AUDIT_DIR, audit_set, verifier_of_all};
+
+pub use self::error::{RestoreError, RestoreFailure};
+pub use self::steps::RestoreStep;
 
 /// What a restore is run with.
 #[derive(Clone, Copy, Debug)]
@@ -176,9 +177,7 @@ impl Run<'_> {
         let key = keys
             .find(|key| key.hsm.as_str() == token.serial)
             .ok_or(RestoreError::OtherToken(token))?;
-        let label = AnchorObject::label(&chain.authority_id());
-        let anchor = AnchorObject::decode(&hsm.get_data(&label)?)?;
-        match anchor.compare(chain) {
+        match compare_anchor(hsm, chain, key)? {
             Ok(_) => {}
             Err(AnchorError::RolledBack { token, disk }) => {
                 return Err(match token == disk {

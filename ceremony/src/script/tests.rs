@@ -40,6 +40,7 @@ fn plan_with(label: &str, further: [Option<(u8, &[&str])>; 2]) -> Plan {
         token: &TokenChoice {
             label: label.into(),
             serial: "7f3a".into(),
+            seal: Default::default(),
         },
     });
     check(&text.unwrap()).unwrap()

@@ -58,8 +58,12 @@ pub(super) fn check_machine(manifest: &Manifest) -> Result<(), Misfit> {
     same("number of nodes", &1, the, &manifest.node_keys.len())
 }
 
-/// The plan says what the transcript says.
-pub(super) fn check_plan(transcript: &Transcript, plan: &Plan) -> Result<(), Misfit> {
+/// The plan says what the transcript says, and names the way of sealing that the manifest has.
+pub(super) fn check_plan(
+    transcript: &Transcript,
+    plan: &Plan,
+    manifest: &Manifest,
+) -> Result<(), Misfit> {
     let the = "the plan";
     same("plan", &transcript.plan, the, &plan.hash.0)?;
     same("authority", &transcript.authority, the, &plan.authority)?;
@@ -77,6 +81,9 @@ pub(super) fn check_plan(transcript: &Transcript, plan: &Plan) -> Result<(), Mis
         the,
         &plan.token.serial,
     )?;
+    for key in &manifest.hsm_keys {
+        same("way of sealing", &key.seal.way(), the, &plan.token.seal)?;
+    }
     let planned: Vec<_> = plan.suites.iter().map(ToString::to_string).collect();
     same(
         "suites",

@@ -39,7 +39,7 @@ pub fn verify_recovery(papers: RecoveryPapers<'_>) -> Result<Proven, Misfit> {
     let manifest = &signed.manifest;
     let node = signed_by_node(papers.transcript, manifest)?;
     check_manifest(transcript, papers.chain, manifest)?;
-    check_plan(transcript, plan)?;
+    check_plan(transcript, plan, manifest)?;
     let planned = plan
         .succeeds
         .map_or("nothing".to_owned(), |hash| hash.to_string());

@@ -181,6 +181,7 @@ pub fn token_of(client: &HsmClient) -> TokenChoice {
     TokenChoice {
         label: info.label,
         serial: info.serial,
+        seal: Default::default(),
     }
 }
 

@@ -25,7 +25,7 @@ use crate::child::{drain_errors, errors_of, like_the_service, stop};
 use crate::error::HsmError;
 use crate::pin::Pin;
 use crate::protocol::{Broken, receive, send};
-use crate::types::{OfficerInfo, TokenId};
+use crate::types::{LastTry, OfficerInfo, TokenId};
 
 pub(crate) use self::serve::serve;
 
@@ -37,16 +37,6 @@ const READY_WITHIN: Duration = Duration::from_secs(15);
 /// Setting a PIN on a network HSM takes its time.
 const ANSWER_WITHIN: Duration = Duration::from_secs(60);
 
-/// What to do when the token says that one wrong try is left.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum LastTry {
-    /// Do not try: [`HsmError::SoFinalTry`].
-    Spare,
-    /// Try all the same.
-    Spend,
-}
-
 /// The security officer's process in front of one token. Ends on drop.
 #[derive(Debug)]
 pub struct Officer {
@@ -56,8 +46,8 @@ pub struct Officer {
 }
 
 impl Officer {
-    /// Starts `exe hsm --config FILE` for the token `token` of the module that the file names. The
-    /// user PIN is not read. `environment` is added to the inherited one; never put a secret there.
+    /// Starts `exe hsm --config FILE` for the token `token` of the module that the file names.
+    /// `environment` is added to the inherited one; never put a secret there.
     ///
     /// # Errors
     /// [`HsmError::CannotStart`] with what the process wrote to standard error;
@@ -210,6 +200,18 @@ pub struct OfficerSession<'a> {
 }
 
 impl OfficerSession<'_> {
+    /// Does all that an admin set will do, and leaves the PINs as they are. The token must have accepted the PIN in `pin_file` before.
+    ///
+    /// # Errors
+    /// [`HsmError::Unfit`] with everything that the token refused.
+    pub fn try_duties(self) -> Result<(), HsmError> {
+        match self.officer.ask(&Request::TryDuties {}, &[])?.0 {
+            Reply::Lacks { lacks } if lacks.is_empty() => Ok(()),
+            Reply::Lacks { lacks } => Err(HsmError::Unfit { lacks }),
+            other => Err(unexpected(&other)),
+        }
+    }
+
     /// Sets the user's PIN, whatever it was (`C_InitPIN`). Keys stay; a process that is logged in
     /// stays logged in until its session ends.
     ///

@@ -4,9 +4,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::error::HsmError;
-use crate::types::{KeyLabel, OfficerInfo, TokenId};
-
-use super::LastTry;
+use crate::types::{KeyLabel, LastTry, OfficerInfo, TokenId};
 
 /// A request. The body belongs to the variants that say so.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,6 +32,8 @@ pub(crate) enum Request {
     PutNote {
         label: KeyLabel,
     },
+    /// Try all that an admin set does, and change nothing.
+    TryDuties {},
     LogOut {},
     /// Offer the user PIN once; body: the PIN.
     CheckUserPin {
@@ -51,6 +51,7 @@ impl Request {
             Self::SetUserPin {} => "setting the user PIN",
             Self::SetSoPin {} => "setting the security officer's PIN",
             Self::PutNote { .. } => "writing a data object",
+            Self::TryDuties {} => "trying what an admin set does",
             Self::LogOut {} => "logging out",
             Self::CheckUserPin { .. } => "checking the user PIN",
         }
@@ -66,6 +67,8 @@ pub(crate) enum Reply {
     Done {},
     /// The token.
     Officer { info: OfficerInfo },
+    /// What the token refused of `try-duties`.
+    Lacks { lacks: Vec<String> },
     /// Body: the value.
     Bytes {},
     /// It did not work.

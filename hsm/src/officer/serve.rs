@@ -35,7 +35,7 @@ pub(crate) fn serve(config: &Config) -> Result<(), HsmError> {
     while kept.is_ok() && wait_for_input(&stream) {
         kept = match receive::<Request>(&stream, Instant::now() + FRAME_WITHIN) {
             Ok(frame) => {
-                let (reply, body) = answer(&mut token, &frame.head, frame.body);
+                let (reply, body) = answer(&mut token, config, &frame.head, frame.body);
                 say(&stream, &reply, &body)
             }
             Err(Broken::Invalid(error)) => {
@@ -49,9 +49,14 @@ pub(crate) fn serve(config: &Config) -> Result<(), HsmError> {
     Ok(())
 }
 
-fn answer(token: &mut OfficerToken, request: &Request, body: Body) -> (Reply, Vec<u8>) {
+fn answer(
+    token: &mut OfficerToken,
+    config: &Config,
+    request: &Request,
+    body: Body,
+) -> (Reply, Vec<u8>) {
     let doing = request.doing();
-    match perform(token, request, body) {
+    match perform(token, config, request, body) {
         Ok(answer) => {
             tracing::info!(doing, "done");
             answer
@@ -65,6 +70,7 @@ fn answer(token: &mut OfficerToken, request: &Request, body: Body) -> (Reply, Ve
 
 fn perform(
     token: &mut OfficerToken,
+    config: &Config,
     request: &Request,
     body: Body,
 ) -> Result<(Reply, Vec<u8>), HsmError> {
@@ -85,6 +91,10 @@ fn perform(
         Request::SetUserPin {} => token.set_user_pin(&pin(body)?)?,
         Request::SetSoPin {} => token.set_so_pin(pin(body)?)?,
         Request::PutNote { label } => token.put_note(label, body.as_bytes())?,
+        Request::TryDuties {} => {
+            let lacks = token.try_duties(&config.pin_file.read()?)?;
+            return bare(Reply::Lacks { lacks });
+        }
         Request::LogOut {} => token.log_out(),
         Request::CheckUserPin { token: wanted } => token.check_user_pin(wanted, &pin(body)?)?,
     }

@@ -184,7 +184,8 @@ fn answer(token: &Token<'_>, request: &Request, body: &Body) -> (Reply, Zeroizin
         Err(error) => {
             // That there is none is an answer as well; whoever asked says whether it is trouble.
             match (request, &error) {
-                (Request::GetData { .. }, HsmError::KeyMissing { .. }) => {
+                (Request::GetData { .. }, HsmError::KeyMissing { .. })
+                | (_, HsmError::NoDataObjects { .. } | HsmError::MechanismUnsupported { .. }) => {
                     tracing::debug!(doing, microseconds, %error, "answered");
                 }
                 _ => tracing::warn!(doing, %error, "refused or failed"),
@@ -211,6 +212,19 @@ fn perform(
             tracing::info!(%label, "made a seal key");
             bare(Reply::Done {})
         }
+        Request::CreateRsaSealKey { label } => {
+            let public_key = token.create_rsa_seal_key(label)?;
+            tracing::info!(%label, "made an RSA seal key");
+            bytes(public_key.into())
+        }
+        Request::OpenOaep { label, hash, aad } => bytes(token.open_oaep(label, *hash, aad, body)?),
+        Request::ListKeys { prefix } => bare(Reply::Labels {
+            labels: token.list_keys(prefix)?,
+        }),
+        Request::TryData {} => {
+            token.try_data()?;
+            bare(Reply::Done {})
+        }
         Request::CreateNodeKey { label } => {
             let key = token.create_node_key(label)?;
             tracing::info!(%label, alg = %key.alg, "made a node key");
@@ -232,7 +246,7 @@ fn perform(
         }
         Request::Open { label, aad, iv } => {
             let sealed = Sealed {
-                iv: *iv,
+                iv: iv.clone(),
                 ciphertext: body.to_vec(),
             };
             bytes(token.open(label, aad, &sealed)?)

@@ -18,6 +18,11 @@ pub(super) fn tell(state: &str) {
     }
 }
 
+/// Whether systemd started this process, and so starts it again.
+pub(super) fn is_there() -> bool {
+    std::env::var_os("NOTIFY_SOCKET").is_some()
+}
+
 fn send(address: &OsStr, state: &str) -> io::Result<()> {
     let target = match address.as_bytes() {
         [b'@', name @ ..] => SocketAddr::from_abstract_name(name)?,

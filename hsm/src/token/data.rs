@@ -9,14 +9,14 @@
 //! what it says. So each is looked for among its own kind: a public object of a private one's label,
 //! whatever version it claims, is as good as not there.
 
+use cryptoki::error::{Error, RvError};
 use cryptoki::object::{Attribute, AttributeType, ObjectClass, ObjectHandle};
 use cryptoki::session::Session;
 
+use super::fault::{Fault, answer, is_unsupported};
+use super::keys::refuse_taken_but;
 use crate::error::HsmError;
 use crate::types::KeyLabel;
-
-use super::fault::Fault;
-use super::keys::refuse_taken_but;
 
 /// Who may read and write an object (`CKA_PRIVATE`).
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -50,7 +50,15 @@ pub(super) fn put(
         .max()
         .unwrap_or(0)
         .saturating_add(1);
-    let object = create(session, (readers, number), label, bytes)?;
+    let object = create(session, (readers, number), label, bytes).map_err(|error| {
+        match earlier.is_empty() && keeps_none(&error) {
+            true => HsmError::NoDataObjects {
+                problem: answer(&error),
+            }
+            .into(),
+            false => Fault::from(error),
+        }
+    })?;
     if version(session, object)?.value != bytes {
         let problem = format!(
             "the data object {:?} reads back other than written",
@@ -64,14 +72,28 @@ pub(super) fn put(
     Ok(())
 }
 
+/// Writes a throw-away object, finds it by its label, and destroys it.
+pub(super) fn try_one(session: &Session, readers: Readers, label: &KeyLabel) -> Result<(), Fault> {
+    let tried = put(session, readers, label, b"check").and_then(|()| get(session, readers, label));
+    for object in find(session, readers, label)? {
+        session.destroy_object(object)?;
+    }
+    tried.map(drop)
+}
+
+/// NetHSM says that it has no memory for them.
+fn keeps_none(error: &Error) -> bool {
+    is_unsupported(error) || matches!(error, Error::Pkcs11(RvError::DeviceMemory, _))
+}
+
 /// Makes version `number` beside any other.
 pub(super) fn create(
     session: &Session,
     (readers, number): (Readers, u64),
     label: &KeyLabel,
     bytes: &[u8],
-) -> Result<ObjectHandle, Fault> {
-    Ok(session.create_object(&[
+) -> Result<ObjectHandle, Error> {
+    session.create_object(&[
         Attribute::Class(ObjectClass::DATA),
         Attribute::Token(true),
         Attribute::Private(readers == Readers::User),
@@ -79,7 +101,7 @@ pub(super) fn create(
         Attribute::Application(format!("dta:{number}").into()),
         Attribute::Label(label.as_str().into()),
         Attribute::Value(bytes.into()),
-    ])?)
+    ])
 }
 
 /// The value of the highest version.
@@ -115,7 +137,10 @@ pub(super) fn find(
         Attribute::Private(readers == Readers::User),
         Attribute::Label(label.as_str().into()),
     ];
-    Ok(session.find_objects(&template)?)
+    match session.find_objects(&template) {
+        Err(error) if is_unsupported(&error) => Ok(Vec::new()),
+        found => Ok(found?),
+    }
 }
 
 fn versions(session: &Session, readers: Readers, label: &KeyLabel) -> Result<Vec<Version>, Fault> {

@@ -19,6 +19,12 @@ pub(super) enum Fault {
 }
 
 impl Fault {
+    pub(super) fn lost(error: &Error) -> Self {
+        Self::Lost {
+            problem: answer(error),
+        }
+    }
+
     /// The error to report about the token that was last seen.
     pub(super) fn into_error(self, token: Option<&TokenId>) -> HsmError {
         match (self, token) {
@@ -47,11 +53,17 @@ impl From<HsmError> for Fault {
 impl From<Error> for Fault {
     fn from(error: Error) -> Self {
         match error {
-            Error::Pkcs11(code, call) if may_be_lost(code) => Self::Lost {
-                problem: format!("{} returned {}", call_name(call), code_name(code)),
-            },
+            Error::Pkcs11(code, _) if may_be_lost(code) => Self::lost(&error),
             other => Self::Told(to_error(&other)),
         }
+    }
+}
+
+/// `C_Login returned CKR_PIN_EXPIRED`.
+pub(super) fn answer(error: &Error) -> String {
+    match error {
+        Error::Pkcs11(code, call) => format!("{} returned {}", call_name(*call), code_name(*code)),
+        other => other.to_string(),
     }
 }
 
@@ -84,6 +96,8 @@ pub(super) fn is_unsupported(error: &Error) -> bool {
             | R::FunctionNotSupported
             | R::AttributeValueInvalid
             | R::TemplateInconsistent
+            | R::AttributeTypeInvalid
+            | R::ArgumentsBad
     )
 }
 

@@ -2,27 +2,33 @@
 
 use std::collections::HashMap;
 
+use cryptoki::error::Error;
 use cryptoki::mechanism::Mechanism;
 use cryptoki::object::{Attribute, AttributeType, KeyType, ObjectClass, ObjectHandle};
 use cryptoki::session::Session;
 
+use super::fault::{Fault, is_unsupported};
+use super::login::Login;
 use crate::error::HsmError;
 use crate::types::{KeyLabel, NodeKeyAlg};
 
-use super::fault::{Fault, is_unsupported};
-use super::{Login, sealing};
-
 /// Bytes of an AES-256 key.
 const SEAL_KEY_BYTES: u64 = 32;
+
+/// So many labels fit into one frame.
+const MOST_LABELS: usize = 500;
 
 /// Keys whose attributes were checked in this session.
 #[derive(Default)]
 pub(super) struct CheckedKeys {
     pub(super) seal: HashMap<KeyLabel, ObjectHandle>,
+    pub(super) rsa: HashMap<KeyLabel, ObjectHandle>,
     pub(super) node: HashMap<KeyLabel, (ObjectHandle, NodeKeyAlg)>,
 }
 
 /// What a key must say about itself.
+///
+/// `CKA_LOCAL` is not asked for, since NSS never sets it. An imported key shows by `CKA_ALWAYS_SENSITIVE` and `CKA_NEVER_EXTRACTABLE`.
 pub(super) struct Expected {
     /// Must be reported true.
     pub(super) yes: &'static [AttributeType],
@@ -39,7 +45,6 @@ const SEAL_KEY: Expected = Expected {
         AttributeType::Sensitive,
         AttributeType::AlwaysSensitive,
         AttributeType::NeverExtractable,
-        AttributeType::Local,
         AttributeType::Encrypt,
         AttributeType::Decrypt,
     ],
@@ -53,38 +58,98 @@ const SEAL_KEY: Expected = Expected {
     ],
 };
 
-/// Makes the key, reads its attributes back and uses it once.
-pub(super) fn create_seal_key(login: &mut Login, label: &KeyLabel) -> Result<(), Fault> {
-    refuse_taken(&login.session, label)?;
-    let template = [
+/// Which precautions a template still has. Tokens refuse different ones, so each is tried in turn. What counts is read back afterwards.
+#[derive(Clone, Copy)]
+enum Template {
+    Full,
+    /// For CloudHSM, which fixes or does not know these attributes.
+    Lean,
+    /// For tpm2-pkcs11, whose key pairs always both sign and decrypt.
+    Leanest,
+}
+
+impl Template {
+    fn of(self, label: &KeyLabel, wanted: &[&[Attribute]]) -> Vec<Attribute> {
+        let mut template = wanted.concat();
+        template.extend([
+            Attribute::Label(label.as_str().into()),
+            Attribute::Id(label.as_str().into()),
+            Attribute::Token(true),
+            Attribute::Modifiable(false),
+        ]);
+        template.retain(|attribute| match attribute {
+            Attribute::Modifiable(_) | Attribute::SignRecover(_) | Attribute::Private(false) => {
+                matches!(self, Self::Full)
+            }
+            Attribute::Encrypt(false)
+            | Attribute::Sign(false)
+            | Attribute::Verify(false)
+            | Attribute::Decrypt(false) => !matches!(self, Self::Leanest),
+            _ => true,
+        });
+        template
+    }
+
+    /// Calls `generate` with ever leaner templates, for as long as it fails and makes nothing.
+    fn try_each<T>(
+        session: &Session,
+        label: &KeyLabel,
+        generate: impl Fn(Self) -> Result<T, Error>,
+    ) -> Result<(), Error> {
+        let mut made = generate(Self::Full);
+        for leaner in [Self::Lean, Self::Leanest] {
+            if made.is_err() && refuse_taken(session, label).is_ok() {
+                made = generate(leaner);
+            }
+        }
+        made.map(drop)
+    }
+}
+
+/// What every secret or private key is asked to be.
+const KEPT_INSIDE: [Attribute; 5] = [
+    Attribute::Private(true),
+    Attribute::Sensitive(true),
+    Attribute::Extractable(false),
+    Attribute::Unwrap(false),
+    Attribute::Derive(false),
+];
+
+pub(super) fn generate_seal_key(login: &Login, label: &KeyLabel) -> Result<(), Fault> {
+    let own = [
         Attribute::Class(ObjectClass::SECRET_KEY),
         Attribute::KeyType(KeyType::AES),
         Attribute::ValueLen(SEAL_KEY_BYTES.into()),
-        Attribute::Label(label.as_str().into()),
-        Attribute::Id(label.as_str().into()),
-        Attribute::Token(true),
-        Attribute::Private(true),
-        Attribute::Modifiable(false),
-        Attribute::Sensitive(true),
-        Attribute::Extractable(false),
         Attribute::Encrypt(true),
         Attribute::Decrypt(true),
         Attribute::Wrap(false),
-        Attribute::Unwrap(false),
         Attribute::Sign(false),
         Attribute::Verify(false),
-        Attribute::Derive(false),
     ];
-    let made = login.session.generate_key(&Mechanism::AesKeyGen, &template);
-    let key = made.map_err(|e| needs(login, "CKM_AES_KEY_GEN with a 256-bit key", e))?;
-    let checked =
-        check_seal_key(&login.session, key, label).and_then(|()| sealing::round_trip(login, key));
-    if let Err(fault) = checked {
-        login.session.destroy_object(key)?;
-        return Err(fault);
-    }
-    login.keys.seal.insert(label.clone(), key);
-    Ok(())
+    let made = Template::try_each(&login.session, label, |template| {
+        login.session.generate_key(
+            &Mechanism::AesKeyGen,
+            &template.of(label, &[&own, &KEPT_INSIDE]),
+        )
+    });
+    made.map_err(|e| needs(login, "CKM_AES_KEY_GEN with a 256-bit key", e))
+}
+
+pub(super) fn generate_pair(
+    session: &Session,
+    label: &KeyLabel,
+    mechanism: &Mechanism,
+    public: &[Attribute],
+    private: &[Attribute],
+) -> Result<(), Error> {
+    Template::try_each(session, label, |template| {
+        let public = template.of(label, &[public, &[Attribute::Private(false)]]);
+        let private = template.of(
+            label,
+            &[private, &KEPT_INSIDE, &[Attribute::SignRecover(false)]],
+        );
+        session.generate_key_pair(mechanism, &public, &private)
+    })
 }
 
 /// The seal key of that label, its attributes checked at the first use in this session.
@@ -99,13 +164,44 @@ pub(super) fn seal_key(login: &mut Login, label: &KeyLabel) -> Result<ObjectHand
 }
 
 pub(super) fn seal_key_exists(login: &Login, label: &KeyLabel) -> Result<bool, Fault> {
-    Ok(!find_all(&login.session, ObjectClass::SECRET_KEY, label)?.is_empty())
+    let session = &login.session;
+    for key in find_all(session, ObjectClass::PRIVATE_KEY, label)? {
+        if session
+            .get_attributes(key, &[AttributeType::KeyType])?
+            .contains(&Attribute::KeyType(KeyType::RSA))
+        {
+            return Ok(true);
+        }
+    }
+    Ok(!find_all(session, ObjectClass::SECRET_KEY, label)?.is_empty())
+}
+
+/// Only private objects count: anybody can make a public one, without a PIN.
+pub(super) fn list(session: &Session, prefix: &KeyLabel) -> Result<Vec<KeyLabel>, Fault> {
+    let mut labels = Vec::new();
+    for class in [ObjectClass::SECRET_KEY, ObjectClass::PRIVATE_KEY] {
+        for key in session.find_objects(&[
+            Attribute::Token(true),
+            Attribute::Private(true),
+            Attribute::Class(class),
+        ])? {
+            if let [Attribute::Label(label)] =
+                &session.get_attributes(key, &[AttributeType::Label])?[..]
+                && label.starts_with(prefix.as_str().as_bytes())
+            {
+                labels.extend(String::from_utf8_lossy(label).parse::<KeyLabel>());
+            }
+        }
+    }
+    labels.truncate(MOST_LABELS);
+    Ok(labels)
 }
 
 /// Destroys every secret, private and public key of that label; says how many.
 pub(super) fn destroy(login: &mut Login, label: &KeyLabel) -> Result<usize, Fault> {
     login.keys.seal.remove(label);
     login.keys.node.remove(label);
+    login.keys.rsa.remove(label);
     let mut destroyed = 0;
     for class in [
         ObjectClass::SECRET_KEY,
@@ -223,7 +319,7 @@ pub(super) fn check_flags(
 }
 
 /// `CKR_MECHANISM_INVALID` and its like become the name of what is missing.
-pub(super) fn needs(login: &Login, mechanism: &str, error: cryptoki::error::Error) -> Fault {
+pub(super) fn needs(login: &Login, mechanism: &str, error: Error) -> Fault {
     if !is_unsupported(&error) {
         return error.into();
     }
@@ -267,13 +363,11 @@ fn flag(attribute: &Attribute) -> Option<bool> {
         | Attribute::AlwaysSensitive(value)
         | Attribute::Extractable(value)
         | Attribute::NeverExtractable(value)
-        | Attribute::Local(value)
         | Attribute::Encrypt(value)
         | Attribute::Decrypt(value)
         | Attribute::Wrap(value)
         | Attribute::Unwrap(value)
         | Attribute::Sign(value)
-        | Attribute::SignRecover(value)
         | Attribute::Verify(value)
         | Attribute::Derive(value) => Some(*value),
         _ => None,

@@ -7,41 +7,41 @@
 //! vendors' libraries have crashed under concurrency; so callers queue here, with a time limit.
 //!
 //! It refuses to offer a PIN that the token refused before: three impatient retries would lock it.
+//! It offers none at all while the token says that one try is left.
 
 mod data;
+mod facts;
 mod fault;
 mod keys;
+mod login;
 mod module;
 mod nodekey;
 pub(crate) mod officer;
 mod queue;
 mod rawinfo;
+mod rsa;
 mod sealing;
 #[cfg(all(test, feature = "harness"))]
 mod tests;
 
 use std::os::unix::net::UnixStream;
-use std::sync::Arc;
-use std::time::Duration;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 
-use cryptoki::context::Pkcs11;
-use cryptoki::error::{Error, RvError};
-use cryptoki::session::{Session, UserType};
-use cryptoki::slot::Slot;
+use base::sync::lock;
 use zeroize::Zeroizing;
 
+use self::data::Readers;
+use self::fault::Fault;
+use self::login::{Login, spare_last_try};
+use self::module::{Module, node_key_algs};
+use self::queue::{Held, Queue};
 use crate::config::Config;
 use crate::error::HsmError;
+use crate::oaep::OaepHash;
 use crate::pin::Pin;
 use crate::protocol::{MAX_RANDOM_BYTES, has_left};
-use crate::types::{KeyLabel, NodeKey, PinState, Sealed, TokenId, TokenInfo};
-
-use self::data::Readers;
-use self::fault::{Fault, to_error};
-use self::keys::CheckedKeys;
-use self::module::{Module, node_key_algs};
-use self::queue::Queue;
-use self::sealing::GcmCalls;
+use crate::types::{KeyLabel, LastTry, NodeKey, Sealed, TokenId, TokenInfo};
 
 /// How long a caller queues while another one's PKCS#11 call does not return.
 const QUEUE_WITHIN: Duration = Duration::from_secs(15);
@@ -49,6 +49,7 @@ const QUEUE_WITHIN: Duration = Duration::from_secs(15);
 /// The token of a configuration. It need not be there yet.
 ///
 /// A handle may work for one caller: what that caller asked for is not begun any more once it is gone.
+#[derive(Clone)]
 pub(crate) struct Token<'caller> {
     shared: Arc<Shared>,
     caller: Option<&'caller UnixStream>,
@@ -57,6 +58,8 @@ pub(crate) struct Token<'caller> {
 struct Shared {
     config: Config,
     state: Queue<State>,
+    /// When the first of the requests began that have not reached the token.
+    away_since: Mutex<Option<Instant>>,
 }
 
 /// What is known and open at the moment.
@@ -68,16 +71,8 @@ struct State {
     refused: Option<RefusedPin>,
     /// The token of the last login, to tell one that was removed from one that never was.
     seen: Option<TokenId>,
-}
-
-/// A session in which the user is logged in, with what was learnt in it.
-struct Login {
-    session: Session,
-    pkcs11: Pkcs11,
-    slot: Slot,
-    id: TokenId,
-    keys: CheckedKeys,
-    gcm: GcmCalls,
+    /// `--spend-last-try` holds for the first PIN that this process offers.
+    has_offered: bool,
 }
 
 /// A PIN that the token refused, and what it said.
@@ -86,18 +81,23 @@ struct RefusedPin {
     error: HsmError,
 }
 
-/// Whether an operation that hit a lost session may be done once more in a new one.
+/// When an operation is done once more, in a new session.
 #[derive(Clone, Copy)]
-enum OnLoss {
-    Repeat,
-    Report,
+enum Repeat {
+    IfLost,
+    /// Some libraries read their token only when they start.
+    IfLostOrMissing,
 }
 
 impl Token<'static> {
     pub(crate) fn new(config: Config) -> Self {
         let state = Queue::default();
         Self {
-            shared: Arc::new(Shared { config, state }),
+            shared: Arc::new(Shared {
+                config,
+                state,
+                away_since: Mutex::default(),
+            }),
             caller: None,
         }
     }
@@ -114,40 +114,69 @@ impl Token<'_> {
 
     /// Logs in if need be and says to which token.
     pub(crate) fn ping(&self) -> Result<TokenId, HsmError> {
-        self.with(OnLoss::Repeat, |login, _| Ok(login.id.clone()))
+        self.with(Repeat::IfLost, |login, _| Ok(login.id.clone()))
     }
 
     pub(crate) fn info(&self) -> Result<TokenInfo, HsmError> {
-        self.with(OnLoss::Repeat, |login, module| {
-            module.token_info(login.slot)
+        self.with(Repeat::IfLost, |login, module| {
+            module.token_info(login.slot, &login.id)
         })
+    }
+
+    /// For how long requests have found no token, or have hung in its library.
+    pub(crate) fn away_for(&self, now: Instant) -> Duration {
+        lock(&self.shared.away_since).map_or(Duration::ZERO, |since| now.duration_since(since))
     }
 
     pub(crate) fn create_seal_key(&self, label: &KeyLabel) -> Result<(), HsmError> {
-        self.with(OnLoss::Report, |login, _| {
-            keys::create_seal_key(login, label)
-        })
+        self.create(
+            label,
+            |login, _| keys::generate_seal_key(login, label),
+            sealing::check,
+        )
+    }
+
+    pub(crate) fn create_rsa_seal_key(&self, label: &KeyLabel) -> Result<Vec<u8>, HsmError> {
+        self.create(
+            label,
+            |login, _| rsa::generate(login, label),
+            rsa::public_key,
+        )
     }
 
     pub(crate) fn create_node_key(&self, label: &KeyLabel) -> Result<NodeKey, HsmError> {
-        self.with(OnLoss::Report, |login, module| {
-            let algs = node_key_algs(&module.mechanisms(login.slot)?);
-            nodekey::create(login, label, &algs)
+        let generate = |login: &Login, module: &Module| {
+            nodekey::generate(
+                login,
+                label,
+                &node_key_algs(&module.mechanisms(login.slot)?),
+            )
+        };
+        self.create(label, generate, nodekey::find)
+    }
+
+    pub(crate) fn list_keys(&self, prefix: &KeyLabel) -> Result<Vec<KeyLabel>, HsmError> {
+        self.with(Repeat::IfLost, |login, _| {
+            keys::list(&login.session, prefix)
         })
     }
 
     pub(crate) fn find_node_key(&self, label: &KeyLabel) -> Result<NodeKey, HsmError> {
-        self.with(OnLoss::Repeat, |login, _| nodekey::find(login, label))
+        self.with(Repeat::IfLostOrMissing, |login, _| {
+            nodekey::find(login, label)
+        })
     }
 
     pub(crate) fn seal_key_exists(&self, label: &KeyLabel) -> Result<bool, HsmError> {
-        self.with(OnLoss::Repeat, |login, _| {
+        self.with(Repeat::IfLost, |login, _| {
             keys::seal_key_exists(login, label)
         })
     }
 
     pub(crate) fn check_seal_key(&self, label: &KeyLabel) -> Result<(), HsmError> {
-        self.with(OnLoss::Repeat, |login, _| sealing::check(login, label))
+        self.with(Repeat::IfLostOrMissing, |login, _| {
+            sealing::check(login, label)
+        })
     }
 
     pub(crate) fn seal(
@@ -156,7 +185,7 @@ impl Token<'_> {
         aad: &[u8],
         plaintext: &[u8],
     ) -> Result<Sealed, HsmError> {
-        self.with(OnLoss::Repeat, |login, _| {
+        self.with(Repeat::IfLostOrMissing, |login, _| {
             sealing::seal(login, label, aad, plaintext)
         })
     }
@@ -167,13 +196,25 @@ impl Token<'_> {
         aad: &[u8],
         sealed: &Sealed,
     ) -> Result<Zeroizing<Vec<u8>>, HsmError> {
-        self.with(OnLoss::Repeat, |login, _| {
+        self.with(Repeat::IfLostOrMissing, |login, _| {
             sealing::open(login, label, aad, sealed)
         })
     }
 
+    pub(crate) fn open_oaep(
+        &self,
+        label: &KeyLabel,
+        hash: OaepHash,
+        aad: &[u8],
+        ciphertext: &[u8],
+    ) -> Result<Zeroizing<Vec<u8>>, HsmError> {
+        self.with(Repeat::IfLostOrMissing, |login, _| {
+            rsa::open(login, label, hash, aad, ciphertext)
+        })
+    }
+
     pub(crate) fn sign(&self, label: &KeyLabel, message: &[u8]) -> Result<Vec<u8>, HsmError> {
-        self.with(OnLoss::Repeat, |login, _| {
+        self.with(Repeat::IfLostOrMissing, |login, _| {
             nodekey::sign(login, label, message)
         })
     }
@@ -187,7 +228,7 @@ impl Token<'_> {
                 limit: MAX_RANDOM_BYTES,
             });
         }
-        self.with(OnLoss::Repeat, |login, _| {
+        self.with(Repeat::IfLost, |login, _| {
             let mut random = Zeroizing::new(vec![0; bytes]);
             login.session.generate_random_slice(&mut random)?;
             Ok(random)
@@ -195,30 +236,62 @@ impl Token<'_> {
     }
 
     pub(crate) fn put_data(&self, label: &KeyLabel, bytes: &[u8]) -> Result<(), HsmError> {
-        self.with(OnLoss::Repeat, |login, _| {
+        self.with(Repeat::IfLost, |login, _| {
             data::put(&login.session, Readers::User, label, bytes)
         })
     }
 
     pub(crate) fn get_data(&self, label: &KeyLabel) -> Result<Vec<u8>, HsmError> {
-        self.with(OnLoss::Repeat, |login, _| {
+        self.with(Repeat::IfLost, |login, _| {
             data::get(&login.session, Readers::User, label)
+        })
+    }
+
+    pub(crate) fn try_data(&self) -> Result<(), HsmError> {
+        let label = KeyLabel::throw_away()?;
+        self.with(Repeat::IfLost, |login, _| {
+            data::try_one(&login.session, Readers::User, &label)
         })
     }
 
     /// Says how many objects went.
     pub(crate) fn destroy_key(&self, label: &KeyLabel) -> Result<usize, HsmError> {
-        self.with(OnLoss::Repeat, |login, _| keys::destroy(login, label))
+        self.with(Repeat::IfLost, |login, _| keys::destroy(login, label))
     }
 
-    /// Runs `work` in a logged-in session, alone. A session that turns out to be lost is thrown
-    /// away; the work is then repeated once, or reported as failed, as `on_loss` says.
+    /// Makes a key, checks it as at any first use, and destroys it if it is not what was asked for.
+    fn create<T>(
+        &self,
+        label: &KeyLabel,
+        generate: impl Fn(&Login, &Module) -> Result<(), Fault>,
+        accept: impl Fn(&mut Login, &KeyLabel) -> Result<T, Fault>,
+    ) -> Result<T, HsmError> {
+        let state = &mut *self.turn()?;
+        // Safe to repeat: if the lost session made the key, its label is taken.
+        self.run(state, Repeat::IfLost, |login, module| {
+            keys::refuse_taken(&login.session, label)?;
+            generate(login, module)
+        })?;
+        let accepted = self.run(state, Repeat::IfLost, |login, _| accept(login, label));
+        if accepted.is_err() {
+            self.run(state, Repeat::IfLost, |login, _| {
+                keys::destroy(login, label)
+            })?;
+        }
+        accepted
+    }
+
+    /// Runs `work` in a logged-in session, alone.
     fn with<T>(
         &self,
-        on_loss: OnLoss,
+        repeat: Repeat,
         work: impl Fn(&mut Login, &Module) -> Result<T, Fault>,
     ) -> Result<T, HsmError> {
-        let mut state = self.shared.state.take(QUEUE_WITHIN).ok_or_else(|| {
+        self.run(&mut *self.turn()?, repeat, work)
+    }
+
+    fn turn(&self) -> Result<Held<'_, State>, HsmError> {
+        let state = self.shared.state.take(QUEUE_WITHIN).ok_or_else(|| {
             HsmError::timeout(
                 "waiting for an earlier PKCS#11 call to return",
                 QUEUE_WITHIN,
@@ -229,18 +302,44 @@ impl Token<'_> {
         if self.caller.is_some_and(has_left) {
             return Err(HsmError::CallerGone {});
         }
-        let was_logged_in = state.login.is_some();
-        let error = match self.attempt(&mut state, &work) {
-            Ok(value) => return Ok(value),
-            Err(Fault::Told(error)) => return Err(error),
-            Err(lost) => state.give_up(lost),
-        };
-        if was_logged_in && matches!(on_loss, OnLoss::Repeat) {
-            return self
-                .attempt(&mut state, &work)
-                .map_err(|fault| state.give_up(fault));
+        Ok(state)
+    }
+
+    /// Work that fails in an older session is repeated in a new one, as `repeat` says.
+    fn run<T>(
+        &self,
+        state: &mut State,
+        repeat: Repeat,
+        work: impl Fn(&mut Login, &Module) -> Result<T, Fault>,
+    ) -> Result<T, HsmError> {
+        lock(&self.shared.away_since).get_or_insert_with(Instant::now);
+        if state.login.as_ref().is_some_and(Login::has_ended) {
+            tracing::info!("the token has ended the session");
+            state.start_over();
         }
-        Err(error)
+        let was_logged_in = state.login.is_some();
+        let mut outcome = self.attempt(state, &work);
+        let may_repeat = matches!(
+            (&outcome, repeat),
+            (Err(Fault::Lost { .. }), _)
+                | (
+                    Err(Fault::Told(HsmError::KeyMissing { .. })),
+                    Repeat::IfLostOrMissing
+                )
+        );
+        if was_logged_in && may_repeat {
+            if let Err(lost) = outcome {
+                state.give_up(lost);
+            }
+            state.start_over();
+            outcome = self.attempt(state, &work);
+        }
+        let outcome = outcome.map_err(|fault| state.give_up(fault));
+        // A new process would offer a refused PIN again.
+        if state.login.is_some() || state.refused.is_some() {
+            *lock(&self.shared.away_since) = None;
+        }
+        outcome
     }
 
     fn attempt<T>(
@@ -253,6 +352,7 @@ impl Token<'_> {
             module,
             refused,
             seen,
+            has_offered,
         } = state;
         let module = match module {
             Some(module) => module,
@@ -262,7 +362,7 @@ impl Token<'_> {
             Some(login) => login,
             None => {
                 let made = self
-                    .log_in(module, refused)
+                    .log_in(module, refused, has_offered)
                     .map_err(|f| removed(f, seen.as_ref()))?;
                 tracing::info!(token = %made.id, "logged in");
                 *seen = Some(made.id.clone());
@@ -276,6 +376,7 @@ impl Token<'_> {
         &self,
         module: &mut Module,
         refused: &mut Option<RefusedPin>,
+        has_offered: &mut bool,
     ) -> Result<Login, Fault> {
         module.start()?;
         let (slot, id) = module.find_token(
@@ -287,45 +388,49 @@ impl Token<'_> {
             return Err(earlier.error.clone().into());
         }
         *refused = None;
-        let pkcs11 = module.library();
-        let session = pkcs11.open_rw_session(slot)?;
-        match session.login(UserType::User, Some(&pin.to_auth())) {
-            Ok(()) | Err(Error::Pkcs11(RvError::UserAlreadyLoggedIn, _)) => {}
-            Err(e) => {
-                let error = login_error(&e, &id, module.pin_state(slot)).ok_or(e)?;
-                *refused = Some(RefusedPin {
-                    pin,
-                    error: error.clone(),
-                });
-                return Err(error.into());
-            }
+        let last_try = if *has_offered {
+            LastTry::Spare
+        } else {
+            self.shared.config.last_try
+        };
+        spare_last_try(module.pin_state(slot), last_try, &id)?;
+        *has_offered = true;
+        let login = Login::new(module, (slot, id), &pin);
+        if let Err(Fault::Told(
+            error @ (HsmError::WrongPin { .. }
+            | HsmError::PinLocked { .. }
+            | HsmError::PinUnusable { .. }),
+        )) = &login
+        {
+            *refused = Some(RefusedPin {
+                pin,
+                error: error.clone(),
+            });
         }
-        let (keys, gcm) = (CheckedKeys::default(), GcmCalls::default());
-        Ok(Login {
-            session,
-            pkcs11,
-            slot,
-            id,
-            keys,
-            gcm,
-        })
+        login
     }
 }
 
 impl State {
-    /// The error to report for `fault`; when the session may be lost, forgets it and stops the
-    /// library, so that the next attempt starts from nothing.
+    /// The error to report for `fault`. Unless a good session remains, the next attempt starts from nothing.
     fn give_up(&mut self, fault: Fault) -> HsmError {
-        if let Fault::Told(error) = fault {
-            return error;
-        }
+        let is_lost = matches!(fault, Fault::Lost { .. });
         let error = fault.into_error(self.seen.as_ref());
-        tracing::warn!(%error, "the token session is lost");
+        if is_lost {
+            tracing::warn!(%error, "the token session is lost");
+        }
+        if is_lost || self.login.is_none() {
+            self.start_over();
+        }
+        error
+    }
+
+    /// Stops the library, so that it looks for tokens and keys afresh.
+    fn start_over(&mut self) {
         self.login = None;
         if let Some(module) = &mut self.module {
             module.stop();
         }
-        error
     }
 }
 
@@ -342,25 +447,4 @@ fn removed(fault: Fault, seen: Option<&TokenId>) -> Fault {
         },
         (fault, _) => fault,
     }
-}
-
-/// What a refused login means, or nothing when it was not about the PIN.
-fn login_error(error: &Error, token: &TokenId, tries: PinState) -> Option<HsmError> {
-    use RvError as R;
-    let Error::Pkcs11(code, _) = error else {
-        return None;
-    };
-    let token = token.clone();
-    Some(match code {
-        R::PinLocked => HsmError::PinLocked { token },
-        R::PinIncorrect | R::PinInvalid | R::PinLenRange => match tries {
-            PinState::Locked => HsmError::PinLocked { token },
-            tries => HsmError::WrongPin { token, tries },
-        },
-        R::PinExpired | R::UserPinNotInitialized | R::PinTooWeak => HsmError::PinUnusable {
-            token,
-            problem: to_error(error).to_string(),
-        },
-        _ => return None,
-    })
 }

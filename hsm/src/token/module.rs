@@ -7,17 +7,17 @@ use cryptoki::error::{Error, RvError};
 use cryptoki::mechanism::MechanismType;
 use cryptoki::slot::Slot;
 
+use super::facts::TokenFacts;
+use super::fault::{Fault, to_error};
+use super::rawinfo;
 use crate::error::HsmError;
 use crate::types::{NodeKeyAlg, OfficerInfo, PinState, TokenId, TokenInfo};
-
-use super::fault::{Fault, to_error};
-use super::rawinfo::{RawLibrary, TokenFacts};
 
 /// A loaded library. Unloading is left to the end of the process: some libraries do not survive it.
 pub(super) struct Module {
     path: PathBuf,
     pkcs11: Pkcs11,
-    raw: RawLibrary,
+
     running: bool,
 }
 
@@ -35,11 +35,10 @@ impl Module {
             problem: problem.trim_end().to_owned(),
         };
         let pkcs11 = Pkcs11::new(path).map_err(|e| not_loadable(e.to_string()))?;
-        let raw = RawLibrary::load(path).map_err(not_loadable)?;
+
         Ok(Self {
             path: path.to_path_buf(),
             pkcs11,
-            raw,
             running: false,
         })
     }
@@ -85,11 +84,24 @@ impl Module {
     ) -> Result<(Slot, TokenId), Fault> {
         let mut present = Vec::new();
         for slot in self.pkcs11.get_slots_with_token()? {
-            match self.raw.token_facts(slot.id()) {
+            match self.facts(slot) {
                 Ok(facts) if facts.is_initialised() => present.push((slot, facts.id())),
                 Ok(_) => {}
                 // One broken token must not hide the others.
-                Err(code) => tracing::warn!(%slot, code, "a token does not say what it is"),
+                Err(fault) => {
+                    tracing::warn!(%slot, error = %fault.into_error(None), "a token does not say what it is")
+                }
+            }
+        }
+        // A token without a serial number of its own goes by the one that is asked for.
+        if let Some(serial) = serial
+            && present.iter().all(|(_, id)| id.serial != serial)
+        {
+            for (_, id) in present
+                .iter_mut()
+                .filter(|(_, id)| id.label == label && id.lacks_serial())
+            {
+                serial.clone_into(&mut id.serial);
             }
         }
         let is_meant =
@@ -119,23 +131,25 @@ impl Module {
 
     /// What the token says about its user PIN; `Normal` when it does not answer.
     pub(super) fn pin_state(&self, slot: Slot) -> PinState {
-        self.raw
-            .token_facts(slot.id())
+        self.facts(slot)
             .map_or(PinState::Normal, |facts| facts.pin_state())
     }
 
     /// What the token says about its security officer.
-    pub(super) fn officer_info(&self, slot: Slot) -> Result<OfficerInfo, Fault> {
-        Ok(self.facts(slot)?.officer_info())
+    pub(super) fn officer_info(&self, slot: Slot, id: &TokenId) -> Result<OfficerInfo, Fault> {
+        Ok(OfficerInfo {
+            token: id.clone(),
+            ..self.facts(slot)?.officer_info()
+        })
     }
 
-    pub(super) fn token_info(&self, slot: Slot) -> Result<TokenInfo, Fault> {
+    pub(super) fn token_info(&self, slot: Slot, id: &TokenId) -> Result<TokenInfo, Fault> {
         let facts = self.facts(slot)?;
         let known = self.pkcs11.get_mechanism_list(slot)?;
         let mut mechanisms: Vec<String> = known.iter().map(ToString::to_string).collect();
         mechanisms.sort();
         mechanisms.dedup();
-        let TokenId { label, serial } = facts.id();
+        let TokenId { label, serial } = id.clone();
         Ok(TokenInfo {
             label,
             serial,
@@ -149,9 +163,13 @@ impl Module {
     }
 
     fn facts(&self, slot: Slot) -> Result<TokenFacts, Fault> {
-        self.raw.token_facts(slot.id()).map_err(|code| Fault::Lost {
-            problem: format!("C_GetTokenInfo returned code {code:#x}"),
-        })
+        match self.pkcs11.get_token_info(slot) {
+            Ok(info) => Ok(TokenFacts(info)),
+            Err(error @ Error::Pkcs11(..)) => Err(Fault::lost(&error)),
+            Err(unreadable) => Ok(TokenFacts(
+                rawinfo::token_info(&self.path, slot).ok_or(unreadable)?,
+            )),
+        }
     }
 
     /// The mechanisms of the token that the binding knows.

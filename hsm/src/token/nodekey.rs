@@ -4,18 +4,16 @@
 //! outside the token under the public key that the token shows.
 
 use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED, ED25519, UnparsedPublicKey};
-use cryptoki::error::Error;
 use cryptoki::mechanism::Mechanism;
 use cryptoki::mechanism::eddsa::{EddsaParams, EddsaSignatureScheme};
 use cryptoki::object::{Attribute, AttributeType, KeyType, ObjectClass, ObjectHandle};
 use sha2::{Digest, Sha256};
 
+use super::fault::{Fault, is_unsupported};
+use super::keys::{Expected, check_flags, find_one, generate_pair, needs};
+use super::login::Login;
 use crate::error::HsmError;
 use crate::types::{KeyLabel, NodeKey, NodeKeyAlg};
-
-use super::Login;
-use super::fault::{Fault, is_unsupported};
-use super::keys::{Expected, check_flags, find_one, needs, refuse_taken};
 
 /// DER of the object identifier of Ed25519 (RFC 8410): 1.3.101.112.
 const ED25519_OID: &[u8] = &[0x06, 0x03, 0x2b, 0x65, 0x70];
@@ -38,25 +36,15 @@ const NODE_KEY: Expected = Expected {
         AttributeType::Sensitive,
         AttributeType::AlwaysSensitive,
         AttributeType::NeverExtractable,
-        AttributeType::Local,
         AttributeType::Sign,
     ],
     no: &[AttributeType::Extractable],
-    never: &[
-        AttributeType::Decrypt,
-        AttributeType::Unwrap,
-        AttributeType::SignRecover,
-        AttributeType::Derive,
-    ],
+    // No mechanism decrypts or recovers with a key on these curves, whatever its attributes say.
+    never: &[AttributeType::Unwrap, AttributeType::Derive],
 };
 
 /// Makes a key pair with the first of `algs` that the token accepts.
-pub(super) fn create(
-    login: &mut Login,
-    label: &KeyLabel,
-    algs: &[NodeKeyAlg],
-) -> Result<NodeKey, Fault> {
-    refuse_taken(&login.session, label)?;
+pub(super) fn generate(login: &Login, label: &KeyLabel, algs: &[NodeKeyAlg]) -> Result<(), Fault> {
     let spellings = algs.iter().flat_map(|alg| match alg {
         NodeKeyAlg::Ed25519 => {
             vec![
@@ -67,8 +55,14 @@ pub(super) fn create(
         NodeKeyAlg::EcdsaP256 => vec![(Mechanism::EccKeyPairGen, P256_OID)],
     });
     for (mechanism, curve) in spellings {
-        match generate(login, label, &mechanism, curve) {
-            Ok(pair) => return accept(login, label, pair),
+        let public = [
+            Attribute::EcParams(curve.to_vec()),
+            Attribute::Verify(true),
+            Attribute::Encrypt(false),
+        ];
+        let private = [Attribute::Sign(true), Attribute::Decrypt(false)];
+        match generate_pair(&login.session, label, &mechanism, &public, &private) {
+            Ok(()) => return Ok(()),
             Err(e) if is_unsupported(&e) => {}
             Err(e) => return Err(e.into()),
         }
@@ -103,55 +97,6 @@ pub(super) fn sign(login: &mut Login, label: &KeyLabel, message: &[u8]) -> Resul
     }
     let (key, alg) = private_key(login, label)?;
     sign_with(login, key, alg, message)
-}
-
-fn generate(
-    login: &Login,
-    label: &KeyLabel,
-    mechanism: &Mechanism,
-    curve: &[u8],
-) -> Result<(ObjectHandle, ObjectHandle), Error> {
-    let name: Vec<u8> = label.as_str().into();
-    let public = [
-        Attribute::Label(name.clone()),
-        Attribute::Id(name.clone()),
-        Attribute::Token(true),
-        Attribute::Private(false),
-        Attribute::Modifiable(false),
-        Attribute::EcParams(curve.to_vec()),
-        Attribute::Verify(true),
-    ];
-    let private = [
-        Attribute::Label(name.clone()),
-        Attribute::Id(name),
-        Attribute::Token(true),
-        Attribute::Private(true),
-        Attribute::Modifiable(false),
-        Attribute::Sensitive(true),
-        Attribute::Extractable(false),
-        Attribute::Sign(true),
-        Attribute::SignRecover(false),
-        Attribute::Decrypt(false),
-        Attribute::Unwrap(false),
-        Attribute::Derive(false),
-    ];
-    login
-        .session
-        .generate_key_pair(mechanism, &public, &private)
-}
-
-/// Checks a new pair as at any first use; destroys it when it is not what was asked for.
-fn accept(
-    login: &mut Login,
-    label: &KeyLabel,
-    (public, private): (ObjectHandle, ObjectHandle),
-) -> Result<NodeKey, Fault> {
-    let checked = find(login, label);
-    if checked.is_err() {
-        login.session.destroy_object(public)?;
-        login.session.destroy_object(private)?;
-    }
-    checked
 }
 
 /// The private key and its algorithm, its attributes checked unless that was done in this session.
@@ -261,11 +206,7 @@ fn self_test(
 }
 
 fn unsafe_key(label: &KeyLabel, problem: &str) -> Fault {
-    HsmError::UnsafeKey {
-        label: label.to_string(),
-        problem: problem.to_owned(),
-    }
-    .into()
+    HsmError::unsafe_key(label.as_str(), problem).into()
 }
 
 #[cfg(test)]

@@ -6,15 +6,14 @@ use cryptoki::error::{Error, RvError};
 use cryptoki::session::{Session, UserType};
 use cryptoki::slot::Slot;
 
-use crate::error::HsmError;
-use crate::officer::LastTry;
-use crate::pin::Pin;
-use crate::types::{KeyLabel, OfficerInfo, PinState, TokenId};
-
 use super::data::{self, Readers};
-use super::fault::{Fault, to_error};
-use super::login_error;
-use super::module::Module;
+use super::fault::{Fault, answer, to_error};
+use super::login::{Login, spare_last_try};
+use super::module::{Module, node_key_algs};
+use super::{keys, nodekey};
+use crate::error::HsmError;
+use crate::pin::Pin;
+use crate::types::{KeyLabel, LastTry, OfficerInfo, PinState, TokenId};
 
 /// The tokens of a module, and the one on which the officer is logged in.
 pub(crate) struct OfficerToken {
@@ -45,7 +44,7 @@ impl OfficerToken {
     pub(crate) fn look(&self, token: &TokenId) -> Result<OfficerInfo, HsmError> {
         let looked = self
             .slot(token)
-            .and_then(|slot| self.module.officer_info(slot));
+            .and_then(|slot| self.module.officer_info(slot, token));
         looked.map_err(|fault| fault.into_error(Some(token)))
     }
 
@@ -147,21 +146,103 @@ impl OfficerToken {
         }
     }
 
+    /// Logs in as the user and does some work: a PIN that must be changed first is good for a login, and for nothing else.
     pub(crate) fn check_user_pin(&mut self, token: &TokenId, pin: &Pin) -> Result<(), HsmError> {
-        self.log_out();
-        let attempt = || {
+        self.as_user(token, pin, |login, _| {
+            login.session.generate_random_slice(&mut [0; 16])?;
+            keys::refuse_taken(&login.session, &KeyLabel::throw_away()?)
+        })
+    }
+
+    /// Does all that an admin set will do, and returns what the token refused. Each PIN is set to itself, so a kill changes none.
+    pub(crate) fn try_duties(&mut self, user_pin: &Pin) -> Result<Vec<String>, HsmError> {
+        let OfficerLogin {
+            session,
+            token,
+            pin,
+        } = self.logged_in()?;
+        let (token, label) = (token.clone(), KeyLabel::throw_away()?);
+        let mut lacks = Vec::new();
+        if let Err(fault) = data::try_one(session, Readers::Everybody, &label) {
+            lacks.push(format!(
+                "the officer cannot write a note ({})",
+                fault.into_error(None)
+            ));
+        }
+        if let Err(error) = session.set_pin(&pin.to_auth(), &pin.to_auth()) {
+            lacks.push(format!(
+                "the officer cannot change the SO PIN ({})",
+                answer(&error)
+            ));
+        }
+        if let Err(error) = session.init_pin(&user_pin.to_auth()) {
+            lacks.push(format!(
+                "the officer cannot reset the user PIN ({})",
+                answer(&error)
+            ));
+        } else if let Err(error) = self.sign_as_user(&token, user_pin, &label) {
+            let now = match self
+                .renew_user_pin(&token, user_pin)
+                .and_then(|()| self.sign_as_user(&token, user_pin, &label))
+            {
+                Ok(()) => "it works again now",
+                Err(_) => "change it now with the vendor's tool",
+            };
+            lacks.push(format!(
+                "a user PIN that the officer has set does not work ({error}); {now}"
+            ));
+        }
+        Ok(lacks)
+    }
+
+    fn sign_as_user(
+        &mut self,
+        token: &TokenId,
+        pin: &Pin,
+        label: &KeyLabel,
+    ) -> Result<(), HsmError> {
+        self.as_user(token, pin, |login, module| {
+            nodekey::generate(
+                login,
+                label,
+                &node_key_algs(&module.mechanisms(login.slot)?),
+            )?;
+            let signed = nodekey::find(login, label);
+            keys::destroy(login, label).and(signed).map(drop)
+        })
+    }
+
+    /// The change that some tokens demand of a PIN that the officer has set.
+    fn renew_user_pin(&self, token: &TokenId, pin: &Pin) -> Result<(), HsmError> {
+        let renew = || {
             let slot = self.slot(token)?;
+            spare_last_try(self.module.pin_state(slot), LastTry::Spare, token)?;
             let session = self.module.library().open_rw_session(slot)?;
-            session
-                .login(UserType::User, Some(&pin.to_auth()))
-                .map_err(
-                    |e| match login_error(&e, token, self.module.pin_state(slot)) {
-                        Some(told) => told.into(),
-                        None => Fault::from(e),
-                    },
-                )
+            match session.login(UserType::User, Some(&pin.to_auth())) {
+                Ok(()) | Err(Error::Pkcs11(RvError::PinExpired, _)) => {
+                    Ok(session.set_pin(&pin.to_auth(), &pin.to_auth())?)
+                }
+                Err(error) => Err(error.into()),
+            }
         };
-        attempt().map_err(|fault: Fault| fault.into_error(Some(token)))
+        renew().map_err(|fault: Fault| fault.into_error(Some(token)))
+    }
+
+    fn as_user(
+        &mut self,
+        token: &TokenId,
+        pin: &Pin,
+        work: impl FnOnce(&mut Login, &Module) -> Result<(), Fault>,
+    ) -> Result<(), HsmError> {
+        self.log_out();
+        let done = self.slot(token).and_then(|slot| {
+            spare_last_try(self.module.pin_state(slot), LastTry::Spare, token)?;
+            work(
+                &mut Login::new(&self.module, (slot, token.clone()), pin)?,
+                &self.module,
+            )
+        });
+        done.map_err(|fault| fault.into_error(Some(token)))
     }
 
     fn slot(&self, token: &TokenId) -> Result<Slot, Fault> {

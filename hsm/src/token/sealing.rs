@@ -1,8 +1,10 @@
 //! AES-256-GCM inside the token.
 //!
 //! The IV is 12 fresh bytes from the operating system's generator, never the caller's: tokens accept
-//! empty, short and repeated ones. A token that chooses its own writes it over ours; what comes back
-//! is what is kept. A failed decryption says `CKR_GENERAL_ERROR` on one token and something else on
+//! empty, short and repeated ones. A token that chooses its own writes it over ours, or appends it to the
+//! ciphertext. What comes back is kept, and must be neither zeros nor the IV before.
+//!
+//! A failed decryption says `CKR_GENERAL_ERROR` on one token and something else on
 //! the next, so after any failure the key itself is tried: if it still seals and opens, the
 //! ciphertext is at fault and not the HSM.
 
@@ -13,16 +15,16 @@ use cryptoki::mechanism::aead::GcmParams;
 use cryptoki::object::ObjectHandle;
 use zeroize::Zeroizing;
 
-use crate::error::HsmError;
-use crate::types::{IV_BYTES, KeyLabel, Sealed, TAG_BYTES};
-
-use super::Login;
-use super::fault::Fault;
+use super::fault::{Fault, is_unsupported};
 use super::keys::{needs, seal_key};
+use super::login::Login;
+use crate::error::HsmError;
+use crate::types::{IV_BYTES, KeyLabel, PROBE_AAD, Sealed, TAG_BYTES, random};
 
 const MECHANISM: &str = "CKM_AES_GCM";
+/// A Luna in FIPS mode makes an IV of this length and appends it to the ciphertext.
+const APPENDED_IV_BYTES: usize = 16;
 const TAG_BITS: u64 = 128;
-const PROBE_AAD: &[u8] = b"dta seal key check v1";
 
 /// How the token wants to be called. NSS softoken refuses to tell the length of a one-shot result
 /// (`CKR_BUFFER_TOO_SMALL`); others know only the one-shot calls.
@@ -57,7 +59,9 @@ pub(super) fn open(
     let does_not_open = HsmError::DoesNotOpen {
         label: label.to_string(),
     };
-    if sealed.ciphertext.len() < TAG_BYTES {
+    if sealed.ciphertext.len() < TAG_BYTES
+        || ![IV_BYTES, APPENDED_IV_BYTES].contains(&sealed.iv.len())
+    {
         return Err(does_not_open.into());
     }
     match decrypt(login, key, aad, sealed) {
@@ -78,8 +82,7 @@ pub(super) fn check(login: &mut Login, label: &KeyLabel) -> Result<(), Fault> {
 
 /// Seals and opens a random value; only the true key on a live token passes.
 pub(super) fn round_trip(login: &mut Login, key: ObjectHandle) -> Result<(), Fault> {
-    let mut value = Zeroizing::new([0; 32]);
-    fill_random(value.as_mut())?;
+    let value = random::<32>()?;
     let sealed = encrypt(login, key, PROBE_AAD, value.as_ref())?;
     match decrypt(login, key, PROBE_AAD, &sealed) {
         Ok(opened) if opened.as_slice() == value.as_slice() => Ok(()),
@@ -97,23 +100,33 @@ fn encrypt(
     aad: &[u8],
     plaintext: &[u8],
 ) -> Result<Sealed, Fault> {
-    let mut iv = [0; IV_BYTES];
-    fill_random(&mut iv)?;
-    let sealed = match call_encrypt(login, key, iv, aad, plaintext) {
-        Err(e) if wants_parts(login, &e) => {
-            call_in_parts(login)?;
-            call_encrypt(login, key, iv, aad, plaintext)
-        }
-        other => other,
-    };
-    let sealed = sealed.map_err(|e| needs(login, MECHANISM, e))?;
-    if sealed.ciphertext.len() == plaintext.len() + TAG_BYTES {
-        return Ok(sealed);
+    let mut sealed = call_encrypt(login, key, random::<IV_BYTES>()?.into(), aad, plaintext);
+    if sealed.as_ref().is_err_and(|e| wants_parts(login, e)) {
+        call_in_parts(login)?;
+        return encrypt(login, key, aad, plaintext);
     }
-    let mechanism = format!("{MECHANISM} with a 16-byte tag at the end of the ciphertext");
+    // In FIPS mode a token takes no IV from outside. It wants zeros in its place, or nothing.
+    for placeholder in [vec![0; IV_BYTES], Vec::new()] {
+        if sealed.as_ref().is_err_and(is_unsupported) {
+            sealed = call_encrypt(login, key, placeholder, aad, plaintext);
+        }
+    }
+    let mut sealed = sealed.map_err(|e| needs(login, MECHANISM, e))?;
+    let length = plaintext.len() + TAG_BYTES;
+    if sealed.ciphertext.len() == length + APPENDED_IV_BYTES {
+        sealed.iv = sealed.ciphertext.split_off(length);
+    }
+    let lacking = if sealed.ciphertext.len() != length {
+        "a 16-byte tag at the end of the ciphertext"
+    } else if sealed.iv.iter().all(|byte| *byte == 0) || sealed.iv == login.last_iv {
+        "a fresh IV each time"
+    } else {
+        login.last_iv.clone_from(&sealed.iv);
+        return Ok(sealed);
+    };
     Err(HsmError::MechanismUnsupported {
         token: login.id.clone(),
-        mechanism,
+        mechanism: format!("{MECHANISM} with {lacking}"),
     }
     .into())
 }
@@ -150,7 +163,7 @@ fn decrypt(
 fn call_encrypt(
     login: &Login,
     key: ObjectHandle,
-    mut iv: [u8; IV_BYTES],
+    mut iv: Vec<u8>,
     aad: &[u8],
     plaintext: &[u8],
 ) -> Result<Sealed, Error> {
@@ -175,7 +188,7 @@ fn call_decrypt(
     aad: &[u8],
     sealed: &Sealed,
 ) -> Result<Zeroizing<Vec<u8>>, Error> {
-    let mut iv = sealed.iv;
+    let mut iv = sealed.iv.clone();
     let mechanism = Mechanism::AesGcm(GcmParams::new(&mut iv, aad, TAG_BITS.into())?);
     let session = &login.session;
     match login.gcm {
@@ -205,19 +218,8 @@ fn wants_parts(login: &Login, error: &Error) -> bool {
     refused && login.gcm == GcmCalls::OneShot
 }
 
-/// The refused call is still active in the old session; the login is per process and stays.
 pub(super) fn call_in_parts(login: &mut Login) -> Result<(), Fault> {
-    login.session = login.pkcs11.open_rw_session(login.slot)?;
+    login.renew_session()?;
     login.gcm = GcmCalls::InParts;
     Ok(())
-}
-
-fn fill_random(bytes: &mut [u8]) -> Result<(), Fault> {
-    aws_lc_rs::rand::fill(bytes).map_err(|_| {
-        let problem = "the operating system has no randomness".to_owned();
-        Fault::Told(HsmError::Io {
-            path: "/dev/urandom".into(),
-            problem,
-        })
-    })
 }

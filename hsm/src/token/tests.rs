@@ -4,9 +4,15 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use cryptoki::error::{Error, RvError};
+use cryptoki::session::UserType;
+
+use super::login::login_error;
+use super::sealing::GcmCalls;
 use super::*;
 use crate::harness::SoftHsm;
 use crate::token::keys::seal_key;
+use crate::types::PinState;
 
 const CONFIG_VARIABLE: &str = "DTA_HSM_TOKEN_TEST_CONFIG";
 
@@ -91,7 +97,7 @@ fn a_new_session_goes_on_with_the_same_login_and_key_handles() {
             let label: KeyLabel = "seal-1".parse().unwrap();
             token.create_seal_key(&label).unwrap();
             token
-                .with(OnLoss::Report, |login, _| {
+                .with(Repeat::IfLost, |login, _| {
                     let before = seal_key(login, &label)?;
                     sealing::call_in_parts(login)?;
                     assert_eq!(seal_key(login, &label)?, before);
@@ -109,7 +115,7 @@ fn our_own_reading_of_the_token_agrees_with_the_binding() {
         |token| {
             let info = token.info().unwrap();
             token
-                .with(OnLoss::Report, |login, _| {
+                .with(Repeat::IfLost, |login, _| {
                     let theirs = login.pkcs11.get_token_info(login.slot)?;
                     assert_eq!(info.label, theirs.label());
                     assert_eq!(info.serial, theirs.serial_number());
@@ -128,8 +134,9 @@ fn p256_is_taken_where_the_token_cannot_do_ed25519() {
     with_token("p256_is_taken_where_the_token_cannot_do_ed25519", |token| {
         let label: KeyLabel = "node-1".parse().unwrap();
         let made = token
-            .with(OnLoss::Report, |login, _| {
-                nodekey::create(login, &label, &[crate::types::NodeKeyAlg::EcdsaP256])
+            .with(Repeat::IfLost, |login, _| {
+                nodekey::generate(login, &label, &[crate::types::NodeKeyAlg::EcdsaP256])?;
+                nodekey::find(login, &label)
             })
             .unwrap();
         assert_eq!(
@@ -152,8 +159,8 @@ fn a_token_that_can_neither_is_told_by_the_mechanisms_it_lacks() {
         "a_token_that_can_neither_is_told_by_the_mechanisms_it_lacks",
         |token| {
             let label: KeyLabel = "node-1".parse().unwrap();
-            let refused = token.with(OnLoss::Report, |login, _| {
-                nodekey::create(login, &label, &[])
+            let refused = token.with(Repeat::IfLost, |login, _| {
+                nodekey::generate(login, &label, &[])
             });
             let error = refused.unwrap_err().to_string();
             let expected = "does not support CKM_EDDSA with Ed25519 or CKM_ECDSA with P-256";
@@ -169,7 +176,7 @@ fn of_two_versions_of_a_data_object_the_higher_counts_and_the_next_write_clears_
         let label: KeyLabel = "manifest".parse().unwrap();
         token.put_data(&label, b"old").unwrap();
         token
-            .with(OnLoss::Report, |login, _| {
+            .with(Repeat::IfLost, |login, _| {
                 let session = &login.session;
                 data::create(session, (Readers::User, 2), &label, b"new")?;
                 assert_eq!(data::get(session, Readers::User, &label)?, b"new");
@@ -189,9 +196,9 @@ fn a_public_object_of_a_private_ones_label_is_as_good_as_not_there() {
     with_token(test, |token| {
         let label: KeyLabel = "dta-anchor-1".parse().unwrap();
         let plant = |number: u64| {
-            let planted = token.with(OnLoss::Report, |login, _| {
+            let planted = token.with(Repeat::IfLost, |login, _| {
                 let readers = (Readers::Everybody, number);
-                data::create(&login.session, readers, &label, b"planted").map(drop)
+                Ok(data::create(&login.session, readers, &label, b"planted")?)
             });
             planted.unwrap();
         };
@@ -212,7 +219,7 @@ fn a_note_of_the_highest_version_does_not_keep_the_officer_from_writing_the_next
     let test = "a_note_of_the_highest_version_does_not_keep_the_officer_from_writing_the_next_one";
     with_token(test, |token| {
         let label: KeyLabel = "dta-admin-1".parse().unwrap();
-        let written = token.with(OnLoss::Report, |login, _| {
+        let written = token.with(Repeat::IfLost, |login, _| {
             let session = &login.session;
             let everybody = Readers::Everybody;
             data::create(session, (everybody, u64::MAX), &label, b"planted")?;
@@ -289,7 +296,7 @@ fn a_module_path_that_is_a_directory_is_not_loadable() {
 
 fn set_calls(token: &Token, calls: GcmCalls) {
     token
-        .with(OnLoss::Report, |login, _| {
+        .with(Repeat::IfLost, |login, _| {
             login.gcm = calls;
             Ok(())
         })
@@ -298,8 +305,9 @@ fn set_calls(token: &Token, calls: GcmCalls) {
 
 /// As the security officer does with the vendor's tool.
 fn set_user_pin(token: &Token, so_pin: &str, pin: &str) {
-    let state = token.shared.state.take(QUEUE_WITHIN).unwrap();
-    let module = state.module.as_ref().unwrap();
+    let mut state = token.turn().unwrap();
+    let module = state.module.as_mut().unwrap();
+    module.start().unwrap();
     let (slot, _) = module
         .find_token(&token.shared.config.token_label, None)
         .unwrap();
@@ -308,4 +316,43 @@ fn set_user_pin(token: &Token, so_pin: &str, pin: &str) {
         .login(UserType::So, Some(&so_pin.to_owned().into()))
         .unwrap();
     session.init_pin(&pin.to_owned().into()).unwrap();
+}
+
+#[test]
+fn a_session_that_was_logged_out_does_not_make_a_key_pass_for_gone() {
+    with_token(
+        "a_session_that_was_logged_out_does_not_make_a_key_pass_for_gone",
+        |token| {
+            let label: KeyLabel = "seal-1".parse().unwrap();
+            let log_out = || {
+                token
+                    .with(Repeat::IfLost, |login, _| Ok(login.session.logout()?))
+                    .unwrap()
+            };
+            log_out();
+            token.create_seal_key(&label).unwrap();
+            log_out();
+            assert!(token.seal_key_exists(&label).unwrap());
+            log_out();
+            assert_eq!(token.destroy_key(&label), Ok(1));
+        },
+    );
+}
+
+#[test]
+fn a_missing_token_counts_as_away_and_a_refused_pin_does_not() {
+    with_token(
+        "a_missing_token_counts_as_away_and_a_refused_pin_does_not",
+        |token| {
+            let hour = Duration::from_secs(3_600);
+            let path = |name: &str| token.shared.config.socket.with_file_name(name);
+            std::fs::rename(path("tokens"), path("away")).unwrap();
+            token.ping().unwrap_err();
+            assert!(token.away_for(Instant::now() + hour) >= hour);
+            std::fs::rename(path("away"), path("tokens")).unwrap();
+            std::fs::write(path("pin"), "00000").unwrap();
+            assert!(matches!(token.ping(), Err(HsmError::WrongPin { .. })));
+            assert_eq!(token.away_for(Instant::now() + hour), Duration::ZERO);
+        },
+    );
 }

@@ -13,7 +13,8 @@ use ceremony::plan::{HsmPlan, PlannedChange, check_hsm};
 use ceremony::reshare::{Minutes, Proposal, SignedProposal};
 use ceremony::session::QuorumSession;
 use ceremony::transcript::TranscriptToken;
-use hsm::{HsmClient, HsmError, NodeKeyAlg, Timeouts};
+use hsm::fitness::Fitness;
+use hsm::{HsmClient, HsmError, NodeKeyAlg, SealKey, Timeouts};
 use quorum::{
     HolderSignature, HsmKey, Manifest, ManifestChain, Name, NodeAlgorithm, NodeKey, NodeSignature,
     Version1,
@@ -98,39 +99,46 @@ impl Desk {
         let serial: Name = name(&found.serial)?;
         if current.hsm_keys.iter().any(|key| key.hsm == serial) {
             let detail = format!("HSM {serial} belongs to this D-TA already");
-            return Err(Problem::new(ProblemType::Conflict, detail));
+            let remedy = "name another HSM; one whose serial number is only zeros gets one of its own by `token_serial` in its hsm.toml";
+            return Err(with_remedy(
+                Problem::new(ProblemType::Conflict, detail),
+                Some(remedy),
+            ));
         }
         let node = node_name(&chain.authority_id(), &serial).ok_or_else(|| {
             let detail = format!("the serial number {serial} is too long for a node's name");
             Problem::new(ProblemType::Conflict, detail)
         })?;
-        let key = HsmKey {
-            hsm: serial,
-            token_label: name(&found.label)?,
-            key_label: seal_key_label(context.set_id, context.epoch),
-        };
+        let token_label = name(&found.label)?;
+        let key_label = seal_key_label(context.set_id, context.epoch);
         // Before anything is destroyed or written there.
-        refuse_foreign_anchor(&client, chain, &key)?;
+        refuse_foreign_anchor(&client, chain, &found)?;
+        let info = client.token_info().map_err(hsm)?;
+        let way = Fitness::of(&client, &info, Some(checked.plan.token.seal))
+            .verdict()
+            .map_err(hsm)?;
         // What is owed on it goes first and into the log: it proves itself by the node key that is destroyed below.
         let hsms = self.equipment.other_hsms.with(order.socket.map(Path::new));
         let mut retired = Retired::default();
         self.retire_removed(&hsms, chain, &mut retired);
-        self.refuse_unpaid(&key.hsm, &client, &retired)?;
+        self.refuse_unpaid(&serial, &client, &retired)?;
         // Of this D-TA and this epoch by their labels, and in no manifest: what an earlier attempt left.
-        for label in [&key.key_label, &node] {
+        for label in [&key_label, &node] {
             client.destroy_key(label.as_str()).map_err(hsm)?;
         }
         let made = || -> Result<Changing, Problem> {
             tracing::info!("hsm: making the new keys");
-            client
-                .create_seal_key(key.key_label.as_str())
-                .map_err(hsm)?;
-            client.check_seal_key(key.key_label.as_str()).map_err(hsm)?;
+            let key = HsmKey {
+                hsm: serial,
+                token_label,
+                key_label: key_label.clone(),
+                seal: SealKey::make(&client, key_label.as_str(), way).map_err(hsm)?,
+            };
             let public = client.create_node_key(node.as_str()).map_err(hsm)?;
             let node_key = manifest_key(&node, &public)?;
             let anchor = AnchorObject::label(&chain.authority_id());
             client
-                .put_data(&anchor, &AnchorObject::of(chain).encode())
+                .put_data_if_kept(&anchor, &AnchorObject::of(chain).encode())
                 .map_err(hsm)?;
             tracing::info!("hsm: the new keys are made");
             checked.note(HsmStep::Keys {
@@ -142,7 +150,7 @@ impl Desk {
             manifest.node_keys.push(node_key.clone());
             self.propose(desk, checked, (manifest, key.clone(), node_key), order)
         };
-        made().inspect_err(|_| destroy_new_keys(&client, &key.key_label, &node))
+        made().inspect_err(|_| destroy_new_keys(&client, &key_label, &node))
     }
 
     /// Refuses an HSM on which something is owed still: without its node key, which is made anew, it would not be known again.
@@ -310,7 +318,7 @@ fn check_order(chain: &ManifestChain, order: &Order<'_>) -> Result<Checked, Prob
 fn refuse_foreign_anchor(
     client: &HsmClient,
     chain: &ManifestChain,
-    key: &HsmKey,
+    token: &TranscriptToken,
 ) -> Result<(), Problem> {
     let label = AnchorObject::label(&chain.authority_id());
     let bytes = match client.get_data(&label) {
@@ -322,7 +330,7 @@ fn refuse_foreign_anchor(
     compared.map(drop).map_err(|error: AnchorError| {
         let detail = format!(
             "HSM {}, token {}, has an anchor that does not fit: {error}",
-            key.hsm, key.token_label
+            token.serial, token.label
         );
         let remedy = error.remedy();
         with_remedy(Problem::new(ProblemType::Conflict, detail), remedy)

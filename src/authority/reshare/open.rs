@@ -11,8 +11,8 @@ use ceremony::session::{QuorumSession, SessionPurpose};
 use ceremony::transcript::TranscriptToken;
 use getrandom::SysRng;
 use getrandom::rand_core::UnwrapErr;
-use hsm::{HsmError, TokenInfo};
-use quorum::{AuthorityId, HsmKey, ManifestChain};
+use hsm::{HsmError, SealKey, TokenInfo};
+use quorum::{AuthorityId, HsmKey, ManifestChain, Name};
 use state::{KHsm, SealContext, wrap_k_hsm};
 use wire::{Problem, ProblemType};
 
@@ -110,7 +110,7 @@ impl Desk {
     /// Deals the set, makes the key, writes the manifest.
     fn prepare(
         &self,
-        desk: &DeskState,
+        desk: &mut DeskState,
         plan: Plan,
         approved: Approved,
         order: &Order<'_>,
@@ -158,14 +158,12 @@ impl Desk {
         let opening = self.opening(desk, SessionPurpose::Reshare, order.lifetime)?;
         let session =
             QuorumSession::open(opening, |bytes| own.sign(bytes)).map_err(opening_problem)?;
+        let label = desk.newest_key.insert(seal_key_label(set_id, epoch));
         let mut keys = Vec::new();
         for (old, token) in &hsms {
-            let key = HsmKey {
-                key_label: seal_key_label(set_id, epoch),
-                ..old.clone()
-            };
-            make_seal_key(token, chain.authority_id(), &key).map_err(hsm)?;
+            let key = make_seal_key(token, chain.authority_id(), old, label).map_err(hsm)?;
             note(ReshareStep::SealKey {
+                way: key.seal.way(),
                 label: &key.key_label,
                 serial: &key.hsm,
             })?;
@@ -238,15 +236,22 @@ impl Desk {
     }
 }
 
-/// Makes a new seal key, noted on its token before it is there so that it goes if nothing comes of it.
-fn make_seal_key(token: &Token, authority: AuthorityId, key: &HsmKey) -> Result<(), HsmError> {
-    let (client, label) = (token.client(), key.key_label.as_str());
-    token.note_pending(authority, Some(key.key_label.clone()))?;
-    tracing::info!(hsm = %key.hsm, "reshare: the new seal key is noted");
-    client.create_seal_key(label)?;
-    client.check_seal_key(label)?;
-    tracing::info!(hsm = %key.hsm, "reshare: the new seal key is made");
-    Ok(())
+/// Makes the successor of `old`. It is noted on its token first, so that it goes if nothing comes of it.
+fn make_seal_key(
+    token: &Token,
+    authority: AuthorityId,
+    old: &HsmKey,
+    label: &Name,
+) -> Result<HsmKey, HsmError> {
+    token.note_pending(authority, Some(label.clone()))?;
+    tracing::info!(hsm = %old.hsm, "reshare: the new seal key is noted");
+    let seal = SealKey::make(token.client(), label.as_str(), old.seal.way())?;
+    tracing::info!(hsm = %old.hsm, "reshare: the new seal key is made");
+    Ok(HsmKey {
+        key_label: label.clone(),
+        seal,
+        ..old.clone()
+    })
 }
 
 pub(in crate::authority) fn describe(info: TokenInfo) -> TranscriptToken {

@@ -275,6 +275,7 @@ impl Site {
             token: &TokenChoice {
                 label: token.label,
                 serial: token.serial,
+                seal: Default::default(),
             },
         });
         fs::create_dir_all(path("disk/anchor")).unwrap();

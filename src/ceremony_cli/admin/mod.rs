@@ -13,7 +13,7 @@ use ceremony::approval::Approved;
 use ceremony::files::{self, Privacy};
 use ceremony::plan::Plan;
 use ceremony::room::{Desk, console, screens};
-use hsm::{LastTry, Pin, PinSource, PinState};
+use hsm::{Pin, PinSource, PinState};
 use quorum::Name;
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
@@ -23,6 +23,7 @@ use self::people::{People, desk};
 use super::copy_args::{ForCopies, ForCopy, Medium};
 use super::failure::hsm_error;
 use super::plan::read_approvals;
+use super::spawn::last_try;
 use crate::cli::plan_file::PlanFile;
 use crate::owner::GiveBack;
 use crate::term::{CliError, CliResult, Exit, print_json};
@@ -169,15 +170,6 @@ pub(super) fn run(command: AdminCommand) -> CliResult {
         AdminCommand::ResetPin(args) => run_reset(&args),
         AdminCommand::Renew(args) => run_renew(&args),
         AdminCommand::Finish(args) => run_finish(&args),
-    }
-}
-
-/// What `--spend-last-try` means.
-pub(super) fn last_try(spend: bool) -> LastTry {
-    if spend {
-        LastTry::Spend
-    } else {
-        LastTry::Spare
     }
 }
 

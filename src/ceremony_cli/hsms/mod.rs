@@ -20,6 +20,7 @@ use self::papers::{commit, finish, write_papers};
 use super::answering::{Answering, Outbox};
 use super::asking::{Asking, request_from, write_request_file};
 use super::copy_args::ForCopies;
+use super::hsm_check;
 use super::modes::ModeArgs;
 use super::plan::{print_notices, read_approvals};
 use super::reshare::{header, roster};
@@ -33,6 +34,7 @@ use crate::term::{CliError, CliResult, Exit, print_json};
 /// `dta hsm ...`
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum HsmCommand {
+    Check(hsm_check::CheckArgs),
     /// Say which HSMs belong to the D-TA, and which one is in use.
     List(ListArgs),
     /// Write the plan of a change of HSMs to standard output.
@@ -145,6 +147,7 @@ struct ChangeArgs {
 /// Runs `dta hsm ...`
 pub(crate) fn run_hsm(command: HsmCommand) -> CliResult {
     match command {
+        HsmCommand::Check(args) => hsm_check::run(&args),
         HsmCommand::List(args) => list(&args),
         HsmCommand::Plan(args) => plan::run(&args),
         HsmCommand::Add(args) => change(&args.change, PlannedChange::Add),

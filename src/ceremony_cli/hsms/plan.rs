@@ -3,10 +3,12 @@
 use std::path::PathBuf;
 
 use ceremony::plan::{HsmTemplate, PlannedChange, TokenChoice, hsm_template};
+use hsm::fitness::Fitness;
 use hsm::{HsmClient, Timeouts};
 use serde_json::json;
 
 use crate::ceremony_cli::failure::hsm_error;
+use crate::ceremony_cli::hsm_check;
 use crate::ceremony_cli::plan::read_people;
 use crate::cli::socket::{SocketArgs, manifest_chain};
 use crate::term::{CliError, CliResult, Exit, print_json};
@@ -26,7 +28,7 @@ pub(crate) struct PlanArgs {
     /// One HSM less: the one with this serial number, as in `dta hsm list`.
     #[arg(long, value_name = "SERIAL")]
     remove: Option<String>,
-    /// The socket of the `dta hsm` in front of the new token, which is asked for label and serial number.
+    /// The socket of the `dta hsm` in front of the new token, which is tried as by `dta hsm check`.
     #[arg(long, value_name = "SOCKET")]
     hsm_socket: Option<PathBuf>,
     /// An approver's public file (made by `dta holder new`); at least twice, or not at all.
@@ -50,16 +52,15 @@ pub(super) fn run(args: &PlanArgs) -> CliResult {
             let token = TokenChoice {
                 label: key.token_label.to_string(),
                 serial: serial.clone(),
+                seal: key.seal.way(),
             };
             (PlannedChange::Remove, token)
         }
         (None, Some(socket)) => {
             let client = HsmClient::new(socket, Timeouts::default());
             let found = client.token_info().map_err(hsm_error)?;
-            let token = TokenChoice {
-                label: found.label,
-                serial: found.serial,
-            };
+            let fitness = Fitness::of(&client, &found, None);
+            let token = hsm_check::choose(found, &fitness)?;
             (PlannedChange::Add, token)
         }
         (None, None) => return Err(CliError::new(Exit::Usage, "--hsm-socket is needed")),

@@ -124,10 +124,12 @@ pub(super) fn run_rehearse(args: RehearseArgs) -> CliResult {
     rehearsed?;
     closed.map_err(failed)?;
     if args.json {
-        return print_json(&json!({ "plan": plan.hash.to_string(), "rehearsed": true }));
+        return print_json(
+            &json!({ "plan": plan.hash.to_string(), "rehearsed": true, "hsm_tried": false }),
+        );
     }
     println!(
-        "\nREHEARSAL passed: the plan can be carried out. Token, keys, shares and\nstate are gone."
+        "\nREHEARSAL passed: the plan can be carried out. Token, keys, shares and\nstate are gone. The real HSM was not tried: `dta hsm check` does that."
     );
     screens::print_hash("plan", plan.hash.as_bytes());
     Ok(())

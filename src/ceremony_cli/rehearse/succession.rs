@@ -328,6 +328,7 @@ fn chosen(token: &Token) -> CliResult<TokenChoice> {
     Ok(TokenChoice {
         label: found.label,
         serial: found.serial,
+        seal: Default::default(),
     })
 }
 

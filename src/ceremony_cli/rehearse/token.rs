@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use ceremony::admin::AdminHsm;
 use hsm::harness::SoftHsm;
-use hsm::{HsmChild, HsmClient, Pin, PinSource};
+use hsm::{HsmChild, HsmClient, LastTry, Pin, PinSource};
 
 use crate::ceremony_cli::failure::hsm_error;
 use crate::ceremony_cli::spawn::{spawn_hsm_in, spawn_officer};
@@ -46,7 +46,7 @@ impl Token {
     /// Starts a process in front of it.
     pub(super) fn serve(&self) -> CliResult<HsmChild> {
         let environment = vec![self.environment()];
-        spawn_hsm_in(&self.place, &self.config(), environment).map_err(hsm_error)
+        spawn_hsm_in(&self.place, &self.config(), environment, LastTry::Spare).map_err(hsm_error)
     }
 
     /// Its security officer, with the SO PIN that it was made with.

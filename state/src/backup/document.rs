@@ -65,7 +65,7 @@ struct WrapJson {
     #[serde(flatten)]
     key: HsmKey,
     #[serde(with = "hex::serde")]
-    iv: [u8; 12],
+    iv: Vec<u8>,
     #[serde(with = "hex::serde")]
     ciphertext: Vec<u8>,
 }
@@ -116,7 +116,7 @@ impl Document {
     pub(super) fn new(parts: &Parts<'_>) -> Self {
         let wrap = |wrap: &Wrap| WrapJson {
             key: wrap.key.clone(),
-            iv: wrap.sealed.iv,
+            iv: wrap.sealed.iv.clone(),
             ciphertext: wrap.sealed.ciphertext.clone(),
         };
         let key = |key: &SealedKey| KeyJson {
@@ -163,7 +163,7 @@ impl Document {
         let wrap = |wrap: &WrapJson| Wrap {
             key: wrap.key.clone(),
             sealed: hsm::Sealed {
-                iv: wrap.iv,
+                iv: wrap.iv.clone(),
                 ciphertext: wrap.ciphertext.clone(),
             },
         };

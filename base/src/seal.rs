@@ -1,0 +1,115 @@
+//! How an HSM keeps its half of the lock. Plans, manifests and the process `dta hsm` use the same words for it.
+
+use std::fmt;
+use std::str::FromStr;
+
+use serde::{Deserialize, Serialize};
+
+/// The mechanism by which a seal key opens `k_hsm`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum SealWay {
+    #[default]
+    AesGcm,
+    RsaOaepSha256,
+    RsaOaepSha1,
+}
+
+impl SealWay {
+    /// The best first.
+    pub const ALL: [Self; 3] = [Self::AesGcm, Self::RsaOaepSha256, Self::RsaOaepSha1];
+
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::AesGcm => "aes-gcm",
+            Self::RsaOaepSha256 => "rsa-oaep-sha256",
+            Self::RsaOaepSha1 => "rsa-oaep-sha1",
+        }
+    }
+
+    /// What a transcript calls such a key.
+    pub fn key_kind(self) -> &'static str {
+        match self {
+            Self::AesGcm => "AES-256",
+            Self::RsaOaepSha256 => "RSA-2048 (OAEP, SHA-256)",
+            Self::RsaOaepSha1 => "RSA-2048 (OAEP, SHA-1)",
+        }
+    }
+}
+
+impl fmt::Display for SealWay {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.as_str())
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("expected aes-gcm, rsa-oaep-sha256 or rsa-oaep-sha1")]
+pub struct UnknownSealWay;
+
+impl FromStr for SealWay {
+    type Err = UnknownSealWay;
+
+    fn from_str(text: &str) -> Result<Self, UnknownSealWay> {
+        Self::ALL
+            .into_iter()
+            .find(|way| way.as_str() == text)
+            .ok_or(UnknownSealWay)
+    }
+}
+
+/// What is public about a seal key. `public_key` is a DER `SubjectPublicKeyInfo`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "way", rename_all = "kebab-case", deny_unknown_fields)]
+pub enum Seal {
+    /// Never spelled out: a manifest says it by leaving `seal` out.
+    #[default]
+    #[serde(skip)]
+    AesGcm,
+    RsaOaepSha256 {
+        #[serde(with = "hex::serde")]
+        public_key: Vec<u8>,
+    },
+    RsaOaepSha1 {
+        #[serde(with = "hex::serde")]
+        public_key: Vec<u8>,
+    },
+}
+
+impl Seal {
+    pub fn way(&self) -> SealWay {
+        match self {
+            Self::AesGcm => SealWay::AesGcm,
+            Self::RsaOaepSha256 { .. } => SealWay::RsaOaepSha256,
+            Self::RsaOaepSha1 { .. } => SealWay::RsaOaepSha1,
+        }
+    }
+
+    pub fn is_aes_gcm(&self) -> bool {
+        *self == Self::AesGcm
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_rsa_way_with_its_public_key_is_read() {
+        let read = |json: &str| serde_json::from_str::<Seal>(json).ok();
+        assert_eq!(
+            read(r#"{"public_key":"30","way":"rsa-oaep-sha256"}"#),
+            Some(Seal::RsaOaepSha256 {
+                public_key: vec![0x30]
+            })
+        );
+        for bad in [
+            r#"{"way":"aes-gcm"}"#,
+            r#"{"way":"rsa-oaep-sha1"}"#,
+            r#"{"public_key":"30","way":"rsa"}"#,
+            r#"{"public_key":"30","way":"rsa-oaep-sha1","x":1}"#,
+        ] {
+            assert_eq!(read(bad), None, "{bad}");
+        }
+    }
+}

@@ -1,0 +1,378 @@
+//! Whether an HSM will do: everything that a D-TA asks of it is tried once, with throw-away objects labelled `dta-check-...`.
+//!
+//! A lack does not end the trial, so that the owner hears of all at once.
+
+use std::time::{Duration, Instant};
+
+use base::seal::SealWay;
+use serde::Serialize;
+
+use crate::client::HsmClient;
+use crate::error::HsmError;
+use crate::officer::Officer;
+use crate::pin::Pin;
+use crate::seal_key::SealKey;
+use crate::types::{KeyLabel, LastTry, NodeKeyAlg, PinState, THROW_AWAY, TokenInfo};
+
+/// `dta status` waits no longer for the HSM.
+const SLOW: Duration = Duration::from_secs(2);
+const NO_ADMIN_SET: &str =
+    "leave the admin set out of the plan, or change the HSM's policy (docs/hsm.md)";
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Level {
+    Ok,
+    Info,
+    Fail,
+}
+
+#[derive(Debug, Clone, Serialize)]
+pub struct Finding {
+    pub level: Level,
+    pub topic: &'static str,
+    pub what: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub remedy: Option<&'static str>,
+}
+
+/// What was found, in the order in which it was tried.
+#[derive(Debug, Default)]
+pub struct Fitness {
+    pub findings: Vec<Finding>,
+    /// The way of sealing that works.
+    pub way: Option<SealWay>,
+    /// How long it took to make both keys, to seal and open once, and to sign once.
+    making: Duration,
+    opening: Duration,
+    signing: Duration,
+    keeps_data: bool,
+}
+
+impl Fitness {
+    /// Tries the token behind `client`. Without a `planned` way of sealing, it finds the best one.
+    pub fn of(client: &HsmClient, info: &TokenInfo, planned: Option<SealWay>) -> Self {
+        let mut fitness = Self::default();
+        fitness.token(info);
+        // What a trial left that was killed. A token that fails here fails again below, where that is said.
+        for left in client.list_keys(THROW_AWAY).unwrap_or_default() {
+            let _ = client.destroy_key(left.as_str());
+        }
+        fitness.seal_key(client, info, planned);
+        fitness.node_key(client);
+        if fitness.will_do() {
+            fitness.note(
+                Level::Ok,
+                "attributes",
+                "both keys read back as sensitive and never extractable",
+            );
+        }
+        fitness.anchor(client);
+        fitness
+    }
+
+    /// Tries what an admin set does, whose SO PIN has `length` characters. Without `so_pin` only what needs no login is looked at.
+    pub fn admin_set(
+        &mut self,
+        officer: &mut Officer,
+        length: usize,
+        so_pin: Option<(&Pin, LastTry)>,
+    ) {
+        const TOPIC: &str = "admin set";
+        let info = match officer.look() {
+            Ok(info) => info,
+            Err(error) => return self.fail(TOPIC, &error),
+        };
+        let mut lacks = Vec::new();
+        if !self.keeps_data {
+            lacks.push("it needs data objects".to_owned());
+        }
+        if info.takes_pins_itself {
+            lacks.push("the token takes PINs only on a device of its own".to_owned());
+        }
+        lacks.extend(
+            info.check_length(length, "security officer's")
+                .err()
+                .map(|error| error.to_string()),
+        );
+        if lacks.is_empty() {
+            match so_pin.map(|(pin, last_try)| officer.log_in(pin, last_try)?.try_duties()) {
+                None => self.note(
+                    Level::Info,
+                    TOPIC,
+                    "the security officer was not tried; --so-pin-file does that",
+                ),
+                Some(Ok(())) => self.note(
+                    Level::Ok,
+                    TOPIC,
+                    "the officer sets both PINs and writes notes",
+                ),
+                Some(Err(HsmError::Unfit { lacks: refused })) => lacks = refused,
+                Some(Err(error @ HsmError::Pkcs11 { .. })) => {
+                    lacks.push(format!("the officer cannot log in ({error})"))
+                }
+                Some(Err(error)) => self.fail(TOPIC, &error),
+            }
+        }
+        for what in lacks {
+            self.findings.push(Finding {
+                level: Level::Fail,
+                topic: TOPIC,
+                what,
+                remedy: Some(NO_ADMIN_SET),
+            });
+        }
+    }
+
+    /// Adds how long the calls took, and what that means for holders.
+    pub fn times(&mut self) {
+        let (signing, opening) = (self.signing.as_secs_f64(), self.opening.as_secs_f64());
+        let what = format!(
+            "{:.1} ms to sign, {:.1} ms to seal and open",
+            signing * 1e3,
+            opening * 1e3
+        );
+        match self.signing.max(self.opening) < SLOW {
+            true => self.note(Level::Ok, "time", what),
+            false => self.note(
+                Level::Info,
+                "time",
+                format!("{what}; at over 2 s `dta status` calls the HSM unavailable"),
+            ),
+        }
+        // An unlock finds and checks both keys, opens `k_hsm`, and signs a session, a certificate and checkpoints.
+        let unlock = 5.0 * (opening + signing);
+        // A founding makes both keys three times: in this trial, in the dry pass, and for good.
+        let founding = 3.0 * (self.making.as_secs_f64() + unlock);
+        self.note(
+            Level::Info,
+            "waiting",
+            format!("holders wait about {unlock:.1} s at an unlock, {founding:.1} s at a founding"),
+        );
+    }
+
+    pub fn will_do(&self) -> bool {
+        self.at(Level::Fail).next().is_none()
+    }
+
+    /// Each finding of this level, as `topic: what`.
+    pub fn at(&self, level: Level) -> impl Iterator<Item = String> {
+        self.findings
+            .iter()
+            .filter(move |one| one.level == level)
+            .map(|one| format!("{}: {}", one.topic, one.what))
+    }
+
+    /// The way of sealing, or [`HsmError::Unfit`] with every lack.
+    pub fn verdict(&self) -> Result<SealWay, HsmError> {
+        self.way
+            .filter(|_| self.will_do())
+            .ok_or_else(|| HsmError::Unfit {
+                lacks: self.at(Level::Fail).collect(),
+            })
+    }
+
+    pub fn fail(&mut self, topic: &'static str, error: &HsmError) {
+        let topic = if matches!(error, HsmError::UnsafeKey { .. }) {
+            "attributes"
+        } else {
+            topic
+        };
+        self.findings.push(Finding {
+            level: Level::Fail,
+            topic,
+            what: error.to_string(),
+            remedy: error.remedy(),
+        });
+    }
+
+    /// Warns that `who` keeps its keys outside the device.
+    pub fn keeps_files(&mut self, who: &str) {
+        self.note(Level::Info, "key files", format!("{who} keeps keys and objects as files on this host: a destroyed seal key lives on in every backup of them"));
+    }
+
+    fn note(&mut self, level: Level, topic: &'static str, what: impl Into<String>) {
+        self.findings.push(Finding {
+            level,
+            topic,
+            what: what.into(),
+            remedy: None,
+        });
+    }
+
+    fn token(&mut self, info: &TokenInfo) {
+        let make = format!("{} {}", info.manufacturer, info.model);
+        self.note(
+            Level::Ok,
+            "token",
+            format!("{}: {make}, firmware {}", info.id(), info.firmware),
+        );
+        if info.id().lacks_serial() {
+            self.note(
+                Level::Info,
+                "token",
+                "its serial number is only zeros; a spare or a successor of this make needs \
+                 another one, which `token_serial` in its hsm.toml gives it",
+            );
+        }
+        if ["ncipher", "nshield", "entrust"]
+            .iter()
+            .any(|name| make.to_lowercase().contains(name))
+        {
+            self.keeps_files("an nShield");
+        }
+        match info.pin {
+            PinState::Normal => self.note(
+                Level::Ok,
+                "PIN tries",
+                "the PIN is right, and the token counts no wrong one",
+            ),
+            tries => self.note(
+                Level::Info,
+                "PIN tries",
+                format!("the PIN is right, and the token still says {tries}"),
+            ),
+        }
+    }
+
+    fn seal_key(&mut self, client: &HsmClient, info: &TokenInfo, planned: Option<SealWay>) {
+        const TOPIC: &str = "seal key";
+        // SHA-1 is for a token that has nothing else, so the better ways are tried even if it is planned.
+        let is_wanted = |way: &SealWay| {
+            planned.is_none_or(|planned| planned == *way || planned == SealWay::RsaOaepSha1)
+        };
+        let mut refusals = Vec::new();
+        for way in SealWay::ALL.into_iter().filter(is_wanted) {
+            match self.try_way(client, info, way) {
+                Ok(()) => {
+                    self.way = Some(way);
+                    break;
+                }
+                Err(error) => refusals.push(error),
+            }
+        }
+        refusals.dedup();
+        let Some(way) = self.way else {
+            return refusals.iter().for_each(|error| self.fail(TOPIC, error));
+        };
+        if planned.is_some_and(|planned| planned != way) {
+            return self.note(
+                Level::Fail,
+                TOPIC,
+                format!("SHA-1 is only for a token that has nothing else; this one has {way}"),
+            );
+        }
+        self.note(
+            Level::Ok,
+            TOPIC,
+            match way {
+                SealWay::AesGcm => "AES-GCM",
+                SealWay::RsaOaepSha256 => "RSA-OAEP with SHA-256",
+                SealWay::RsaOaepSha1 => "RSA-OAEP with SHA-1, because the token has nothing better",
+            },
+        );
+        for error in refusals {
+            // A token that ignores what one key was asked to be is not trusted with another.
+            match error {
+                HsmError::UnsafeKey { .. } => self.fail(TOPIC, &error),
+                _ => self.note(Level::Info, TOPIC, error.to_string()),
+            }
+        }
+    }
+
+    fn try_way(
+        &mut self,
+        client: &HsmClient,
+        info: &TokenInfo,
+        way: SealWay,
+    ) -> Result<(), HsmError> {
+        let mechanism = String::from(if way == SealWay::AesGcm {
+            "CKM_AES_GCM"
+        } else {
+            "CKM_RSA_PKCS_OAEP"
+        });
+        if !info.mechanisms.contains(&mechanism) {
+            return Err(HsmError::MechanismUnsupported {
+                token: info.id(),
+                mechanism,
+            });
+        }
+        (self.making, self.opening) = self.with_label(client, |label| {
+            let (seal, making) = timed(|| SealKey::make(client, label, way))?;
+            let key = SealKey {
+                client,
+                label,
+                seal: &seal,
+            };
+            Ok((making, timed(|| key.check())?.1))
+        })?;
+        Ok(())
+    }
+
+    fn node_key(&mut self, client: &HsmClient) {
+        let tried = self.with_label(client, |label| {
+            Ok((
+                timed(|| client.create_node_key(label))?,
+                timed(|| client.sign(label, b"dta hsm check v1\n"))?.1,
+            ))
+        });
+        match tried {
+            Ok(((key, making), signing)) => {
+                self.making += making;
+                self.signing = signing;
+                self.note(
+                    Level::Ok,
+                    "node key",
+                    match key.alg {
+                        NodeKeyAlg::Ed25519 => "Ed25519",
+                        NodeKeyAlg::EcdsaP256 => "ECDSA P-256",
+                    },
+                );
+            }
+            Err(error) => self.fail("node key", &error),
+        }
+    }
+
+    fn anchor(&mut self, client: &HsmClient) {
+        match client.try_data() {
+            Ok(()) => {
+                self.keeps_data = true;
+                self.note(Level::Ok, "anchor", "a data object on the token");
+            }
+            Err(error @ HsmError::NoDataObjects { .. }) => self.note(
+                Level::Info,
+                "anchor",
+                format!(
+                    "{error}, so an older disk is told by the seal key's label. Missing: an \
+                     admin set, the log's checkpoint on the token, and the note of an open \
+                     reshare, whose unused key stays if the authority is killed"
+                ),
+            ),
+            Err(error) => self.fail("anchor", &error),
+        }
+    }
+
+    /// Runs `work` with a fresh label, and destroys whatever key it made.
+    fn with_label<T>(
+        &mut self,
+        client: &HsmClient,
+        work: impl FnOnce(&str) -> Result<T, HsmError>,
+    ) -> Result<T, HsmError> {
+        let label = KeyLabel::throw_away()?;
+        let done = work(label.as_str());
+        if let Err(error) = client.destroy_key(label.as_str()) {
+            self.findings.push(Finding {
+                level: Level::Fail,
+                topic: "destroying",
+                what: format!("key {label} may be left, and opens nothing ({error})"),
+                remedy: error.remedy(),
+            });
+        }
+        done
+    }
+}
+
+fn timed<T>(work: impl FnOnce() -> Result<T, HsmError>) -> Result<(T, Duration), HsmError> {
+    let begun = Instant::now();
+    Ok((work()?, begun.elapsed()))
+}

@@ -1,0 +1,86 @@
+//! A seal key as its users see it, whether the token does AES-GCM or RSA-OAEP.
+
+use base::seal::{Seal, SealWay};
+use zeroize::Zeroizing;
+
+use crate::client::HsmClient;
+use crate::error::HsmError;
+use crate::oaep::{self, OaepHash};
+use crate::types::{PROBE_AAD, Sealed, random};
+
+/// The key `label` on the token behind `client`.
+#[derive(Debug, Clone, Copy)]
+pub struct SealKey<'a> {
+    pub client: &'a HsmClient,
+    pub label: &'a str,
+    pub seal: &'a Seal,
+}
+
+impl SealKey<'_> {
+    /// Makes a key and uses it once. Returns what a manifest says about it. After an error the key may exist.
+    pub fn make(client: &HsmClient, label: &str, way: SealWay) -> Result<Seal, HsmError> {
+        let seal = match way {
+            SealWay::AesGcm => client.create_seal_key(label).map(|()| Seal::AesGcm)?,
+            SealWay::RsaOaepSha256 => Seal::RsaOaepSha256 {
+                public_key: client.create_rsa_seal_key(label)?,
+            },
+            SealWay::RsaOaepSha1 => Seal::RsaOaepSha1 {
+                public_key: client.create_rsa_seal_key(label)?,
+            },
+        };
+        SealKey {
+            client,
+            label,
+            seal: &seal,
+        }
+        .check()?;
+        Ok(seal)
+    }
+
+    /// Seals and opens a random value.
+    pub fn check(&self) -> Result<(), HsmError> {
+        if self.seal.is_aes_gcm() {
+            return self.client.check_seal_key(self.label);
+        }
+        let value = random::<32>()?;
+        if *self.open(PROBE_AAD, &self.seal(PROBE_AAD, &value)?)? == value {
+            return Ok(());
+        }
+        Err(HsmError::DoesNotOpen {
+            label: self.label.to_owned(),
+        })
+    }
+
+    /// AES-GCM seals inside the token. RSA-OAEP seals here, to the public key that the holders signed.
+    pub fn seal(&self, aad: &[u8], secret: &[u8]) -> Result<Sealed, HsmError> {
+        let Some((public_key, hash)) = self.rsa() else {
+            return self.client.seal(self.label, aad, secret);
+        };
+        let ciphertext = oaep::encrypt(public_key, hash, aad, secret).ok_or_else(|| {
+            HsmError::unsafe_key(self.label, "nothing can be sealed to its public key")
+        })?;
+        Ok(Sealed {
+            iv: Vec::new(),
+            ciphertext,
+        })
+    }
+
+    /// # Errors
+    /// [`HsmError::DoesNotOpen`] if the HSM is well, and ciphertext, AAD or key is another one.
+    pub fn open(&self, aad: &[u8], sealed: &Sealed) -> Result<Zeroizing<Vec<u8>>, HsmError> {
+        match self.rsa() {
+            None => self.client.open(self.label, aad, sealed),
+            Some((_, hash)) => self
+                .client
+                .open_oaep(self.label, hash, aad, &sealed.ciphertext),
+        }
+    }
+
+    fn rsa(&self) -> Option<(&[u8], OaepHash)> {
+        match self.seal {
+            Seal::AesGcm => None,
+            Seal::RsaOaepSha256 { public_key } => Some((public_key, OaepHash::Sha256)),
+            Seal::RsaOaepSha1 { public_key } => Some((public_key, OaepHash::Sha1)),
+        }
+    }
+}

@@ -1,0 +1,115 @@
+//! An HSM that will not do is refused before anything is dealt, with all its lacks.
+
+use super::rig::{ADMIN, ADMIN_SET, CHECK, FOUND, HOLDERS, OFFICER, PLAN, Rig, says};
+use crate::common::faulty_hsm::objects;
+
+#[test]
+fn check_plan_and_run_name_every_lack_and_leave_nothing() {
+    for (habits, lacks) in [
+        (
+            "no-gcm no-oaep no-eddsa no-ecdsa",
+            &["CKM_AES_GCM", "CKM_EDDSA"][..],
+        ),
+        ("extractable", &["CKA_EXTRACTABLE is true"]),
+        ("wants-zeros no-oaep", &["a fresh IV each time"]),
+        ("repeats-iv no-oaep", &["a fresh IV each time"]),
+    ] {
+        let rig = Rig::deviant(habits);
+        for command in [&[CHECK][..], &[PLAN], &[FOUND, HOLDERS]] {
+            says(&rig.run(command), 5, lacks);
+        }
+        assert_eq!(objects(&rig.dta.hsm), 0, "{habits}");
+        assert!(!rig.dta.path("out").exists());
+    }
+}
+
+#[test]
+fn no_admin_set_is_dealt_that_could_not_come_into_force() {
+    for (habits, lacks) in [
+        (
+            "no-notes fixed-so-pin no-reset",
+            &["write a note", "change the SO PIN", "reset the user PIN"][..],
+        ),
+        ("reset-expires", &["CKR_PIN_EXPIRED", "it works again now"]),
+        ("no-officer", &["CKR_USER_TYPE_INVALID"]),
+    ] {
+        let rig = Rig::deviant(habits);
+        says(&rig.run(&[PLAN, ADMIN_SET, OFFICER]), 5, lacks);
+        rig.plan(ADMIN_SET);
+        says(&rig.run(&[FOUND, HOLDERS, ADMIN, OFFICER]), 5, lacks);
+        assert!(!rig.dta.path("out").exists());
+        assert_eq!(objects(&rig.dta.hsm), 0, "{habits}");
+        rig.run(&[CHECK]).ok();
+    }
+    says(
+        &Rig::deviant("no-data short-pins").run(&[PLAN, ADMIN_SET]),
+        5,
+        &["needs data objects", "to 8 characters"],
+    );
+}
+
+#[test]
+fn sha1_is_refused_where_the_token_has_something_better() {
+    let rig = Rig::softhsm();
+    let plan = rig.read("plan.toml");
+    rig.write("plan.toml", &format!("{plan}seal = \"rsa-oaep-sha1\"\n"));
+    says(&rig.run(&[FOUND, HOLDERS]), 5, &["this one has aes-gcm"]);
+    rig.write("plan.toml", &format!("{plan}seal = \"rsa\"\n"));
+    says(
+        &rig.run(&["ceremony check plan.toml"]),
+        4,
+        &["hsm.seal", "rsa-oaep-sha256"],
+    );
+}
+
+#[test]
+fn check_takes_flags_and_names_the_one_that_is_wrong() {
+    let rig = Rig::deviant("nshield blank-clock");
+    let label = rig.dta.hsm.label();
+    let check = |module, label, pin| {
+        rig.run(&[
+            "hsm check --module",
+            module,
+            "--token-label",
+            label,
+            "--pin-file",
+            pin,
+        ])
+    };
+    says(
+        &check("deviant.so", label, "hsm/pin"),
+        0,
+        &[
+            "ok seal key AES-GCM",
+            "ok node key Ed25519",
+            "info key files an nShield",
+            "info waiting",
+        ],
+    );
+    says(&check("./none.so", label, "hsm/pin"), 5, &["FAIL module"]);
+    says(
+        &check("deviant.so", "other", "hsm/pin"),
+        5,
+        &["ok module", "FAIL token", label],
+    );
+    says(
+        &check("deviant.so", label, "hsm/so-pin"),
+        5,
+        &["FAIL PIN tries"],
+    );
+    assert_eq!(rig.read("hsm/wrong").len(), 1, "one try");
+}
+
+#[test]
+#[ignore = "needs opencryptoki, and root"]
+fn the_software_token_of_opencryptoki_seals_by_oaep_and_has_no_curve() {
+    says(
+        &Rig::module("opencryptoki").run(&[CHECK, OFFICER]),
+        5,
+        &[
+            "ok seal key RSA-OAEP with SHA-256",
+            "FAIL node key",
+            "4 to 8 characters",
+        ],
+    );
+}

@@ -1,0 +1,214 @@
+//! A D-TA of 2 of 2 holders on any module, driven by command lines in its own directory.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use ceremony::holder::HolderSecrets;
+use ceremony::passphrase::Passphrase;
+use hsm::harness::softhsm_module;
+use hsm::{HsmClient, Timeouts};
+
+use crate::common::faulty_hsm::compile;
+use crate::common::process::{Ran, Server, dta};
+use crate::common::{Dta, write_holder};
+
+pub(super) const PLAN: &str = "ceremony plan --authority any --m 2 --hsm-config hsm/hsm.toml \
+    --holder-pub holders/any-holder-1.holder.pub --holder-pub holders/any-holder-2.holder.pub";
+pub(super) const HOLDERS: &str = "--holder-key holders/any-holder-1.holder --passphrase-file passphrase \
+    --holder-key holders/any-holder-2.holder --passphrase-file passphrase";
+pub(super) const ADMIN_SET: &str = "--admin-m 1 --admin-pub ann.holder.pub";
+pub(super) const ADMIN: &str = "--holder-key ann.holder --passphrase-file passphrase";
+pub(super) const FOUND: &str =
+    "ceremony run plan.toml --state-dir state --hsm-config hsm/hsm.toml --out out";
+pub(super) const CHECK: &str = "hsm check --config hsm/hsm.toml";
+pub(super) const OFFICER: &str = "--so-pin-file hsm/so-pin";
+
+pub(super) struct Rig {
+    pub(super) service: Option<Server>,
+    daemons: Option<Server>,
+    pub(super) dta: Dta,
+}
+
+impl Rig {
+    pub(super) fn softhsm() -> Self {
+        let dta = Dta::before_the_ceremony("any", 2, 2);
+        std::os::unix::fs::symlink(dta.hsm.directory(), dta.path("hsm")).unwrap();
+        let passphrase = Passphrase::from_file(&dta.path("passphrase")).unwrap();
+        for name in ["ann", "dora"] {
+            write_holder(
+                &HolderSecrets::generate(&name.parse().unwrap()).unwrap(),
+                &dta.path("."),
+                &passphrase,
+            );
+        }
+        let rig = Self {
+            service: None,
+            daemons: None,
+            dta,
+        };
+        rig.write(
+            "hsm/hsm.env",
+            &format!("SOFTHSM2_CONF={}\n", rig.dta.arg("hsm/softhsm2.conf")),
+        );
+        rig
+    }
+
+    /// SoftHSM2 with these habits of `deviant.c`.
+    pub(super) fn deviant(habits: &str) -> Self {
+        let rig = Self::softhsm();
+        compile(
+            "tests/system/any_hsm/deviant.c",
+            &rig.dta.path("deviant.so"),
+        );
+        rig.configure("module", &rig.dta.arg("deviant.so"));
+        let (before, memory, real) = (
+            rig.read("hsm/hsm.env"),
+            rig.dta.arg("hsm"),
+            softhsm_module().unwrap(),
+        );
+        rig.write(
+            "hsm/hsm.env",
+            &format!(
+                "{before}DTA_HSM_HABITS={habits}\nDTA_HSM_MEMORY={memory}\nDTA_HSM_MODULE={}\n",
+                real.display()
+            ),
+        );
+        rig
+    }
+
+    /// A kind of `module.sh`.
+    pub(super) fn module(kind: &str) -> Self {
+        let mut rig = Self::softhsm();
+        rig.start_daemons(kind);
+        rig
+    }
+
+    pub(super) fn start_daemons(&mut self, kind: &str) {
+        let mut command = self.command(&in_project("tests/system/any_hsm/module.sh"), kind);
+        command.current_dir(self.dta.hsm.directory());
+        let ready = self.dta.path("hsm/ready");
+        self.daemons
+            .insert(Server::start(command, &self.dta.path("module.log")))
+            .wait_until("ready", || ready.exists());
+        fs::remove_file(ready).unwrap();
+    }
+
+    pub(super) fn stop_daemons(&mut self) {
+        if let Some(mut daemons) = self.daemons.take()
+            && !daemons.has_ended()
+        {
+            daemons.terminate();
+        }
+    }
+
+    pub(super) fn configure(&self, key: &str, value: &str) {
+        let mut config: toml::Table = self.read("hsm/hsm.toml").parse().unwrap();
+        config.insert(key.to_owned(), value.into());
+        self.write("hsm/hsm.toml", &config.to_string());
+    }
+
+    /// Starts `dta hsm`, in the place of one that runs.
+    pub(super) fn serve(&mut self) {
+        self.serve_by(dta());
+    }
+
+    pub(super) fn serve_by(&mut self, program: &Path) {
+        if let Some(mut old) = self.service.take() {
+            assert_eq!(old.terminate(), 0, "{}", old.log());
+        }
+        let service = Server::start(
+            self.command(program, "hsm --config hsm/hsm.toml"),
+            &self.dta.path("hsm.log"),
+        );
+        self.service.insert(service).wait_until("greeting", || {
+            HsmClient::connect(&self.dta.hsm.socket()).is_ok()
+        });
+    }
+
+    pub(super) fn client(&self) -> HsmClient {
+        HsmClient::new(&self.dta.hsm.socket(), Timeouts::default())
+    }
+
+    pub(super) fn run(&self, parts: &[&str]) -> Ran {
+        self.command(dta(), &parts.join(" "))
+            .output()
+            .unwrap()
+            .into()
+    }
+
+    #[track_caller]
+    pub(super) fn plan(&self, more: &str) {
+        self.write("plan.toml", &self.run(&[PLAN, more]).ok());
+    }
+
+    pub(super) fn command(&self, program: &Path, line: &str) -> Command {
+        let mut command = Command::new(program);
+        command
+            .args(line.split_whitespace())
+            .current_dir(self.dta.path("."))
+            .env("DTA_SOCKET", self.dta.path("operator.sock"))
+            .envs(
+                self.read("hsm/hsm.env")
+                    .lines()
+                    .filter_map(|line| line.split_once('=')),
+            )
+            .stdin(Stdio::null());
+        command
+    }
+
+    /// `--share FILE`, for the share of `holder` in `directory`.
+    pub(super) fn share(&self, directory: &str, holder: &str) -> String {
+        let files = fs::read_dir(self.dta.path(directory)).unwrap();
+        let mut names = files.map(|file| file.unwrap().file_name().into_string().unwrap());
+        format!(
+            "--share {directory}/{}",
+            names
+                .find(|name| name.contains(holder) && name.ends_with(".share"))
+                .unwrap()
+        )
+    }
+
+    #[track_caller]
+    pub(super) fn unlock(&self, shares: &str) {
+        for holder in ["any-holder-1", "any-holder-2"] {
+            let key = format!("--holder-key holders/{holder}.holder --passphrase-file passphrase");
+            self.run(&["unlock", &self.share(shares, holder), &key])
+                .ok();
+        }
+        assert_eq!(self.dta.status()["state"], "unlocked");
+    }
+
+    pub(super) fn stop_authority(&mut self) {
+        assert_eq!(self.dta.authority.take().unwrap().terminate(), 0);
+    }
+
+    pub(super) fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.dta.path(name)).unwrap()
+    }
+
+    pub(super) fn write(&self, name: &str, text: &str) {
+        fs::write(self.dta.path(name), text).unwrap();
+    }
+}
+
+impl Drop for Rig {
+    fn drop(&mut self) {
+        self.stop_daemons();
+    }
+}
+
+pub(super) fn in_project(path: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join(path)
+}
+
+/// The command ended with `code` and said each of `wanted`, however its lines were broken.
+#[track_caller]
+pub(super) fn says(ran: &Ran, code: i32, wanted: &[&str]) {
+    let all = format!("{}\n{}", ran.stdout, ran.stderr);
+    let flat = all.split_whitespace().collect::<Vec<_>>().join(" ");
+    assert_eq!(ran.code, code, "{all}");
+    for text in wanted {
+        assert!(flat.contains(text), "no {text:?} in:\n{all}");
+    }
+}

@@ -1,0 +1,233 @@
+//! A D-TA's life on each HSM that will do.
+
+use std::fs;
+
+use base::seal::SealWay::{self, AesGcm, RsaOaepSha1, RsaOaepSha256};
+
+use super::rig::{ADMIN, ADMIN_SET, CHECK, FOUND, HOLDERS, OFFICER, Rig, says};
+use crate::common::copy_directory;
+use crate::common::customer::Customer;
+use crate::common::process::{Server, dta, wait_for};
+
+#[derive(Clone, Copy, PartialEq)]
+enum AdminSet {
+    With,
+    Without,
+}
+
+macro_rules! hsms {
+    ($($(#[$rare:meta])? $name:ident: $rig:expr, $way:ident, $admin:ident;)*) => {$(
+        #[test]
+        $(#[$rare])?
+        fn $name() {
+            whole_path($rig, $way, AdminSet::$admin);
+        }
+    )*};
+}
+
+hsms! {
+    softhsm: Rig::softhsm(), AesGcm, With;
+    like_a_luna_in_fips_mode: Rig::deviant("appends-iv"), AesGcm, With;
+    like_a_nethsm: Rig::deviant("no-gcm no-data-memory"), RsaOaepSha1, Without;
+    like_a_cloudhsm: Rig::deviant("wants-zeros replaces-iv picky no-data no-officer no-eddsa"), AesGcm, Without;
+    #[ignore] like_a_protectserver: Rig::deviant("wants-zeros replaces-iv"), AesGcm, With;
+    #[ignore] like_a_yubihsm: Rig::deviant("no-gcm no-officer"), RsaOaepSha1, Without;
+    #[ignore] like_an_nshield: Rig::deviant("nshield no-officer"), AesGcm, Without;
+    #[ignore] like_a_smart_card: Rig::deviant("slow short-pins blank-clock"), AesGcm, Without;
+    #[ignore] with_its_own_iv: Rig::deviant("replaces-iv"), AesGcm, With;
+    #[ignore] with_sessions_that_end: Rig::deviant("logs-out"), AesGcm, With;
+    #[ignore] with_a_serial_of_zeros: Rig::deviant("zero-serial"), AesGcm, With;
+    #[ignore] with_a_weak_officer: Rig::deviant("no-notes fixed-so-pin no-reset"), AesGcm, Without;
+    #[ignore] with_pins_that_expire: Rig::deviant("reset-expires"), AesGcm, Without;
+    #[ignore] kryoptic: Rig::module("kryoptic"), AesGcm, With;
+    #[ignore] tpm2: Rig::module("tpm2"), RsaOaepSha256, Without;
+    #[ignore] p11_kit_proxy: Rig::module("p11-kit-proxy"), AesGcm, With;
+    #[ignore] p11_kit_remote: Rig::module("p11-kit-remote"), RsaOaepSha1, With;
+}
+
+fn whole_path(mut rig: Rig, way: SealWay, admin: AdminSet) {
+    // As after `dta setup`, the service runs before the D-TA is founded.
+    rig.serve();
+    found(&rig, way, admin);
+    rig.dta.start_authority();
+    rig.dta.start_proxy();
+    rig.unlock("out");
+    let customer = Customer::of(&[&rig.dta], "shop");
+    let share = issued(&rig, &customer);
+    rig.run(&["backup --out before.backup"]).ok();
+    rig.stop_authority();
+    copy_directory(&rig.dta.path("anchor"), &rig.dta.path("anchor-before"));
+    rig.command("cp".as_ref(), "-a state state-before")
+        .status()
+        .unwrap();
+
+    rig.serve();
+    rig.dta.start_authority();
+    rig.unlock("out");
+    reshare(&rig);
+    rig.run(&["backup --out after.backup"]).ok();
+    rig.stop_authority();
+    refuses_the_older_disk(&rig);
+
+    if admin == AdminSet::With {
+        let reset = "ceremony admin reset-pin --state-dir state --hsm-config hsm/hsm.toml --user-pin-out new-pin --out admin";
+        rig.run(&[reset, &rig.share("out", "-ann-"), ADMIN]).ok();
+        rig.write("hsm/pin", &rig.read("new-pin"));
+        rig.serve();
+    }
+    fs::rename(rig.dta.path("state"), rig.dta.path("lost")).unwrap();
+    let restore = "ceremony restore --state-dir state --hsm-config hsm/hsm.toml --audit lost/audit --anchor-dir anchor";
+    says(
+        &rig.run(&[restore, "--backup before.backup"]),
+        4,
+        &["reshare"],
+    );
+    rig.run(&[restore, "--backup after.backup"]).ok();
+    rig.dta.start_authority();
+    rig.unlock("next");
+    assert_eq!(issued(&rig, &customer), share);
+    rig.dta.audit_verify().ok();
+    assert_eq!(
+        rig.client().list_keys("dta-").unwrap().len(),
+        2,
+        "one seal key, one node key"
+    );
+}
+
+fn found(rig: &Rig, way: SealWay, admin: AdminSet) {
+    let checked: serde_json::Value =
+        serde_json::from_str(&rig.run(&[CHECK, "--json"]).ok()).unwrap();
+    assert_eq!(checked["seal"], way.as_str(), "{checked:#}");
+    let officer = rig.run(&[CHECK, OFFICER]);
+    if admin == AdminSet::With {
+        says(&officer, 0, &["ok admin set", "This HSM will do."]);
+        rig.plan(ADMIN_SET);
+        rig.run(&[FOUND, HOLDERS, ADMIN, OFFICER]).ok();
+    } else {
+        says(
+            &officer,
+            5,
+            &["FAIL admin set", "only without an admin set"],
+        );
+        rig.plan("");
+        rig.run(&[FOUND, HOLDERS]).ok();
+    }
+    assert_eq!(
+        rig.read("out/manifest.json").contains("\"seal\""),
+        way != AesGcm
+    );
+    says(
+        &rig.run(&["ceremony rehearse plan.toml --non-interactive"]),
+        0,
+        &["The real HSM was not tried"],
+    );
+    rig.run(&["ceremony verify --transcript out/transcript.json --manifest out/manifest.json --plan plan.toml"]).ok();
+}
+
+/// One that is given up, and one that is committed. Each leaves one seal key.
+fn reshare(rig: &Rig) {
+    let keys = || rig.client().list_keys("dta-seal-").unwrap();
+    let before = keys();
+    rig.plan("--succeeds out/manifest.json");
+    rig.run(&["ceremony reshare plan.toml --open"]).ok();
+    assert_eq!(keys().len(), 2);
+    rig.run(&["ceremony reshare --abort"]).ok();
+    assert_eq!(keys(), before);
+    rig.run(&[
+        "ceremony reshare plan.toml --out next",
+        &rig.share("out", "holder-1"),
+        &rig.share("out", "holder-2"),
+        HOLDERS,
+    ])
+    .ok();
+    assert!(keys().len() == 1 && keys() != before);
+}
+
+fn refuses_the_older_disk(rig: &Rig) {
+    let older = rig
+        .read("authority.toml")
+        .replace("/state\"", "/state-before\"")
+        .replace("/anchor\"", "/anchor-before\"");
+    rig.write("older.toml", &older);
+    let mut authority = Server::start(
+        rig.command(dta(), "authority --config older.toml"),
+        &rig.dta.path("older.log"),
+    );
+    assert_ne!(authority.wait_for_end(), 0);
+    let said = authority
+        .log()
+        .split_whitespace()
+        .collect::<Vec<_>>()
+        .join(" ");
+    assert!(said.contains("an older copy was put back"), "{said}");
+}
+
+pub(super) fn issued(rig: &Rig, customer: &Customer) -> String {
+    let identity = "07".repeat(32);
+    wait_for("the proxy to issue", || {
+        customer.client_share(&rig.dta, &identity).status == 200
+    });
+    customer.client_share(&rig.dta, &identity).json()["share"]
+        .as_str()
+        .unwrap()
+        .to_owned()
+}
+
+#[test]
+fn an_hsm_of_another_kind_is_added_and_another_is_recovered_onto() {
+    let mut rig = Rig::deviant("zero-serial");
+    let domain = "--holder-key dora.holder --passphrase-file passphrase";
+    rig.plan("--domain-m 1 --domain-pub dora.holder.pub");
+    rig.run(&[FOUND, HOLDERS, domain]).ok();
+    rig.serve();
+    rig.dta.start_authority();
+    rig.unlock("out");
+    rig.run(&["backup --out any.backup"]).ok();
+    let mut heir = Rig::deviant("no-gcm no-data");
+    let copy = format!(
+        "-a holders dora.holder any.backup out {}",
+        heir.dta.arg(".")
+    );
+    rig.command("cp".as_ref(), &copy).status().unwrap();
+
+    let mut spare = Rig::deviant("zero-serial no-gcm no-data");
+    let socket = spare.dta.hsm.socket().display().to_string();
+    let add = |spare: &mut Rig| {
+        spare.serve();
+        let planned = rig.run(&["hsm plan --add --hsm-socket", &socket]);
+        says(
+            &planned,
+            0,
+            &[
+                "RSA-OAEP with SHA-1",
+                "An older dta refuses",
+                "keeps no data objects",
+            ],
+        );
+        rig.write("add.toml", &planned.stdout);
+        rig.run(&[
+            "hsm add add.toml --out added --hsm-socket",
+            &socket,
+            HOLDERS,
+        ])
+    };
+    says(&add(&mut spare), 6, &["`token_serial`"]);
+    spare.configure("token_serial", "spare");
+    add(&mut spare).ok();
+    rig.stop_authority();
+    rig.write(
+        "authority.toml",
+        &rig.read("authority.toml")
+            .replace(rig.dta.hsm.socket().to_str().unwrap(), &socket),
+    );
+    rig.dta.start_authority();
+    rig.unlock("out");
+
+    heir.plan("--succeeds out/manifest.json");
+    let recover = "ceremony recover plan.toml --backup any.backup --state-dir state --hsm-config hsm/hsm.toml --out next --without-pins";
+    heir.run(&[recover, &heir.share("out", "-dora-"), domain, HOLDERS])
+        .ok();
+    heir.serve();
+    heir.dta.start_authority();
+    heir.unlock("next");
+}
