@@ -14,10 +14,10 @@ package: ## the Debian package, in target/deb
 	@scripts/prerequisites.sh package
 	@packaging/build.sh
 
-clients: ## mpin.wasm and the type declarations of the Python and JavaScript packages
+clients: ## mpin.wasm, page.wasm, and the type declarations of the Python and JavaScript packages
 	@scripts/clients.sh build
 
-demo: release ## two D-TAs on loopback, from ceremony to login (ONCE=1: do it and leave)
+demo: release ## two D-TAs on loopback, from ceremony to a login in your browser (ONCE=1: do it and leave)
 	@target/release/dta demo --dir target/demo $(if $(ONCE),--once)
 
 demo-clean: ## stop the demo and remove all it made
@@ -30,13 +30,14 @@ test: ## every test, and target/release/dta
 	cargo build --release --locked
 	@scripts/test.sh
 
-test-long: ## the same with the long counts (1,000 and more of everything), other HSMs, and the package
+test-long: ## the same with the long counts (1,000 and more of everything), other HSMs and OpenID clients, and the package
 	@scripts/prerequisites.sh long-tests
 	@scripts/schemathesis.sh
 	@scripts/clients.sh install
 	cargo build --release --locked
 	@DTA_TEST_LONG=1 scripts/test.sh
 	@scripts/hsms.sh
+	@scripts/relying-parties.sh
 	@packaging/build.sh
 	@tests/package/run.sh
 	@scripts/wasm.sh compare

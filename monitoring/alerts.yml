@@ -159,3 +159,27 @@ groups:
         annotations:
           summary: "An old seal key is not destroyed yet."
           remedy: "dta status names the HSM; connect it."
+
+      - alert: DtaLoginDown
+        expr: dta_issuing{role=~"verifier|portal"} == 0
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "Nobody can log in."
+          remedy: "Run dta doctor."
+
+      - alert: DtaLoginPermitsLow
+        expr: dta_login_permits_left_seconds < 20 * 3600
+        for: 10m
+        labels: {severity: page}
+        annotations:
+          summary: "Permits run out within 20 hours, and logins with them."
+          remedy: "Run dta user status, and call the operators of the D-TA that is away."
+
+      - alert: DtaLoginAuthorityAway
+        expr: dta_login_dta_up == 0 or dta_login_revocations_owed > 0
+        for: 15m
+        labels: {severity: ticket}
+        annotations:
+          summary: "A D-TA does not serve the login: enrolments or revocations wait."
+          remedy: "Run dta user status."

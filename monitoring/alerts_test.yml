@@ -24,6 +24,9 @@ tests:
       - {series: 'dta_backup_age_seconds', values: '80000x39 200000x80'}
       - {series: 'dta_drill_overdue', values: '0x39 1x80'}
       - {series: 'dta_seal_keys_owed', values: '0x39 1x80'}
+      - {series: 'dta_issuing{role="portal"}', values: '1x39 0x80'}
+      - {series: 'dta_login_permits_left_seconds', values: '90000x39 60000x80'}
+      - {series: 'dta_login_dta_up', values: '1x39 0x80'}
     promql_expr_test:
       - {expr: ALERTS, eval_time: 35m, exp_samples: []}
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
@@ -50,3 +53,6 @@ tests:
           - {labels: '{alertname="DtaBackupOld"}', value: 1}
           - {labels: '{alertname="DtaDrillOverdue"}', value: 1}
           - {labels: '{alertname="DtaSealKeyOwed"}', value: 1}
+          - {labels: '{alertname="DtaLoginDown"}', value: 1}
+          - {labels: '{alertname="DtaLoginPermitsLow"}', value: 1}
+          - {labels: '{alertname="DtaLoginAuthorityAway"}', value: 1}

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The Python and JavaScript packages.
+# The Python and JavaScript packages, and the PIN page.
 #   install   what their tests and checks need, in the pinned versions
 #   lint      linters and type checkers, and whether the generated files are up to date
 #   build     mpin.wasm and the type declarations
@@ -15,13 +15,20 @@ python_tools() {
   "$home/bin/pip" install --quiet --disable-pip-version-check --no-deps -r tests/clients.txt
   cp tests/clients.txt "$home"
 }
+page_tools() (
+  cd "$root/page"
+  cmp -s package-lock.json node_modules/.installed || { npm ci --ignore-scripts && cp package-lock.json node_modules/.installed; }
+)
 declarations() { cd "$root/clients/javascript"; npm ci --ignore-scripts; npx tsc --outDir "$root/target/types"; }
 
 case ${1:-} in
-  install) python_tools ;;
+  install) python_tools; page_tools ;;
   lint)
     scripts/wasm.sh check
     python_tools
+    page_tools
+    (cd page; npx tsc; npx eslint --max-warnings 0 .)
+    "$home/bin/ruff" check --no-cache tests/system/logins
     cd clients/python
     "$home/bin/ruff" format --no-cache --check src tests
     "$home/bin/ruff" check --no-cache src tests

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The demo: two D-TAs on loopback, each with its own token, ceremony and master secrets, and a customer of both.
+# The demo: two D-TAs on loopback, each with its own token, ceremony and master secrets, a customer of both, and its login.
 #
 # The program carries this script, and `dta demo` runs it. Started from a checkout, it works in target/demo.
 # It stays up until Ctrl-C (ONCE=1: it leaves at the end). With the argument `clean` it stops what runs and removes all.
@@ -66,7 +66,8 @@ await() {
 port_is_open() { (exec 3<>"/dev/tcp/127.0.0.1/$1") 2>/dev/null; }
 free_port() {
   local port
-  while port=$((20000 + RANDOM % 20000)); do port_is_open "$port" || { echo "$port"; return; }; done
+  # Below the ports that the system gives to outgoing connections.
+  while port=$((20000 + RANDOM % 12000)); do port_is_open "$port" || { echo "$port"; return; }; done
 }
 
 if [ -n "$(ls -A "$DEMO" 2>/dev/null)" ] && [ ! -e "$DEMO/.dta-demo" ] && [ ! -e "$DEMO/ceremony-two.log" ]; then
@@ -249,12 +250,44 @@ for name in one two; do
 done
 run dta audit show --log "$DEMO/one/state/audit" --vkey "$DEMO/one/out/authority.vkey" --event client-share
 
+chapter "9. The login service, and an application that uses it"
+LOGIN_PORT=$(free_port)
+ISSUER=http://localhost:$LOGIN_PORT ETC=$DEMO/login/etc/dta/login
+export DTA_LOGIN_CONFIG=$ETC/verifier.toml
+why "One command writes the configuration, fetches the server share and makes the keys of ID tokens."
+mkdir "$DEMO/login"
+show dta setup login --root "$DEMO/login" --issuer "$ISSUER" --customer "$DEMO/shop/customer.toml"
+dta setup login --root "$DEMO/login" --issuer "$ISSUER" --customer "$DEMO/shop/customer.toml" >"$DEMO/setup.log" ||
+  { cat "$DEMO/setup.log" >&2; die "the login was not set up"; }
+# The ports for monitoring may be a real D-TA's, and a socket's whole path may be too long.
+sed -i '/^monitor_listen/d; /_socket = /s|= .*/\([a-z]*.sock\).|= "\1"|' "$ETC"/{verifier,portal}.toml
+why "Two processes: the private verifier, and the public portal with the PIN page."
+start verifier dta verifier --config "$ETC/verifier.toml"
+await verifier ready dta user status >/dev/null
+start portal dta portal --config "$ETC/portal.toml"
+await portal listening port_is_open "$LOGIN_PORT"
+why "The application speaks nothing but OpenID Connect."
+APP_PORT=$(free_port)
+APP=http://localhost:$APP_PORT/
+run dta app add example --public --redirect "$APP" --logout-redirect "$APP"
+start example dta app example --issuer "$ISSUER" --port "$APP_PORT"
+await example listening port_is_open "$APP_PORT"
+why "Bob is invited. His device does what the page does, with the PIN 904711."
+printf 904711 >"$DEMO/login/pin"; printf 117409 >"$DEMO/login/wrong-pin"
+show dta user add bob \> "$DEMO/login/invitation"
+dta user add bob >"$DEMO/login/invitation"
+run dta device enroll --invitation "$DEMO/login/invitation" --device "$DEMO/login/bob.device" --pin-file "$DEMO/login/pin"
+LOGIN=(dta device login --device "$DEMO/login/bob.device" --at "$APP")
+refused 4 "tries left" "${LOGIN[@]}" --pin-file "$DEMO/login/wrong-pin"
+run "${LOGIN[@]}" --pin-file "$DEMO/login/pin" | sed -n '/<title>/d; s/<[^>]*>//g; /[a-z]/p'
+
 chapter "All of it held ($((SECONDS - START)) seconds)"
 if [ -n "${ONCE:-}" ]; then exit 0; fi
 
+INVITATION=$(dta user add alice 2>/dev/null)
 cat <<TEXT
 
-Both D-TAs stay up until Ctrl-C. In another terminal, from this directory:
+Everything stays up until Ctrl-C. In another terminal, from this directory:
 
   export PATH="$BIN:\$PATH"
   # log in by hand, the PIN is 4711
@@ -262,11 +295,21 @@ Both D-TAs stay up until Ctrl-C. In another terminal, from this directory:
   # lock one D-TA: now no share or permit can be had, and nobody can log in tomorrow
   dta lock --socket $DEMO/one/operator.sock
   dta request client-share --config $DEMO/shop/customer.toml --identity $IDENTITY
+  # a new invitation for the browser
+  dta user invite alice --config $DTA_LOGIN_CONFIG
   # read what was logged
   dta audit show --log $DEMO/one/state/audit --vkey $DEMO/one/out/authority.vkey
   # what a holder's share file is
   dta holder inspect $(share one 1) --holder-key $DEMO/one/one-alice.holder --passphrase-file $DEMO/one/alice.passphrase
 
 \`dta demo --clean --dir $DEMO\` removes everything.
+
+${BOLD}Now open this, choose a PIN:$OFF
+
+  $INVITATION
+
+Then $APP knows you. If your browser is on another machine, run this there first:
+
+  ssh -L $LOGIN_PORT:localhost:$LOGIN_PORT -L $APP_PORT:localhost:$APP_PORT $(id -un)@$HOSTNAME
 TEXT
 while :; do sleep 3600 & wait $!; done

@@ -16,10 +16,11 @@ needs=(
 # What only the tests need, and what only the long ones do.
 if [ "${1:-}" = tests ] || [ "${1:-}" = long-tests ]; then
   needs+=("python3:/usr/bin/python3" "python3-venv:/var/lib/dpkg/info/python3-venv.list" "python3-cryptography:/usr/lib/python3/dist-packages/cryptography/__init__.py" "faketime:faketime")
-  needs+=("nodejs:node" "npm:npm" "git:git" "openssh-client:ssh-keygen" "libp11-kit-dev:/usr/include/p11-kit-1/p11-kit/pkcs11.h")
+  needs+=("nodejs:node" "npm:npm" "chromium:chromium" "git:git" "openssh-client:ssh-keygen" "libp11-kit-dev:/usr/include/p11-kit-1/p11-kit/pkcs11.h")
 fi
 if [ "${1:-}" = long-tests ]; then
-  needs+=("chromium:chromium" "debootstrap:/usr/sbin/debootstrap" "iproute2:ip")
+  needs+=("apache2-bin:/usr/sbin/apache2" "libapache2-mod-auth-openidc:/usr/lib/apache2/modules/mod_auth_openidc.so"
+    "debootstrap:/usr/sbin/debootstrap" "iproute2:ip")
   # Other makers' PKCS#11 modules, and what Kryoptic is built with.
   for package in opensc opencryptoki p11-kit p11-kit-modules procps libtpm2-pkcs11-1 libtpm2-pkcs11-tools tpm2-tools tpm2-abrmd \
     libtss2-tcti-swtpm0 libtss2-tcti-tabrmd0 swtpm dbus libssl-dev pkg-config libclang-14-dev; do

@@ -9,13 +9,15 @@ use super::*;
 
 /// What has no JSON form: processes, and commands whose output is itself a file (a plan, a script) or was JSON or bare
 /// hex from the beginning.
-const WITHOUT_JSON: [&str; 8] = [
+const WITHOUT_JSON: [&str; 10] = [
     "dta demo",
     "dta manual",
     "dta hsm",
     "dta hsm plan",
     "dta authority",
     "dta proxy",
+    "dta verifier",
+    "dta portal",
     "dta ceremony plan",
     "dta ceremony script",
 ];

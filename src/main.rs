@@ -1,6 +1,7 @@
 //! `dta`: one binary, a subcommand per role and task.
 //!
-//! The processes are `dta hsm`, `dta authority` and `dta proxy`; everything else is a tool for the
+//! The processes are `dta hsm`, `dta authority` and `dta proxy`, and for the login `dta verifier` and `dta portal`;
+//! everything else is a tool for the
 //! people around them. This file only sorts the command line; each module is a room of its own.
 #![forbid(unsafe_code)]
 
@@ -11,13 +12,16 @@ mod cli;
 mod device;
 mod help;
 mod install;
+mod login_cli;
 mod operator;
 mod operator_cli;
 mod owner;
+mod portal;
 mod proxy;
 mod request;
 mod service;
 mod term;
+mod verifier;
 mod version;
 
 use std::io::IsTerminal;
@@ -53,6 +57,10 @@ enum Command {
     Authority(authority::AuthorityArgs),
     /// Run the public HTTPS proxy.
     Proxy(proxy::ProxyArgs),
+    Verifier(verifier::VerifierArgs),
+    Portal(portal::PortalArgs),
+    User(login_cli::UserCommand),
+    App(login_cli::AppCommand),
     /// Plan, check and run ceremonies.
     #[command(subcommand)]
     Ceremony(ceremony_cli::CeremonyCommand),
@@ -131,7 +139,7 @@ impl Command {
     fn serves(&self) -> bool {
         match self {
             Self::Hsm(args) => args.command.is_none(),
-            Self::Authority(_) | Self::Proxy(_) => true,
+            Self::Authority(_) | Self::Proxy(_) | Self::Verifier(_) | Self::Portal(_) => true,
             _ => false,
         }
     }
@@ -178,6 +186,10 @@ fn run(command: Command) -> CliResult {
         Command::Clock(command) => operator_cli::run_clock(command),
         Command::Authority(args) => authority::run(args),
         Command::Proxy(args) => proxy::run(args),
+        Command::Verifier(args) => verifier::run(args),
+        Command::Portal(args) => portal::run(args),
+        Command::User(command) => login_cli::run_user(command),
+        Command::App(command) => login_cli::run_app(command),
         Command::Ceremony(command) => ceremony_cli::run_ceremony(command),
         Command::Holder(command) => ceremony_cli::run_holder(command),
         Command::Unlock(args) => ceremony_cli::run_unlock(args),

@@ -170,3 +170,8 @@ pub(crate) fn print_json(value: &impl serde::Serialize) -> CliResult {
     println!("{text}");
     Ok(())
 }
+
+/// Exit code 1.
+pub(crate) fn failed(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> CliError {
+    CliError::new(Exit::Failed, error)
+}

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use futures_util::future::join_all;
+use futures_util::future::{join_all, try_join_all};
 use mpin::{ClientShare, Commitment, ServerShare, TimePermit};
-use wire::api::{AuthorityInfo, IdentityHex, KeyVersion, PermitDate, Suite};
+use wire::api::{AuthorityInfo, IdentityHex, KeyVersion, PermitDate, RecipientHex, Suite};
 use wire::keys::SigningKey;
 
 use crate::chunks::PermitChunks;
 use crate::config::{Config, KeyPin};
-use crate::dta::{By, Dta, Manner, Verified};
+use crate::dta::{By, Dta, Manner, SealedShare, Verified};
 use crate::error::{ClientError, DtaError};
 use crate::tickets::{TicketOrder, Tickets};
 use crate::together::{Together, Which};
@@ -148,6 +148,24 @@ impl Client {
         let asked = asked.map(|((dta, version), by)| dta.client_share(by, identity, version));
         let (shares, keys) = self.collect(&dtas, join_all(asked).await)?;
         Ok(keys.issued(ClientShare::combine(&shares)?))
+    }
+
+    /// Each D-TA's client share for `identity`, under the last key that is pinned there, sealed to `recipient`.
+    ///
+    /// # Errors
+    /// As [`Client::client_share`].
+    pub async fn sealed_client_shares(
+        &self,
+        identity: &IdentityHex,
+        recipient: RecipientHex,
+    ) -> Result<Vec<SealedShare>, ClientError> {
+        let (signer, dtas) = (self.signer()?, self.select(Source::All)?);
+        try_join_all(dtas.into_iter().map(|dta| async move {
+            dta.sealed_client_share(signer, identity, recipient)
+                .await
+                .map_err(|source| failed(dta, source))
+        }))
+        .await
     }
 
     /// The server share of this customer.

@@ -21,9 +21,22 @@ use tokio_rustls::client::TlsStream;
 
 use crate::config::Endpoint;
 use crate::error::DtaError;
+use crate::tls::Roots;
 
 /// How long an address has before the next one is tried beside it.
 const HEAD_START: Duration = Duration::from_secs(2);
+
+/// For the program's own calls to a login service. `ca` is PEM; without it, the roots of the public web count.
+pub async fn dial_http1(
+    url: &str,
+    ca: Option<&str>,
+) -> Result<TlsStream<TcpStream>, Box<dyn std::error::Error + Send + Sync>> {
+    let mut tls = ca
+        .map_or_else(|| Ok(Roots::web()), Roots::from_pem)?
+        .tls()?;
+    Arc::make_mut(&mut tls).alpn_protocols.clear();
+    Ok(dial(&Endpoint::parse(url)?, &tls).await?)
+}
 
 pub(crate) async fn dial(
     endpoint: &Endpoint,

@@ -11,19 +11,19 @@ use std::time::Duration;
 
 use base::time::unix_seconds;
 use exchange::Ask;
-pub(crate) use exchange::By;
 use mpin::{
     ClientShare, Commitment, Identity, IdentityPoint, KeyContext, KnowledgeProof, ServerShare,
     ShareProof, Statement,
 };
-pub(crate) use permits::{PermitStream, VerifiedChunk};
 use tokio::sync::Mutex;
 use wire::api::{
     AUTHORITY_PATH, AuthorityIdHex, AuthorityInfo, CLIENT_SHARES_PATH, ClientShareReply,
     ClientShareRequest, CommitmentHex, IdentityHex, KeyVersion, MasterKeyInfo, ProofHex,
-    SERVER_SHARES_PATH, ServerShareReply, ServerShareRequest, Suite, share_proof_context,
+    RecipientHex, SERVER_SHARES_PATH, ServerShareReply, ServerShareRequest, Suite,
+    share_proof_context,
 };
 use wire::keys::{SigningKey, VerifyingKey};
+use wire::sealed::{ReplyContext, SealedReply};
 use wire::signature::Nonce;
 use wire::ticket::{Confirmation, Thumbprint, Ticket};
 
@@ -33,6 +33,9 @@ use crate::error::{ClientError, DtaError};
 use crate::retry::Retry;
 use crate::seen::{SeenLog, SeenResponseKey};
 use crate::tickets::TicketOrder;
+
+pub(crate) use exchange::By;
+pub(crate) use permits::{PermitStream, VerifiedChunk};
 
 /// One configured D-TA.
 pub(crate) struct Dta {
@@ -52,6 +55,21 @@ pub(crate) struct Manner<'a> {
     pub(crate) retry: Retry,
     /// Where the checkpoints and response keys that were shown are kept.
     pub(crate) seen_dir: &'a Path,
+}
+
+/// One D-TA's reply. Its signature is verified. Only the device can open it, and must then check the proof inside.
+#[derive(Debug)]
+pub struct SealedShare {
+    /// The D-TA's name.
+    pub dta: String,
+    /// The reply to a request for a client share with a proof.
+    pub reply: SealedReply,
+    /// What it is sealed for.
+    pub context: ReplyContext,
+    /// The pinned commitment.
+    pub commitment: Commitment,
+    /// What the proof is bound to.
+    pub proof_context: Vec<u8>,
 }
 
 /// Something verified, with the master key that it was made with.
@@ -151,6 +169,35 @@ impl Dta {
             value: share,
             key: reply.key,
             pin,
+        })
+    }
+
+    pub(crate) async fn sealed_client_share(
+        &self,
+        signer: &SigningKey,
+        identity: &IdentityHex,
+        recipient: RecipientHex,
+    ) -> Result<SealedShare, DtaError> {
+        let (key, pin) = self.pins.keys.last_key_value().ok_or(DtaError::Request)?;
+        let request = ClientShareRequest {
+            identity: *identity,
+            key: Some(*key),
+            recipient: Some(recipient),
+            encoding: None,
+            proof: true,
+        };
+        let answer = self
+            .call(
+                By::Key(signer),
+                Ask::post(CLIENT_SHARES_PATH, request.to_json()),
+            )
+            .await?;
+        Ok(SealedShare {
+            dta: self.name().to_owned(),
+            reply: SealedReply::parse(&answer.body)?,
+            context: answer.context,
+            commitment: pin.commitment,
+            proof_context: share_proof_context(&self.pins.authority, *key, pin.suite),
         })
     }
 

@@ -52,6 +52,9 @@ mod together;
 pub use call::{Client, DayRange, Issued, KeyOf, Permit, Source};
 pub use chunks::{Chunk, PermitChunks, Revoked};
 pub use config::{Config, Endpoint};
+#[doc(hidden)]
+pub use dial::dial_http1;
+pub use dta::SealedShare;
 pub use error::{ClientError, DtaError};
 pub use retry::Retry;
 pub use revoke::{Answered, Revocations};

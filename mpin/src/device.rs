@@ -159,6 +159,13 @@ impl<C: Curve> Ephemeral<C> {
         Ok(Self(Zeroizing::new(random::nonzero_scalar::<C>()?)))
     }
 
+    /// From 64 fresh random bytes, for a host that brings its own randomness.
+    pub fn from_random(bytes: &[u8; 64]) -> Result<Self, ScalarError> {
+        Self::from_be_bytes(&C::scalar_to_be_bytes(&Zeroizing::new(C::scalar_reduce(
+            bytes,
+        ))))
+    }
+
     /// Reads 32 bytes, big endian, for known answers. Using one twice gives the secret away.
     pub fn from_be_bytes(bytes: &[u8; 32]) -> Result<Self, ScalarError> {
         Ok(Self(Zeroizing::new(scalar_from_be_bytes::<C>(bytes)?)))

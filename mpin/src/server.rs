@@ -14,6 +14,7 @@ use std::fmt;
 
 use sha2::{Digest, Sha256};
 
+use crate::encoding::{DecodeError, Encoding, decode_g2};
 use crate::login::one_pass_challenge;
 use crate::{
     Challenge, Claim, Curve, Day, DefaultCurve, LoginPoint, OnePassLogin, RandomError, ServerShare,
@@ -89,7 +90,17 @@ impl<C: Curve> Verifier<C> {
     /// # }
     /// ```
     pub fn finish(&self, pending: PendingLogin<C>, v: &LoginPoint<C>) -> Login {
-        self.decide(&pending.base, &pending.u, &pending.y.scalar, v)
+        self.finish_for(pending, v, &DeviceKey(C::g2_generator()))
+    }
+
+    /// The same for a device that has multiplied its share by a secret of its own. Its identity must commit to `key`.
+    pub fn finish_for(
+        &self,
+        pending: PendingLogin<C>,
+        v: &LoginPoint<C>,
+        key: &DeviceKey<C>,
+    ) -> Login {
+        self.decide(&pending.base, &pending.u, &pending.y.scalar, (v, &key.0))
     }
 
     /// Decides a one-pass login at `now` (Unix seconds). `cache` bounds the time and remembers
@@ -105,7 +116,7 @@ impl<C: Curve> Verifier<C> {
         let base = claim.base();
         let slot = cache.slot::<C>(&base, login, now)?;
         let y = one_pass_challenge(login.time, &login.u, &login.message);
-        let outcome = self.decide(&base, &login.u, &y, &login.v);
+        let outcome = self.decide(&base, &login.u, &y, (&login.v, &C::g2_generator()));
         if outcome == Login::Accepted {
             cache.remember(slot);
         }
@@ -120,17 +131,30 @@ impl<C: Curve> Verifier<C> {
         }
     }
 
-    fn decide(&self, base: &C::G1, u: &LoginPoint<C>, y: &C::Scalar, v: &LoginPoint<C>) -> Login {
+    fn decide(
+        &self,
+        base: &C::G1,
+        u: &LoginPoint<C>,
+        y: &C::Scalar,
+        (v, q): (&LoginPoint<C>, &C::G2),
+    ) -> Login {
         let commitment = C::g1_add(&u.point, &C::g1_mul(base, y));
-        let holds = C::pairings_cancel(
-            (&v.point, &C::g2_generator()),
-            (&commitment, &self.share.point),
-        );
+        let holds = C::pairings_cancel((&v.point, q), (&commitment, &self.share.point));
         if holds {
             Login::Accepted
         } else {
             Login::BadPin
         }
+    }
+}
+
+/// `z^-1 * Q`, where `z` is the secret of one of MIRACL's devices.
+pub struct DeviceKey<C: Curve = DefaultCurve>(C::G2);
+
+impl<C: Curve> DeviceKey<C> {
+    /// Checks curve and subgroup, and refuses infinity.
+    pub fn decode(encoding: Encoding, bytes: &[u8]) -> Result<Self, DecodeError> {
+        decode_g2::<C>(encoding, bytes).map(Self)
     }
 }
 

@@ -7,3 +7,4 @@ pub(crate) mod installed;
 pub(crate) mod new_file;
 pub(crate) mod plan_file;
 pub(crate) mod socket;
+pub(crate) mod web;

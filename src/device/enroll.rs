@@ -16,11 +16,17 @@ use crate::term::{CliError, CliResult, Exit};
 #[derive(Debug, clap::Args)]
 pub(crate) struct EnrollArgs {
     /// The customer's configuration: its D-TAs and pins.
-    #[arg(long, value_name = "FILE")]
-    config: PathBuf,
+    #[arg(long, value_name = "FILE", required_unless_present = "invitation")]
+    config: Option<PathBuf>,
     /// The user's name. A fresh salt is added, and the D-TAs are sent a hash of both only.
-    #[arg(long, value_name = "NAME")]
-    id: String,
+    #[arg(long, value_name = "NAME", required_unless_present = "invitation")]
+    id: Option<String>,
+    /// Enrol at a login service instead: a file with the address of an invitation.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["config", "id"])]
+    invitation: Option<PathBuf>,
+    /// The certificate of that service's private CA.
+    #[arg(long, value_name = "FILE", requires = "invitation")]
+    ca_file: Option<PathBuf>,
     /// Where to keep the token: a new file, readable by its owner only.
     #[arg(long, value_name = "FILE")]
     device: PathBuf,
@@ -34,9 +40,21 @@ pub(crate) struct EnrollArgs {
 /// Enrols a device. Nothing is asked of a D-TA before the file name and the PIN are good.
 pub(super) fn run(args: EnrollArgs) -> CliResult {
     refuse_existing(&args.device)?;
-    let dtas = Dtas::of(&args.config, &args.key)?;
-    let mpin_id = MpinId::new(&args.id).map_err(|error| CliError::new(Exit::Failed, error))?;
-    let pin = pin::choose(args.pin_file.as_deref())?;
+    if let Some(invitation) = &args.invitation {
+        return super::service::enrol(
+            invitation,
+            &args.device,
+            args.ca_file.as_deref(),
+            args.pin_file.as_deref(),
+        );
+    }
+    let (config, id) = args
+        .config
+        .zip(args.id)
+        .expect("both are required without an invitation");
+    let dtas = Dtas::of(&config, &args.key)?;
+    let mpin_id = MpinId::new(&id).map_err(|error| CliError::new(Exit::Failed, error))?;
+    let pin = pin::choose(args.pin_file.as_deref(), None)?;
     let mpin_id = mpin_id.as_str().as_bytes().to_vec();
     let identity = Identity::of_mpin_id(&mpin_id);
     let (share, suite) = dtas.client_share(&identity)?;
@@ -44,7 +62,7 @@ pub(super) fn run(args: EnrollArgs) -> CliResult {
     let token = Token::extract(share, &point, &pin)
         .map_err(|error| CliError::new(Exit::Failed, error).with_remedy(Some("another PIN")))?;
     DeviceFile::new(mpin_id, suite, token).write(&args.device)?;
-    println!("enrolled {} in {}", args.id, args.device.display());
+    println!("enrolled {id} in {}", args.device.display());
     println!("identity {identity}, suite {suite}");
     println!("The file holds the token only; without the PIN it does not log in.");
     Ok(())

@@ -22,16 +22,19 @@ pub(crate) struct LoginArgs {
     /// The device file that `dta device enroll` made.
     #[arg(long, value_name = "FILE")]
     device: PathBuf,
-    /// The test M-Pin server.
-    #[arg(long, value_name = "ADDRESS")]
-    server: SocketAddr,
+    /// The test M-Pin server. A device of a login service needs none.
+    #[arg(long, value_name = "ADDRESS", requires = "permit")]
+    server: Option<SocketAddr>,
+    /// Log in to this application, as a browser does, and print its page.
+    #[arg(long, value_name = "URL", conflicts_with = "server")]
+    at: Option<url::Url>,
     /// The customer's configuration, to fetch today's time permit from every D-TA.
-    #[arg(long, value_name = "FILE", required_unless_present = "no_permit")]
+    #[arg(long, value_name = "FILE", group = "permit", requires = "server")]
     config: Option<PathBuf>,
     #[command(flatten)]
     key: KeyChoice,
     /// Log in without a time permit.
-    #[arg(long, conflicts_with = "config")]
+    #[arg(long, group = "permit", requires = "server")]
     no_permit: bool,
     /// Read the PIN from the first line of this file instead of asking for it.
     #[arg(long, value_name = "FILE")]
@@ -40,6 +43,9 @@ pub(crate) struct LoginArgs {
 
 /// Logs in and says how it ended.
 pub(super) fn run(args: LoginArgs) -> CliResult {
+    let Some(server) = args.server else {
+        return super::service::log_in(&args.device, args.at, args.pin_file.as_deref());
+    };
     let file = DeviceFile::read(&args.device)?;
     let day = Day::from_unix_seconds(unix_seconds());
     let permit = match &args.config {
@@ -59,7 +65,7 @@ pub(super) fn run(args: LoginArgs) -> CliResult {
         None => Device::without_permit(&factors),
     }
     .map_err(|error| CliError::new(Exit::Failed, error))?;
-    match log_in(args.server, &device, file.mpin_id())? {
+    match log_in(server, &device, file.mpin_id())? {
         Login::Accepted => {
             println!("accepted");
             Ok(())

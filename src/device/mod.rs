@@ -13,20 +13,22 @@ mod login;
 mod messages;
 mod pin;
 mod server;
+mod service;
 #[cfg(test)]
 mod tests;
 
 use crate::term::CliResult;
 
-const TEST_TOOL: &str = "This is a test tool: no lock-out after wrong PINs, no TLS, a token in a \
-    plain file. Do not build a product on it.";
+const TEST_TOOL: &str = "This is a test tool: the token lies in a plain file, and the test server has no lock-out and no TLS. \
+                         Do not build a product on it.";
 
 /// `dta device ...`
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum DeviceCommand {
     /// Enrol a test device: fetch a client share from every D-TA, choose a PIN, keep the token.
     #[command(after_help = format!(
-        "Example: dta device enroll --config customer.toml --id alice@example.com \
+        "Examples:\n  dta device enroll --invitation alice.invitation --device alice.device\n  \
+         dta device enroll --config customer.toml --id alice@example.com \
          --device alice.device\n\n{TEST_TOOL}"
     ))]
     Enroll(enroll::EnrollArgs),
@@ -35,9 +37,10 @@ pub(crate) enum DeviceCommand {
         "Example: dta device server --server-share acme.server-share --require-permit\n\n{TEST_TOOL}"
     ))]
     Server(server::ServerArgs),
-    /// Log in to a test M-Pin server with a PIN and today's time permit.
+    /// Log in to a login service or a test M-Pin server, with a PIN and today's time permit.
     #[command(after_help = format!(
-        "Example: dta device login --device alice.device --server 127.0.0.1:4000 \
+        "Examples:\n  dta device login --device alice.device\n  \
+         dta device login --device alice.device --server 127.0.0.1:4000 \
          --config customer.toml\n\nExit codes: 0 accepted, 4 refused.\n\n{TEST_TOOL}"
     ))]
     Login(login::LoginArgs),

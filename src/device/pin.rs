@@ -11,25 +11,32 @@ use crate::term::{CliError, CliResult, Exit};
 /// Asks once, or reads the first line of the file.
 pub(super) fn read(file: Option<&Path>) -> CliResult<Pin> {
     match file {
-        Some(path) => from_file(path),
+        Some(path) => parse(&from_file(path)?),
         None => parse(&prompt("PIN: ")?),
     }
 }
 
-/// Asks twice, or reads the first line of the file.
-pub(super) fn choose(file: Option<&Path>) -> CliResult<Pin> {
-    if let Some(path) = file {
-        return from_file(path);
-    }
-    let first = prompt("New PIN (4 to 8 digits): ")?;
+/// Asks twice, or reads the first line of the file. A service may want a certain number of `digits`.
+pub(super) fn choose(file: Option<&Path>, digits: Option<usize>) -> CliResult<Pin> {
+    let wanted = digits.map_or("4 to 8".to_owned(), |digits| digits.to_string());
+    let first = file.map_or_else(
+        || prompt(&format!("New PIN ({wanted} digits): ")),
+        from_file,
+    )?;
     let pin = parse(&first)?;
-    if *first != *prompt("The same PIN again: ")? {
+    if digits.is_some_and(|digits| digits != first.len()) {
+        return Err(CliError::new(
+            Exit::Failed,
+            format!("a PIN of this service has {wanted} digits"),
+        ));
+    }
+    if file.is_none() && *first != *prompt("The same PIN again: ")? {
         return Err(CliError::new(Exit::Failed, "the two PINs differ"));
     }
     Ok(pin)
 }
 
-fn from_file(path: &Path) -> CliResult<Pin> {
+fn from_file(path: &Path) -> CliResult<Zeroizing<String>> {
     let text = base::text::read(path)
         .map(|text| base::text::trimmed(&text))
         .map_err(|error| {
@@ -38,7 +45,9 @@ fn from_file(path: &Path) -> CliResult<Pin> {
                 path.display()
             )))
         })?;
-    parse(text.lines().next().unwrap_or_default())
+    Ok(Zeroizing::new(
+        text.lines().next().unwrap_or_default().to_owned(),
+    ))
 }
 
 fn prompt(label: &str) -> CliResult<Zeroizing<String>> {

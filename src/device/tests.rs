@@ -226,7 +226,7 @@ fn a_pin_file_gives_its_first_line_and_a_bad_pin_is_not_repeated() {
     let path = directory.path().join("pin");
     std::fs::write(&path, "4711\nnot looked at\n").unwrap();
     pin::read(Some(&path)).unwrap();
-    pin::choose(Some(&path)).unwrap();
+    pin::choose(Some(&path), None).unwrap();
     std::fs::write(&path, "47x1").unwrap();
     let said = format!("{:?}", pin::read(Some(&path)).unwrap_err());
     assert!(

@@ -17,8 +17,4 @@ pub(crate) use ping::{PingArgs, ping};
 pub(crate) use questions::SetupArgs;
 pub(crate) use setup::setup;
 
-use crate::term::{CliError, Exit};
-
-fn failed(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> CliError {
-    CliError::new(Exit::Failed, error)
-}
+use crate::term::failed;

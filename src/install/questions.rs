@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use ceremony::files;
 use ceremony::room::{Needed, console};
+use login::settings::Origin;
 use zeroize::Zeroizing;
 
 use super::failed;
@@ -12,12 +13,13 @@ use crate::ceremony_cli::hsm_error;
 use crate::service::config::PublicAuthority;
 use crate::term::CliResult;
 
-/// Prepare this machine for a D-TA: configuration, directories, owners.
+/// Prepare this machine for a D-TA or a login service: configuration, directories, owners.
 ///
 /// It asks for what the flags leave open, overwrites nothing, and ends with `dta doctor`.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Example: dta setup east --public-authority localhost:8443 --softhsm --self-signed"
+    after_help = "Examples:\n  dta setup east --public-authority localhost:8443 --softhsm --self-signed\n  \
+    dta setup login --issuer https://login.example --customer customer.toml --self-signed"
 )]
 pub(crate) struct SetupArgs {
     /// What the D-TA is called: 1 to 28 of a-z 0-9 -
@@ -26,6 +28,15 @@ pub(crate) struct SetupArgs {
     /// HOST or HOST:PORT, as customers write it in their URL.
     #[arg(long, value_name = "HOST", value_parser = public_authority)]
     public_authority: Option<PublicAuthority>,
+    /// Set up a login service at this address, in place of a D-TA.
+    #[arg(long, value_name = "URL", requires = "customer", conflicts_with_all = ["public_authority", "softhsm", "module", "token_label", "pin_file", "anchor_dir"])]
+    pub(super) issuer: Option<Origin>,
+    /// Its customer.toml, which names the D-TAs. It is copied, with its key.
+    #[arg(long, value_name = "FILE", requires = "issuer")]
+    pub(super) customer: Option<PathBuf>,
+    /// A reverse proxy on this machine ends TLS for the login service, and calls it at --listen.
+    #[arg(long, requires_all = ["issuer", "listen"], conflicts_with_all = ["self_signed", "tls_cert"])]
+    pub(super) behind_proxy: bool,
     /// Where the proxy listens; by default at that port, on all addresses unless the host is localhost.
     #[arg(long, value_name = "ADDRESS:PORT")]
     listen: Option<SocketAddr>,
@@ -112,6 +123,20 @@ impl SetupArgs {
                 (module, format!("dta-{}", self.name), None)
             }
         };
+        let certificate = self.certificate()?;
+        let listen = self.listen(public_authority.as_str())?;
+        Ok(Answers {
+            public_authority,
+            listen,
+            module,
+            token_label,
+            pin,
+            certificate,
+        })
+    }
+
+    /// Chain and key; none where they are to be made.
+    pub(super) fn certificate(&self) -> CliResult<Option<(PathBuf, PathBuf)>> {
         let certificate = match optional(
             self.self_signed,
             &self.tls_cert,
@@ -129,17 +154,11 @@ impl SetupArgs {
             )),
             None => None,
         };
-        let listen = self
-            .listen
-            .map_or_else(|| usual_address(&public_authority), Ok)?;
-        Ok(Answers {
-            public_authority,
-            listen,
-            module,
-            token_label,
-            pin,
-            certificate,
-        })
+        Ok(certificate)
+    }
+
+    pub(super) fn listen(&self, public: &str) -> CliResult<SocketAddr> {
+        self.listen.map_or_else(|| usual_address(public), Ok)
     }
 
     /// Typed twice, as a wrong one costs one of the token's few tries.
@@ -183,9 +202,9 @@ fn optional(
     })
 }
 
-fn usual_address(public: &PublicAuthority) -> CliResult<SocketAddr> {
+fn usual_address(public: &str) -> CliResult<SocketAddr> {
     let client::Endpoint { host, port, .. } =
-        client::Endpoint::parse(&format!("https://{}", public.as_str())).map_err(failed)?;
+        client::Endpoint::parse(&format!("https://{public}")).map_err(failed)?;
     let address = match host.parse::<IpAddr>() {
         Ok(address) if address.is_loopback() || address.is_ipv6() => address,
         _ if host == "localhost" => [127, 0, 0, 1].into(),

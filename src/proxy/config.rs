@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use serde::Deserialize;
 
 use crate::service::config::{HostPort, Loopback, PublicAuthority, UpTo};
+use crate::service::door::OTHER_FILES;
 
 /// `proxy.toml`; `docs/samples/proxy.toml` says what each key is for.
 #[derive(Clone, Debug, Deserialize)]
@@ -50,9 +51,6 @@ pub(crate) struct Config {
     #[serde(default = "idle_seconds")]
     pub(crate) idle_seconds: UpTo<3_600>,
 }
-
-/// Open files beside the public connections: listeners, the link, scrapes, certificates.
-pub(crate) const OTHER_FILES: u64 = 64;
 
 impl Config {
     pub(crate) fn needed_files(&self) -> u64 {

@@ -15,14 +15,12 @@ use base::time::unix_seconds;
 use bytes::Bytes;
 use http_body_util::{Either, Full};
 use hyper::body::{Body, Incoming};
-use hyper::header::WWW_AUTHENTICATE;
 use hyper::header::{
     ALLOW, CONNECTION, CONTENT_LENGTH, HOST, HeaderMap, HeaderName, HeaderValue, TE, TRAILER,
-    TRANSFER_ENCODING, UPGRADE,
+    TRANSFER_ENCODING, UPGRADE, WWW_AUTHENTICATE,
 };
 use hyper::http::request::Parts;
-use hyper::{Method, StatusCode, Version};
-use hyper::{Request, Response};
+use hyper::{Method, Request, Response, StatusCode, Version};
 use tokio::sync::watch;
 use tracing::Instrument;
 use wire::signature::{Content, Expected, VerifiedHead, signers_time, verify_head};
@@ -30,16 +28,18 @@ use wire::ticket::verify_ticket;
 use wire::{Problem, ProblemType};
 
 use super::access::AccessLog;
-use super::activity::Activity;
 use super::clocks::Clocks;
-use super::party::Party;
 use super::sent::Sent;
 use super::upstream::{Link, Registry, View, internal_uri, unavailable};
 use super::{cors, documents};
+use crate::service::door::{Host, MAX_HEADER_BYTES, Visitor};
 use crate::service::fair::{Fair, Limits, NoPlace, Place};
-use crate::service::http::{REQUEST_ID, request_span, without_body};
-use crate::service::http::{discard_body, is_signed, problem_reply, read_body, request_parts};
+use crate::service::http::{
+    REQUEST_ID, discard_body, is_signed, problem_reply, read_body, request_parts, request_span,
+    without_body,
+};
 use crate::service::monitor::RequestMeters;
+use crate::service::party::Party;
 use crate::service::refusals::RefusalCounter;
 use crate::service::routes::{Call, Claim};
 
@@ -125,22 +125,11 @@ impl Memory {
     }
 }
 
-/// Who sends the requests of one connection.
-#[derive(Debug)]
-pub(super) struct Visitor {
-    pub(super) from: IpAddr,
-    /// The place of the connection; its turns are for what costs time before anything is proved.
-    pub(super) place: Place<Party>,
-    pub(super) activity: Arc<Activity>,
-}
+impl Host for Proxy {
+    type Body = Sent;
 
-impl Proxy {
     /// Answers one request, whatever happens.
-    pub(super) async fn handle(
-        &self,
-        mut request: Request<Incoming>,
-        visitor: &Visitor,
-    ) -> Response<Sent> {
+    async fn handle(&self, mut request: Request<Incoming>, visitor: &Visitor) -> Response<Sent> {
         let id = self.tallies.access.new_id();
         let span = request_span(&id);
         request.headers_mut().insert(REQUEST_ID, id.clone());
@@ -161,7 +150,9 @@ impl Proxy {
         }
         reply.map(|body| Sent::new(body, Arc::clone(&visitor.activity), place))
     }
+}
 
+impl Proxy {
     /// A document, a preflight or a call.
     async fn route(
         &self,
@@ -424,6 +415,3 @@ fn forwarded(head: Parts, body: Bytes) -> Request<Full<Bytes>> {
     }
     request
 }
-
-/// Bytes of the head of one request.
-pub(super) const MAX_HEADER_BYTES: u32 = 16 * 1024;

@@ -5,15 +5,12 @@
 //! nothing that the authority does not decide again, and logs neither bodies nor shares.
 
 mod access;
-mod activity;
 mod clocks;
 mod config;
 mod cors;
 mod documents;
 mod handler;
-mod listener;
 mod metrics;
-mod party;
 mod remote;
 mod sent;
 mod settings;
@@ -30,16 +27,15 @@ use thiserror::Error;
 use tokio::sync::watch;
 use wire::signature::SKEW_SECONDS;
 
-use self::handler::Tallies;
-use self::listener::Door;
+use self::handler::{Proxy, Tallies};
 use self::metrics::Metrics;
 use self::settings::Settings;
 use self::upstream::{Target, View};
 use crate::service::config::{Loopback, load};
 use crate::service::link::{CLOCK_PATH, ClockReport, REFUSALS_PATH, clock_warning};
 use crate::service::listen::Inherited;
-use crate::service::monitor;
 use crate::service::process::{self, Shutdown};
+use crate::service::{door, monitor};
 use crate::term::{CliError, CliResult, Exit};
 
 pub(crate) use self::config::Config;
@@ -140,13 +136,18 @@ async fn serve(reloader: Reloader, mut inherited: Inherited) -> CliResult {
         _ = tokio::time::timeout(FIRST_VIEW, views.changed()) => process::notify_ready(),
         () = shutdown.requested() => {}
     }
-    let door = Door {
-        listeners,
-        settings,
-        views: views.clone(),
-        tallies: Arc::clone(&tallies),
+    let current = || {
+        let settings = settings.borrow();
+        let proxy = Proxy {
+            public_authority: settings.target.public_authority.clone(),
+            views: views.clone(),
+            tallies: Arc::clone(&tallies),
+            memory: settings.memory.clone(),
+            body_time: settings.config.body_seconds.seconds(),
+        };
+        (settings.terms(), proxy)
     };
-    door.serve(shutdown).await;
+    door::serve(listeners, shutdown, current).await;
     process::notify_stopping();
     let last = async {
         for report in tallies.refusals.take_all() {

@@ -12,9 +12,9 @@ use bytes::Bytes;
 use http_body_util::{Either, Full};
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 
-use super::activity::Activity;
-use super::party::Party;
+use crate::service::activity::Activity;
 use crate::service::fair::Place;
+use crate::service::party::Party;
 
 /// The largest piece, in bytes.
 const PIECE: usize = 2 * 1024;

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use super::config::{Config, OTHER_FILES};
+use super::config::Config;
 use super::handler::Memory;
-use super::party::Party;
 use super::upstream::{Target, Way};
 use crate::service::certificates::{Certificate, Renewed};
-use crate::service::fair::{Fair, Limits};
-use crate::service::process::{check_file_limit, cores, file_limit};
-use crate::service::tls::{Identity, Pem, PublicServer};
+use crate::service::door::{self, Terms};
+use crate::service::fair::Fair;
+use crate::service::party::Party;
+use crate::service::tls::PublicServer;
 use crate::term::CliResult;
 
 pub(super) struct Settings {
@@ -27,31 +27,31 @@ impl Settings {
             way: Way::configured(&config)?,
             public_authority: config.public_authority.as_str().to_owned(),
         };
-        let files = [("tls_cert", &config.tls_cert), ("tls_key", &config.tls_key)]
-            .map(|(key, path)| Pem { key, path });
-        let tls = Renewed::read(&files, Some(&config.public_authority.host()), |files| {
-            PublicServer::new(&Identity::read(files[0], files[1])?).map(Arc::new)
-        })?;
-        check_file_limit(config.needed_files());
-        // Strangers must not take the files that the link to the authority needs.
-        let possible = file_limit()
-            .saturating_sub(OTHER_FILES)
-            .max(file_limit() / 2);
-        let limits = Limits {
-            places: config
-                .max_connections
-                .get()
-                .min(possible.try_into().unwrap_or(u32::MAX)),
-            places_each: config.max_connections_per_address.get(),
-            turns: cores(),
-        };
+        let tls = door::certificate(
+            &config.tls_cert,
+            &config.tls_key,
+            Some(&config.public_authority.host()),
+        )?;
         Ok(Self {
             tls,
             target: Arc::new(target),
-            connections: Fair::of_cores(limits),
+            connections: door::places(
+                config.max_connections.get(),
+                config.max_connections_per_address.get(),
+            ),
             memory: Memory::of_mib(config.request_memory_mib.get()),
             config,
         })
+    }
+
+    pub(super) fn terms(&self) -> Terms {
+        Terms {
+            connections: Arc::clone(&self.connections),
+            tls: Some(self.tls.get()),
+            opening: self.config.handshake_seconds.seconds(),
+            header: self.config.header_seconds.seconds(),
+            idle: self.config.idle_seconds.seconds(),
+        }
     }
 
     /// A limit that stays the same goes on counting what is open.

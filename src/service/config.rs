@@ -128,6 +128,11 @@ impl<const MOST: u32> UpTo<MOST> {
         Self(number)
     }
 
+    /// For `#[serde(default = ...)]`.
+    pub(crate) const fn usual<const NUMBER: u32>() -> Self {
+        const { Self::new(NUMBER) }
+    }
+
     pub(crate) fn get(self) -> u32 {
         self.0
     }

@@ -1,16 +1,20 @@
-//! Small pieces of HTTP that both processes use: bounded bodies and problem replies.
+//! Small pieces of HTTP that the processes share: bounded bodies and problem replies.
 
 use std::convert::Infallible;
+use std::io;
 use std::pin::Pin;
 
 use bytes::Bytes;
 use futures_util::Stream;
-use http_body_util::{BodyExt, Either, Full, StreamBody};
+use http_body_util::{BodyExt, Either, Full, Limited, StreamBody};
 use hyper::body::{Body, Frame};
-use hyper::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue, RETRY_AFTER};
-use hyper::header::{CONTENT_LENGTH, HeaderName};
+use hyper::header::{
+    CACHE_CONTROL, CONTENT_LENGTH, CONTENT_TYPE, HeaderName, HeaderValue, RETRY_AFTER,
+};
 use hyper::http::request::Parts;
 use hyper::{Response, StatusCode};
+use hyper_util::rt::{TokioIo, TokioTimer};
+use tokio::io::{AsyncRead, AsyncWrite};
 use wire::problem::MEDIA_TYPE;
 use wire::signature::RequestParts;
 use wire::{Problem, ProblemType};
@@ -138,6 +142,90 @@ pub(crate) fn reply(
         headers.insert(RETRY_AFTER, HeaderValue::from(seconds));
     }
     reply
+}
+
+pub(crate) fn json_reply(status: u16, value: &impl serde::Serialize) -> Reply {
+    reply(
+        status,
+        "application/json",
+        serde_json::to_vec(value).expect("its maps have text for keys"),
+        None,
+    )
+}
+
+pub(crate) fn see_other(address: &str) -> Reply {
+    with(
+        reply(303, "text/plain", Vec::new(), None),
+        http::header::LOCATION,
+        address,
+    )
+}
+
+/// Adds a header field. A value that no field can hold is left out.
+pub(crate) fn with(mut reply: Reply, name: HeaderName, value: &str) -> Reply {
+    if let Ok(value) = value.parse() {
+        reply.headers_mut().append(name, value);
+    }
+    reply
+}
+
+/// Name and value of each cookie of a request. One that is not ASCII does not hide the others.
+pub(crate) fn cookies(headers: &http::HeaderMap) -> impl Iterator<Item = (&str, &str)> {
+    headers
+        .get_all(http::header::COOKIE)
+        .iter()
+        .flat_map(|field| field.as_bytes().split(|byte| *byte == b';'))
+        .filter_map(|pair| str::from_utf8(pair).ok()?.trim().split_once('='))
+}
+
+/// One request in HTTP/1.1, and its reply of at most `limit` bytes.
+pub(crate) async fn exchange(
+    stream: impl AsyncRead + AsyncWrite + Unpin,
+    request: http::Request<Bytes>,
+    limit: usize,
+) -> io::Result<Response<Bytes>> {
+    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
+        .await
+        .map_err(io::Error::other)?;
+    let asking = async move {
+        let (head, body) = sender
+            .send_request(request.map(Full::new))
+            .await
+            .map_err(io::Error::other)?
+            .into_parts();
+        let body = Limited::new(body, limit)
+            .collect()
+            .await
+            .map_err(io::Error::other)?;
+        Ok(Response::from_parts(head, body.to_bytes()))
+    };
+    // The connection ends with `sender`, and its error also reaches the request.
+    tokio::join!(asking, connection).0
+}
+
+/// Answers one request in HTTP/1.1 of a peer on this machine.
+pub(crate) async fn serve_one<F: Future<Output = Reply>>(
+    stream: impl AsyncRead + AsyncWrite + Unpin,
+    limit: usize,
+    answer: impl Fn(Parts, Bytes) -> F,
+) {
+    let service =
+        hyper::service::service_fn(|request: http::Request<hyper::body::Incoming>| async {
+            let (head, body) = request.into_parts();
+            Ok::<_, Infallible>(match read_body(body, limit).await {
+                Ok(body) => answer(head, body).await,
+                Err(problem) => problem_reply(&problem),
+            })
+        });
+    let mut server = hyper::server::conn::http1::Builder::new();
+    // With `half_close` the work is finished even if the caller leaves.
+    server
+        .timer(TokioTimer::new())
+        .keep_alive(false)
+        .half_close(true);
+    if let Err(error) = server.serve_connection(TokioIo::new(stream), service).await {
+        tracing::debug!(%error, "a connection ended badly");
+    }
 }
 
 #[cfg(test)]

@@ -1,18 +1,22 @@
-//! What the two server processes have in common: configuration, sockets, TLS, fairness, logs, start and
-//! stop, and the protocol between them.
+//! What the server processes have in common: configuration, sockets, TLS, fairness, logs, start and
+//! stop, and the protocols between them.
 //!
 //! Nothing here knows a secret, a customer or a share.
 
+pub(crate) mod activity;
 pub(crate) mod certificates;
 pub(crate) mod config;
+pub(crate) mod door;
 pub(crate) mod fair;
 pub(crate) mod http;
 pub(crate) mod link;
 pub(crate) mod listen;
+pub(crate) mod login_link;
 pub(crate) mod logs;
 pub(crate) mod monitor;
 pub(crate) mod openapi;
 mod pace;
+pub(crate) mod party;
 pub(crate) mod process;
 pub(crate) mod refusals;
 pub(crate) mod routes;

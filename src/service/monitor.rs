@@ -35,7 +35,7 @@ const WELL_FORMED: &str = "the names of metrics are constants, and each is used 
 
 /// A process that can be watched.
 pub(crate) trait Monitored: Send + Sync + 'static {
-    /// `authority` or `proxy`.
+    /// The value of the label `role`.
     const ROLE: &str;
 
     fn health(&self) -> impl Future<Output = Health> + Send;

@@ -7,8 +7,9 @@ ok() { echo "ok $*"; }
 says() { local said; said=$("${@:2}" 2>&1) || true; grep -q -- "$1" <<<"$said" || { echo "$said"; false; }; }
 await() { for _ in $(seq 600); do "$@" >/dev/null 2>&1 && return; sleep 0.1; done; "$@"; }
 
-# setting UNIT KIND KEY, of the instance east
-setting() { cat "/lib/systemd/system/dta-$1@.$2" "/etc/systemd/system/dta-$1@east.$2.d"/* 2>/dev/null | sed -n "s/%i/east/g; s/^$3=[+-]\?//p" || true; }
+# setting UNIT KIND KEY, of the instance $name
+name=east
+setting() { cat "/lib/systemd/system/dta-$1@.$2" "/etc/systemd/system/dta-$1@$name.$2.d"/* 2>/dev/null | sed -n "s/%i/$name/g; s/^$3=[+-]\?//p" || true; }
 
 # Runs a unit's commands as its user, with its environment, its credential and its socket.
 start() (
@@ -30,6 +31,12 @@ start() (
 
 systemctl() {
   command systemctl enable "${@: -1}"
+  if [ $name = login ]; then
+    for role in verifier portal; do start $role >$role.log 2>&1 & done
+    await dta user status
+    await curl -sf --cacert fullchain.pem https://login.example/jwks
+    return
+  fi
   for role in hsm authority proxy; do start $role >$role.log 2>&1 & done
   await dta ping hsm --config /etc/dta/east/hsm.toml
   await curl -sf http://127.0.0.1:9464/metrics
@@ -45,7 +52,7 @@ dta() {
   esac
 }
 (umask 077; echo "a horse that counts to seven" >passphrase)
-echo "127.0.0.1 localhost" >>/etc/hosts
+echo "127.0.0.1 localhost login.example" >>/etc/hosts
 
 dpkg-deb --fsys-tarfile ./*.deb | tar -xO ./usr/share/doc/dta/operations.md >guide.md
 sed -n '/^## Install/,/^###/ s/^# //p' guide.md >commands
@@ -81,6 +88,22 @@ chown root /etc/dta/east/tls.key
 says "FAIL.*dta-proxy cannot read /etc/dta/east/tls.key" dta doctor
 chown dta-proxy /etc/dta/east/tls.key
 ok "the doctor is content, and finds a key that the proxy cannot read"
+
+name=login
+openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=login.example -addext subjectAltName=DNS:login.example \
+  -addext basicConstraints=CA:FALSE -keyout privkey.pem -out fullchain.pem 2>/dev/null
+dpkg-deb --fsys-tarfile ./*.deb | tar -xO ./usr/share/doc/dta/login.md | sed -n '/^## Install/,/^```$/p' | sed '1,/^```sh/d; $d' >commands
+# shellcheck disable=SC1091
+. ./commands >login.log 2>&1
+grep '^https://login.example/' login.log >invitation
+echo 904711 >pin
+dta device enroll --invitation invitation --device alice.device --pin-file pin --ca-file fullchain.pem >/dev/null
+dta app add shop --redirect https://shop.example/callback >/dev/null 2>&1
+start login-backup >login-backup.log 2>&1
+dta doctor login
+said=$(systemd-analyze verify --man=no dta-login@login.target dta-{verifier,portal,login-backup}@login.service dta-portal@login.socket 2>&1) || true
+[ -z "$said" ] || { echo "$said"; false; }
+ok "$(wc -l <commands) more commands lead to the first login, each process as its own user"
 
 expect >west.log <<'KEYS'
 set timeout 120

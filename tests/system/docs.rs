@@ -9,6 +9,8 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use crate::common::customer::{Customer, new_identity};
+use crate::common::login_site::LoginSite;
+use crate::common::pki;
 use crate::common::process::{Ran, dta};
 use crate::common::{Dta, write_private};
 
@@ -114,7 +116,13 @@ fn commands_not_run(guide: &str) -> Vec<String> {
 
 #[test]
 fn no_guide_shows_a_block_of_commands_that_is_not_run() {
-    for guide in ["ceremony.md", "operations.md", "api.md"] {
+    for guide in [
+        "ceremony.md",
+        "operations.md",
+        "api.md",
+        "login.md",
+        "integrate.md",
+    ] {
         assert_eq!(commands_not_run(guide), Vec::<String>::new(), "{guide}");
     }
 }
@@ -301,6 +309,57 @@ fn the_first_five_commands_of_the_api_guide_lead_from_nothing_to_a_verified_clie
 }
 
 #[test]
+fn every_command_of_the_logins_guides_works() {
+    let site = LoginSite::prepare("https");
+    let (ca, chain, key) = pki::certificates();
+    let guide = std::fs::read_to_string("docs/login.md").unwrap();
+    let list = guide
+        .split("```")
+        .find_map(|block| block.strip_prefix("csv\n"))
+        .unwrap();
+    for (file, text) in [
+        ("ca.pem", &*ca),
+        ("fullchain.pem", &chain),
+        ("privkey.pem", &key),
+        ("users.csv", list),
+    ] {
+        write_private(&site.path(file), text);
+    }
+    let guides = [
+        "login.md",
+        "integrate.md",
+        "guides/grafana.md",
+        "guides/wordpress.md",
+        "guides/oauth2-proxy.md",
+        "guides/saml-radius.md",
+    ];
+    let filled = guides
+        .map(commands)
+        .concat()
+        .replace("https://login.example", &site.issuer)
+        .replace(" /etc/", " etc/")
+        .replace(" /var/", " var/")
+        .replace("dta-verifier ", "$UID ")
+        .replace("dta-portal ", "$UID ");
+    let script = format!(
+        "PORT={}\n{}\n{filled}",
+        site.port,
+        include_str!("guides/login.sh")
+    );
+    let said = shell(&site.path("."), &script).ok();
+    for expected in [
+        "enrolled alice",
+        "björn",
+        "jwks_uri",
+        "verificationURL",
+        "vpn",
+    ] {
+        assert!(said.contains(expected), "{expected}: {said}");
+    }
+    assert!(site.read("invitations.csv").contains(&site.issuer));
+}
+
+#[test]
 fn every_test_that_a_guide_names_exists() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut sources = String::new();
@@ -340,6 +399,8 @@ fn the_sample_configurations_name_every_key_and_are_read() {
         ("authority", "state_dir"),
         ("proxy", "tls_cert"),
         ("hsm", "pin_file"),
+        ("verifier", "issuer"),
+        ("portal", "tls_cert"),
     ] {
         let text = std::fs::read_to_string(samples.join(format!("{role}.toml"))).unwrap();
         // Defaults that are commented out are part of the sample: all are tried with it.

@@ -40,6 +40,7 @@ mod independent;
 mod install;
 mod key_orders;
 mod limits;
+mod logins;
 mod memory;
 mod milagro;
 mod moments;

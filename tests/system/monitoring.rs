@@ -15,7 +15,7 @@ fn tool(name: &str) -> Command {
     Command::new(format!("target/prometheus/usr/bin/{name}"))
 }
 
-fn words(text: &str, start: &str) -> BTreeSet<String> {
+pub(crate) fn words(text: &str, start: &str) -> BTreeSet<String> {
     let words = text
         .split(|c: char| !c.is_ascii_alphanumeric() && c != '_')
         .filter(|word| word.starts_with(start));
@@ -29,7 +29,7 @@ fn words(text: &str, start: &str) -> BTreeSet<String> {
         .collect()
 }
 
-fn words_in(path: &str, start: &str) -> BTreeSet<String> {
+pub(crate) fn words_in(path: &str, start: &str) -> BTreeSet<String> {
     words(&fs::read_to_string(path).unwrap(), start)
 }
 
@@ -95,7 +95,11 @@ fn the_metrics_count_what_happened_are_documented_and_name_nobody() {
     }
     let served = words(&texts.concat(), "dta_");
     assert_eq!(served, words_in("docs/monitoring.md", "dta_"));
-    assert!(served.is_superset(&words_in("monitoring/alerts.yml", "dta_")));
+    // Another test holds docs/login.md to what the login service serves.
+    assert!(
+        (&served | &words_in("docs/login.md", "dta_"))
+            .is_superset(&words_in("monitoring/alerts.yml", "dta_"))
+    );
 }
 
 #[test]

@@ -6,16 +6,19 @@
 //! 2. `run()` replaces the request by its answer and gives that length. The answer is `ok` and hex digits, or `no` and a reason.
 //! 3. The host reads the answer at `address()`, and wipes it with `reserve(0)`.
 //!
-//! The requests are listed in `requests.rs`.
+//! The requests are listed in `requests.rs`. With the feature `page` this is `page.wasm`, whose requests are those of that crate.
 #![allow(
     unsafe_code,
     reason = "exported names are unmangled; there is no unsafe block"
 )]
 
+#[cfg(not(feature = "page"))]
 mod requests;
 
 use std::cell::RefCell;
 
+#[cfg(feature = "page")]
+use page as requests;
 use zeroize::Zeroizing;
 
 thread_local! {

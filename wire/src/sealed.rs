@@ -97,7 +97,8 @@ impl ReplyContext {
         &self.request
     }
 
-    fn info(&self) -> Vec<u8> {
+    /// `info` of HPKE.
+    pub fn info(&self) -> Vec<u8> {
         [INFO_PREFIX, self.authority.as_bytes(), &self.request].concat()
     }
 }
@@ -111,6 +112,12 @@ fixed_hex!(
 /// `ciphertext`: the sealed body with its tag of 16 bytes, in hex.
 #[derive(Clone, PartialEq, Eq)]
 pub struct CiphertextHex(Vec<u8>);
+
+impl CiphertextHex {
+    pub fn into_bytes(self) -> Vec<u8> {
+        self.0
+    }
+}
 
 impl FromStr for CiphertextHex {
     type Err = String;

@@ -48,7 +48,7 @@ pub(super) enum Claim {
 /// A positive, verified reply, and what it may be sealed for.
 pub(super) struct Answer {
     pub(super) body: Zeroizing<Vec<u8>>,
-    context: ReplyContext,
+    pub(super) context: ReplyContext,
 }
 
 /// A call to be signed.

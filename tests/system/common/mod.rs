@@ -9,12 +9,14 @@ pub mod golden;
 pub mod h2;
 pub mod http;
 pub(crate) mod kills;
+pub mod login_site;
 pub mod pki;
 pub mod process;
 pub mod proxy;
 pub mod pty;
 pub mod search;
 pub mod typed;
+pub mod visitor;
 pub mod watched;
 
 use std::os::unix::fs::OpenOptionsExt;

@@ -13,11 +13,11 @@ pub fn dta() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_dta"))
 }
 
-/// A browser for the long tests.
+/// A real browser.
 pub fn chromium() -> &'static str {
     let mut names = ["chromium", "chromium-browser", "google-chrome"].into_iter();
     let found = names.find(|name| Command::new(name).arg("--version").output().is_ok());
-    found.expect("no Chromium here; scripts/prerequisites.sh long-tests installs it")
+    found.expect("no Chromium here; scripts/prerequisites.sh tests installs it")
 }
 
 /// The library that sets the clock of whoever preloads it.

@@ -1,5 +1,8 @@
 //! `dta doctor`: looks at an installation, running or not, and says what to do about each finding. It changes nothing.
 
+mod login;
+
+use std::collections::BTreeSet;
 use std::fs;
 use std::net::SocketAddr;
 use std::os::unix::fs::MetadataExt;
@@ -14,7 +17,7 @@ use serde::Serialize;
 
 use super::{failed, units};
 use crate::ceremony_cli::hsm_error;
-use crate::cli::installed::installed;
+use crate::cli::installed::{installed, logins};
 use crate::cli::socket::SocketArgs;
 use crate::operator::{Hindrance, StatusReport};
 use crate::service::certificates::Certificate;
@@ -24,7 +27,7 @@ use crate::service::process::free_bytes;
 use crate::term::{CliResult, print_json};
 use crate::{authority, proxy};
 
-/// Check this machine's D-TAs, and say what to do about each finding.
+/// Check this machine's D-TAs and login services, and say what to do about each finding.
 ///
 /// It exits with 1 if a line says FAIL. Where `dta hsm` does not run, it logs in to the token once.
 #[derive(Debug, clap::Args)]
@@ -32,7 +35,7 @@ use crate::{authority, proxy};
 pub(crate) struct DoctorArgs {
     /// Which D-TA; by default all in /etc/dta.
     pub(super) name: Option<String>,
-    /// Check hsm.toml, authority.toml and proxy.toml in this directory instead.
+    /// Check the configuration files in this directory instead.
     #[arg(long, value_name = "DIR", conflicts_with_all = ["name", "root"])]
     pub(super) config_dir: Option<PathBuf>,
     /// As for `dta setup`.
@@ -79,9 +82,10 @@ fn chosen(args: &DoctorArgs) -> CliResult<Vec<(String, PathBuf)>> {
     if let Some(directory) = &args.config_dir {
         return Ok(vec![(directory.display().to_string(), directory.clone())]);
     }
-    let (chosen, others): (Vec<_>, Vec<_>) = installed(&args.root)
-        .into_iter()
-        .partition(|(name, _)| args.name.as_ref().is_none_or(|wanted| wanted == name));
+    let (chosen, others): (Vec<_>, Vec<_>) =
+        BTreeSet::from_iter([installed(&args.root), logins(&args.root)].concat())
+            .into_iter()
+            .partition(|(name, _)| args.name.as_ref().is_none_or(|wanted| wanted == name));
     if !chosen.is_empty() {
         return Ok(chosen);
     }
@@ -143,6 +147,7 @@ impl Visit<'_> {
         let hsm = self.read("hsm", |path| hsm::Config::read(path).map_err(hsm_error));
         let authority = self.read("authority", |path| Ok(load::<authority::Config>(path)?));
         let proxy = self.read("proxy", |path| Ok(load::<proxy::Config>(path)?));
+        self.login_service();
         if self.findings.is_empty() {
             return self.say(
                 Level::Fail,
@@ -345,8 +350,8 @@ impl Visit<'_> {
         if let Some(address) = config.monitor_listen {
             self.socket_unit("authority", "monitor_listen", address.get());
         }
-        let state = self.data_directory(&config.state_dir, 1_024, 0o077);
-        let anchor = self.data_directory(&config.anchor_dir, 1, 0o002);
+        let state = self.data_directory("authority", &config.state_dir, 1_024, 0o077);
+        let anchor = self.data_directory("authority", &config.anchor_dir, 1, 0o002);
         if state.is_some() && state == anchor {
             self.say(
                 Level::Warn,
@@ -456,11 +461,17 @@ impl Visit<'_> {
     }
 
     /// Checks owner, mode and space. Returns the device.
-    fn data_directory(&mut self, path: &Path, wanted_mib: u64, forbidden_mode: u32) -> Option<u64> {
-        let (shown, user) = (path.display(), self.user("authority"));
+    fn data_directory(
+        &mut self,
+        role: &str,
+        path: &Path,
+        wanted_mib: u64,
+        forbidden_mode: u32,
+    ) -> Option<u64> {
+        let (shown, user) = (path.display(), self.user(role));
         let missing = |error| {
             failed(format!("{shown}: {error}")).with_remedy(Some(
-                "mount its disk; for a new D-TA, make it with mode 0700 for the authority's user",
+                "mount its disk; for a new D-TA, make it with mode 0700 for the service's user",
             ))
         };
         let found = self.attempt("permissions", fs::metadata(path).map_err(missing))?;

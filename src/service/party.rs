@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv6Addr};
 
 /// Somebody who must not crowd others out.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Party {
+pub(crate) enum Party {
     /// Whoever comes from there.
     Network(Network),
     /// The customer of this name, proved: all of its keys are one.
@@ -15,7 +15,7 @@ pub(super) enum Party {
 
 /// An IPv4 address, or the /64 of an IPv6 address: what one host can have to itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Network(IpAddr);
+pub(crate) struct Network(IpAddr);
 
 impl From<IpAddr> for Network {
     fn from(address: IpAddr) -> Self {

@@ -6,14 +6,14 @@ use std::time::{Duration, Instant};
 use base::sync::lock;
 
 /// At a stop: the time for a new connection to bring its first request, and for a stranger to take a reply.
-pub(super) const GRACE: Duration = Duration::from_secs(2);
+pub(crate) const GRACE: Duration = Duration::from_secs(2);
 /// At a stop: the time for bytes that are on their way.
 const LINGER: Duration = Duration::from_millis(300);
 const LOOK_AGAIN: Duration = Duration::from_millis(10);
 
 /// What happens on a connection.
 #[derive(Debug)]
-pub(super) struct Activity(Mutex<Doing>);
+pub(crate) struct Activity(Mutex<Doing>);
 
 #[derive(Debug)]
 struct Doing {
@@ -29,7 +29,7 @@ struct Doing {
 }
 
 impl Activity {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self(Mutex::new(Doing {
             requests: 0,
             spoken: false,
@@ -40,7 +40,7 @@ impl Activity {
     }
 
     /// Resolves once there has been no request for `opening`, or none since the last one for `idle`.
-    pub(super) async fn ends(&self, opening: Duration, idle: Duration) {
+    pub(crate) async fn ends(&self, opening: Duration, idle: Duration) {
         loop {
             let (limit, quiet) = {
                 let doing = lock(&self.0);
@@ -57,13 +57,13 @@ impl Activity {
     }
 
     /// At a stop: resolves once the first request is here, or has had its time.
-    pub(super) async fn has_spoken(&self) {
+    pub(crate) async fn has_spoken(&self) {
         self.until(|doing| doing.spoken || doing.since.elapsed() >= GRACE)
             .await;
     }
 
     /// At a stop: resolves once nothing is left that is worth waiting for.
-    pub(super) async fn is_drained(&self) {
+    pub(crate) async fn is_drained(&self) {
         let begun = Instant::now();
         tokio::time::sleep(LINGER).await;
         self.until(|doing| {
@@ -79,30 +79,30 @@ impl Activity {
         }
     }
 
-    pub(super) fn prove(&self) {
+    pub(crate) fn prove(&self) {
         lock(&self.0).is_proven = true;
     }
 
-    pub(super) fn reply_begins(&self) {
+    pub(crate) fn reply_begins(&self) {
         lock(&self.0).replies += 1;
     }
 
-    pub(super) fn reply_ends(&self) {
+    pub(crate) fn reply_ends(&self) {
         lock(&self.0).replies -= 1;
     }
 
     /// Something of an answer leaves.
-    pub(super) fn goes_on(&self) {
+    pub(crate) fn goes_on(&self) {
         lock(&self.0).since = Instant::now();
     }
 }
 
 /// One request in work, until it is dropped.
 #[derive(Debug)]
-pub(super) struct Work(Arc<Activity>);
+pub(crate) struct Work(Arc<Activity>);
 
 impl Work {
-    pub(super) fn begin(activity: &Arc<Activity>) -> Self {
+    pub(crate) fn begin(activity: &Arc<Activity>) -> Self {
         let mut doing = lock(&activity.0);
         doing.requests += 1;
         doing.spoken = true;

@@ -6,34 +6,34 @@
 
 use std::convert::Infallible;
 use std::net::IpAddr;
+use std::path::Path;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::future::{join, select};
 use futures_util::poll;
+use http::Response;
 use hyper::Request;
-use hyper::body::Incoming;
+use hyper::body::{Body, Incoming};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
-use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::server::TlsStream;
 
 use super::activity::{Activity, GRACE, Work};
-use super::config::Config;
-use super::handler::{MAX_HEADER_BYTES, Proxy, Tallies, Visitor};
+use super::certificates::Renewed;
+use super::fair::{Fair, Limits, Place};
+use super::listen::Listeners;
 use super::party::Party;
-use super::settings::Settings;
-use super::upstream::View;
-use crate::service::fair::Place;
-use crate::service::listen::Listeners;
-use crate::service::process::Shutdown;
-use crate::service::seldom::Seldom;
-use crate::service::tls::PublicServer;
+use super::process::{Shutdown, check_file_limit, cores, file_limit};
+use super::seldom::Seldom;
+use super::tls::{Identity, Pem, PublicServer, TlsError};
 
 /// Time that requests in flight get when the process is told to stop.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(20);
@@ -48,67 +48,116 @@ const MAX_RESETS_UNSEEN: usize = 20;
 /// HTTP/2 streams that had to be reset for what the peer did on them; one more ends the connection.
 const MAX_RESETS_EARNED: usize = 100;
 
-/// The public side before it runs.
-pub(super) struct Door {
-    pub(super) listeners: Listeners,
-    pub(super) settings: watch::Receiver<Arc<Settings>>,
-    pub(super) views: watch::Receiver<Arc<View>>,
-    pub(super) tallies: Arc<Tallies>,
+/// Bytes of the head of one request.
+pub(crate) const MAX_HEADER_BYTES: u32 = 16 * 1024;
+
+/// Who answers the requests of a connection.
+pub(crate) trait Host: Send + Sync + 'static {
+    type Body: Body<Data = Bytes, Error: Into<Box<dyn std::error::Error + Send + Sync>>>
+        + Send
+        + 'static;
+
+    fn handle(
+        &self,
+        request: Request<Incoming>,
+        visitor: &Visitor,
+    ) -> impl Future<Output = Response<Self::Body>> + Send;
 }
 
-impl Door {
-    /// Serves until shutdown is requested, then lets what is in flight finish.
-    pub(super) async fn serve(mut self, shutdown: Shutdown) {
-        let (mut open, refused) = (JoinSet::new(), Seldom::default());
-        loop {
-            let (stream, peer) = tokio::select! {
-                biased;
-                () = shutdown.requested() => break,
-                Some(_) = open.join_next() => continue,
-                accepted = self.listeners.accept() => accepted,
-            };
-            let settings = Arc::clone(&self.settings.borrow());
-            let Ok(place) = settings
-                .connections
-                .enter(Party::Network(peer.ip().into()), 1)
-            else {
-                if let Some(count) = refused.count() {
-                    tracing::warn!(%peer, count, "connections are refused: there are too many");
-                }
-                continue;
-            };
-            let proxy = Proxy {
-                public_authority: settings.target.public_authority.clone(),
-                views: self.views.clone(),
-                tallies: Arc::clone(&self.tallies),
-                memory: settings.memory.clone(),
-                body_time: settings.config.body_seconds.seconds(),
-            };
-            let connection = Connection {
-                settings,
-                proxy: Arc::new(proxy),
-                shutdown: shutdown.clone(),
-                from: peer.ip(),
-                place,
-            };
-            open.spawn(connection.run(stream));
-        }
-        drop(self.listeners);
-        let drained = async { while open.join_next().await.is_some() {} };
-        if tokio::time::timeout(DRAIN_TIMEOUT, drained).await.is_err() {
-            tracing::warn!("some requests did not finish in time and are cut off");
-        }
+/// Who sends the requests of one connection.
+#[derive(Debug)]
+pub(crate) struct Visitor {
+    pub(crate) from: IpAddr,
+    /// The place of the connection; its turns are for what costs time before anything is proved.
+    pub(crate) place: Place<Party>,
+    pub(crate) activity: Arc<Activity>,
+}
+
+/// The limits that a connection begins with, and keeps.
+pub(crate) struct Terms {
+    pub(crate) connections: Arc<Fair<Party>>,
+    /// `None`: plain HTTP/1.1.
+    pub(crate) tls: Option<Arc<PublicServer>>,
+    /// For the handshake, and then for the first request.
+    pub(crate) opening: Duration,
+    pub(crate) header: Duration,
+    pub(crate) idle: Duration,
+}
+
+/// Open files beside the public connections: listeners, the link, scrapes, certificates.
+pub(crate) const OTHER_FILES: u64 = 64;
+
+/// Places for `all` connections, of which one address may have `each`.
+pub(crate) fn places(all: u32, each: u32) -> Arc<Fair<Party>> {
+    check_file_limit(u64::from(all) + OTHER_FILES);
+    // Strangers must not take the files that the way to the private process needs.
+    let possible = file_limit()
+        .saturating_sub(OTHER_FILES)
+        .max(file_limit() / 2);
+    Fair::of_cores(Limits {
+        places: all.min(possible.try_into().unwrap_or(u32::MAX)),
+        places_each: each,
+        turns: cores(),
+    })
+}
+
+/// `tls_cert` and `tls_key`, followed as they are renewed.
+pub(crate) fn certificate(
+    chain: &Path,
+    key: &Path,
+    host: Option<&str>,
+) -> Result<Arc<Renewed<Arc<PublicServer>>>, TlsError> {
+    let files = [("tls_cert", chain), ("tls_key", key)].map(|(key, path)| Pem { key, path });
+    Renewed::read(&files, host, |files| {
+        PublicServer::new(&Identity::read(files[0], files[1])?).map(Arc::new)
+    })
+}
+
+/// Serves until shutdown is requested, then lets what is in flight finish.
+pub(crate) async fn serve<H: Host>(
+    mut listeners: Listeners,
+    shutdown: Shutdown,
+    current: impl Fn() -> (Terms, H),
+) {
+    let (mut open, refused) = (JoinSet::new(), Seldom::default());
+    loop {
+        let (stream, peer) = tokio::select! {
+        biased;
+        () = shutdown.requested() => break,
+        Some(_) = open.join_next() => continue,
+        accepted = listeners.accept() => accepted,
+        };
+        let (terms, host) = current();
+        let Ok(place) = terms.connections.enter(Party::Network(peer.ip().into()), 1) else {
+            if let Some(count) = refused.count() {
+                tracing::warn!(%peer, count, "connections are refused: there are too many");
+            }
+            continue;
+        };
+        let connection = Connection {
+            terms,
+            host: Arc::new(host),
+            shutdown: shutdown.clone(),
+            from: peer.ip(),
+            place,
+        };
+        open.spawn(connection.run(stream));
+    }
+    drop(listeners);
+    let drained = async { while open.join_next().await.is_some() {} };
+    if tokio::time::timeout(DRAIN_TIMEOUT, drained).await.is_err() {
+        tracing::warn!("some requests did not finish in time and are cut off");
     }
 }
 
 /// How a protocol is spoken; chosen by ALPN, never by guessing.
-fn speaking(protocol: Option<&[u8]>, config: &Config) -> auto::Builder<TokioExecutor> {
+fn speaking(protocol: Option<&[u8]>, terms: &Terms) -> auto::Builder<TokioExecutor> {
     if protocol != Some(b"h2") {
         let mut http1 = auto::Builder::new(TokioExecutor::new()).http1_only();
         http1
             .http1()
             .timer(TokioTimer::new())
-            .header_read_timeout(config.header_seconds.seconds())
+            .header_read_timeout(terms.header)
             .max_headers(MAX_HEADERS)
             .max_buf_size(MAX_HEADER_BYTES as usize);
         return http1;
@@ -124,29 +173,28 @@ fn speaking(protocol: Option<&[u8]>, config: &Config) -> auto::Builder<TokioExec
         .max_send_buf_size(WINDOW as usize)
         .max_pending_accept_reset_streams(MAX_RESETS_UNSEEN)
         .max_local_error_reset_streams(MAX_RESETS_EARNED)
-        .keep_alive_interval(config.header_seconds.seconds())
-        .keep_alive_timeout(config.handshake_seconds.seconds());
+        .keep_alive_interval(terms.header)
+        .keep_alive_timeout(terms.opening);
     http2
 }
 
-struct Connection {
-    settings: Arc<Settings>,
-    proxy: Arc<Proxy>,
+struct Connection<H> {
+    terms: Terms,
+    host: Arc<H>,
     shutdown: Shutdown,
     from: IpAddr,
     place: Place<Party>,
 }
 
-impl Connection {
+impl<H: Host> Connection<H> {
     async fn run(self, stream: TcpStream) {
         // Replies are small; waiting to fill a packet would only delay them.
         let _ = stream.set_nodelay(true);
-        let config = &self.settings.config;
-        let opening = config.handshake_seconds.seconds();
-        let shaken = tokio::time::timeout(
-            opening,
-            handshake(stream, self.settings.tls.get(), &self.place),
-        );
+        let Some(tls) = self.terms.tls.clone() else {
+            let protocol = speaking(None, &self.terms);
+            return self.converse(stream, protocol).await;
+        };
+        let shaken = tokio::time::timeout(self.terms.opening, handshake(stream, tls, &self.place));
         let given_up = join(self.shutdown.requested(), tokio::time::sleep(GRACE));
         let shaken = tokio::select! {
             biased;
@@ -157,19 +205,27 @@ impl Connection {
             tracing::debug!("a TLS handshake failed or took too long");
             return;
         };
-        let protocol = speaking(stream.get_ref().1.alpn_protocol(), config);
+        let protocol = speaking(stream.get_ref().1.alpn_protocol(), &self.terms);
+        self.converse(stream, protocol).await;
+    }
+
+    async fn converse(
+        self,
+        stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+        protocol: auto::Builder<TokioExecutor>,
+    ) {
         let activity = Arc::new(Activity::new());
         let visitor = Arc::new(Visitor {
             from: self.from,
             place: self.place,
             activity: Arc::clone(&activity),
         });
-        let proxy = self.proxy;
+        let host = self.host;
         let service = service_fn(move |request: Request<Incoming>| {
             let work = Work::begin(&visitor.activity);
-            let (proxy, visitor) = (Arc::clone(&proxy), Arc::clone(&visitor));
+            let (host, visitor) = (Arc::clone(&host), Arc::clone(&visitor));
             async move {
-                let reply = proxy.handle(request, &visitor).await;
+                let reply = host.handle(request, &visitor).await;
                 drop(work);
                 Ok::<_, Infallible>(reply)
             }
@@ -191,7 +247,7 @@ impl Connection {
                     tracing::debug!(error, "a connection ended badly");
                 }
             }
-            () = activity.ends(opening, config.idle_seconds.seconds()) => {
+            () = activity.ends(self.terms.opening, self.terms.idle) => {
                 tracing::debug!("a connection on which nothing goes on is closed");
             }
             () = stopping => {

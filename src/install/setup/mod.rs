@@ -1,5 +1,7 @@
 //! `dta setup`: writes what the units expect of a D-TA. After an interruption the same command finishes the work.
 
+mod login;
+
 use std::fs::{self, Permissions};
 use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, lchown};
@@ -15,7 +17,7 @@ use super::doctor::{DoctorArgs, doctor};
 use super::failed;
 use super::questions::{Answers, SetupArgs};
 use crate::ceremony_cli::hsm_error;
-use crate::cli::installed::installed;
+use crate::cli::installed::{installed, logins};
 use crate::term::{CliError, CliResult, Exit};
 
 /// The first D-TA's authority serves its metrics here, its proxy on the next port, and so on.
@@ -23,50 +25,11 @@ const FIRST_MONITOR_PORT: u16 = 9_464;
 
 pub(crate) fn setup(args: SetupArgs) -> CliResult {
     let site = Site::of(&args)?;
-    let answers = args.answers()?;
-    let texts = site.texts(&answers);
-    let pin_file = site.etc("pin");
-    let pin = answers.pin.as_ref().map(|pin| (&pin_file, pin.as_slice()));
-    let mut wanted = texts
-        .iter()
-        .map(|(path, text)| (path, text.as_bytes()))
-        .chain(pin);
-    if let Some((path, _)) = wanted.find(|(path, content)| {
-        fs::read(path).is_ok_and(|found| Zeroizing::new(found).ct_ne(content).into())
-    }) {
-        let what = format!(
-            "{} exists and says something else; nothing was changed",
-            path.display()
-        );
-        let remedy = format!(
-            "edit it and run `dta doctor {}`, or remove it to have it written anew",
-            site.name
-        );
-        return Err(CliError::new(Exit::Conflict, what).with_remedy(Some(remedy)));
-    }
     // The services must reach their files, whatever root's own mask is.
     rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o022));
-    for path in [
-        site.anchor.clone(),
-        site.place("var/lib/dta"),
-        site.place("var/backups/dta"),
-    ] {
-        site.private_directory(&path, "dta-authority")?;
-    }
-    site.socket_directory()?;
-    for (path, text) in texts.iter().filter(|(path, _)| !path.exists()) {
-        fs::create_dir_all(path.with_file_name("")).map_err(at(path))?;
-        files::create(path, text.as_bytes(), Privacy::Public)?;
-        if !args.json {
-            println!("wrote {}", path.display());
-        }
-    }
-    match &answers.pin {
-        Some(pin) => site.secret("pin", pin, "root")?,
-        None => site.software_token()?,
-    }
-    if answers.certificate.is_none() && !site.etc("tls.pem").exists() {
-        site.certificate(&answers.public_authority.host())?;
+    match args.issuer.as_ref().zip(args.customer.as_ref()) {
+        Some((issuer, customer)) => login::set_up(&site, &args, issuer, customer)?,
+        None => set_up_dta(&site, &args)?,
     }
     if site.is_system && Path::new("/run/systemd/system").exists() {
         Command::new("systemctl")
@@ -80,6 +43,46 @@ pub(crate) fn setup(args: SetupArgs) -> CliResult {
         root: args.root,
         json: args.json,
     })
+}
+
+fn set_up_dta(site: &Site, args: &SetupArgs) -> CliResult {
+    let answers = args.answers()?;
+    let texts = site.texts(&answers);
+    let pin_file = site.etc("pin");
+    let pin = answers.pin.as_ref().map(|pin| (&pin_file, pin.as_slice()));
+    let wanted = texts
+        .iter()
+        .map(|(path, text)| (path, text.as_bytes()))
+        .chain(pin);
+    site.refuse_others(wanted)?;
+    for path in [
+        site.anchor.clone(),
+        site.place("var/lib/dta"),
+        site.place("var/backups/dta"),
+    ] {
+        site.private_directory(&path, "dta-authority")?;
+    }
+    site.socket_directory()?;
+    write_missing(&texts, args)?;
+    match &answers.pin {
+        Some(pin) => site.secret("pin", pin, "root")?,
+        None => site.software_token()?,
+    }
+    if answers.certificate.is_none() && !site.etc("tls.pem").exists() {
+        site.certificate(&answers.public_authority.host(), "dta-proxy")?;
+    }
+    Ok(())
+}
+
+fn write_missing(texts: &[(PathBuf, String)], args: &SetupArgs) -> CliResult {
+    for (path, text) in texts.iter().filter(|(path, _)| !path.exists()) {
+        fs::create_dir_all(path.with_file_name("")).map_err(at(path))?;
+        files::create(path, text.as_bytes(), Privacy::Public)?;
+        if !args.json {
+            println!("wrote {}", path.display());
+        }
+    }
+    Ok(())
 }
 
 /// Where one D-TA lives.
@@ -112,10 +115,36 @@ impl Site {
             anchor,
             is_system,
         };
-        for user in ["dta-hsm", "dta-authority", "dta-proxy"] {
+        let users: &[&str] = if args.issuer.is_some() {
+            &["dta-verifier", "dta-portal"]
+        } else {
+            &["dta-hsm", "dta-authority", "dta-proxy"]
+        };
+        for user in users {
             site.account(user)?;
         }
         Ok(site)
+    }
+
+    /// Refuses a file that exists with other content.
+    fn refuse_others<'a>(
+        &self,
+        mut wanted: impl Iterator<Item = (&'a PathBuf, &'a [u8])>,
+    ) -> CliResult {
+        if let Some((path, _)) = wanted.find(|(path, content)| {
+            fs::read(path).is_ok_and(|found| Zeroizing::new(found).ct_ne(content).into())
+        }) {
+            let what = format!(
+                "{} exists and says something else; nothing was changed",
+                path.display()
+            );
+            let remedy = format!(
+                "edit it and run `dta doctor {}`, or remove it to have it written anew",
+                self.name
+            );
+            return Err(CliError::new(Exit::Conflict, what).with_remedy(Some(remedy)));
+        }
+        Ok(())
     }
 
     fn place(&self, parent: &str) -> PathBuf {
@@ -232,9 +261,13 @@ impl Site {
     fn monitor_port(&self) -> u16 {
         let others = installed(&self.root)
             .into_iter()
+            .chain(logins(&self.root))
             .filter(|(name, _)| *name != self.name);
         let taken: String = others
-            .filter_map(|(_, directory)| fs::read_to_string(directory.join("authority.toml")).ok())
+            .flat_map(|(_, directory)| {
+                ["authority.toml", "verifier.toml"].map(|file| directory.join(file))
+            })
+            .flat_map(fs::read_to_string)
             .collect();
         (FIRST_MONITOR_PORT..u16::MAX)
             .step_by(2)
@@ -328,7 +361,7 @@ impl Site {
     }
 
     /// Good for two years. The CA's key is thrown away, so that trusting it means trusting this one certificate.
-    fn certificate(&self, host: &str) -> CliResult {
+    fn certificate(&self, host: &str, user: &str) -> CliResult {
         let (ca_key, key) = (
             KeyPair::generate().map_err(failed)?,
             KeyPair::generate().map_err(failed)?,
@@ -360,7 +393,7 @@ impl Site {
             Zeroizing::new(key.serialize_pem()).as_bytes(),
             Privacy::Secret,
         )?;
-        self.give(&self.etc("tls.key"), "dta-proxy")?;
+        self.give(&self.etc("tls.key"), user)?;
         let leaf = leaf
             .signed_by(&key, &Issuer::new(ca, ca_key))
             .map_err(failed)?;

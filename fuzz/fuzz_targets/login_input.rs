@@ -1,0 +1,21 @@
+//! Whatever a list of users, a form or a device's request holds, nothing panics; and an accepted list has only sound people.
+#![no_main]
+
+use libfuzzer_sys::fuzz_target;
+use login::api::{Begin, Enrol, Finish};
+
+fuzz_target!(|text: &str| {
+    match login::roster::parse(text) {
+        Ok(people) => assert!(people.iter().all(|person| person.check().is_ok())),
+        Err(mistakes) => assert!(!mistakes.is_empty()),
+    }
+    let form = login::oidc::Form::parse(text.as_bytes());
+    assert_ne!(form.get("state"), Some(""));
+    if let Ok(origin) = text.parse::<login::settings::Origin>() {
+        assert!(!origin.host().is_empty());
+    }
+    let _ = serde_json::from_str::<Begin>(text).map(|begin| begin.device.identity());
+    let _ = serde_json::from_str::<Enrol>(text);
+    let _ = serde_json::from_str::<Finish>(text);
+    let _ = page::answer(text.as_bytes());
+});

@@ -1,0 +1,93 @@
+//! Why a request is not done, for each of three readers: the page, an application, an operator.
+
+use serde::{Deserialize, Serialize};
+
+pub type Result<T> = std::result::Result<T, Error>;
+
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error(transparent)]
+    Refused(#[from] Refusal),
+    /// An error code of OAuth 2.0, and its description.
+    #[error("{0}: {1}")]
+    OAuth(&'static str, &'static str),
+    /// What is wrong with an operator's or a site's order.
+    #[error("{0}")]
+    Mistake(String),
+    #[error("login.db: {0}")]
+    Database(#[from] rusqlite::Error),
+    #[error("{0}")]
+    Broken(String),
+}
+
+impl Error {
+    /// As much of it as a stranger is told.
+    pub fn refusal(&self) -> Refusal {
+        match self {
+            Self::Refused(refusal) => *refusal,
+            Self::OAuth(..) | Self::Mistake(_) => Refusal::Malformed,
+            Self::Database(_) | Self::Broken(_) => Refusal::Unavailable,
+        }
+    }
+}
+
+/// What a device is told: `{"error":CODE}`. The page has a text `error.CODE` for each.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[serde(tag = "error", rename_all = "kebab-case")]
+pub enum Refusal {
+    #[error("the request is malformed")]
+    Malformed,
+    #[error("the invitation is unknown, used or expired")]
+    UnknownCode,
+    #[error("wrong PIN; tries left on this device: {left}")]
+    WrongPin { left: u32 },
+    #[error("this device is locked after too many wrong PINs")]
+    Locked,
+    #[error("this device was revoked")]
+    Revoked,
+    #[error("this device was removed")]
+    Removed,
+    #[error("this user is disabled")]
+    Disabled,
+    #[error("this user has too many devices")]
+    TooManyDevices,
+    #[error("the device's key did not sign this")]
+    BadSignature,
+    #[error("the login took too long")]
+    Expired,
+    #[error("the application's request has expired, or began in another browser")]
+    StaleRequest,
+    #[error("the application expects another user")]
+    OtherUser,
+    #[error("nobody is signed in")]
+    SignedOut,
+    #[error("the application is unknown")]
+    UnknownApplication,
+    #[error("the application did not register this address")]
+    UnknownRedirect,
+    #[error("there is nothing at this address")]
+    NotFound,
+    #[error("too many requests came from this address")]
+    TooMany,
+    #[error("the login service or a D-TA is not available")]
+    Unavailable,
+}
+
+impl Refusal {
+    pub fn code(self) -> String {
+        serde_json::json!(self)["error"]
+            .as_str()
+            .unwrap_or_default()
+            .to_owned()
+    }
+
+    pub fn status(self) -> u16 {
+        match self {
+            Self::Malformed | Self::UnknownApplication | Self::UnknownRedirect => 400,
+            Self::NotFound => 404,
+            Self::TooMany => 429,
+            Self::Unavailable => 503,
+            _ => 403,
+        }
+    }
+}

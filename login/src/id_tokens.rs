@@ -1,0 +1,121 @@
+//! The keys that sign ID tokens. All are published, and the first of each algorithm signs.
+
+use aws_lc_rs::encoding::AsDer;
+use aws_lc_rs::rsa::{KeyPair, KeySize};
+use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair};
+use base64::prelude::{BASE64_STANDARD, Engine};
+use jsonwebtoken::jwk::{Jwk, JwkSet, PublicKeyUse, ThumbprintHash};
+use jsonwebtoken::{DecodingKey, EncodingKey, Header, Validation};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use zeroize::Zeroizing;
+
+use crate::{Error, Result};
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "UPPERCASE")]
+pub enum Algorithm {
+    #[default]
+    Rs256,
+    Es256,
+}
+
+impl From<Algorithm> for jsonwebtoken::Algorithm {
+    fn from(algorithm: Algorithm) -> Self {
+        match algorithm {
+            Algorithm::Rs256 => Self::RS256,
+            Algorithm::Es256 => Self::ES256,
+        }
+    }
+}
+
+pub struct IdTokenKey {
+    algorithm: Algorithm,
+    private: EncodingKey,
+    public: Jwk,
+}
+
+impl IdTokenKey {
+    /// `None` unless it is an RSA key of at least 2,048 bits, or a P-256 key in PKCS#8.
+    pub fn from_pem(pem: &[u8]) -> Option<Self> {
+        let (algorithm, private) = match EncodingKey::from_rsa_pem(pem) {
+            Ok(key) => (Algorithm::Rs256, key),
+            Err(_) => (Algorithm::Es256, EncodingKey::from_ec_pem(pem).ok()?),
+        };
+        let mut public = Jwk::from_encoding_key(&private, algorithm.into()).ok()?;
+        public.common.key_id = Some(public.thumbprint(ThumbprintHash::SHA256).ok()?);
+        public.common.public_key_use = Some(PublicKeyUse::Signature);
+        Some(Self {
+            algorithm,
+            private,
+            public,
+        })
+    }
+
+    /// A new key, as PKCS#8 in PEM.
+    ///
+    /// # Panics
+    /// If the system has no random numbers.
+    pub fn generate(algorithm: Algorithm) -> Zeroizing<String> {
+        let body = match algorithm {
+            Algorithm::Rs256 => KeyPair::generate(KeySize::Rsa2048)
+                .and_then(|key| Ok(BASE64_STANDARD.encode(key.as_der()?.as_ref()))),
+            Algorithm::Es256 => EcdsaKeyPair::generate(&ECDSA_P256_SHA256_FIXED_SIGNING)
+                .and_then(|key| Ok(BASE64_STANDARD.encode(key.to_pkcs8v1()?))),
+        };
+        let body = Zeroizing::new(body.expect("the system has random numbers"));
+        let mut lines = vec!["-----BEGIN PRIVATE KEY-----"];
+        lines.extend(
+            (0..body.len())
+                .step_by(64)
+                .map(|at| &body[at..body.len().min(at + 64)]),
+        );
+        lines.push("-----END PRIVATE KEY-----\n");
+        Zeroizing::new(lines.join("\n"))
+    }
+}
+
+pub struct IdTokenKeys(pub Vec<IdTokenKey>);
+
+impl IdTokenKeys {
+    pub fn algorithms(&self) -> Vec<Algorithm> {
+        [Algorithm::Rs256, Algorithm::Es256]
+            .into_iter()
+            .filter(|one| self.0.iter().any(|key| key.algorithm == *one))
+            .collect()
+    }
+
+    pub fn published(&self) -> JwkSet {
+        JwkSet {
+            keys: self.0.iter().map(|key| key.public.clone()).collect(),
+        }
+    }
+
+    pub(crate) fn sign(&self, algorithm: Algorithm, claims: &impl Serialize) -> Result<String> {
+        let signed = self
+            .0
+            .iter()
+            .find(|key| key.algorithm == algorithm)
+            .and_then(|key| {
+                let mut header = Header::new(algorithm.into());
+                header.kid.clone_from(&key.public.common.key_id);
+                jsonwebtoken::encode(&header, claims, &key.private).ok()
+            });
+        signed.ok_or_else(|| {
+            Error::Broken("no key of `id_token_keys` signs for this application".to_owned())
+        })
+    }
+
+    /// The claims of a token that one of these keys signed, however old it is and whoever it is for.
+    pub(crate) fn read<T: DeserializeOwned>(&self, token: &str) -> Option<T> {
+        self.0.iter().find_map(|key| {
+            let mut rules = Validation::new(key.algorithm.into());
+            (rules.validate_exp, rules.validate_aud) = (false, false);
+            Some(
+                jsonwebtoken::decode(token, &DecodingKey::from_jwk(&key.public).ok()?, &rules)
+                    .ok()?
+                    .claims,
+            )
+        })
+    }
+}

@@ -1,0 +1,208 @@
+//! `/token` and `/userinfo`: an application's server fetches what a code stands for.
+
+use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine};
+use serde_json::{Value, json};
+use zeroize::Zeroizing;
+
+use super::authorize::Terms;
+use super::{Form, invalid};
+use crate::sessions::Session;
+use crate::settings::{App, Settings};
+use crate::users::User;
+use crate::{Error, HOUR, Login, Result, Seconds, Secret};
+
+const TOKEN_LIFE: Seconds = HOUR;
+const UNKNOWN_CALLER: Error = Error::OAuth(
+    "invalid_client",
+    "the application is unknown, or its secret is wrong or missing",
+);
+const DEAD_CODE: Error = Error::OAuth("invalid_grant", "the code is unknown, used or expired");
+const DEAD_TOKEN: Error = Error::OAuth(
+    "invalid_token",
+    "the access token is unknown, revoked or expired",
+);
+
+/// The application that calls `/token`, by its header `Authorization` or its form.
+pub fn caller<'s>(
+    settings: &'s Settings,
+    authorization: Option<&str>,
+    form: &Form,
+) -> Result<&'s App> {
+    form.refuse_doubles()?;
+    let basic = authorization
+        .map(|field| basic(field).ok_or(UNKNOWN_CALLER))
+        .transpose()?;
+    if basic.as_ref().is_some_and(|basic| {
+        ["client_id", "client_secret"].iter().any(|name| {
+            form.get(name)
+                .is_some_and(|value| Some(value) != basic.get(name))
+        })
+    }) {
+        return Err(invalid("header and form name different credentials"));
+    }
+    let given = basic.as_ref().unwrap_or(form);
+    let app = given.get("client_id").and_then(|id| settings.app(id));
+    app.filter(|app| {
+        given
+            .get("client_secret")
+            .map_or(app.public, |secret| app.has_secret(secret))
+    })
+    .ok_or(UNKNOWN_CALLER)
+}
+
+/// The application that shows its secret, as Basic or as Bearer.
+pub fn caller_with_secret<'s>(
+    settings: &'s Settings,
+    authorization: Option<&str>,
+) -> Result<&'s App> {
+    let app = match authorization.and_then(|field| credentials(field, "Bearer")) {
+        Some(secret) => settings.apps.iter().find(|app| app.has_secret(secret)),
+        None => Some(caller(settings, authorization, &Form::default())?),
+    };
+    app.filter(|app| !app.public).ok_or(UNKNOWN_CALLER)
+}
+
+impl Login<'_> {
+    pub fn token(&self, app: &App, form: &Form) -> Result<Value> {
+        if form
+            .get("grant_type")
+            .ok_or(invalid("grant_type is missing"))?
+            != "authorization_code"
+        {
+            return Err(Error::OAuth(
+                "unsupported_grant_type",
+                "grant_type must be authorization_code",
+            ));
+        }
+        let hash = self
+            .settings
+            .key
+            .tag(&["code", form.get("code").ok_or(invalid("code is missing"))?]);
+        let answer = self.atomically(|| self.redeem(app, form, &hash));
+        // Somebody else has this code. It ends, and so does the token of its first use.
+        if matches!(answer, Err(Error::OAuth(..))) {
+            self.run("DELETE FROM code WHERE hash = ?", [&hash])?;
+        }
+        answer
+    }
+
+    pub fn userinfo(&self, authorization: Option<&str>, body: &Form) -> Result<Value> {
+        let token = authorization
+            .and_then(|field| credentials(field, "Bearer"))
+            .xor(body.get("access_token"))
+            .ok_or(DEAD_TOKEN)?;
+        let hash = self.settings.key.tag(&["token", token]);
+        let (terms, _, user) = self
+            .granted("SELECT content FROM code WHERE token_hash = ?", &hash)?
+            .ok_or(DEAD_TOKEN)?;
+        Ok(claims(
+            self.settings.app(&terms.client).ok_or(DEAD_TOKEN)?,
+            &user,
+            &terms.scopes,
+        ))
+    }
+
+    fn redeem(&self, app: &App, form: &Form, hash: &str) -> Result<Value> {
+        let found = self.granted(
+            "SELECT content FROM code WHERE hash = ? AND token_hash IS NULL",
+            hash,
+        )?;
+        let (terms, session, user) = found
+            .filter(|(terms, ..)| terms.client == app.id)
+            .ok_or(DEAD_CODE)?;
+        if form.get("redirect_uri") != Some(&terms.redirect) {
+            return Err(Error::OAuth(
+                "invalid_grant",
+                "redirect_uri is not that of the code",
+            ));
+        }
+        let verifier = form.get("code_verifier");
+        if verifier.is_some_and(|text| !(43..=128).contains(&text.len()))
+            || verifier.map(|text| BASE64_URL_SAFE_NO_PAD.encode(base::sha256(text.as_bytes()).0))
+                != terms.challenge
+        {
+            return Err(Error::OAuth(
+                "invalid_grant",
+                "code_verifier and code_challenge do not fit",
+            ));
+        }
+        let (token, expires) = (Secret::long(), self.now + TOKEN_LIFE);
+        let token_hash = self.settings.key.tag(&["token", &token.0]);
+        let content = self
+            .settings
+            .key
+            .pack(&token_hash, &(&terms, &session), expires);
+        self.run(
+            "UPDATE code SET token_hash = ?, content = ?, expires = ? WHERE hash = ?",
+            (token_hash, content, expires, hash),
+        )?;
+        self.note("token", &user.id, Some(&session.device), Some(&app.id))?;
+
+        let mut id = claims(app, &user, &terms.scopes);
+        id["iss"] = json!(self.settings.issuer);
+        id["aud"] = json!(app.id);
+        id["iat"] = json!(self.now);
+        id["exp"] = json!(expires);
+        id["auth_time"] = json!(session.auth_time);
+        id["sid"] = json!(session.id);
+        id["amr"] = json!(["pin", "swk", "mfa"]);
+        id["dtas"] = json!(self.settings.master.dtas);
+        if let Some(nonce) = &terms.nonce {
+            id["nonce"] = json!(nonce);
+        }
+        Ok(json!({
+            "token_type": "Bearer",
+            "access_token": token,
+            "expires_in": TOKEN_LIFE,
+            "scope": terms.scopes.join(" "),
+            "id_token": self.settings.id_tokens.sign(app.algorithm, &id)?,
+        }))
+    }
+
+    /// What a code or a token stands for, while it is good and its device counts.
+    fn granted(&self, sql: &str, hash: &str) -> Result<Option<(Terms, Session, User)>> {
+        let content = self.column::<String>(sql, [hash])?.pop();
+        let Some((terms, session)) =
+            content.and_then(|content| self.settings.key.unpack(hash, &content, self.now))
+        else {
+            return Ok(None);
+        };
+        Ok(self.user_of(&session)?.map(|user| (terms, session, user)))
+    }
+}
+
+fn claims(app: &App, user: &User, scopes: &[String]) -> Value {
+    let mut claims = json!({ "sub": user.id });
+    for scope in scopes.iter().filter(|scope| app.may_see(scope)) {
+        match (scope.as_str(), &user.email) {
+            ("profile", _) => claims["preferred_username"] = json!(user.name),
+            ("groups", _) => claims["groups"] = json!(user.groups),
+            // No user can set an address: the operator or the site vouches for it.
+            ("email", Some(email)) => {
+                claims["email"] = json!(email);
+                claims["email_verified"] = json!(true);
+            }
+            _ => {}
+        }
+    }
+    claims
+}
+
+fn credentials<'f>(field: &'f str, scheme: &str) -> Option<&'f str> {
+    field
+        .split_once(' ')
+        .filter(|(name, _)| name.eq_ignore_ascii_case(scheme))
+        .map(|(_, rest)| rest.trim())
+}
+
+/// Both parts are encoded as in a form (RFC 6749, section 2.3.1).
+fn basic(field: &str) -> Option<Form> {
+    let pair = Zeroizing::new(BASE64_STANDARD.decode(credentials(field, "Basic")?).ok()?);
+    let (id, secret) = std::str::from_utf8(&pair)
+        .ok()
+        .filter(|pair| !pair.contains('&'))?
+        .split_once(':')?;
+    Some(Form::parse(
+        Zeroizing::new(["client_id=", id, "&client_secret=", secret].concat()).as_bytes(),
+    ))
+}

@@ -1,0 +1,231 @@
+//! What the operator has decided: addresses, keys, times, and the applications.
+
+use std::fmt;
+use std::str::FromStr;
+
+use base::Hash;
+use mpin::server::{PermitPolicy, Verifier};
+use mpin::{Commitment, ServerShare};
+use serde::{Deserialize, Serialize};
+use subtle::ConstantTimeEq;
+use url::{Host, Url};
+
+use crate::Seconds;
+use crate::id_tokens::{Algorithm, IdTokenKeys};
+use crate::secrets::Key;
+
+pub const SCOPES: [&str; 4] = ["openid", "profile", "email", "groups"];
+
+pub struct Settings {
+    pub issuer: Origin,
+    /// Where people see the PIN page.
+    pub page: Origin,
+    /// Whoever can only write `login.db` lacks this key, and so makes no invitation, session or code.
+    pub key: Key,
+    pub id_tokens: IdTokenKeys,
+    pub master: Master,
+    /// The master key of MIRACL's client, if that is served.
+    pub stock: Option<Master>,
+    pub apps: Vec<App>,
+    pub pin_digits: u32,
+    pub session_idle: Seconds,
+    pub session_life: Seconds,
+    pub keep_events: Seconds,
+    pub mail_recovery: bool,
+}
+
+impl Settings {
+    pub fn app(&self, id: &str) -> Option<&App> {
+        self.apps.iter().find(|app| app.id == id)
+    }
+}
+
+/// One master key of each D-TA, as far as a server has them.
+pub struct Master {
+    /// Devices are stored with it, so that after a change of keys they are told so, and spend no tries.
+    pub id: String,
+    /// The names of the D-TAs.
+    pub dtas: Vec<String>,
+    pub permits: PermitPolicy,
+    pub(crate) verifier: Verifier,
+}
+
+impl Master {
+    /// `None` if `share` is not of these D-TAs: with it every PIN would be wrong.
+    pub fn new(
+        share: ServerShare,
+        pins: Vec<(String, Commitment)>,
+        permits: PermitPolicy,
+    ) -> Option<Self> {
+        let (dtas, commitments): (_, Vec<_>) = pins.into_iter().unzip();
+        let sum = Commitment::combine(&commitments).ok()?;
+        share.verify(&sum).ok()?;
+        Some(Self {
+            id: hex::encode(&sum.to_compressed()[..16]),
+            dtas,
+            permits,
+            verifier: Verifier::new(share, permits),
+        })
+    }
+}
+
+/// `https://HOST[:PORT]`, or `http://` on this machine: a browser offers WebCrypto nowhere else.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "String")]
+pub struct Origin(String);
+
+impl Origin {
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+
+    pub fn is_https(&self) -> bool {
+        self.0.starts_with("https:")
+    }
+
+    /// As the header `Host` has it.
+    pub fn authority(&self) -> &str {
+        self.0.rsplit('/').next().unwrap_or_default()
+    }
+
+    /// Without port and brackets.
+    pub fn host(&self) -> String {
+        self.url()
+            .host_str()
+            .unwrap_or_default()
+            .trim_matches(['[', ']'])
+            .to_owned()
+    }
+
+    pub fn url(&self) -> Url {
+        self.0.parse().expect("it was parsed before")
+    }
+}
+
+impl FromStr for Origin {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let url = Url::parse(text).ok().filter(is_safe);
+        let origin = url.and_then(|url| {
+            Some(url.origin().ascii_serialization())
+                .filter(|origin| url.as_str() == format!("{origin}/"))
+        });
+        origin.map(Self).ok_or_else(|| {
+            format!("expected https://HOST or http://localhost:PORT, without a path; got {text:?}")
+        })
+    }
+}
+
+impl TryFrom<String> for Origin {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        text.parse()
+    }
+}
+
+impl fmt::Display for Origin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+/// Whether nobody on the network can read what goes there.
+pub fn is_safe(url: &Url) -> bool {
+    match (url.scheme(), url.host()) {
+        ("https", _) => true,
+        ("http", Some(Host::Domain(name))) => name == "localhost" || name.ends_with(".localhost"),
+        ("http", Some(Host::Ipv4(address))) => address.is_loopback(),
+        ("http", Some(Host::Ipv6(address))) => address.is_loopback(),
+        _ => false,
+    }
+}
+
+/// An `[[app]]` of `verifier.toml`; `docs/samples/verifier.toml` explains each key.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct App {
+    pub id: String,
+    pub secret_sha256: Option<Hash>,
+    #[serde(default)]
+    pub public: bool,
+    #[serde(default)]
+    pub redirect: Vec<String>,
+    #[serde(default)]
+    pub logout_redirect: Vec<String>,
+    pub scopes: Option<Vec<String>>,
+    #[serde(default)]
+    pub algorithm: Algorithm,
+    #[serde(default)]
+    pub may_enrol: bool,
+    #[serde(default)]
+    pub radius: bool,
+}
+
+impl App {
+    /// Says what is wrong with the first of `apps` that has a mistake.
+    pub fn check_all(apps: &[Self]) -> Result<(), String> {
+        for (at, app) in apps.iter().enumerate() {
+            let twice = apps[..at]
+                .iter()
+                .any(|other| other.id == app.id)
+                .then(|| "it exists already".to_owned());
+            if let Some(mistake) = twice.or_else(|| app.mistake()) {
+                return Err(format!("application {:?}: {mistake}", app.id));
+            }
+        }
+        Ok(())
+    }
+
+    fn mistake(&self) -> Option<String> {
+        let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+        // A native application has a scheme of its own, with a dot in it (RFC 8252).
+        let is_address = |text: &str| {
+            text.bytes()
+                .all(|byte| byte.is_ascii_graphic() && !b"#*".contains(&byte))
+                && Url::parse(text).is_ok_and(|url| is_safe(&url) || url.scheme().contains('.'))
+        };
+        if !(1..=64).contains(&self.id.len()) || !self.id.bytes().all(is_plain) {
+            return Some("its id must be 1 to 64 of a-z A-Z 0-9 . _ -".to_owned());
+        }
+        if self.public == self.secret_sha256.is_some() {
+            return Some("it needs either `secret_sha256` or `public = true`".to_owned());
+        }
+        if self.public && (self.may_enrol || self.radius) {
+            return Some("`may_enrol` and `radius` need a secret".to_owned());
+        }
+        if let Some(bad) = self.addresses().find(|text| !is_address(text)) {
+            return Some(format!(
+                "{bad:?} must be a whole https address (http only on localhost), without # or *"
+            ));
+        }
+        let unknown = self
+            .scopes
+            .iter()
+            .flatten()
+            .find(|scope| !SCOPES.contains(&scope.as_str()))?;
+        Some(format!(
+            "there is no scope {unknown:?}, only {}",
+            SCOPES.join(", ")
+        ))
+    }
+
+    /// Every address that it has registered.
+    pub fn addresses(&self) -> impl Iterator<Item = &String> {
+        self.redirect.iter().chain(&self.logout_redirect)
+    }
+
+    pub(crate) fn may_see(&self, scope: &str) -> bool {
+        scope == "openid"
+            || self
+                .scopes
+                .as_ref()
+                .is_none_or(|scopes| scopes.iter().any(|one| one == scope))
+    }
+
+    pub(crate) fn has_secret(&self, secret: &str) -> bool {
+        self.secret_sha256
+            .is_some_and(|hash| hash.0.ct_eq(&base::sha256(secret.as_bytes()).0).into())
+    }
+}

@@ -1,0 +1,129 @@
+use base::Hex;
+
+use super::world::{RIGHT, SIGN_IN, World, code_in, refused};
+use crate::api::Purpose;
+use crate::{HOUR, MINUTE, Refusal, Secret};
+
+#[test]
+fn an_invitation_survives_a_lost_reply_and_enrols_one_device() {
+    let world = World::new();
+    let code = world.invite("alice");
+    let abandoned = world.claim(&code).unwrap();
+    let phone = world.enrol(&code);
+    refused(world.type_pin(&abandoned, RIGHT, SIGN_IN), Refusal::Removed);
+    refused(world.claim(&code), Refusal::UnknownCode);
+
+    let next = world.invite("alice");
+    refused(
+        world.login().enrol(&next, &phone.name, "a second share"),
+        Refusal::Malformed,
+    );
+    let late = world.claim(&next).unwrap();
+    world.wait(HOUR);
+    refused(world.type_pin(&late, RIGHT, SIGN_IN), Refusal::Removed);
+}
+
+#[test]
+fn a_code_for_another_device_lasts_five_minutes_and_ends_with_its_maker() {
+    let world = World::new();
+    let (phone, bob) = (
+        world.enrol(&world.invite("alice")),
+        world.enrol(&world.invite("bob")),
+    );
+    let code = |purpose| {
+        world
+            .type_pin(&phone, RIGHT, purpose)
+            .unwrap()
+            .accepted
+            .code
+            .unwrap()
+    };
+    refused(
+        world.claim(&code(Purpose::GetPassword)),
+        Refusal::UnknownCode,
+    );
+    let old = code(Purpose::AddDevice);
+    world.wait(5 * MINUTE);
+    refused(world.claim(&old), Refusal::UnknownCode);
+    let laptop = world.enrol(&Secret(format!(
+        " {}-",
+        code(Purpose::AddDevice).0.to_lowercase().replace('0', "o")
+    )));
+    assert_eq!(
+        [(); 2].map(|()| world
+            .type_pin(&phone, RIGHT, SIGN_IN)
+            .unwrap()
+            .accepted
+            .new_devices
+            .len()),
+        [1, 0]
+    );
+
+    let (open, remove) = (
+        code(Purpose::AddDevice),
+        Purpose::Remove {
+            devices: vec![Hex(*phone.name.identity().as_bytes())],
+            lost: false,
+        },
+    );
+    refused(
+        world.type_pin(&bob, RIGHT, remove.clone()),
+        Refusal::Malformed,
+    );
+    world.type_pin(&laptop, RIGHT, remove).unwrap();
+    refused(world.claim(&open), Refusal::UnknownCode);
+    assert_eq!(
+        world.login().counts().unwrap().owed,
+        0,
+        "only lost devices are revoked"
+    );
+}
+
+#[test]
+fn mail_enrols_only_a_first_device_unless_recovery_is_on() {
+    let mut world = World::new();
+    world.user("alice");
+    let mailed = world
+        .login()
+        .invite_by_mail("Alice@Example.com")
+        .unwrap()
+        .unwrap();
+    assert!(
+        world.login().invite_by_mail("alice").unwrap().is_none(),
+        "too soon"
+    );
+    world.enrol(&world.invite("alice"));
+    refused(world.claim(&code_in(&mailed.url)), Refusal::UnknownCode);
+    world.wait(HOUR);
+    assert!(world.login().invite_by_mail("alice").unwrap().is_none());
+    world.settings.mail_recovery = true;
+    world.enrol(&code_in(
+        &world.login().invite_by_mail("alice").unwrap().unwrap().url,
+    ));
+}
+
+#[test]
+fn cleaning_revokes_what_the_portal_saw_and_what_that_added() {
+    let world = World::new();
+    let [unseen, seen] = ["alice", "bob"].map(|name| world.enrol(&world.invite(name)));
+    world.wait(HOUR);
+    let break_in = world.now.get();
+    world.type_pin(&seen, RIGHT, SIGN_IN).unwrap();
+    world.wait(HOUR);
+    let added = world.enrol(
+        &world
+            .type_pin(&seen, RIGHT, Purpose::AddDevice)
+            .unwrap()
+            .accepted
+            .code
+            .unwrap(),
+    );
+    assert_eq!(
+        world.login().clean(break_in, break_in + 1).unwrap().len(),
+        2
+    );
+    for phone in [seen, added] {
+        refused(world.type_pin(&phone, RIGHT, SIGN_IN), Refusal::Revoked);
+    }
+    world.type_pin(&unseen, RIGHT, SIGN_IN).unwrap();
+}

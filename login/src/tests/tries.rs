@@ -1,0 +1,200 @@
+use aws_lc_rs::signature::KeyPair;
+use mpin::server::Login as Verdict;
+
+use super::world::{Phone, RIGHT, SIGN_IN, World, new_key, refused};
+use crate::api::DeviceName;
+use crate::{Browser, DAY, HOUR, Key, MINUTE, Refusal, Store};
+
+fn alice() -> (World, Phone) {
+    let world = World::new();
+    let phone = world.enrol(&world.invite("alice"));
+    (world, phone)
+}
+
+#[test]
+fn the_try_is_in_the_file_while_the_pairing_is_computed() {
+    let (world, phone) = alice();
+    let tries = || {
+        world
+            .file()
+            .query_row("SELECT wrong_in_a_row FROM device", [], |row| {
+                row.get::<_, u32>(0)
+            })
+            .unwrap()
+    };
+    let (user, device) = world
+        .login()
+        .recognise(&world.settings.master, &phone.name)
+        .unwrap();
+    let pairing = || {
+        assert_eq!(tries(), 1);
+        Verdict::Accepted
+    };
+    world
+        .login()
+        .try_pin(&user, &device, pairing, |_| Ok(()))
+        .unwrap();
+    assert_eq!(tries(), 0);
+}
+
+#[test]
+fn ten_wrong_pins_in_thirty_days_lock_whatever_succeeded_between() {
+    let (world, phone) = alice();
+    let slip = |left| {
+        refused(
+            world.type_pin(&phone, 1, SIGN_IN),
+            Refusal::WrongPin { left },
+        );
+        assert_eq!(
+            world
+                .type_pin(&phone, RIGHT, SIGN_IN)
+                .unwrap()
+                .accepted
+                .wrong,
+            1
+        );
+        world.wait(DAY);
+    };
+    for _ in 0..2 {
+        world.wait(30 * DAY);
+        [2, 2, 2, 2, 2, 2, 2, 2, 1].into_iter().for_each(slip);
+    }
+    refused(world.type_pin(&phone, 1, SIGN_IN), Refusal::Locked);
+    world.wait(60 * DAY);
+    refused(world.type_pin(&phone, RIGHT, SIGN_IN), Refusal::Locked);
+}
+
+#[test]
+fn whoever_knows_an_mpin_id_and_its_public_key_locks_nobody_out() {
+    let (world, mut phone) = alice();
+    let (honest, slip) = (
+        world.answer(&phone, RIGHT, SIGN_IN).unwrap(),
+        world.answer(&phone, 1, SIGN_IN).unwrap(),
+    );
+    refused(world.finish(&slip), Refusal::WrongPin { left: 2 });
+    phone.key = new_key();
+    for _ in 0..5 {
+        refused(world.type_pin(&phone, 1, SIGN_IN), Refusal::BadSignature);
+        refused(world.finish(&slip), Refusal::Expired);
+    }
+    assert_eq!(world.finish(&honest).unwrap().accepted.wrong, 1);
+    refused(world.finish(&honest), Refusal::Expired);
+}
+
+#[test]
+fn neither_midnight_nor_a_late_answer_costs_a_try() {
+    let (world, phone) = alice();
+    let late = world.answer(&phone, 1, SIGN_IN).unwrap();
+    world.wait(DAY - 1);
+    refused(world.finish(&late), Refusal::Expired);
+    let before_midnight = world.answer(&phone, RIGHT, SIGN_IN).unwrap();
+    world.wait(2);
+    assert_eq!(world.finish(&before_midnight).unwrap().accepted.wrong, 0);
+}
+
+#[test]
+fn with_the_server_share_and_the_file_no_device_is_planted_or_answered_for() {
+    let (mut world, phone) = alice();
+    let (victim, thief) = (world.user("alice").id, world.enrol(&world.invite("thief")));
+    // The server share tells the PIN of a stolen token. The device's key is still missing.
+    let stolen = Phone {
+        key: new_key(),
+        ..phone
+    };
+    refused(
+        world.type_pin(&stolen, RIGHT, SIGN_IN),
+        Refusal::BadSignature,
+    );
+
+    // A key of the thief's makes another identity, which has no share.
+    let planted = Phone {
+        name: DeviceName {
+            public_key: stolen.key.public_key().as_ref().to_vec(),
+            ..stolen.name.clone()
+        },
+        ..stolen
+    };
+    world
+        .file()
+        .execute(
+            "UPDATE device SET identity = ? WHERE user = ?",
+            (planted.name.identity().to_string(), &victim),
+        )
+        .unwrap();
+    refused(
+        world.type_pin(&planted, RIGHT, SIGN_IN),
+        Refusal::WrongPin { left: 2 },
+    );
+
+    // The thief's own invitation, session and device do not become the victim's.
+    let (code, session) = (
+        world.invite("thief"),
+        world.type_pin(&thief, RIGHT, SIGN_IN).unwrap().session,
+    );
+    world
+        .file()
+        .execute_batch(&format!(
+            "UPDATE invitation SET user = '{victim}'; UPDATE device SET user = '{victim}'"
+        ))
+        .unwrap();
+    refused(world.claim(&code), Refusal::UnknownCode);
+    assert!(
+        world
+            .login()
+            .account(&Browser {
+                session,
+                ..Browser::default()
+            })
+            .unwrap()
+            .is_none()
+    );
+    refused(world.type_pin(&thief, RIGHT, SIGN_IN), Refusal::Removed);
+
+    // Nor does this very code make an invitation, without the customer's signing key.
+    let key = std::mem::replace(
+        &mut world.settings.key,
+        Key::derive(&*world.secret.server_share().to_compressed()),
+    );
+    let made_up = world.invite("alice");
+    world.settings.key = key;
+    refused(world.claim(&made_up), Refusal::UnknownCode);
+}
+
+#[test]
+fn a_session_ends_when_it_is_idle_and_when_it_is_old() {
+    let (world, phone) = alice();
+    let [idle, busy] = [(); 2].map(|()| Browser {
+        session: world.type_pin(&phone, RIGHT, SIGN_IN).unwrap().session,
+        ..Browser::default()
+    });
+    for half_hours in 1..=24 {
+        world.wait(30 * MINUTE);
+        let alive = [&idle, &busy].map(|browser| world.login().account(browser).unwrap().is_some());
+        assert_eq!(alive, [half_hours < 2, half_hours < 24]);
+        world.login().keep_awake(&busy).unwrap();
+    }
+    world.wait(HOUR);
+    world.login().sweep().unwrap();
+    assert_eq!(
+        world
+            .login()
+            .count("SELECT count(*) FROM session", [])
+            .unwrap(),
+        0
+    );
+}
+
+#[test]
+fn a_file_that_is_in_use_or_of_a_later_version_is_not_opened() {
+    let world = World::new();
+    let refusal = || {
+        Store::open(world.directory.path())
+            .err()
+            .unwrap()
+            .to_string()
+    };
+    assert!(refusal().contains("another verifier"));
+    world.file().pragma_update(None, "user_version", 2).unwrap();
+    drop(world.store);
+    assert!(refusal().contains("version 2"));
+}

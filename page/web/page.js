@@ -1,0 +1,271 @@
+// The views of the PIN page, and the way from one to the next. What the page is here for stands after the # of its address.
+import { Refusal, call, enrol, forget, locals, logIn, prepare } from './device.js';
+import { LANGUAGES, button, byId, explain, h, p, pinForm, qrCode, show, speak, t, textForm, when } from './view.js';
+
+/**
+ * @import { Accepted, Device, Invited, Local, Purpose } from './device.js'
+ * @typedef {{ name: string, device: string, devices: Device[] }} Account
+ * @typedef {{ application: string, hint: ?string, languages: ?string }} Asked
+ * @typedef {{ asked: ?Asked, account: ?Account, dtas: string[], mail: boolean, radius: boolean, verify_at: ?string }} Context
+ */
+
+/** Refusals after which another PIN does not help. */
+const FINAL = ['locked', 'revoked', 'removed', 'disabled'];
+/** @type {Context} */
+let context;
+let chosenLanguage = '';
+
+const wish = () => new URLSearchParams(location.hash.slice(1));
+const signingIn = () => ({ to: 'sign-in', request: wish().get('request') });
+/** @param {() => unknown} view */
+const back = (view) => button(t('back'), view, 'quiet');
+
+async function refresh() {
+  context = await call('context', { request: wish().get('request') });
+}
+
+async function start() {
+  const code = document.documentElement.dataset.error;
+  const failure = code ? new Refusal(code) : await refresh().catch((error) => error);
+  await speak([chosenLanguage, ...(context?.asked?.languages?.split(' ') ?? []), ...navigator.languages]);
+  offerLanguages();
+  try {
+    if (failure) throw failure;
+    await Promise.all([prepare(), firstView()]);
+  } catch (error) {
+    show(t('problem.title'), p(explain(error)), button(t('problem.again'), () => location.reload()), button(t('problem.home'), () => location.assign('/'), 'quiet'));
+  }
+}
+
+function firstView() {
+  const [code, logout] = [wish().get('code'), wish().get('logout')];
+  if (code) return invitation(code);
+  if (logout) return show(t('out.ask'), p(t('out.why')), button(t('out.do'), () => signOut(logout), 'main'), button(t('out.stay'), home));
+  if (wish().has('signed-out') && !context.account) return signedOut();
+  return context.account && !context.asked ? account(context.account) : welcome();
+}
+
+async function home() {
+  history.replaceState(null, '', '/');
+  await refresh();
+  await firstView();
+}
+
+function offerLanguages() {
+  const offers = LANGUAGES.filter((language) => language !== document.documentElement.lang).map((language) => {
+    const choose = () => {
+      chosenLanguage = language;
+      return start();
+    };
+    const name = new Intl.DisplayNames(language, { type: 'language' }).of(language) ?? language;
+    return Object.assign(button(name, choose, 'quiet'), { lang: language });
+  });
+  byId('languages').replaceChildren(...offers);
+}
+
+// --- Signing in
+
+async function welcome() {
+  const all = await locals();
+  const hint = context.asked?.hint?.toLowerCase();
+  const meant = all.find((local) => [local.user, local.name.toLowerCase()].some((known) => known === hint));
+  if (meant || all.length === 1) return signIn(meant ?? all[0]);
+  return all.length ? chooseUser() : askForCode();
+}
+
+async function chooseUser() {
+  const people = (await locals()).map((local) => button(local.name, () => signIn(local)));
+  show(t('who.title'), ...people, button(t('who.new'), askForCode, 'quiet'));
+}
+
+/** @param {Local} local */
+async function signIn(local) {
+  const refusal = await call('permit', local.device).catch((error) => error);
+  if (isFinal(refusal)) return deviceIsOut(local, refusal);
+  show(
+    t('pin.title', { name: local.name }),
+    p(context.asked ? t('pin.for', { application: context.asked.application }) : t('pin.here')),
+    pinFor(local, t('pin.submit'), signingIn, goOn),
+    button(t('pin.other'), chooseUser, 'quiet'),
+    button(t('pin.forgot'), askForCode, 'quiet'),
+  );
+}
+
+/** @param {Local} local @param {string} submit @param {() => Purpose} purpose @param {(accepted: Accepted) => unknown} then */
+function pinFor(local, submit, purpose, then) {
+  return pinForm({ ...local, submit }, (pin) =>
+    logIn(local, pin, purpose()).then(
+      (accepted) => news(accepted, () => then(accepted)),
+      (error) => (isFinal(error) ? deviceIsOut(local, error) : Promise.reject(error)),
+    ),
+  );
+}
+
+/** @param {unknown} error */
+const isFinal = (error) => error instanceof Refusal && FINAL.includes(error.message);
+
+/** @param {Local} local @param {unknown} refusal */
+function deviceIsOut(local, refusal) {
+  show(
+    t('gone.title', { name: local.name }),
+    p(explain(refusal)),
+    button(t('gone.again'), askForCode, 'main'),
+    button(t('pin.other'), chooseUser, 'quiet'),
+    button(t('gone.forget'), () => forget(local).then(welcome), 'quiet'),
+  );
+}
+
+/** What happened since the last login, if anything did. @param {Accepted} accepted @param {() => unknown} then */
+function news({ wrong, new_devices }, then) {
+  const lines = new_devices.map(({ label, enrolled_at }) => t('news.device', { label, time: when(enrolled_at) }));
+  if (wrong) lines.unshift(t('news.wrong', { count: wrong }));
+  if (!lines.length) return then();
+  return show(t('news.title'), ...lines.map(p), button(t('continue'), then, 'main'), button(t('news.not-me'), home, 'quiet'));
+}
+
+/** An application's code lasts a minute, so it is made only now, when all is read. @param {Accepted} accepted */
+async function goOn(accepted) {
+  const { redirect } = accepted.onward ? await call('onward', { onward: accepted.onward }) : accepted;
+  return redirect ? location.replace(redirect) : home();
+}
+
+// --- Enrolling
+
+async function askForCode() {
+  const { verify_at, mail } = context;
+  show(
+    t('code.title'),
+    p(t('code.how')),
+    textForm(t('code.label'), 'one-time-code', (typed) => invitation(typed.replace(/.*code=/, ''))),
+    verify_at && button(t('code.verify'), () => location.assign(verify_at), 'quiet'),
+    mail && button(t('code.mail'), askForMail, 'quiet'),
+    (await locals()).length > 0 && back(welcome),
+  );
+}
+
+function askForMail() {
+  const send = async (/** @type {string} */ name) => {
+    await call('mail', { name, language: document.documentElement.lang });
+    show(t('ask.sent'), p(t('ask.maybe')), back(askForCode));
+  };
+  show(t('ask.title'), textForm(t('ask.label'), 'username', send), back(askForCode));
+}
+
+/** @param {string} code */
+async function invitation(code) {
+  /** @type {Invited} */
+  const invited = await call('invitation', { code });
+  const about = { name: invited.name, digits: invited.pin_digits, isNew: true };
+  const label = h('input', { value: invited.label ?? describeBrowser(), maxlength: '64', autocomplete: 'off' });
+  const choose = () =>
+    show(t('enrol.title', { name: invited.name }), p(t('enrol.why')), pinForm({ ...about, submit: t('continue') }, repeat));
+  const repeat = (/** @type {string} */ first) => {
+    const finish = async (/** @type {string} */ pin) => {
+      if (pin !== first) {
+        choose();
+        throw new Refusal('pins-differ');
+      }
+      const local = await enrol(code, invited, label.value.trim() || describeBrowser(), pin);
+      await enrolled(local, pin, await logIn(local, pin, signingIn()));
+    };
+    show(t('enrol.repeat'), pinForm({ ...about, submit: t('enrol.submit') }, finish, h('label', {}, t('enrol.label'), label)));
+  };
+  choose();
+}
+
+/** Asks which device the new one replaces. @param {Local} local @param {string} pin @param {Accepted} accepted */
+async function enrolled(local, pin, accepted) {
+  if (wish().has('code')) history.replaceState(null, '', '/');
+  await refresh();
+  const others = context.account?.devices.filter((device) => device.identity !== local.identity) ?? [];
+  if (!others.length) return goOn(accepted);
+  const lost = h('input', { type: 'checkbox' });
+  const replace = (/** @type {Device} */ old) => async () => {
+    await logIn(local, pin, { to: 'remove', devices: [old.identity], lost: lost.checked });
+    await goOn(accepted);
+  };
+  show(
+    t('replace.title'),
+    button(t('replace.none'), () => goOn(accepted), 'main'),
+    tick(lost, t('replace.lost')),
+    h('ul', {}, ...others.map((old) => deviceRow(old, t('replace.do'), replace(old)))),
+  );
+}
+
+function describeBrowser() {
+  const find = (/** @type {Record<string, string>} */ names) =>
+    Object.entries(names).find(([sign]) => navigator.userAgent.includes(sign))?.[1];
+  const browser = find({ Edg: 'Edge', Firefox: 'Firefox', FxiOS: 'Firefox', Chrom: 'Chrome', CriOS: 'Chrome', Safari: 'Safari' });
+  const system = find({ iPhone: 'iPhone', iPad: 'iPad', Android: 'Android', Windows: 'Windows', Mac: 'Mac', Linux: 'Linux' });
+  return browser && system ? t('enrol.browser', { browser, system }) : t('enrol.unknown');
+}
+
+// --- The account
+
+/** @param {Account} mine */
+async function account(mine) {
+  const local = (await locals()).find((one) => one.identity === mine.device);
+  // The browser has dropped its storage and kept its cookie.
+  if (!local) return signOut(null);
+  show(
+    t('account.title'),
+    p(t('account.who', { name: mine.name })),
+    h('ul', {}, ...mine.devices.map((device) => deviceRow(device, t('remove.do'), () => remove(local, device, mine.devices)))),
+    button(t('add.title'), () => codeFor(local, 'add-device', t('add.title'), t('add.how', { site: location.host })), 'main'),
+    context.radius && button(t('otp.title'), () => codeFor(local, 'get-password', t('otp.title'), t('otp.how'))),
+    button(t('out.do'), () => signOut(null)),
+    h('small', {}, t('account.dtas', { dtas: context.dtas.join(', ') })),
+  );
+}
+
+/** @param {Device} device @param {string} verb @param {() => unknown} action */
+function deviceRow({ identity, label, state, last_login }, verb, action) {
+  const used = identity === context.account?.device ? t('account.this') : t('account.used', { time: when(last_login) });
+  const about = h('div', {}, h('strong', {}, label), h('small', {}, state === 'locked' ? t('account.locked') : used));
+  const offer = button(verb, action, 'quiet');
+  offer.setAttribute('aria-label', `${verb}: ${label}`);
+  return h('li', {}, about, offer);
+}
+
+/** @param {HTMLInputElement} box @param {string} text */
+const tick = (box, text) => h('label', { class: 'tick' }, box, text);
+
+/** @param {Local} local @param {Device} device @param {Device[]} all */
+function remove(local, device, all) {
+  const family = new Set([device]);
+  for (const parent of family) for (const one of all) if (one.added_by === parent.identity) family.add(one);
+  const added = [...family].slice(1).filter((one) => one.identity !== local.identity);
+  const [lost, ...boxes] = [device, ...added].map(() => h('input', { type: 'checkbox' }));
+  const chosen = () => [device, ...added.filter((_, at) => boxes[at].checked)].map((one) => one.identity);
+  const done = () => (device.identity === local.identity ? forget(local).then(home) : home());
+  show(
+    t('remove.title', { label: device.label }),
+    p(all.length === 1 ? t('remove.last') : t('remove.why')),
+    tick(lost, t('remove.lost')),
+    ...added.map(({ label }, at) => tick(boxes[at], t('remove.added', { label }))),
+    pinFor(local, t('remove.do'), () => ({ to: 'remove', devices: chosen(), lost: lost.checked }), done),
+    back(home),
+  );
+  lost.focus();
+}
+
+/** @param {Local} local @param {string} to @param {string} title @param {string} how */
+function codeFor(local, to, title, how) {
+  const showCode = (/** @type {Accepted} */ { code, qr }) =>
+    show(title, p(how), qr && qrCode(qr), h('p', { class: 'code', translate: 'no' }, `${code.slice(0, 5)}-${code.slice(5)}`), button(t('done'), home, 'main'));
+  show(title, p(t('pin.first')), pinFor(local, t('continue'), () => ({ to }), showCode), back(home));
+}
+
+/** @param {?string} logout */
+async function signOut(logout) {
+  const { redirect } = await call('sign-out', { logout });
+  return redirect ? location.replace(redirect) : signedOut();
+}
+
+function signedOut() {
+  show(t('out.done'), p(t('out.others')), button(t('pin.submit'), home, 'main'));
+}
+
+byId('site').textContent = location.host;
+addEventListener('hashchange', start);
+void start();

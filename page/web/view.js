@@ -1,0 +1,141 @@
+// Words and building blocks. Everything becomes a text node, so nobody's name is ever read as markup.
+import { Refusal } from './device.js';
+
+/** @typedef {Node | string | false | null | undefined} Part */
+
+const root = document.documentElement;
+export const LANGUAGES = (root.dataset.languages ?? '').split(' ');
+/** @type {Record<string, string>} */
+let words = {};
+
+/** @param {string} id */
+export const byId = (id) => /** @type {HTMLElement} */ (document.getElementById(id));
+
+/** Takes the first of these languages that there are words for. @param {string[]} wishes */
+export async function speak(wishes) {
+  const language = wishes.map((wish) => wish.split('-')[0].toLowerCase()).find((one) => LANGUAGES.includes(one)) ?? LANGUAGES[0];
+  words = await (await fetch(`/words/${language}.json`)).json();
+  root.lang = language;
+}
+
+/** A text. With a `count`, KEY.one and the like go before KEY. @param {string} key @param {Record<string, string | number>} [values] */
+export function t(key, values = {}) {
+  const text = words[`${key}.${new Intl.PluralRules(root.lang).select(Number(values.count))}`] ?? words[key];
+  return text.replace(/\{(\w+)\}/g, (_, name) => String(values[name]));
+}
+
+/** @param {number} seconds */
+export const when = (seconds) => new Date(seconds * 1000).toLocaleString(root.lang, { dateStyle: 'medium', timeStyle: 'short' });
+
+/** @param {unknown} error */
+export function explain(error) {
+  if (error instanceof Refusal && words[`error.${error.message}`]) return t(`error.${error.message}`, { count: error.left });
+  console.error(error);
+  return t('error.unexpected');
+}
+
+/** @template {keyof HTMLElementTagNameMap} K @param {K} tag @param {Record<string, string>} attributes @param {Part[]} parts */
+export function h(tag, attributes, ...parts) {
+  const element = document.createElement(tag);
+  for (const [name, value] of Object.entries(attributes)) element.setAttribute(name, value);
+  for (const part of parts) if (part) element.append(part);
+  return element;
+}
+
+/** @param {string} text */
+export const p = (text) => h('p', {}, text);
+
+const message = () => h('p', { id: 'message', role: 'alert', 'aria-live': 'assertive' });
+
+/** Shows one view, and moves the focus to its input or its heading. @param {string} title @param {Part[]} parts */
+export function show(title, ...parts) {
+  const heading = h('h1', { id: 'title', tabindex: '-1' }, title);
+  const view = byId('view');
+  view.replaceChildren(...h('div', {}, heading, ...parts).childNodes);
+  if (!byId('message')) view.append(message());
+  document.title = `${title} · ${location.host}`;
+  /** @type {HTMLElement} */ (view.querySelector('[data-first]') ?? heading).focus();
+}
+
+/** Runs one action at a time, so that a double click spends one try. @param {() => unknown} action */
+async function act(action) {
+  if (root.classList.contains('busy')) return;
+  root.classList.add('busy');
+  byId('message').textContent = '';
+  try {
+    await action();
+  } catch (error) {
+    complain(error);
+  } finally {
+    root.classList.remove('busy');
+  }
+}
+
+/** @param {unknown} error */
+function complain(error) {
+  byId('message').textContent = explain(error);
+  const input = /** @type {?HTMLInputElement} */ (document.querySelector('[data-first]'));
+  input?.setAttribute('aria-invalid', 'true');
+  input?.addEventListener('input', () => input.removeAttribute('aria-invalid'), { once: true });
+  input?.focus();
+}
+
+/** @param {string} label @param {() => unknown} action @param {'main' | 'quiet' | ''} [kind] */
+export function button(label, action, kind = '') {
+  const element = h('button', { type: 'button', class: kind }, label);
+  element.onclick = () => act(action);
+  return element;
+}
+
+/** @param {string} label @param {() => unknown} action @param {Part[]} parts */
+function form(label, action, ...parts) {
+  const element = h('form', { novalidate: '' }, ...parts, h('button', { class: 'main' }, label));
+  element.onsubmit = (event) => {
+    event.preventDefault();
+    void act(action);
+  };
+  return element;
+}
+
+const FIRST = { 'data-first': '', 'aria-describedby': 'title message' };
+
+/** @param {string} label @param {string} autocomplete @param {(text: string) => unknown} action */
+export function textForm(label, autocomplete, action) {
+  const input = h('input', { ...FIRST, autocomplete, autocapitalize: 'none', spellcheck: 'false' });
+  return form(t('continue'), () => action(input.value.trim()), h('label', {}, label, input), message());
+}
+
+/**
+ * One real input, which takes pasting and password managers. A PIN of the wrong length is not sent, so it costs no try.
+ * @param {{ name: string, digits: number, submit: string, isNew?: boolean }} about
+ * @param {(pin: string) => unknown} action
+ * @param {Part[]} more
+ */
+export function pinForm({ name, digits, submit, isNew }, action, ...more) {
+  const autocomplete = isNew ? 'new-password' : 'current-password';
+  const input = h('input', { ...FIRST, type: 'password', inputmode: 'numeric', autocomplete });
+  const keys = [...'1234567890⌫'].map((sign) => {
+    const key = h('span', {}, sign);
+    key.onclick = () => (input.value = sign === '⌫' ? input.value.slice(0, -1) : (input.value + sign).slice(0, digits));
+    return key;
+  });
+  const take = () => {
+    const pin = input.value.normalize('NFKC').replace(/\s/g, '');
+    input.value = '';
+    if (pin.length !== digits || /\D/.test(pin)) throw new Refusal('pin-length', digits);
+    return action(pin);
+  };
+  const owner = h('input', { hidden: '', autocomplete: 'username', value: name });
+  const pad = h('div', { class: 'pad', 'aria-hidden': 'true' }, ...keys);
+  return form(submit, take, owner, h('label', {}, t('pin.label', { digits }), input), message(), pad, ...more);
+}
+
+/** @param {string[]} rows `#` is a dark module. */
+export function qrCode(rows) {
+  const [svg, path] = ['svg', 'path'].map((tag) => document.createElementNS('http://www.w3.org/2000/svg', tag));
+  const attributes = { class: 'qr', role: 'img', 'aria-label': t('add.qr'), viewBox: `0 0 ${rows.length} ${rows.length}` };
+  for (const [name, value] of Object.entries(attributes)) svg.setAttribute(name, value);
+  path.setAttribute('d', rows.flatMap((row, y) => [...row].map((one, x) => (one === '#' ? `M${x} ${y}h1v1h-1z` : ''))).join(''));
+  svg.append(path);
+  return svg;
+}

@@ -1,0 +1,291 @@
+//! A device of the login service: what the PIN page does, from a terminal.
+
+use std::path::{Path, PathBuf};
+
+use aws_lc_rs::rand::SystemRandom;
+use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING as P256, EcdsaKeyPair, KeyPair};
+use base::Hex;
+use base::hpke::PrivateKey;
+use ceremony::files;
+use login::api::{
+    Accepted, Begin, Begun, Code, DeviceName, Enrol, Finish, Invited, Purpose, signed_text,
+};
+use login::oidc::Form;
+use login::settings::Origin;
+use login::{Refusal, Secret};
+use mpin::{Challenge, Pin, Token};
+use page::{Permit, SealedShare};
+use quorum::Version1;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use url::Url;
+use zeroize::Zeroizing;
+
+use super::pin;
+use crate::cli::new_file::{Access, write_new};
+use crate::cli::web::Agent;
+use crate::request::wait;
+use crate::term::{CliError, CliResult, Exit, failed};
+
+const LONGEST_FILE: u64 = 64 * 1024;
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Stored {
+    version: Version1,
+    portal: Origin,
+    ca_file: Option<PathBuf>,
+    device: DeviceName,
+    /// In hex: the P-256 key as PKCS#8, and the token.
+    key: Secret,
+    token: Secret,
+}
+
+struct Portal {
+    origin: Origin,
+    agent: Agent,
+}
+
+pub(super) fn enrol(
+    invitation: &Path,
+    out: &Path,
+    ca_file: Option<&Path>,
+    pin_file: Option<&Path>,
+) -> CliResult {
+    let (origin, code) = read_invitation(invitation)?;
+    let mut portal = Portal {
+        origin,
+        agent: Agent::new(ca_file)?,
+    };
+    let invited: Invited = portal.call("invitation", &Code { code: code.clone() })?;
+    let pin = pin::choose(pin_file, Some(invited.pin_digits as usize))?;
+    let key = EcdsaKeyPair::generate(&P256).map_err(failed)?;
+    let device = DeviceName::new(&invited.user, key.public_key().as_ref().to_vec())
+        .ok_or_else(|| failed("the portal names no user"))?;
+    let recipient = PrivateKey::derive(&Zeroizing::new(login::random().0));
+    let label = invited
+        .label
+        .unwrap_or_else(|| out.file_stem().unwrap_or_default().display().to_string());
+    let shares: Vec<SealedShare> = portal.call(
+        "enrol",
+        &Enrol {
+            code,
+            device: device.clone(),
+            label,
+            recipient: Hex(recipient.public()),
+        },
+    )?;
+    let token = page::token(&recipient, &shares, &device.identity(), &pin)
+        .map_err(|error| CliError::new(Exit::Refused, error))?;
+    let stored = Stored {
+        version: Version1,
+        portal: portal.origin.clone(),
+        ca_file: ca_file
+            .map(std::path::absolute)
+            .transpose()
+            .map_err(failed)?,
+        device,
+        key: Secret(hex::encode(key.to_pkcs8v1().map_err(failed)?)),
+        token: Secret(hex::encode(token.to_compressed())),
+    };
+    write_new(
+        out,
+        &Zeroizing::new(serde_json::to_vec(&stored).map_err(failed)?),
+        Access::Private,
+    )?;
+    portal.prove(&stored, &pin, None)?;
+    println!(
+        "enrolled {} in {}",
+        invited.name.escape_debug(),
+        out.display()
+    );
+    println!("identity {}", stored.device.identity());
+    for share in &shares {
+        println!("the share of D-TA {} is verified", share.dta.escape_debug());
+    }
+    Ok(())
+}
+
+/// With `application` it goes there as a browser does, and prints the page on which it ends.
+pub(super) fn log_in(file: &Path, application: Option<Url>, pin_file: Option<&Path>) -> CliResult {
+    let stored: Stored =
+        serde_json::from_str(&files::read_text(file, LONGEST_FILE)?).map_err(|_| {
+            CliError::new(
+                Exit::Usage,
+                format!("{} is no device of a login service", file.display()),
+            )
+            .with_remedy(Some(
+                "a device that was enrolled with --config needs --server",
+            ))
+        })?;
+    let mut portal = Portal {
+        origin: stored.portal.clone(),
+        agent: Agent::new(stored.ca_file.as_deref())?,
+    };
+    let request = application.map(|url| portal.request_of(url)).transpose()?;
+    let accepted = portal.prove(&stored, &pin::read(pin_file)?, request)?;
+    println!("accepted");
+    if accepted.wrong > 0 {
+        println!("wrong PINs since the last login: {}", accepted.wrong);
+    }
+    for device in &accepted.new_devices {
+        println!("new device: {:?}", device.label);
+    }
+    let Some(onward) = accepted.onward else {
+        return Ok(());
+    };
+    let next: Value = portal.call("onward", &json!({ "onward": onward }))?;
+    let (_, page) = wait(
+        portal.agent.visit(
+            next["redirect"]
+                .as_str()
+                .unwrap_or_default()
+                .parse()
+                .map_err(failed)?,
+        ),
+    )??;
+    println!(
+        "{}",
+        String::from_utf8_lossy(page.body()).replace(|c: char| c.is_control() && c != '\n', "")
+    );
+    match page.status().is_success() {
+        true => Ok(()),
+        false => Err(CliError::new(
+            Exit::Refused,
+            format!("the application answers {}", page.status()),
+        )),
+    }
+}
+
+impl Portal {
+    fn prove(
+        &mut self,
+        stored: &Stored,
+        pin: &Pin,
+        request: Option<String>,
+    ) -> CliResult<Accepted> {
+        let bytes = |secret: &Secret| Zeroizing::new(hex::decode(&secret.0).unwrap_or_default());
+        let key = EcdsaKeyPair::from_pkcs8(&P256, &bytes(&stored.key)).map_err(failed)?;
+        let (token, identity) = (
+            Token::from_compressed(&bytes(&stored.token)).map_err(failed)?,
+            stored.device.identity(),
+        );
+        let permit: Option<Permit> = self.call("permit", &stored.device)?;
+        let device = page::device(&identity, &token, pin, permit).map_err(failed)?;
+        let pass = device.begin().map_err(failed)?;
+        let u = Hex(pass.u().to_compressed());
+        let Begun { login, y } = self.call(
+            "begin",
+            &Begin {
+                device: stored.device.clone(),
+                purpose: Purpose::SignIn { request },
+                day: permit.map(|permit| permit.day),
+                u,
+            },
+        )?;
+        let v = Hex(pass
+            .respond(&Challenge::from_be_bytes(&y.0).map_err(failed)?)
+            .map_err(failed)?
+            .to_compressed());
+        let signature = key
+            .sign(
+                &SystemRandom::new(),
+                signed_text(&login, &identity, &u, &y, &v).as_bytes(),
+            )
+            .map_err(failed)?;
+        self.call(
+            "finish",
+            &Finish {
+                login,
+                v,
+                signature: Hex(signature.as_ref().try_into().map_err(failed)?),
+            },
+        )
+    }
+
+    fn request_of(&mut self, application: Url) -> CliResult<String> {
+        let (end, page) = wait(self.agent.visit(application))??;
+        let request =
+            after_hash(&end, "request").filter(|_| end.origin() == self.origin.url().origin());
+        request.ok_or_else(|| {
+            CliError::new(
+                Exit::Refused,
+                format!(
+                    "the application did not lead to the PIN page, but to {} ({})",
+                    &end[..url::Position::AfterPath],
+                    page.status()
+                ),
+            )
+        })
+    }
+
+    fn call<T: DeserializeOwned>(&mut self, name: &str, body: &impl Serialize) -> CliResult<T> {
+        let url = self
+            .origin
+            .url()
+            .join(&format!("api/{name}"))
+            .map_err(failed)?;
+        let reply = wait(self.agent.post(
+            &url,
+            "application/json",
+            serde_json::to_vec(body).map_err(failed)?,
+        ))??;
+        let Ok(refusal) = serde_json::from_slice(reply.body()) else {
+            return serde_json::from_slice(reply.body()).map_err(|_| {
+                failed(format!(
+                    "{} does not answer as a portal does ({})",
+                    self.origin,
+                    reply.status()
+                ))
+            });
+        };
+        let (exit, remedy) = match refusal {
+            Refusal::Unavailable | Refusal::TooMany | Refusal::Expired => {
+                (Exit::Failed, Some("again in a minute"))
+            }
+            Refusal::UnknownCode | Refusal::Locked | Refusal::Revoked | Refusal::Removed => (
+                Exit::Refused,
+                Some("enrol with a new invitation, from `dta user invite`"),
+            ),
+            _ => (Exit::Refused, None),
+        };
+        Err(CliError::new(exit, format!("refused: {refusal}")).with_remedy(remedy))
+    }
+}
+
+/// The file may be the whole mail.
+fn read_invitation(file: &Path) -> CliResult<(Origin, Secret)> {
+    if file.to_string_lossy().contains("code=") {
+        return Err(CliError::new(
+            Exit::Usage,
+            "an invitation is a secret, and everybody on this machine can read arguments",
+        )
+        .with_remedy(Some("put the address into a file, and name that")));
+    }
+    let text = files::read_text(file, LONGEST_FILE)?;
+    let found = text
+        .split(|c: char| c.is_whitespace() || "<>\"".contains(c))
+        .flat_map(Url::parse)
+        .find_map(|url| {
+            Some((
+                url.origin().ascii_serialization().parse().ok()?,
+                Secret(after_hash(&url, "code")?),
+            ))
+        });
+    found.ok_or_else(|| {
+        CliError::new(
+            Exit::Refused,
+            format!(
+                "{} holds no address such as https://login.example/#code=...",
+                file.display()
+            ),
+        )
+    })
+}
+
+fn after_hash(url: &Url, name: &str) -> Option<String> {
+    Form::parse(url.fragment()?.as_bytes())
+        .get(name)
+        .map(str::to_owned)
+}

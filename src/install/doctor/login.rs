@@ -1,0 +1,179 @@
+//! What `dta doctor` checks of a login service.
+
+use std::net::TcpStream;
+use std::path::{Path, absolute};
+use std::time::Duration;
+
+use login::DAY;
+use login::mail::moment;
+
+use super::{Level, Visit};
+use crate::service::door;
+use crate::service::login_link::Audience;
+use crate::verifier::operator::Order;
+use crate::verifier::{self, Loaded, Status};
+use crate::{login_cli, portal};
+
+impl Visit<'_> {
+    pub(super) fn login_service(&mut self) {
+        let verifier = self.read("verifier", |path| Ok(Loaded::read(path)?.config));
+        if let Some(portal) = self.read("portal", |path| Ok(portal::Config::read(path)?)) {
+            self.portal(&portal, verifier.as_ref());
+        }
+        if let Some(config) = &verifier {
+            self.verifier(config);
+        }
+    }
+
+    fn portal(&mut self, config: &portal::Config, verifier: Option<&verifier::Config>) {
+        if let Some((chain, key)) = config.tls_cert.as_ref().zip(config.tls_key.as_ref()) {
+            let host = verifier.map(|verifier| {
+                if config.serves.contains(&Audience::People) {
+                    verifier.page().host()
+                } else {
+                    verifier.issuer.host()
+                }
+            });
+            self.certificates(
+                door::certificate(chain, key, host.as_deref())
+                    .map(|tls| tls.certificates())
+                    .map_err(Into::into),
+            );
+            self.readable("portal", chain);
+            self.readable("portal", key);
+        }
+        self.socket_unit("portal", "listen", config.listen);
+        let Some(verifier) = verifier else { return };
+        if absolute(&config.verifier_socket).ok() != absolute(&verifier.portal_socket).ok() {
+            self.say(
+                Level::Fail,
+                "configuration",
+                "`verifier_socket` in portal.toml is not `portal_socket` in verifier.toml",
+                "make them the same",
+            );
+        }
+        if let Some(user) = self.user("portal")
+            && verifier.portal_users.iter().all(|one| one.uid != user.uid)
+        {
+            self.say(
+                Level::Fail,
+                "permissions",
+                format!("`portal_users` in verifier.toml lacks {}", user.name),
+                "add that user",
+            );
+        }
+        if verifier.operator_socket.exists()
+            && TcpStream::connect_timeout(&config.listen, Duration::from_secs(2)).is_err()
+        {
+            self.say(
+                Level::Fail,
+                "service",
+                format!("no portal listens on {}", config.listen),
+                "start `dta portal`, or look at its log",
+            );
+        }
+    }
+
+    fn verifier(&mut self, config: &verifier::Config) {
+        config
+            .files()
+            .for_each(|path| self.readable("verifier", path));
+        self.data_directory("verifier", &config.state_dir, 100, 0o077);
+        if let Some(program) = config
+            .mail_command
+            .first()
+            .filter(|program| program.contains('/') && !Path::new(program).exists())
+        {
+            self.say(
+                Level::Fail,
+                "mail",
+                format!("there is no {program}"),
+                "install it, or correct `mail_command`",
+            );
+        }
+        if !config.operator_socket.exists() {
+            let start = match self.user("verifier") {
+                Some(_) => format!("systemctl enable --now dta-login@{}.target", self.name),
+                None => format!(
+                    "start `dta ROLE --config {}/ROLE.toml` for verifier and portal",
+                    self.directory.display()
+                ),
+            };
+            self.say(Level::Next, "service", "the verifier does not run", start);
+        } else if let Some(status) = self.attempt("service", login_cli::ask(config, &Order::Status))
+        {
+            self.logins(&status);
+        }
+        if config.app.is_empty() {
+            self.say(
+                Level::Next,
+                "applications",
+                "there is none yet",
+                "dta app add NAME --redirect URL",
+            );
+        }
+    }
+
+    fn logins(
+        &mut self,
+        Status {
+            health,
+            counts,
+            dtas,
+        }: &Status,
+    ) {
+        const SEE_TO_IT: &str = "have the D-TA's operators start and unlock it";
+        match health.reason.as_deref() {
+            None => self.ok("service", "people can log in"),
+            Some("database") => self.say(
+                Level::Fail,
+                "service",
+                "login.db takes no writes",
+                "free its disk; the verifier's log has the cause",
+            ),
+            Some(_) => self.say(
+                Level::Fail,
+                "service",
+                "no D-TA has said since the start who is revoked",
+                SEE_TO_IT,
+            ),
+        }
+        for trouble in dtas.values().flatten() {
+            self.say(
+                Level::Warn,
+                "D-TA",
+                format!("nobody can enrol: {trouble}"),
+                SEE_TO_IT,
+            );
+        }
+        if counts.owed > 0 {
+            self.say(
+                Level::Warn,
+                "revocations",
+                format!("{} are owed to a D-TA", counts.owed),
+                "if it answers, check that the signing key has the role revoke there",
+            );
+        }
+        if let Some(until) = counts.covered_until {
+            let level = if until - verifier::now() > 2 * DAY {
+                Level::Ok
+            } else {
+                Level::Warn
+            };
+            self.say(
+                level,
+                "permits",
+                format!("everybody is covered until {}", moment(until)),
+                "if every D-TA answers, have `permit_window_days` raised to 3 or more there",
+            );
+        }
+        if counts.users == 0 {
+            self.say(
+                Level::Next,
+                "users",
+                "there is none yet",
+                "dta user add alice",
+            );
+        }
+    }
+}

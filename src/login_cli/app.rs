@@ -1,0 +1,293 @@
+//! `dta app`: edits the `[[app]]` tables of `verifier.toml`, and has the verifier read it again.
+
+use std::fs::File;
+use std::io::Write;
+use std::os::unix::fs::{MetadataExt, fchown};
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
+
+use login::Secret;
+use login::id_tokens::{Algorithm, IdTokenKey};
+use login::settings::App;
+use serde_json::json;
+use toml_edit::{Array, ArrayOfTables, DocumentMut, Table, value};
+
+use super::example::{self, ExampleArgs};
+use super::link::{Common, ask};
+use crate::cli::new_file::{Access, sync_directory, write_new};
+use crate::term::{CliError, CliResult, Exit, failed};
+use crate::verifier::Config;
+use crate::verifier::operator::Order;
+
+/// Register the applications that people log in to.
+#[derive(Debug, clap::Args)]
+pub(crate) struct AppCommand {
+    #[command(flatten)]
+    common: Common,
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Command {
+    /// Register an application, and print its secret once.
+    #[command(
+        after_help = "Example: dta app add grafana --redirect https://grafana.example/login/generic_oauth"
+    )]
+    Add(AddArgs),
+    /// List the applications.
+    #[command(after_help = "Example: dta app list")]
+    List,
+    /// Give an application a new secret. The old one ends at once.
+    #[command(after_help = "Example: dta app new-secret grafana")]
+    NewSecret {
+        /// Its client id.
+        id: String,
+    },
+    /// Remove an application.
+    #[command(after_help = "Example: dta app remove grafana")]
+    Remove {
+        /// Its client id.
+        id: String,
+    },
+    /// Make a key for `id_token_keys`.
+    #[command(after_help = "Example: dta app new-key --out id-token.pem")]
+    NewKey {
+        /// The new file.
+        #[arg(long, value_name = "FILE")]
+        out: PathBuf,
+        /// A P-256 key, for ES256, in place of an RSA key.
+        #[arg(long)]
+        es256: bool,
+    },
+    Example(ExampleArgs),
+}
+
+#[derive(Debug, clap::Args)]
+struct AddArgs {
+    /// Its client id.
+    id: String,
+    /// Where people return after a login, letter for letter; repeat for each.
+    #[arg(long, value_name = "URL", required_unless_present_any = ["may_enrol", "radius"])]
+    redirect: Vec<String>,
+    /// Where people return after a logout; repeat for each.
+    #[arg(long, value_name = "URL")]
+    logout_redirect: Vec<String>,
+    /// What it may learn: profile, email or groups; repeat for each [default: all].
+    #[arg(long = "scope", value_name = "SCOPE")]
+    scopes: Option<Vec<String>>,
+    /// It runs in a browser or on a phone: no secret, and PKCE is required.
+    #[arg(long)]
+    public: bool,
+    /// Sign its ID tokens with ES256 in place of RS256.
+    #[arg(long)]
+    es256: bool,
+    /// It may invite a device for any user, and so can become anybody.
+    #[arg(long)]
+    may_enrol: bool,
+    /// It is a RADIUS server that checks one-time passwords.
+    #[arg(long)]
+    radius: bool,
+}
+
+pub(crate) fn run_app(AppCommand { common, command }: AppCommand) -> CliResult {
+    match command {
+        Command::Add(args) => add(&common, args),
+        Command::List => common.print(&common.config()?.app, |apps| {
+            for app in apps {
+                let marks = flags(app).map(|name| format!(" ({name})"));
+                println!(
+                    "{:<20} {}{}",
+                    app.id,
+                    app.redirect.join(" "),
+                    String::from_iter(marks)
+                );
+            }
+        }),
+        Command::NewSecret { id } => {
+            let secret = Secret::long();
+            let config = edit(&common, |config, tables| {
+                let at = position(config, &id)?;
+                let table = tables
+                    .get_mut(at)
+                    .filter(|_| !config.app[at].public)
+                    .ok_or_else(|| refused(format!("{id} is public, and has no secret")))?;
+                table["secret_sha256"] = value(base::sha256(secret.0.as_bytes()).to_string());
+                Ok(())
+            })?;
+            announce(&common, &config, &id, Some(&secret))
+        }
+        Command::Remove { id } => {
+            reload(&edit(&common, |config, tables| {
+                tables.remove(position(config, &id)?);
+                Ok(())
+            })?)?;
+            common.print(&json!({ "removed": id }), |_| println!("removed {id}"))
+        }
+        Command::NewKey { out, es256 } => {
+            write_new(
+                &out,
+                IdTokenKey::generate(algorithm(es256)).as_bytes(),
+                Access::Private,
+            )?;
+            common.print(&json!({ "file": out }), |_| {
+                println!("wrote {}", out.display())
+            })
+        }
+        Command::Example(args) => example::run(args),
+    }
+}
+
+fn add(common: &Common, args: AddArgs) -> CliResult {
+    let secret = (!args.public).then(Secret::long);
+    let app = App {
+        id: args.id,
+        secret_sha256: secret
+            .as_ref()
+            .map(|secret| base::sha256(secret.0.as_bytes())),
+        public: args.public,
+        redirect: args.redirect,
+        logout_redirect: args.logout_redirect,
+        scopes: args.scopes,
+        algorithm: algorithm(args.es256),
+        may_enrol: args.may_enrol,
+        radius: args.radius,
+    };
+    let config = edit(common, |config, tables| {
+        config.app.push(app.clone());
+        App::check_all(&config.app).map_err(refused)?;
+        if args.es256 {
+            config.id_tokens()?;
+        }
+        tables.push(table_of(&app));
+        Ok(())
+    })?;
+    announce(common, &config, &app.id, secret.as_ref())
+}
+
+fn table_of(app: &App) -> Table {
+    let mut table = Table::new();
+    table["id"] = value(&app.id);
+    if let Some(hash) = app.secret_sha256 {
+        table["secret_sha256"] = value(hash.to_string());
+    }
+    for (key, list) in [
+        ("redirect", &app.redirect[..]),
+        ("logout_redirect", &app.logout_redirect),
+        ("scopes", app.scopes.as_deref().unwrap_or_default()),
+    ] {
+        if !list.is_empty() {
+            table[key] = value(Array::from_iter(list));
+        }
+    }
+    if app.algorithm == Algorithm::Es256 {
+        table["algorithm"] = value("ES256");
+    }
+    flags(app).for_each(|key| table[key] = value(true));
+    table
+}
+
+fn flags(app: &App) -> impl Iterator<Item = &'static str> {
+    [
+        ("public", app.public),
+        ("may_enrol", app.may_enrol),
+        ("radius", app.radius),
+    ]
+    .into_iter()
+    .filter_map(|(key, is_set)| is_set.then_some(key))
+}
+
+/// Changes the file in one step. Its comments, owner and mode stay, and two commands at once do not undo each other.
+fn edit(
+    common: &Common,
+    change: impl FnOnce(&mut Config, &mut ArrayOfTables) -> CliResult,
+) -> CliResult<Config> {
+    let named = common.path()?;
+    let cannot = |error| failed(format!("cannot change {}: {error}", named.display()));
+    let path = named.canonicalize().map_err(cannot)?;
+    let directory = File::open(path.with_file_name("")).map_err(cannot)?;
+    directory.lock().map_err(cannot)?;
+    let mut config = common.config()?;
+    let mut document = base::text::parse(
+        &base::text::read(&path).map_err(cannot)?,
+        str::parse::<DocumentMut>,
+    )
+    .map_err(failed)?;
+    // Comments at the end belong to what is there, and must not slip into a new table.
+    let end = document.trailing().as_str().unwrap_or_default().to_owned();
+    let tables = document
+        .entry("app")
+        .or_insert(toml_edit::array())
+        .as_array_of_tables_mut()
+        .ok_or_else(|| failed("write each application as an [[app]] table"))?;
+    let before = tables.len();
+    change(&mut config, tables)?;
+    if let Some(new) = tables.get_mut(before) {
+        new.decor_mut().set_prefix(format!("{end}\n"));
+        document.set_trailing("");
+    }
+    replace(&path, &document.to_string()).map_err(cannot)?;
+    Ok(config)
+}
+
+fn replace(path: &Path, text: &str) -> std::io::Result<()> {
+    let (old, mut new) = (
+        path.metadata()?,
+        tempfile::NamedTempFile::new_in(path.with_file_name(""))?,
+    );
+    new.write_all(text.as_bytes())?;
+    fchown(&new, Some(old.uid()), Some(old.gid()))?;
+    new.as_file().set_permissions(old.permissions())?;
+    new.as_file().sync_all()?;
+    new.persist(path)?;
+    sync_directory(path)
+}
+
+fn announce(common: &Common, config: &Config, id: &str, secret: Option<&Secret>) -> CliResult {
+    let reloaded = reload(config);
+    common.print(
+        &json!({ "issuer": config.issuer, "client_id": id, "client_secret": secret }),
+        |_| {
+            println!("issuer         {}\nclient id      {id}", config.issuer);
+            if let Some(secret) = secret {
+                println!("client secret  {}", secret.0);
+                eprintln!("The secret is shown only now.");
+            }
+        },
+    )?;
+    reloaded
+}
+
+fn reload(config: &Config) -> CliResult {
+    match UnixStream::connect(&config.operator_socket) {
+        Err(error) if error.kind() != std::io::ErrorKind::PermissionDenied => {
+            eprintln!("note: the verifier does not run; it reads this when it starts");
+            Ok(())
+        }
+        _ => ask(config, &Order::Reload),
+    }
+}
+
+fn position(config: &Config, id: &str) -> CliResult<usize> {
+    config
+        .app
+        .iter()
+        .position(|app| app.id == id)
+        .ok_or_else(|| {
+            refused(format!(
+                "there is no application {id:?}; see `dta app list`"
+            ))
+        })
+}
+
+fn algorithm(es256: bool) -> Algorithm {
+    if es256 {
+        Algorithm::Es256
+    } else {
+        Algorithm::Rs256
+    }
+}
+
+fn refused(why: String) -> CliError {
+    CliError::new(Exit::Refused, why)
+}

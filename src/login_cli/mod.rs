@@ -1,0 +1,12 @@
+//! `dta user` and `dta app`: the operator's commands for the login service.
+#![allow(clippy::print_stdout, clippy::print_stderr)]
+
+mod app;
+mod example;
+mod link;
+mod report;
+mod user;
+
+pub(crate) use app::{AppCommand, run_app};
+pub(crate) use link::ask;
+pub(crate) use user::{UserCommand, run_user};

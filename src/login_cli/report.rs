@@ -1,0 +1,218 @@
+//! The verifier's answers, for people.
+
+use std::io::IsTerminal;
+
+use login::Event;
+use login::devices::Device;
+use login::mail::moment;
+use qrcode::QrCode;
+use qrcode::render::unicode::Dense1x2;
+
+use crate::verifier::Status;
+use crate::verifier::operator::{Outcome, Owner};
+
+pub(super) fn list(owners: &[Owner]) {
+    for Owner { user, devices } in owners {
+        let state = match devices.iter().filter(|device| device.is_active()).count() {
+            _ if user.disabled => "disabled".to_owned(),
+            1 => "1 device".to_owned(),
+            count => format!("{count} devices"),
+        };
+        println!(
+            "{:<24} {state:<11} {}",
+            user.name,
+            user.email.as_deref().unwrap_or("-")
+        );
+    }
+}
+
+pub(super) fn owner(Owner { user, devices }: &Owner) {
+    println!(
+        "{}{}",
+        user.name,
+        if user.disabled { " (disabled)" } else { "" }
+    );
+    println!("  sub     {}", user.id);
+    println!("  email   {}", user.email.as_deref().unwrap_or("-"));
+    println!("  groups  {}", user.groups.join(", "));
+    for device in devices {
+        let sponsor = devices
+            .iter()
+            .find(|other| other.identity == device.added_by);
+        println!("  device  {}", line(device));
+        println!(
+            "          added {} by {}",
+            moment(device.enrolled_at),
+            sponsor.map_or(device.added_by.as_str(), |other| short(&other.identity))
+        );
+        println!(
+            "          last used {}",
+            moment(device.last_login.unwrap_or_default())
+        );
+        if device.owed {
+            println!("          a D-TA has not confirmed the revocation; it is asked every minute");
+        }
+        if device.is_active()
+            && sponsor.is_some_and(|other| other.state == login::devices::State::Revoked)
+        {
+            println!(
+                "          a revoked device added it: revoke it too, unless its owner knows it"
+            );
+        }
+    }
+}
+
+pub(super) fn cleaned(owners: &[Owner], dry_run: bool) {
+    for owner in owners {
+        for device in &owner.devices {
+            println!(
+                "{:<24} {}  {}",
+                owner.user.name,
+                short(&device.identity),
+                device.label
+            );
+        }
+    }
+    println!(
+        "{} devices {}",
+        owners.len(),
+        if dry_run {
+            "would be revoked"
+        } else {
+            "are revoked; invite their owners again"
+        }
+    );
+}
+
+/// Only the address goes to standard output.
+pub(super) fn invitation(outcome: &Outcome, qr: bool) {
+    for one in &outcome.invitations {
+        let (name, until) = (&one.name, moment(one.expires));
+        let Some(url) = &one.url else {
+            eprintln!(
+                "The invitation went to {}. It is good until {until}.",
+                one.email.as_ref().unwrap_or(name)
+            );
+            continue;
+        };
+        eprintln!("Give this to {name} alone. It enrols one device, until {until}.");
+        println!("{}", url.0);
+        if let (true, Ok(code)) = (qr, QrCode::new(&url.0)) {
+            // Black on white, whatever the terminal's own colours are.
+            let (on, off) = if std::io::stdout().is_terminal() {
+                ("\x1b[30;107m", "\x1b[0m")
+            } else {
+                ("", "")
+            };
+            code.render::<Dense1x2>()
+                .build()
+                .lines()
+                .for_each(|row| println!("{on}{row}{off}"));
+        }
+    }
+}
+
+/// The invitations that no mail has carried go to standard output, as CSV.
+pub(super) fn import(
+    Outcome {
+        changes,
+        invitations,
+    }: &Outcome,
+) {
+    let by_hand: Vec<_> = invitations
+        .iter()
+        .filter_map(|one| {
+            Some([
+                &one.name,
+                one.email.as_deref().unwrap_or_default(),
+                &one.url.as_ref()?.0,
+            ])
+        })
+        .collect();
+    if !by_hand.is_empty() {
+        println!("name,email,invitation");
+    }
+    for row in &by_hand {
+        println!("{}", row.map(cell).join(","));
+    }
+    for name in &changes.disabled {
+        eprintln!("disabled: {name}");
+    }
+    for name in &changes.still_disabled {
+        eprintln!("listed, and disabled until `dta user enable`: {name}");
+    }
+    eprintln!(
+        "{} added, {} changed, {} disabled; {} invited, {} of them by mail",
+        changes.added.len(),
+        changes.changed.len(),
+        changes.disabled.len(),
+        invitations.len(),
+        invitations.len() - by_hand.len()
+    );
+}
+
+pub(super) fn events(events: &[Event]) {
+    for Event {
+        at,
+        what,
+        user,
+        device,
+        client,
+        address,
+    } in events
+    {
+        println!(
+            "{}  {what:<13} {user}  {}  {}  {address}",
+            moment(*at),
+            device.as_deref().map_or("-", short),
+            client.as_deref().unwrap_or("-")
+        );
+    }
+}
+
+pub(super) fn status(
+    Status {
+        health,
+        counts,
+        dtas,
+    }: &Status,
+) {
+    println!("state     {}", health.reason.as_deref().unwrap_or("ready"));
+    println!("users     {}", counts.users);
+    println!(
+        "devices   {} active, {} locked, {} revocations owed",
+        counts.devices, counts.locked, counts.owed
+    );
+    if let Some(until) = counts.covered_until {
+        println!("permits   for everybody until {}", moment(until));
+    }
+    for (name, trouble) in dtas {
+        println!(
+            "D-TA      {name}: {}",
+            trouble.as_deref().unwrap_or("answers")
+        );
+    }
+}
+
+fn line(device: &Device) -> String {
+    format!(
+        "{}  {:<8} {}",
+        short(&device.identity),
+        device.state.as_str(),
+        device.label
+    )
+}
+
+fn short(identity: &str) -> &str {
+    identity.get(..12).unwrap_or(identity)
+}
+
+/// Text that a spreadsheet does not take for a formula.
+fn cell(text: &str) -> String {
+    let guard = if text.starts_with(['=', '+', '-', '@']) {
+        "'"
+    } else {
+        ""
+    };
+    format!("\"{guard}{}\"", text.replace('"', "\"\""))
+}

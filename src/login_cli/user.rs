@@ -1,0 +1,366 @@
+//! `dta user`.
+
+use std::path::{Path, PathBuf};
+
+use ceremony::files;
+use login::settings::Origin;
+use login::users::Person;
+use login::{HOUR, Seconds, roster};
+use serde_json::json;
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+
+use super::link::{Common, ask_for_bytes};
+use super::report;
+use crate::cli::new_file::{Access, write_new};
+use crate::cli::web::Agent;
+use crate::portal::files::{FILES, POLICY};
+use crate::request::wait;
+use crate::term::{CliError, CliResult, Exit, failed};
+use crate::verifier::operator::{Delivery, Order, Outcome};
+
+const LONGEST_LIST: u64 = 32 << 20;
+
+/// Invite the users of the login service, and revoke their devices.
+#[derive(Debug, clap::Args)]
+pub(crate) struct UserCommand {
+    #[command(flatten)]
+    common: Common,
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Command {
+    /// Add a user, and invite the first device.
+    #[command(after_help = "Example: dta user add alice --email alice@example.com --group staff")]
+    Add {
+        #[command(flatten)]
+        person: PersonArgs,
+        #[command(flatten)]
+        how: InviteArgs,
+    },
+    /// Invite one more device, as after a forgotten PIN. An earlier invitation ends.
+    #[command(after_help = "Example: dta user invite alice --qr")]
+    Invite {
+        /// The user's name.
+        name: String,
+        #[command(flatten)]
+        how: InviteArgs,
+    },
+    /// Make a list the users: invite who is new, and disable who is not in it.
+    ///
+    /// The first line names the columns: name, email, groups, language. Invitations that are not mailed are printed as CSV.
+    #[command(after_help = "Example: dta user import users.csv > invitations.csv")]
+    Import {
+        /// The list, as CSV.
+        file: PathBuf,
+        #[command(flatten)]
+        how: DeliveryArgs,
+        /// Go on even if most users would be disabled.
+        #[arg(long)]
+        force: bool,
+        /// Only say what it would do.
+        #[arg(long)]
+        dry_run: bool,
+    },
+    /// List all users.
+    #[command(after_help = "Example: dta user list")]
+    List,
+    /// Show a user and all devices.
+    #[command(after_help = "Example: dta user show alice")]
+    Show {
+        /// The user's name.
+        name: String,
+    },
+    /// Change mail address, groups or language. An empty value clears one.
+    #[command(after_help = "Example: dta user set alice --group staff --group admins")]
+    Set(PersonArgs),
+    /// Keep a user out, and end the sessions.
+    #[command(after_help = "Example: dta user disable alice")]
+    Disable {
+        /// The user's name.
+        name: String,
+    },
+    /// Let a disabled user in again, with the same devices.
+    #[command(after_help = "Example: dta user enable alice")]
+    Enable {
+        /// The user's name.
+        name: String,
+    },
+    /// Revoke lost devices, here and at every D-TA, for good.
+    #[command(after_help = "Example: dta user revoke alice 3fa9c2d1")]
+    Revoke {
+        /// The user's name.
+        name: String,
+        /// Their ids or names, as `dta user show` has them.
+        #[arg(required_unless_present = "all")]
+        devices: Vec<String>,
+        /// Every device of this user.
+        #[arg(long, conflicts_with = "devices")]
+        all: bool,
+        /// They are not lost: end them here, and use no revocation at the D-TAs.
+        #[arg(long)]
+        replaced: bool,
+    },
+    /// After a break-in at a portal: revoke every device that was enrolled or used in that time.
+    ///
+    /// Sessions and invitations from before its end are ended too.
+    #[command(
+        after_help = "Example: dta user clean --from 2030-01-30T22:00:00Z --to 2030-01-31T06:00:00Z --dry-run"
+    )]
+    Clean {
+        /// When it began.
+        #[arg(long, value_name = "TIME", value_parser = time)]
+        from: Seconds,
+        /// When it ended.
+        #[arg(long, value_name = "TIME", value_parser = time)]
+        to: Seconds,
+        /// Only say what it would do.
+        #[arg(long)]
+        dry_run: bool,
+    },
+    /// Show the latest logins, wrong PINs and changes.
+    #[command(after_help = "Example: dta user events alice")]
+    Events {
+        /// Only this user's.
+        name: Option<String>,
+        /// How many.
+        #[arg(long, default_value_t = 100)]
+        last: u32,
+    },
+    /// Say whether people can log in, and until when without the D-TAs.
+    #[command(after_help = "Example: dta user status")]
+    Status,
+    /// Write a copy of login.db while the verifier runs.
+    #[command(after_help = "Example: dta user backup --out login-backup.db")]
+    Backup {
+        /// The new file.
+        #[arg(long, value_name = "FILE")]
+        out: PathBuf,
+    },
+    /// Compare the PIN page that a portal serves with the one of this release.
+    #[command(after_help = "Example: dta user check-page https://login.example")]
+    CheckPage {
+        /// The page's address.
+        url: Origin,
+        /// The certificate of a private CA.
+        #[arg(long, value_name = "FILE")]
+        ca_file: Option<PathBuf>,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+struct PersonArgs {
+    /// The name that applications see.
+    name: String,
+    /// An address that you vouch for: applications are told that it is verified.
+    #[arg(long, value_name = "ADDRESS")]
+    email: Option<String>,
+    /// A group; repeat for each.
+    #[arg(long = "group", value_name = "GROUP")]
+    groups: Option<Vec<String>>,
+    /// The language of mails: en or de.
+    #[arg(long)]
+    language: Option<String>,
+}
+
+#[derive(Debug, clap::Args)]
+struct DeliveryArgs {
+    /// For how long an invitation is good.
+    #[arg(long, default_value_t = 72, value_parser = clap::value_parser!(i64).range(1..=720))]
+    hours: i64,
+    /// Print the address, and send no mail.
+    #[arg(long)]
+    no_mail: bool,
+}
+
+#[derive(Debug, clap::Args)]
+struct InviteArgs {
+    #[command(flatten)]
+    delivery: DeliveryArgs,
+    /// Print the address and its QR code, and send no mail.
+    #[arg(long)]
+    qr: bool,
+}
+
+impl From<PersonArgs> for Person {
+    fn from(
+        PersonArgs {
+            name,
+            email,
+            mut groups,
+            language,
+        }: PersonArgs,
+    ) -> Self {
+        if let Some(groups) = &mut groups {
+            groups.retain(|group| !group.is_empty());
+        }
+        Self {
+            name,
+            email,
+            groups,
+            language,
+        }
+    }
+}
+
+impl DeliveryArgs {
+    fn delivery(&self) -> Delivery {
+        Delivery {
+            life: self.hours * HOUR,
+            by_mail: !self.no_mail,
+        }
+    }
+}
+
+pub(crate) fn run_user(UserCommand { common, command }: UserCommand) -> CliResult {
+    let about_one = |order| common.order(&order, report::owner).map(drop);
+    match command {
+        Command::Add { person, how } => invite(&common, &how, |delivery| {
+            Order::Add(person.into(), delivery)
+        }),
+        Command::Invite { name, how } => {
+            invite(&common, &how, |delivery| Order::Invite(name, delivery))
+        }
+        Command::Import {
+            file,
+            how,
+            force,
+            dry_run,
+        } => {
+            let outcome = common.order(
+                &Order::Import {
+                    people: read_list(&file)?,
+                    delivery: how.delivery(),
+                    force,
+                    dry_run,
+                },
+                report::import,
+            )?;
+            if dry_run {
+                eprintln!("That was a dry run: nothing was changed.");
+            }
+            all_mailed(&outcome)
+        }
+        Command::List => common
+            .order(&Order::List, |all: &Vec<_>| report::list(all))
+            .map(drop),
+        Command::Show { name } => about_one(Order::Show(name)),
+        Command::Set(person) => about_one(Order::Change(person.into())),
+        Command::Disable { name } => about_one(Order::Disable(name)),
+        Command::Enable { name } => about_one(Order::Enable(name)),
+        Command::Revoke {
+            name,
+            devices,
+            replaced,
+            all: _,
+        } => about_one(Order::Revoke {
+            name,
+            devices,
+            lost: !replaced,
+        }),
+        Command::Clean { from, to, .. } if from > to => {
+            Err(CliError::new(Exit::Usage, "--from is after --to"))
+        }
+        Command::Clean { from, to, dry_run } => common
+            .order(&Order::Clean { from, to, dry_run }, |all: &Vec<_>| {
+                report::cleaned(all, dry_run)
+            })
+            .map(drop),
+        Command::Events { name, last } => common
+            .order(&Order::Events { name, most: last }, |all: &Vec<_>| {
+                report::events(all)
+            })
+            .map(drop),
+        Command::Status => match common.order(&Order::Status, report::status)?.health.issuing {
+            true => Ok(()),
+            false => {
+                Err(failed("nobody can log in").with_remedy(Some("`dta doctor` says what to do")))
+            }
+        },
+        Command::Backup { out } => {
+            write_new(
+                &out,
+                &ask_for_bytes(&common.config()?, &Order::Backup)?,
+                Access::Private,
+            )?;
+            common.print(&json!({ "file": out }), |_| {
+                println!("wrote {}", out.display())
+            })
+        }
+        Command::CheckPage { url, ca_file } => {
+            check_page(&common, &url, Agent::new(ca_file.as_deref())?)
+        }
+    }
+}
+
+fn invite(common: &Common, how: &InviteArgs, order: impl FnOnce(Delivery) -> Order) -> CliResult {
+    let mut delivery = how.delivery.delivery();
+    delivery.by_mail &= !how.qr;
+    all_mailed(&common.order(&order(delivery), |outcome| {
+        report::invitation(outcome, how.qr)
+    })?)
+}
+
+fn all_mailed(outcome: &Outcome) -> CliResult {
+    match outcome.invitations.iter().any(|one| one.mail_failed) {
+        true => Err(
+            failed("`mail_command` failed, so invitations were printed instead").with_remedy(Some(
+                "hand them out yourself; the verifier's log says why it failed",
+            )),
+        ),
+        false => Ok(()),
+    }
+}
+
+fn read_list(file: &Path) -> CliResult<Vec<Person>> {
+    roster::parse(&files::read_text(file, LONGEST_LIST)?).map_err(|mistakes| {
+        for mistake in mistakes {
+            eprintln!("{}: {mistake}", file.display());
+        }
+        CliError::new(Exit::Refused, "nothing was imported")
+            .with_remedy(Some("correct the list, and run this again"))
+    })
+}
+
+fn check_page(common: &Common, origin: &Origin, mut agent: Agent) -> CliResult {
+    let mut differing = Vec::new();
+    for (path, file) in &*FILES {
+        let reply = wait(agent.get(&origin.url().join(path).map_err(failed)?))??;
+        if *reply.body() != file.content
+            || reply
+                .headers()
+                .get("content-security-policy")
+                .is_none_or(|policy| policy != POLICY)
+        {
+            differing.push(path.as_str());
+        }
+    }
+    let same = FILES.len() - differing.len();
+    common.print(&json!({ "same": same, "differing": differing }), |_| {
+        println!(
+            "{same} of {} files and their policy are those of this release",
+            FILES.len()
+        )
+    })?;
+    if differing.is_empty() {
+        return Ok(());
+    }
+    Err(CliError::new(
+        Exit::Refused,
+        format!("these differ: {}", differing.join(" ")),
+    )
+    .with_remedy(Some(
+        "if the portal runs this release, treat it as a break-in (docs/login.md)",
+    )))
+}
+
+fn time(text: &str) -> Result<Seconds, &'static str> {
+    match text {
+        "now" => Ok(crate::verifier::now()),
+        _ => OffsetDateTime::parse(text, &Rfc3339)
+            .map(OffsetDateTime::unix_timestamp)
+            .map_err(|_| "expected now, or a time such as 2030-01-31T06:00:00Z"),
+    }
+}

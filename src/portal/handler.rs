@@ -1,0 +1,214 @@
+//! One public request: the right host, within its address's limit, then a file or the verifier's reply.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use base::sync::lock;
+use base::time::unix_seconds;
+use bytes::Bytes;
+use http::header::{CACHE_CONTROL, CONNECTION, ETAG, HOST, IF_NONE_MATCH, RETRY_AFTER};
+use http::request::Parts;
+use http::{HeaderName, HeaderValue, Method, Request};
+use http_body_util::Full;
+use hyper::body::Incoming;
+use login::Refusal;
+use tokio::time::timeout;
+
+use super::files::{self, CURE, FILES, File, HTML, POLICY, SCRIPT};
+use super::state::Portal;
+use crate::service::door::{Host, Visitor};
+use crate::service::http::{Reply, read_body, reply, with, without_body};
+use crate::service::login_link::{Audience, LONGEST_BODY, PEER, Part, REFUSAL, ask, refusal_reply};
+use crate::service::party::Party;
+
+const BODY_WITHIN: Duration = Duration::from_secs(15);
+const REPLY_WITHIN: Duration = Duration::from_secs(30);
+/// The only header fields that the verifier sees.
+const FORWARDED: [&str; 6] = [
+    "authorization",
+    "content-type",
+    "cookie",
+    "origin",
+    "sec-fetch-dest",
+    "x-miracl-cid",
+];
+const ALWAYS: [(&str, &str); 5] = [
+    ("content-security-policy", POLICY),
+    ("referrer-policy", "no-referrer"),
+    ("strict-transport-security", "max-age=31536000"),
+    ("x-content-type-options", "nosniff"),
+    ("x-frame-options", "DENY"),
+];
+
+impl Host for Arc<Portal> {
+    type Body = Full<Bytes>;
+
+    async fn handle(&self, request: Request<Incoming>, visitor: &Visitor) -> Reply {
+        let (head, body) = request.into_parts();
+        let mut answer = self
+            .answer(&head, body, visitor)
+            .await
+            .unwrap_or_else(refusal_reply);
+        if let Some(code) = answer.headers_mut().remove(REFUSAL)
+            && matches!(Part::of(head.uri.path()), None | Some(Part::Navigation))
+        {
+            answer = reply(
+                answer.status().as_u16(),
+                HTML,
+                files::page(code.to_str().unwrap_or_default()).into(),
+                None,
+            );
+        }
+        if [429, 503].contains(&answer.status().as_u16()) {
+            answer = with(answer, RETRY_AFTER, "60");
+        }
+        for (name, value) in ALWAYS {
+            answer
+                .headers_mut()
+                .insert(name, HeaderValue::from_static(value));
+        }
+        self.replies
+            .with_label_values(&[answer.status().as_str()])
+            .inc();
+        if head.method == Method::HEAD {
+            without_body(answer)
+        } else {
+            answer
+        }
+    }
+}
+
+impl Portal {
+    async fn answer(
+        &self,
+        head: &Parts,
+        body: Incoming,
+        visitor: &Visitor,
+    ) -> Result<Reply, Refusal> {
+        let settings = self.settings();
+        let (config, part) = (&settings.config, Part::of(head.uri.path()));
+        let audience = if part == Some(Part::Applications) {
+            Audience::Applications
+        } else {
+            Audience::People
+        };
+        if !config.serves.contains(&audience) {
+            return Ok(reply(
+                404,
+                "text/plain",
+                b"this portal does not serve that\n".into(),
+                None,
+            ));
+        }
+        // Until the verifier has named the host, the page can still say that it is away.
+        if let Some(site) = self.site().await
+            && !is_for(head, site.origin(audience).authority())
+        {
+            return Ok(reply(
+                421,
+                "text/plain",
+                format!("this is served at {}\n", site.origin(audience)).into(),
+                None,
+            ));
+        }
+        if head.headers.contains_key("service-worker") {
+            return Ok(with(
+                reply(200, SCRIPT, CURE.into(), None),
+                HeaderName::from_static("service-worker-allowed"),
+                "/",
+            ));
+        }
+        if part.is_none() {
+            let file = FILES
+                .get(head.uri.path())
+                .filter(|_| matches!(head.method, Method::GET | Method::HEAD));
+            return Ok(file_reply(file.ok_or(Refusal::NotFound)?, head));
+        }
+        let caller = config.behind.as_ref().map_or(visitor.from, |behind| {
+            behind.caller(visitor.from, &head.headers)
+        });
+        if !lock(&self.rates).admit(
+            caller,
+            audience,
+            config.requests_per_minute.get(),
+            unix_seconds(),
+        ) {
+            return Err(Refusal::TooMany);
+        }
+        let place = self
+            .in_work
+            .enter(Party::Network(caller.into()), 1)
+            .map_err(|_| Refusal::TooMany)?;
+        let body = timeout(BODY_WITHIN, read_body(body, LONGEST_BODY))
+            .await
+            .ok()
+            .and_then(Result::ok)
+            .ok_or(Refusal::Malformed)?;
+        // A stop waits for it from here on.
+        visitor.activity.prove();
+        let request = forwarded(head, body, caller).ok_or(Refusal::Malformed)?;
+        let asking = async {
+            let _turn = place.turn().await;
+            ask(&config.verifier_socket, request).await
+        };
+        let mut answer = timeout(REPLY_WITHIN, asking)
+            .await
+            .ok()
+            .and_then(Result::ok)
+            .ok_or(Refusal::Unavailable)?;
+        answer.headers_mut().remove(CONNECTION);
+        Ok(answer.map(Full::new))
+    }
+}
+
+fn is_for(head: &Parts, own: &str) -> bool {
+    let named = head
+        .uri
+        .authority()
+        .map(|named| named.as_str())
+        .or_else(|| head.headers.get(HOST)?.to_str().ok());
+    named.is_some_and(|named| {
+        named
+            .strip_suffix(":443")
+            .unwrap_or(named)
+            .eq_ignore_ascii_case(own)
+    })
+}
+
+fn forwarded(head: &Parts, body: Bytes, caller: IpAddr) -> Option<Request<Bytes>> {
+    let mut request = Request::builder()
+        .method(&head.method)
+        .uri(head.uri.path_and_query()?.clone())
+        .header(PEER, caller.to_string());
+    for (name, value) in head
+        .headers
+        .iter()
+        .filter(|(name, _)| FORWARDED.contains(&name.as_str()))
+    {
+        request = request.header(name, value);
+    }
+    request.body(body).ok()
+}
+
+/// Only the library may be kept, since the page checks its hash. A false script under the true tag would be kept for ever.
+fn file_reply(file: &File, head: &Parts) -> Reply {
+    let whole =
+        reply(200, file.media_type, Vec::new(), None).map(|_| Full::new(file.content.clone()));
+    if file.media_type != "application/wasm" {
+        return whole;
+    }
+    let is_known = head
+        .headers
+        .get(IF_NONE_MATCH)
+        .is_some_and(|tag| *tag == file.tag);
+    let mut answer = if is_known {
+        reply(304, file.media_type, Vec::new(), None)
+    } else {
+        whole
+    };
+    answer
+        .headers_mut()
+        .insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
+    with(answer, ETAG, &file.tag)
+}

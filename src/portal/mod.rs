@@ -1,0 +1,108 @@
+//! The process `dta portal`: the public side of the login service.
+//!
+//! It ends TLS, serves the PIN page, limits each address, and forwards the rest to the verifier. Its only secret is its TLS key. It logs
+//! no address of a request and no body, since those carry codes.
+
+mod config;
+pub(crate) mod files;
+mod handler;
+mod rates;
+mod state;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+
+pub(crate) use self::config::Config;
+use self::state::Portal;
+use crate::service::config::Loopback;
+use crate::service::listen::Inherited;
+use crate::service::process::{self, Shutdown};
+use crate::service::{door, monitor};
+use crate::term::{CliResult, failed};
+
+const ASK_EVERY: Duration = Duration::from_secs(5);
+
+/// Run the public side of the login service.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Example: dta portal --config /etc/dta/login/portal.toml")]
+pub(crate) struct PortalArgs {
+    /// The configuration file.
+    #[arg(
+        long,
+        value_name = "FILE",
+        default_value = "/etc/dta/login/portal.toml"
+    )]
+    config: PathBuf,
+}
+
+pub(crate) fn run(args: PortalArgs) -> CliResult {
+    let inherited = Inherited::take();
+    let (hangup, hangups) = watch::channel(());
+    process::begin(move || hangup.send_replace(()))?;
+    let portal = Arc::new(Portal::new(args.config)?);
+    process::runtime()
+        .map_err(failed)?
+        .block_on(serve(portal, inherited, hangups))
+}
+
+async fn serve(
+    portal: Arc<Portal>,
+    mut inherited: Inherited,
+    hangups: watch::Receiver<()>,
+) -> CliResult {
+    let shutdown = Shutdown::on_signals().map_err(failed)?;
+    let Config {
+        listen,
+        monitor_listen,
+        ..
+    } = portal.settings().config;
+    let monitor_listen = monitor_listen.map(Loopback::get);
+    tokio::spawn(monitor::serve(
+        inherited.at(monitor_listen),
+        monitor_listen,
+        Arc::clone(&portal),
+    ));
+    let listeners = inherited.or_bind(Some(listen)).await.map_err(|error| {
+        failed(format!("cannot listen on {listen}: {error}")).with_remedy(Some(
+            "check that `listen` is free and that this user may bind it",
+        ))
+    })?;
+    for address in listeners.addresses() {
+        if portal.terms().tls.is_none() && !address.ip().is_loopback() {
+            return Err(failed(format!(
+                "the socket unit listens on {address}, and there is no `tls_cert`"
+            )));
+        }
+        tracing::info!(%address, "listening");
+    }
+    tokio::spawn(keep_up(Arc::clone(&portal), hangups));
+    process::notify_ready();
+    door::serve(listeners, shutdown, || {
+        (portal.terms(), Arc::clone(&portal))
+    })
+    .await;
+    process::notify_stopping();
+    Ok(())
+}
+
+/// Follows the verifier, and reads the configuration again at each SIGHUP.
+async fn keep_up(portal: Arc<Portal>, mut hangups: watch::Receiver<()>) {
+    let mut was_there = true;
+    loop {
+        let is_there = portal.ask_for_site().await.is_some();
+        match (was_there, is_there) {
+            (true, false) => {
+                tracing::warn!("no verifier answers on `verifier_socket`; nobody can log in")
+            }
+            (false, true) => tracing::info!("the verifier answers"),
+            _ => {}
+        }
+        was_there = is_there;
+        if let Ok(Ok(())) = tokio::time::timeout(ASK_EVERY, hangups.changed()).await {
+            portal.reload();
+        }
+    }
+}

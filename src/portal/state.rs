@@ -1,0 +1,168 @@
+//! What a running portal knows: its settings, and what the verifier last said.
+
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use base::error::causes;
+use base::sync::lock;
+use bytes::Bytes;
+use http::Request;
+use prometheus::IntCounterVec;
+
+use super::config::Config;
+use super::rates::Rates;
+use crate::service::certificates::{Renewed, measure_reload};
+use crate::service::door::{self, OTHER_FILES, Terms};
+use crate::service::fair::{Fair, Limits};
+use crate::service::link::Health;
+use crate::service::login_link::{SITE_PATH, Site, ask};
+use crate::service::monitor::{Monitored, Scrape, counter};
+use crate::service::party::Party;
+use crate::service::tls::PublicServer;
+use crate::term::CliResult;
+
+/// Requests whose bodies are in memory, and how many of them are at the verifier. Addresses take turns.
+const IN_WORK: Limits = Limits {
+    places: 2_048,
+    places_each: 128,
+    turns: 48,
+};
+const SITE_WITHIN: Duration = Duration::from_secs(2);
+
+pub(super) struct Portal {
+    path: PathBuf,
+    settings: Mutex<Arc<Settings>>,
+    site: Mutex<Option<Arc<Site>>>,
+    reload_failed: AtomicBool,
+    connections: Arc<Fair<Party>>,
+    pub(super) in_work: Arc<Fair<Party>>,
+    pub(super) rates: Mutex<Rates>,
+    pub(super) replies: IntCounterVec,
+}
+
+pub(super) struct Settings {
+    pub(super) config: Config,
+    tls: Option<Arc<Renewed<Arc<PublicServer>>>>,
+}
+
+impl Settings {
+    fn new(config: Config, site: Option<&Site>) -> CliResult<Arc<Self>> {
+        let host = site.map(|site| site.origin(config.serves[0]).host());
+        let files = config.tls_cert.as_ref().zip(config.tls_key.as_ref());
+        let tls = files
+            .map(|(chain, key)| door::certificate(chain, key, host.as_deref()))
+            .transpose()?;
+        Ok(Arc::new(Self { config, tls }))
+    }
+}
+
+impl Portal {
+    pub(super) fn new(path: PathBuf) -> CliResult<Self> {
+        let config = Config::read(&path)?;
+        // A reverse proxy brings everybody's connections.
+        let each = if config.behind.is_some() {
+            config.max_connections
+        } else {
+            config.max_connections_per_address
+        };
+        Ok(Self {
+            path,
+            connections: door::places(config.max_connections.get(), each.get()),
+            settings: Mutex::new(Settings::new(config, None)?),
+            site: Mutex::default(),
+            reload_failed: AtomicBool::default(),
+            in_work: Fair::new(IN_WORK),
+            rates: Mutex::default(),
+            replies: counter(
+                "dta_portal_replies_total",
+                "Replies by their HTTP status.",
+                &["status"],
+            ),
+        })
+    }
+
+    pub(super) fn settings(&self) -> Arc<Settings> {
+        Arc::clone(&lock(&self.settings))
+    }
+
+    pub(super) fn terms(&self) -> Terms {
+        Terms {
+            connections: Arc::clone(&self.connections),
+            tls: self.settings().tls.as_ref().map(|tls| tls.get()),
+            opening: Duration::from_secs(10),
+            header: Duration::from_secs(30),
+            idle: Duration::from_secs(60),
+        }
+    }
+
+    pub(super) fn reload(&self) {
+        let site = lock(&self.site).clone();
+        let read = tokio::task::block_in_place(|| {
+            Settings::new(Config::read(&self.path)?, site.as_deref())
+        });
+        self.reload_failed.store(read.is_err(), Ordering::Relaxed);
+        match read {
+            Ok(settings) => {
+                *lock(&self.settings) = settings;
+                tracing::info!("configuration and certificate are read");
+            }
+            Err(error) => tracing::error!(
+                error = causes(error.source()),
+                remedy = error.remedy(),
+                "the old configuration stays in use"
+            ),
+        }
+    }
+
+    /// What the verifier last said. If it never has, it is asked now.
+    pub(super) async fn site(&self) -> Option<Arc<Site>> {
+        let known = lock(&self.site).clone();
+        if known.is_some() {
+            known
+        } else {
+            self.ask_for_site().await
+        }
+    }
+
+    pub(super) async fn ask_for_site(&self) -> Option<Arc<Site>> {
+        let (settings, request) = (
+            self.settings(),
+            Request::get(SITE_PATH).body(Bytes::new()).ok()?,
+        );
+        let reply =
+            tokio::time::timeout(SITE_WITHIN, ask(&settings.config.verifier_socket, request))
+                .await
+                .ok()?
+                .ok()?;
+        let site: Arc<Site> = Arc::new(serde_json::from_slice(reply.body()).ok()?);
+        let before = lock(&self.site).replace(Arc::clone(&site));
+        // Only now is it known which name the certificate must have.
+        if before.is_none_or(|old| (&old.issuer, &old.page) != (&site.issuer, &site.page)) {
+            self.reload();
+        }
+        Some(site)
+    }
+}
+
+impl Monitored for Arc<Portal> {
+    const ROLE: &str = "portal";
+
+    async fn health(&self) -> Health {
+        self.ask_for_site().await.map_or_else(
+            || Health::unless(Some("verifier-unavailable")),
+            |site| site.health.clone(),
+        )
+    }
+
+    async fn measure(&self, scrape: &mut Scrape) {
+        let settings = self.settings();
+        scrape.add(&self.replies);
+        scrape.file_limit(u64::from(settings.config.max_connections.get()) + OTHER_FILES);
+        measure_reload(scrape, "config", self.reload_failed.load(Ordering::Relaxed));
+        if let Some(tls) = &settings.tls {
+            tls.measure(scrape);
+        }
+    }
+}

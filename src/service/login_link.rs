@@ -1,0 +1,88 @@
+//! What `dta portal` and `dta verifier` agree on. Between them goes HTTP/1.1 over a Unix socket, one request a connection.
+
+use std::io;
+use std::path::Path;
+
+use bytes::Bytes;
+use http::{HeaderName, Request, Response};
+use login::Refusal;
+use login::settings::Origin;
+use serde::{Deserialize, Serialize};
+use tokio::net::UnixStream;
+
+use super::http::{Reply, exchange, json_reply, with};
+use super::link::Health;
+
+/// Answered with [`Site`]. No portal forwards it.
+pub(crate) const SITE_PATH: &str = "/site";
+/// The caller's address, from the portal.
+pub(crate) const PEER: HeaderName = HeaderName::from_static("dta-peer");
+/// The code of a [`Refusal`], for the portal to make a page of.
+pub(crate) const REFUSAL: HeaderName = HeaderName::from_static("dta-refusal");
+/// Of a public request, in bytes.
+pub(crate) const LONGEST_BODY: usize = 64 * 1024;
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Site {
+    pub(crate) issuer: Origin,
+    pub(crate) page: Origin,
+    pub(crate) health: Health,
+}
+
+impl Site {
+    pub(crate) fn origin(&self, audience: Audience) -> &Origin {
+        match audience {
+            Audience::People => &self.page,
+            Audience::Applications => &self.issuer,
+        }
+    }
+}
+
+/// A portal that answers applications can pose as anybody to them, so the two can be kept apart.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Audience {
+    People,
+    Applications,
+}
+
+/// The parts of the verifier that the public reaches.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Part {
+    /// A browser goes there, and must be shown a page.
+    Navigation,
+    Api,
+    Stock,
+    Applications,
+}
+
+impl Part {
+    pub(crate) fn of(path: &str) -> Option<Self> {
+        match path {
+            "/authorize" | "/logout" => Some(Self::Navigation),
+            "/.well-known/openid-configuration"
+            | "/jwks"
+            | "/token"
+            | "/userinfo"
+            | "/verification"
+            | "/otp/radius" => Some(Self::Applications),
+            _ if path.starts_with("/api/") => Some(Self::Api),
+            _ => ["/verification/", "/registration", "/rps/v2/"]
+                .iter()
+                .any(|start| path.starts_with(start))
+                .then_some(Self::Stock),
+        }
+    }
+}
+
+pub(crate) fn refusal_reply(refusal: Refusal) -> Reply {
+    with(
+        json_reply(refusal.status(), &refusal),
+        REFUSAL,
+        &refusal.code(),
+    )
+}
+
+pub(crate) async fn ask(socket: &Path, request: Request<Bytes>) -> io::Result<Response<Bytes>> {
+    exchange(UnixStream::connect(socket).await?, request, usize::MAX).await
+}

@@ -1,0 +1,218 @@
+//! The process `dta verifier`: the private side of the login service.
+//!
+//! It holds the server share, the keys that sign ID tokens, and `login.db`. Portals and operators reach it over Unix sockets. The crate
+//! `login` decides; this is the shell that speaks HTTP, calls the D-TAs and sends mail.
+
+mod applications;
+mod call;
+mod config;
+mod dtas;
+mod mailer;
+pub(crate) mod operator;
+mod people;
+mod state;
+mod stock;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::request::Parts;
+use login::Refusal;
+use tokio::net::UnixStream;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use self::call::Call;
+pub(crate) use self::config::{Config, Loaded};
+use self::state::Verifier;
+pub(crate) use self::state::{Status, now};
+use crate::service::config::Loopback;
+use crate::service::http::{Reply, json_reply, serve_one};
+use crate::service::listen::Inherited;
+use crate::service::login_link::{LONGEST_BODY, PEER, Part, SITE_PATH, Site, refusal_reply};
+use crate::service::monitor;
+use crate::service::process::{self, Shutdown};
+use crate::service::unix::{AllowedUsers, BoundSocket};
+use crate::term::{CliResult, failed};
+
+const CHORES_EVERY: Duration = Duration::from_secs(60);
+/// While no D-TA has answered yet. Also the least time between two rounds.
+const CHORES_SOON: Duration = Duration::from_secs(1);
+const DRAIN_WITHIN: Duration = Duration::from_secs(20);
+
+/// Run the private side of the login service.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Example: dta verifier --config /etc/dta/login/verifier.toml")]
+pub(crate) struct VerifierArgs {
+    /// The configuration file.
+    #[arg(
+        long,
+        value_name = "FILE",
+        default_value = "/etc/dta/login/verifier.toml"
+    )]
+    config: PathBuf,
+}
+
+pub(crate) fn run(args: VerifierArgs) -> CliResult {
+    let inherited = Inherited::take();
+    let (hangup, hangups) = watch::channel(());
+    process::begin(move || hangup.send_replace(()))?;
+    let verifier = Arc::new(Verifier::open(args.config)?);
+    process::runtime()
+        .map_err(failed)?
+        .block_on(serve(verifier, inherited, hangups))
+}
+
+async fn serve(
+    verifier: Arc<Verifier>,
+    inherited: Inherited,
+    mut hangups: watch::Receiver<()>,
+) -> CliResult {
+    let shutdown = Shutdown::on_signals().map_err(failed)?;
+    let first = verifier.turn("d-ta");
+    let config = &first.loaded.config;
+    tokio::spawn(monitor::serve(
+        inherited,
+        config.monitor_listen.map(Loopback::get),
+        Arc::clone(&verifier),
+    ));
+    // The kernel says who calls, so the portals' users need no group in common.
+    let portals = BoundSocket::bind_with(&config.portal_socket, 0o666)?;
+    let operators = BoundSocket::bind_with(&config.operator_socket, 0o600)?;
+    // Callers wait in the backlog meanwhile. A failure is logged, and the chores try again.
+    let _ = first.read_revocations().await;
+    drop(first);
+    for chore in [Chore::Revocations, Chore::Permits] {
+        tokio::spawn(chore.repeat(Arc::clone(&verifier)));
+    }
+    process::notify_ready();
+    tracing::info!("ready");
+    let reloading = Arc::clone(&verifier);
+    tokio::spawn(async move {
+        while hangups.changed().await.is_ok() {
+            let _logged = reloading.reload();
+        }
+    });
+    tokio::join!(
+        accept(portals, &shutdown, |stream| serve_portal(
+            Arc::clone(&verifier),
+            stream
+        )),
+        accept(operators, &shutdown, |stream| serve_operator(
+            Arc::clone(&verifier),
+            stream
+        ))
+    );
+    process::notify_stopping();
+    Ok(())
+}
+
+/// Serves until shutdown is requested, then lets what is in flight finish.
+async fn accept<F: Future<Output = ()> + Send + 'static>(
+    mut socket: BoundSocket,
+    shutdown: &Shutdown,
+    serve: impl Fn(UnixStream) -> F,
+) {
+    let mut open = JoinSet::new();
+    loop {
+        tokio::select! {
+            () = shutdown.requested() => break,
+            Some(_) = open.join_next() => {}
+            stream = socket.accept() => drop(open.spawn(serve(stream))),
+        }
+    }
+    drop(socket);
+    if timeout(DRAIN_WITHIN, open.join_all()).await.is_err() {
+        tracing::warn!("some requests did not finish in time and are cut off");
+    }
+}
+
+async fn serve_portal(verifier: Arc<Verifier>, stream: UnixStream) {
+    match AllowedUsers::own_and(&verifier.turn("").loaded.config.portal_users).admit(&stream) {
+        Ok(_) => {
+            serve_one(stream, LONGEST_BODY, |head, body| {
+                answer(&verifier, head, body)
+            })
+            .await
+        }
+        Err(error) => tracing::warn!(%error, "a portal is turned away; see `portal_users`"),
+    }
+}
+
+async fn serve_operator(verifier: Arc<Verifier>, stream: UnixStream) {
+    if let Ok(uid) = AllowedUsers::own_and(&[]).admit(&stream) {
+        let turn = &verifier.turn(&format!("uid {uid}"));
+        serve_one(stream, operator::LONGEST_ORDER, |_, body| async move {
+            operator::answer(turn, &body).await
+        })
+        .await;
+    }
+}
+
+async fn answer(verifier: &Arc<Verifier>, head: Parts, body: Bytes) -> Reply {
+    let peer = head
+        .headers
+        .get(PEER)
+        .and_then(|field| field.to_str().ok())
+        .filter(|text| text.parse::<std::net::IpAddr>().is_ok());
+    let call = Call {
+        turn: verifier.turn(peer.unwrap_or_default()),
+        head,
+        body,
+    };
+    let (settings, (_, path)) = (call.settings(), call.route());
+    let answer = match Part::of(path) {
+        Some(Part::Navigation) => people::navigate(&call).await,
+        Some(Part::Api) => people::api(&call).await,
+        Some(Part::Applications) => Ok(applications::answer(&call).await),
+        Some(Part::Stock) if settings.stock.is_some() => Ok(stock::answer(&call).await),
+        None if path == SITE_PATH => Ok(json_reply(
+            200,
+            &Site {
+                issuer: settings.issuer.clone(),
+                page: settings.page.clone(),
+                health: call.turn.health().await,
+            },
+        )),
+        _ => Err(Refusal::NotFound.into()),
+    };
+    answer.unwrap_or_else(|error| refusal_reply(error.refusal()))
+}
+
+/// Each has its own loop, so that a long list of permits delays no revocation.
+#[derive(Clone, Copy)]
+enum Chore {
+    Revocations,
+    Permits,
+}
+
+impl Chore {
+    async fn repeat(self, verifier: Arc<Verifier>) {
+        let mut wake = verifier.wake.subscribe();
+        loop {
+            let turn = verifier.turn("d-ta");
+            let is_known = || verifier.knows_revocations.load(Ordering::Relaxed);
+            // Each step logs its own failure, and is done again in the next round.
+            let _ = match self {
+                Self::Revocations => turn
+                    .pay_revocations()
+                    .await
+                    .and(turn.read_revocations().await),
+                Self::Permits if is_known() => turn
+                    .on_store(|login| login.sweep())
+                    .await
+                    .and(turn.stock_up_permits().await),
+                Self::Permits => Ok(()),
+            };
+            let may_rest = is_known();
+            tokio::time::sleep(CHORES_SOON).await;
+            if may_rest {
+                let _ = timeout(CHORES_EVERY - CHORES_SOON, wake.changed()).await;
+            }
+        }
+    }
+}

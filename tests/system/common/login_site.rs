@@ -1,0 +1,193 @@
+//! A login service as `dta setup` makes it, in front of two D-TAs.
+#![allow(clippy::unwrap_used)]
+
+use std::fs;
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+
+use serde_json::Value;
+
+use super::Dta;
+use super::clock::Clock;
+use super::customer::Customer;
+use super::process::{Ran, Server, dta, free_port};
+
+pub const PIN: &str = "904711";
+pub const ETC: &str = "etc/dta/login";
+pub const DATABASE: &str = "var/lib/dta-login/login/login.db";
+
+pub struct LoginSite {
+    pub verifier: Option<Server>,
+    pub portal: Option<Server>,
+    pub issuer: String,
+    pub port: u16,
+    /// Of the verifier, if it is not the machine's.
+    pub clock: Option<Clock>,
+    pub dtas: [Dta; 2],
+    pub customer: Customer,
+    monitors: [u16; 2],
+}
+
+impl LoginSite {
+    pub fn start() -> Self {
+        Self::prepare("https").running()
+    }
+
+    /// Everything but the service itself.
+    pub fn prepare(scheme: &str) -> Self {
+        let dtas = ["one", "two"].map(|name| {
+            let mut dta = Dta::before_the_ceremony(name, 1, 1);
+            let plan = fs::read_to_string(dta.path("plan.toml")).unwrap();
+            fs::write(
+                dta.path("plan.toml"),
+                plan.replace("\"NU\"]", "\"MILAGRO\"]"),
+            )
+            .unwrap();
+            dta.run_ceremony().ok();
+            dta.start();
+            dta.unlock(&[1]);
+            dta
+        });
+        let (customer, port) = (Customer::of(&[&dtas[0], &dtas[1]], "login"), free_port());
+        let site = Self {
+            verifier: None,
+            portal: None,
+            issuer: format!("{scheme}://localhost:{port}"),
+            port,
+            clock: None,
+            dtas,
+            customer,
+            monitors: [free_port(), free_port()],
+        };
+        site.write("pin", PIN);
+        site.write("wrong-pin", "117409");
+        site
+    }
+
+    pub fn running(mut self) -> Self {
+        self.run(&format!(
+            "setup login --root . --self-signed --customer customer.toml --issuer {}",
+            self.issuer
+        ))
+        .ok();
+        for (role, port) in ["verifier", "portal"].into_iter().zip(self.monitors) {
+            self.configure(role, &format!("monitor_listen = '127.0.0.1:{port}'"));
+        }
+        self.start_verifier();
+        self.start_portal();
+        self
+    }
+
+    /// Sets these keys. It takes effect at the next start.
+    pub fn configure(&self, role: &str, keys: &str) {
+        let file = format!("{ETC}/{role}.toml");
+        let mut table: toml::Table = self.read(&file).parse().unwrap();
+        table.extend(keys.parse::<toml::Table>().unwrap());
+        self.write(&file, &table.to_string());
+    }
+
+    /// One that runs is killed.
+    pub fn start_verifier(&mut self) {
+        self.verifier = None;
+        let mut verifier = self.spawn("verifier");
+        verifier.wait_until("answering", || self.run("user list").code == 0);
+        self.verifier = Some(verifier);
+    }
+
+    pub fn start_portal(&mut self) {
+        self.portal = None;
+        let mut portal = self.spawn("portal");
+        portal.wait_until("listening", || {
+            TcpStream::connect(("127.0.0.1", self.port)).is_ok()
+        });
+        self.portal = Some(portal);
+    }
+
+    fn spawn(&self, role: &str) -> Server {
+        let mut command = self.command(dta(), &format!("{role} --config {ETC}/{role}.toml"));
+        command
+            .env("DTA_LOG", "debug")
+            .envs(self.clock.iter().flat_map(Clock::environment));
+        Server::start(command, &self.path(&format!("{role}.log")))
+    }
+
+    pub fn command(&self, program: impl AsRef<std::ffi::OsStr>, line: &str) -> Command {
+        let mut command = Command::new(program);
+        command
+            .args(line.split_whitespace())
+            .current_dir(self.path("."))
+            .env("DTA_LOGIN_CONFIG", self.path(ETC).join("verifier.toml"))
+            .stdin(Stdio::null());
+        command
+    }
+
+    pub fn run(&self, line: &str) -> Ran {
+        self.command(dta(), line).output().unwrap().into()
+    }
+
+    #[track_caller]
+    pub fn json(&self, line: &str) -> Value {
+        self.run(&format!("{line} --json")).ok().parse().unwrap()
+    }
+
+    /// Returns its secret.
+    #[track_caller]
+    pub fn app(&self, line: &str) -> String {
+        self.json(&format!("app add {line}"))["client_secret"]
+            .as_str()
+            .unwrap_or_default()
+            .to_owned()
+    }
+
+    /// A new user with the device `NAME.device`.
+    #[track_caller]
+    pub fn enrolled(&self, name: &str) {
+        self.enrol(
+            name,
+            &self
+                .run(&format!(
+                    "user add {name} --email {name}@example.com --group staff --no-mail"
+                ))
+                .ok(),
+        )
+        .ok();
+    }
+
+    pub fn enrol(&self, device: &str, invitation: &str) -> Ran {
+        self.write("invitation", invitation);
+        self.run(&format!("device enroll --invitation invitation --device {device}.device --pin-file pin --ca-file {ETC}/ca.pem"))
+    }
+
+    pub fn log_in(&self, device: &str, pin_file: &str) -> Ran {
+        self.run(&format!(
+            "device login --device {device}.device --pin-file {pin_file}"
+        ))
+    }
+
+    /// The whole replies of verifier and portal.
+    pub fn monitored(&self, path: &str) -> [String; 2] {
+        self.monitors.map(|port| {
+            let (mut stream, mut reply) = (
+                TcpStream::connect(("127.0.0.1", port)).unwrap(),
+                String::new(),
+            );
+            write!(stream, "GET {path} HTTP/1.1\r\n\r\n").unwrap();
+            stream.read_to_string(&mut reply).unwrap();
+            reply
+        })
+    }
+
+    pub fn path(&self, name: &str) -> PathBuf {
+        self.customer.path(name)
+    }
+
+    pub fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.path(name)).unwrap()
+    }
+
+    pub fn write(&self, name: &str, text: &str) {
+        fs::write(self.path(name), text).unwrap();
+    }
+}

@@ -1,0 +1,146 @@
+//! Whoever calls a portal over TLS, with cookies: a browser step by step, or an application's server.
+#![allow(clippy::unwrap_used)]
+
+use std::collections::BTreeMap;
+
+use aws_lc_rs::rand::SystemRandom;
+use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair};
+use login::api::DeviceName;
+use serde_json::{Value, json};
+
+use super::http::{Answer, Connection};
+use super::login_site::{ETC, LoginSite, PIN};
+
+pub struct Visitor {
+    pub cookies: BTreeMap<String, String>,
+    pub host: String,
+    ca: String,
+    port: u16,
+    connection: Option<Connection>,
+    devices: std::path::PathBuf,
+}
+
+impl Visitor {
+    pub fn of(site: &LoginSite) -> Self {
+        Self {
+            cookies: BTreeMap::new(),
+            host: format!("localhost:{}", site.port),
+            ca: site.read(&format!("{ETC}/ca.pem")),
+            port: site.port,
+            connection: None,
+            devices: site.path("."),
+        }
+    }
+
+    /// `line` is method and target.
+    pub fn send(&mut self, line: &str, fields: &[&str], body: &str) -> Answer {
+        let cookies = String::from_iter(
+            self.cookies
+                .iter()
+                .map(|(name, value)| format!("{name}={value}; ")),
+        );
+        let fields = String::from_iter(fields.iter().map(|field| format!("{field}\r\n")));
+        let head = format!(
+            "{line} HTTP/1.1\r\nhost: {}\r\ncookie: {cookies}\r\ncontent-length: {}\r\n{fields}\r\n",
+            self.host,
+            body.len()
+        );
+        // The portal closes a connection that was idle.
+        let answer = self
+            .connection
+            .as_mut()
+            .and_then(|open| open.exchange(&head, body.as_bytes()).ok());
+        let answer = answer.unwrap_or_else(|| {
+            self.connection
+                .insert(Connection::open(&self.ca, self.port).unwrap())
+                .exchange(&head, body.as_bytes())
+                .unwrap()
+        });
+        if let Some((name, value)) = answer
+            .header("set-cookie")
+            .and_then(|field| field.split(';').next()?.split_once('='))
+        {
+            self.cookies.insert(name.to_owned(), value.to_owned());
+        }
+        answer
+    }
+
+    pub fn get(&mut self, target: &str) -> Answer {
+        self.send(&format!("GET {target}"), &[], "")
+    }
+
+    pub fn api(&mut self, name: &str, body: &Value) -> Value {
+        self.send(
+            &format!("POST /api/{name}"),
+            &["content-type: application/json"],
+            &body.to_string(),
+        )
+        .json()
+    }
+
+    /// A login of `NAME.device` up to the body of `/api/finish`; or the refusal.
+    pub fn answer(&mut self, name: &str, pin: &str, purpose: &Value) -> Result<Value, Value> {
+        let stored: Value = std::fs::read_to_string(self.devices.join(format!("{name}.device")))
+            .unwrap()
+            .parse()
+            .unwrap();
+        let device = &stored["device"];
+        let identity = serde_json::from_value::<DeviceName>(device.clone())
+            .unwrap()
+            .identity()
+            .to_string();
+        let unless_refused = |reply: Value| {
+            if reply["error"].is_null() {
+                Ok(reply)
+            } else {
+                Err(reply)
+            }
+        };
+        let (permit, x) = (
+            unless_refused(self.api("permit", device))?,
+            login::random::<64>(),
+        );
+        let prove = |y: &Value| {
+            let request = json!({ "prove": { "identity": identity, "token": stored["token"], "pin": pin, "permit": permit, "x": x, "y": y } });
+            hex::encode(page::answer(request.to_string().as_bytes()).unwrap())
+        };
+        let u = prove(&Value::Null);
+        let begun = unless_refused(self.api(
+            "begin",
+            &json!({ "device": device, "purpose": purpose, "day": permit["day"], "u": u }),
+        ))?;
+        let (v, [login, y]) = (
+            prove(&begun["y"]),
+            ["login", "y"].map(|name| begun[name].as_str().unwrap()),
+        );
+        let key = EcdsaKeyPair::from_pkcs8(
+            &ECDSA_P256_SHA256_FIXED_SIGNING,
+            &hex::decode(stored["key"].as_str().unwrap()).unwrap(),
+        )
+        .unwrap();
+        let signature = key
+            .sign(
+                &SystemRandom::new(),
+                ["dta login v1", login, &identity, &u, y, &v]
+                    .join("\n")
+                    .as_bytes(),
+            )
+            .unwrap();
+        Ok(json!({ "login": login, "v": v, "signature": hex::encode(signature) }))
+    }
+
+    /// With the right PIN.
+    pub fn prove(&mut self, name: &str, purpose: &Value) -> Value {
+        self.answer(name, PIN, purpose)
+            .map_or_else(|refusal| refusal, |answer| self.api("finish", &answer))
+    }
+
+    pub fn sign_in(&mut self, name: &str) {
+        let accepted = self.prove(name, &json!({ "to": "sign-in" }));
+        assert_eq!(accepted["name"], name, "{accepted}");
+    }
+
+    pub fn is_signed_in(&mut self) -> bool {
+        self.api("context", &json!({}))["account"].is_object()
+    }
+}

@@ -1,0 +1,240 @@
+//! Lists of users, mail, sites that verify people themselves, RADIUS, and what must never be written down.
+
+use std::fs;
+
+use serde_json::{Value, json};
+
+use crate::common::login_site::{DATABASE, ETC, LoginSite, PIN};
+use crate::common::process::wait_for;
+use crate::common::search::{Search, files_of};
+use crate::common::visitor::Visitor;
+
+fn mails(site: &LoginSite) -> Vec<String> {
+    site.read("mails")
+        .split("From: ")
+        .skip(1)
+        .map(str::to_owned)
+        .collect()
+}
+
+#[test]
+fn an_import_invites_a_thousand_people_and_disables_those_who_left() {
+    let mut site = LoginSite::start();
+    site.enrolled("leaver");
+    site.configure("verifier", "mail_command = ['tee', '-a', 'mails']");
+    site.start_verifier();
+    let people =
+        String::from_iter((1..1_000).map(|at| format!("Jörg {at};p{at}@example.com;de-AT\r\n")));
+    let list = format!("\u{feff}Name;E-Mail;Language\r\n{people}=cmd();;\r\n");
+    fs::write(
+        site.path("users.csv"),
+        Vec::from_iter(list.encode_utf16().flat_map(u16::to_le_bytes)),
+    )
+    .unwrap();
+    assert_eq!(
+        site.json("user import users.csv --dry-run")["disabled"],
+        json!(["leaver"])
+    );
+    site.log_in("leaver", "pin").ok();
+    let by_hand = site.run("user import users.csv").ok();
+    assert!(
+        by_hand.lines().count() == 2 && by_hand.contains("\n\"'=cmd()\",\"\",\"https://"),
+        "{by_hand}"
+    );
+    assert!(site.log_in("leaver", "pin").failed(4).contains("disabled"));
+    let sent = mails(&site);
+    assert!(
+        sent.len() == 999
+            && sent[0].contains("Guten Tag Jörg 1,")
+            && sent[0].contains("Subject: =?UTF-8?B?")
+    );
+    site.enrol("phone", &sent[0]).ok();
+    wait_for("the announcement", || {
+        site.read("mails").contains("„phone“")
+    });
+    assert_eq!(site.json("user import users.csv")["invitations"], json!([]));
+
+    let [known, unknown] = ["p2@example.com", "nobody"]
+        .map(|name| Visitor::of(&site).api("mail", &json!({ "name": name })));
+    assert_eq!(known, unknown);
+    wait_for("the mail that was asked for", || {
+        mails(&site).len() == 1_001
+    });
+    site.write("cut.csv", "name\nJörg 1\n");
+    assert!(
+        site.run("user import cut.csv")
+            .failed(4)
+            .contains("999 of 1000")
+    );
+    site.configure("verifier", "mail_command = ['false']");
+    site.start_verifier();
+    let unsent = site.run("user add late --email late@example.com");
+    assert!(
+        unsent.code == 1 && unsent.stdout.contains("#code="),
+        "{unsent:?}"
+    );
+}
+
+#[test]
+fn only_an_application_with_may_enrol_obtains_an_invitation() {
+    let site = LoginSite::start();
+    let (plain, bank) = (
+        site.app("plain --redirect https://app.example/"),
+        site.app("bank --may-enrol --redirect https://bank.example/"),
+    );
+    let mut server = Visitor::of(&site);
+    let mut ask = |secret: &str, body: Value| {
+        server.send(
+            "POST /verification",
+            &[&format!("authorization: Bearer {secret}")],
+            &body.to_string(),
+        )
+    };
+    assert_eq!(
+        [&plain, "", "wrong"].map(|secret| ask(secret, json!({ "userId": "ann" })).status),
+        [403, 401, 401]
+    );
+    for bad in [
+        json!({}),
+        json!({ "userId": "a\nb" }),
+        json!({ "userId": "ann", "redirectURI": "https://app.example/" }),
+        json!({ "userId": "ann", "expiration": "2001-01-01T00:00:00Z" }),
+    ] {
+        assert_eq!(ask(&bank, bad).status, 400);
+    }
+    assert_eq!(site.json("user list"), json!([]));
+    let made = ask(
+        &bank,
+        json!({ "userId": "ann", "deviceName": "Till 3", "redirectURI": "https://bank.example/" }),
+    )
+    .json();
+    site.enrol("ann", made["verificationURL"].as_str().unwrap())
+        .ok();
+    let device = &site.json("user show ann")["devices"][0];
+    assert_eq!(
+        [&device["label"], &device["added_by"]],
+        ["Till 3", "app:bank"]
+    );
+    assert_eq!(
+        server.api("invitation", &json!({ "code": plain }))["error"],
+        "unknown-code"
+    );
+    assert_eq!(server.send("POST /registration", &[], "{}").status, 404);
+}
+
+#[test]
+fn a_one_time_password_works_once_for_its_user_and_a_radius_server() {
+    let site = LoginSite::start();
+    let (plain, radius) = (
+        site.app("plain --redirect https://app.example/"),
+        site.app("vpn --radius"),
+    );
+    site.enrolled("alice");
+    site.enrolled("bob");
+    let mut visitor = Visitor::of(&site);
+    let password = visitor.prove("alice", &json!({ "to": "get-password" }))["code"].take();
+    let statuses = [
+        (&plain, "alice"),
+        (&radius, "bob"),
+        (&radius, "alice"),
+        (&radius, "alice"),
+    ]
+    .map(|(secret, name)| {
+        let body =
+            json!({ "User-Name": { "value": [name] }, "User-Password": { "value": [password] } });
+        visitor
+            .send(
+                "POST /otp/radius",
+                &[&format!("authorization: Bearer {secret}")],
+                &body.to_string(),
+            )
+            .status
+    });
+    assert_eq!(statuses, [403, 401, 204, 401]);
+}
+
+#[test]
+fn no_pin_token_share_mpin_id_or_code_is_logged_or_stored() {
+    let mut site = LoginSite::start();
+    let secret = site.app("app --redirect https://app.example/");
+    site.enrolled("alice");
+    site.log_in("alice", "wrong-pin").failed(4);
+    let mut browser = Visitor::of(&site);
+    browser.sign_in("alice");
+    let code_in = |address: &str| address.split("code=").nth(1).unwrap()[..43].to_owned();
+    let client = "client_id=app&redirect_uri=https://app.example/";
+    let code = code_in(
+        browser
+            .get(&format!(
+                "/authorize?{client}&response_type=code&scope=openid"
+            ))
+            .header("location")
+            .unwrap(),
+    );
+    let tokens = browser
+        .send(
+            "POST /token",
+            &[],
+            &format!("{client}&grant_type=authorization_code&code={code}&client_secret={secret}"),
+        )
+        .json();
+    let (short, stored) = (
+        browser.prove("alice", &json!({ "to": "add-device" })),
+        site.read("alice.device").parse::<Value>().unwrap(),
+    );
+    let text = |value: &Value| value.as_str().unwrap().to_owned();
+    let identity = text(&site.json("user show alice")["devices"][0]["identity"]);
+    let share = site.json(&format!(
+        "request client-share --config customer.toml --identity {identity}"
+    ));
+    let in_hex = [
+        text(&stored["token"]),
+        text(&stored["device"]["mpin_id"]).split_off(32),
+        text(&share["share"]),
+        site.read(&format!("{ETC}/server-share")),
+    ];
+    let texts = [
+        secret,
+        code,
+        code_in(&site.read("invitation")),
+        text(&tokens["access_token"]),
+    ];
+    let mut secrets = Vec::from_iter(
+        texts
+            .into_iter()
+            .chain(browser.cookies.into_values())
+            .map(String::into_bytes),
+    );
+    secrets.extend(in_hex.map(|digits| hex::decode(digits).unwrap()));
+    for server in [&mut site.portal, &mut site.verifier] {
+        assert_eq!(server.as_mut().unwrap().terminate(), 0);
+    }
+    let search = Search::new(&secrets);
+    assert!(
+        search.find(site.read("alice.device").as_bytes()).is_some(),
+        "the search finds"
+    );
+    let files = [
+        "portal.log",
+        "verifier.log",
+        DATABASE,
+        &format!("{ETC}/verifier.toml"),
+    ]
+    .map(|name| site.path(name));
+    search.assert_in_none(&files);
+    // These two are too short to be searched for in other forms than as a word.
+    for file in files {
+        let content = String::from_utf8_lossy(&std::fs::read(&file).unwrap()).into_owned();
+        assert!(!content.contains(&text(&short["code"])), "{file:?}");
+        assert!(
+            !content
+                .split(|c: char| !c.is_alphanumeric())
+                .any(|word| word == PIN),
+            "{file:?}"
+        );
+    }
+    for dta in &site.dtas {
+        search.assert_in_none(&files_of(dta));
+        Search::new(&["alice@example.com"]).assert_in_none(&files_of(dta));
+    }
+}

@@ -1,0 +1,176 @@
+//! Enrolment, tries and revocation.
+
+use std::fs;
+use std::sync::mpsc;
+
+use serde_json::json;
+
+use crate::common::login_site::{DATABASE, LoginSite, PIN};
+use crate::common::process::wait_for;
+use crate::common::visitor::Visitor;
+
+#[test]
+fn a_device_enrols_by_invitation_logs_in_and_is_locked_by_the_third_wrong_pin() {
+    let site = LoginSite::start();
+    site.enrolled("alice");
+    assert!(
+        site.enrol("again", &site.read("invitation"))
+            .failed(4)
+            .contains("used")
+    );
+    for dta in &site.dtas {
+        assert_eq!(
+            dta.audit_entries()
+                .iter()
+                .filter(|entry| entry["event"] == "client-share")
+                .count(),
+            1
+        );
+    }
+    site.log_in("alice", "wrong-pin").failed(4);
+    assert!(
+        site.log_in("alice", "pin")
+            .ok()
+            .contains("since the last login: 1")
+    );
+    for (pin, said) in [
+        ("wrong-pin", "device: 2"),
+        ("wrong-pin", "device: 1"),
+        ("wrong-pin", "locked"),
+        ("pin", "locked"),
+    ] {
+        assert!(site.log_in("alice", pin).failed(4).contains(said));
+    }
+    site.enrol("next", &site.run("user invite ALICE --qr").ok())
+        .ok();
+    site.log_in("next", "pin").ok();
+}
+
+#[test]
+fn fifty_guesses_at_once_and_kills_between_cost_three_tries_and_win_nothing() {
+    let mut site = LoginSite::start();
+    site.enrolled("alice");
+    let (sign_in, mut verdicts) = (json!({ "to": "sign-in" }), Vec::new());
+    // Each round has at least one guess judged, and is killed while the others are.
+    for _ in 0..3 {
+        let mut thief = Visitor::of(&site);
+        let guesses: Vec<_> = (0..50)
+            .flat_map(|guess| thief.answer("alice", &format!("{guess:06}"), &sign_in))
+            .collect();
+        let (tell, told) = mpsc::channel();
+        std::thread::scope(|scope| {
+            for guess in guesses {
+                let (mut thief, tell) = (Visitor::of(&site), tell.clone());
+                scope.spawn(move || tell.send(thief.api("finish", &guess)));
+            }
+            drop(tell);
+            verdicts.extend(told.recv());
+            site.start_verifier();
+            verdicts.extend(&told);
+        });
+    }
+    assert!(verdicts.iter().all(|verdict| verdict["error"].is_string()));
+    assert!(
+        verdicts
+            .iter()
+            .filter(|verdict| verdict["error"] == "wrong-pin")
+            .count()
+            <= 2,
+        "{verdicts:?}"
+    );
+    assert_eq!(
+        site.json("user show alice")["devices"][0]["wrong_in_a_row"],
+        3
+    );
+    assert_eq!(
+        Visitor::of(&site)
+            .answer("alice", PIN, &sign_in)
+            .unwrap_err()["error"],
+        "locked"
+    );
+}
+
+#[test]
+fn a_revoked_device_stays_out_with_yesterdays_database_and_one_d_ta_down() {
+    let mut site = LoginSite::start();
+    let [mut alice, mut bob] = ["alice", "bob"].map(|name| {
+        site.enrolled(name);
+        let mut browser = Visitor::of(&site);
+        browser.sign_in(name);
+        browser
+    });
+    wait_for("tomorrow's permits", || {
+        site.json("user status")["covered_until"].as_u64()
+            > Some(base::time::unix_seconds() + 86_400)
+    });
+    site.run("user backup --out yesterday.db").ok();
+    assert_eq!(
+        site.json("user revoke alice --all")["devices"][0]["owed"],
+        false
+    );
+    assert!(!alice.is_signed_in());
+
+    site.verifier = None;
+    fs::write(site.path(&format!("{DATABASE}-journal")), "").unwrap();
+    fs::copy(site.path("yesterday.db"), site.path(DATABASE)).unwrap();
+    site.dtas.iter_mut().for_each(|dta| dta.proxy = None);
+    site.start_verifier();
+    assert!(
+        site.log_in("alice", "pin")
+            .failed(1)
+            .contains("not available")
+    );
+    site.dtas[1].start_proxy();
+    wait_for("one D-TA's answer", || site.run("user status").code == 0);
+    assert!(site.log_in("alice", "pin").failed(4).contains("revoked"));
+    assert!(!alice.is_signed_in() && bob.is_signed_in());
+    site.log_in("bob", "pin").ok();
+
+    // What is owed, and an invitation that could not be used, outlast the outage.
+    let invitation = site.run("user invite alice").ok();
+    site.enrol("next", &invitation).failed(1);
+    assert_eq!(site.json("user revoke bob bob")["devices"][0]["owed"], true);
+    site.dtas[0].start_proxy();
+    site.enrol("next", &invitation).ok();
+    wait_for("both D-TAs to confirm", || {
+        site.json("user status")["owed"] == 0
+    });
+}
+
+#[test]
+fn the_database_opens_whole_wherever_the_verifier_is_killed() {
+    let mut site = LoginSite::start();
+    site.enrolled("alice");
+    let rounds = if std::env::var_os("DTA_TEST_LONG").is_some() {
+        200
+    } else {
+        20
+    };
+    for round in 0..rounds {
+        site.write(
+            "users.csv",
+            &format!(
+                "name\nalice\n{}",
+                String::from_iter((0..200).map(|at| format!("u{round}-{at}\n")))
+            ),
+        );
+        let mut import = site.command(
+            crate::common::process::dta(),
+            "user import users.csv --force",
+        );
+        let importing = std::thread::spawn(move || import.output().unwrap().status.success());
+        std::thread::sleep(std::time::Duration::from_millis(round * 7 % 80));
+        site.start_verifier();
+        let was_answered = importing.join().unwrap();
+        let there = site
+            .run("user list")
+            .ok()
+            .matches(&format!("u{round}-"))
+            .count();
+        assert!(
+            there == 200 || (there == 0 && !was_answered),
+            "{there} in round {round}"
+        );
+    }
+    site.log_in("alice", "pin").ok();
+}

@@ -1,0 +1,8 @@
+//! The login service, with two D-TAs behind it. `scripts/relying-parties.sh` runs the tests that are ignored here.
+
+mod around;
+mod core;
+mod oidc;
+mod outside;
+mod process;
+mod stock;

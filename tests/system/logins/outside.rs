@@ -1,0 +1,126 @@
+//! Other people's software: Chromium on the page, and four OpenID clients.
+
+use std::net::TcpStream;
+use std::process::Command;
+
+use crate::common::login_site::{ETC, LoginSite};
+use crate::common::process::{Ran, Server, chromium, dta, free_port};
+
+const ROOT: &str = env!("CARGO_MANIFEST_DIR");
+
+/// A story of `page/tests`. Its screenshots go to `target/screenshots`.
+fn in_chromium(site: &LoginSite, story: &str) {
+    let mut node = site.command("node", "");
+    node.arg(format!("{ROOT}/page/tests/{story}.js"))
+        .env("DTA", dta())
+        .env("CHROMIUM", chromium())
+        .env("ISSUER", &site.issuer)
+        .env("PORT", free_port().to_string());
+    Ran::from(node.output().unwrap()).ok();
+}
+
+#[test]
+fn a_person_enrols_logs_in_and_manages_devices_in_chromium() {
+    let mut site = LoginSite::start();
+    site.configure(
+        "verifier",
+        "mail_command = ['cat']\nverify_at = 'https://www.example/verify'",
+    );
+    site.start_verifier();
+    in_chromium(&site, "person");
+}
+
+#[test]
+fn a_browser_that_met_a_hostile_service_worker_shows_the_honest_page_again() {
+    let mut site = LoginSite::prepare("http").running();
+    site.portal = None;
+    in_chromium(&site, "hostile-worker");
+}
+
+/// Starts an application whose page shows the user's address, and logs in to it: with RS256, and with ES256.
+fn logs_in(path: &str, application: impl Fn(&LoginSite, u16, &str) -> Command) {
+    let site = LoginSite::start();
+    site.enrolled("alice");
+    for algorithm in ["", "--es256"] {
+        let (port, ca) = (free_port(), site.path(ETC).join("ca.pem"));
+        let secret = site.app(&format!(
+            "my-app {algorithm} --redirect http://localhost:{port}/oauth2/callback"
+        ));
+        site.write("secret", &secret);
+        let mut command = application(&site, port, &secret);
+        command
+            .env("ISSUER", &site.issuer)
+            .env("PORT", port.to_string())
+            .envs(["NODE_EXTRA_CA_CERTS", "REQUESTS_CA_BUNDLE"].map(|name| (name, &ca)));
+        let mut server = Server::start(command, &site.path("application.log"));
+        server.wait_until("listening", || {
+            TcpStream::connect(("127.0.0.1", port)).is_ok()
+        });
+        let ran = site.log_in("alice", &format!("pin --at http://localhost:{port}{path}"));
+        assert!(
+            ran.code == 0 && ran.stdout.contains("alice@example.com"),
+            "{ran:?}\n{}",
+            server.log()
+        );
+        site.run("app remove my-app").ok();
+    }
+}
+
+#[test]
+fn openid_client() {
+    logs_in("/", |site, _, _| {
+        let mut node = site.command("node", "");
+        node.arg(format!("{ROOT}/page/tests/openid-client.js"));
+        node
+    });
+}
+
+#[test]
+#[ignore = "needs Authlib"]
+fn authlib() {
+    logs_in("/", |site, _, _| {
+        let mut python = site.command(format!("{ROOT}/target/authlib/bin/python"), "");
+        python.arg(format!("{ROOT}/tests/system/logins/flask_app.py"));
+        python
+    });
+}
+
+#[test]
+#[ignore = "needs oauth2-proxy"]
+fn oauth2_proxy() {
+    logs_in("/oauth2/start?rd=/oauth2/userinfo", |site, port, _| {
+        let guide = std::fs::read_to_string("docs/guides/oauth2-proxy.md").unwrap();
+        let config = guide
+            .split("```toml")
+            .nth(1)
+            .unwrap()
+            .split("```")
+            .next()
+            .unwrap();
+        site.write(
+            "proxy.cfg",
+            &config
+                .replace("https://login.example", &site.issuer)
+                .replace("https://wiki.example", &format!("http://localhost:{port}"))
+                .replace("COOKIE", &"c".repeat(32)),
+        );
+        site.command("oauth2-proxy", &format!("--config proxy.cfg --client-id my-app --client-secret-file secret --http-address 127.0.0.1:{port} --provider-ca-file {ETC}/ca.pem"))
+    });
+}
+
+#[test]
+#[ignore = "needs Apache"]
+fn mod_auth_openidc() {
+    logs_in("/", |site, _, secret| {
+        site.write(
+            "apache.conf",
+            &include_str!("apache.conf").replace("SECRET", secret),
+        );
+        // Apache gives up root.
+        site.command("chmod", "755 .").status().unwrap();
+        site.command(
+            "/usr/sbin/apache2",
+            &format!("-X -d {} -f apache.conf", site.customer.arg("")),
+        )
+    });
+}

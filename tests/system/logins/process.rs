@@ -1,0 +1,142 @@
+//! Verifier and portal as processes: limits, health, reload, and the doctor.
+
+use std::fs;
+
+use rustix::process::Signal;
+
+use crate::common::clock::{Clock, Monotonic};
+use crate::common::login_site::{DATABASE, ETC, LoginSite};
+use crate::common::pki;
+use crate::common::process::wait_for;
+use crate::common::visitor::Visitor;
+use crate::monitoring::{words, words_in};
+
+#[test]
+fn a_portal_serves_its_own_host_and_audience_within_each_callers_limit() {
+    let mut site = LoginSite::start();
+    let mut visitor = Visitor::of(&site);
+    assert_eq!(
+        ["/", "/jwks", "/site", "/token"].map(|path| visitor.get(path).status),
+        [200, 200, 404, 405]
+    );
+    assert_eq!(
+        visitor.send("POST /token", &[], &"a".repeat(70_000)).status,
+        400
+    );
+    let own = std::mem::replace(&mut visitor.host, "evil.example".to_owned());
+    assert_eq!(
+        ["/", "/jwks"].map(|path| visitor.get(path).status),
+        [421, 421]
+    );
+    visitor.host = own;
+
+    site.configure("portal", "serves = ['people']\nrequests_per_minute = 1\nbehind = { proxies = ['127.0.0.1'], header = 'X-Forwarded-For' }");
+    let clock = Clock::new(&site.path("clock"), Monotonic::Stays);
+    clock.stop_at(clock.now());
+    site.clock = Some(clock);
+    site.start_portal();
+    assert_eq!(
+        ["/", "/jwks"].map(|path| visitor.get(path).status),
+        [200, 404]
+    );
+    let statuses = [
+        "192.0.2.1",
+        "192.0.2.9, 192.0.2.1, 127.0.0.1",
+        "192.0.2.1, 192.0.2.2",
+    ]
+    .map(|chain| {
+        visitor
+            .send("GET /logout", &[&format!("x-forwarded-for: {chain}")], "")
+            .status
+    });
+    assert_eq!(statuses, [303, 429, 303]);
+
+    site.configure("portal", "serves = ['applications']");
+    site.portal.as_ref().unwrap().signal(Signal::HUP);
+    wait_for("the reload", || visitor.get("/authorize").status == 404);
+    assert_eq!(visitor.get("/jwks").status, 200);
+    site.run(&format!(
+        "user check-page {} --ca-file {ETC}/ca.pem",
+        site.issuer
+    ))
+    .failed(4);
+}
+
+#[test]
+fn nothing_ordinary_stops_them_and_whoever_watches_knows() {
+    let mut site = LoginSite::start();
+    site.configure("verifier", "mail_command = ['cat']");
+    site.start_verifier();
+    site.enrolled("alice");
+    site.run("user invite alice").ok();
+    let (served, documented) = (
+        words(&site.monitored("/metrics").concat(), "dta_"),
+        words_in("docs/login.md", "dta_"),
+    );
+    assert_eq!(
+        &served - &words_in("docs/monitoring.md", "dta_"),
+        &documented - &words_in("docs/monitoring.md", "dta_")
+    );
+    assert!(!site.monitored("/metrics").concat().contains("alice"));
+    assert!(
+        site.run("doctor --root .")
+            .ok()
+            .contains("everybody is covered until")
+    );
+
+    let health_is = |site: &LoginSite, wanted: &str| {
+        wait_for(wanted, || {
+            site.monitored("/health")
+                .iter()
+                .all(|reply| reply.contains(wanted))
+        })
+    };
+    fs::rename(site.path(DATABASE), site.path("rotated")).unwrap();
+    health_is(&site, "database");
+    site.log_in("alice", "pin").failed(1);
+    fs::rename(site.path("rotated"), site.path(DATABASE)).unwrap();
+    fs::remove_file(site.path("run/dta-login/login/verifier.sock")).unwrap();
+    health_is(&site, "200 OK");
+
+    site.write(
+        &format!("{ETC}/server-share"),
+        &hex::encode(
+            <mpin::MasterSecret>::random()
+                .unwrap()
+                .server_share()
+                .to_compressed(),
+        ),
+    );
+    site.configure("portal", "lisen = 1");
+    site.verifier
+        .iter()
+        .chain(&site.portal)
+        .for_each(|server| server.signal(Signal::HUP));
+    let has_failed = |text: &String| {
+        text.lines()
+            .any(|line| line.starts_with("dta_reload_failed") && line.ends_with('1'))
+    };
+    wait_for("both to keep their configuration", || {
+        site.monitored("/metrics").iter().all(has_failed)
+    });
+    let doctor = site.run("doctor --root .");
+    assert!(
+        doctor.code == 1
+            && doctor.stdout.contains("is not the server share")
+            && doctor.stdout.contains("`listen`"),
+        "{doctor:?}"
+    );
+
+    let (ca, chain, key) = pki::certificates();
+    for (file, text) in [("ca.pem", ca), ("tls.pem", chain), ("tls.key", key)] {
+        site.write(&format!("{ETC}/{file}"), &text);
+    }
+    wait_for("the new certificate", || {
+        site.log_in("alice", "pin").code == 0
+    });
+    site.verifier = None;
+    assert_eq!(
+        ["/", "/authorize"].map(|path| Visitor::of(&site).get(path).status),
+        [200, 503]
+    );
+}

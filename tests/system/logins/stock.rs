@@ -1,0 +1,205 @@
+//! The calls of MIRACL's browser client, in its order. This stand-in's own secret `z` is 1.
+
+use mpin::device::{Device, Factors};
+use mpin::{
+    Challenge, ClientShare, Encoding, Identity, IdentityPoint, MasterSecret, Pin, Suite, Token,
+};
+use serde_json::{Value, json};
+
+use crate::common::login_site::LoginSite;
+use crate::common::process::wait_for;
+use crate::common::visitor::Visitor;
+
+struct Client(Visitor);
+
+impl Client {
+    fn post(&mut self, path: &str, body: &Value) -> Value {
+        self.0
+            .send(
+                &format!("POST {path}"),
+                &["x-miracl-cid: shop"],
+                &body.to_string(),
+            )
+            .json()
+    }
+
+    fn register(&mut self, name: &str, token: &Value, key: &str) -> Value {
+        self.post(
+            "/registration",
+            &json!({ "userId": name, "activationToken": token, "publicKey": key }),
+        )
+    }
+
+    fn authenticate(
+        &mut self,
+        (id, key): (&Value, &str),
+        scope: &str,
+        u: String,
+        v: impl FnOnce(Vec<u8>) -> String,
+    ) -> Value {
+        let first = self.post(
+            "/rps/v2/pass1",
+            &json!({ "mpin_id": id, "publicKey": key, "U": u, "scope": [scope] }),
+        );
+        if first["y"].is_null() {
+            return first;
+        }
+        let ticket = self.post(
+            "/rps/v2/pass2",
+            &json!({ "mpin_id": id, "V": v(bytes(&first["y"])) }),
+        );
+        self.post("/rps/v2/authenticate", &ticket)
+    }
+}
+
+fn bytes(digits: &Value) -> Vec<u8> {
+    hex::decode(digits.as_str().unwrap()).unwrap()
+}
+
+fn serve_stock_clients(site: &LoginSite) {
+    site.run("request new-key --out stock.key").ok();
+    let pins = site.dtas.iter().map(|dta| {
+        let added = dta
+            .operator(&[
+                "customer",
+                "add",
+                "stock",
+                "--key",
+                &site.customer.arg("stock.pub"),
+                "--suite",
+                "MILAGRO",
+                "--accept-milagro-risk",
+            ])
+            .ok();
+        added.replace(
+            "[[dta]]\n",
+            &format!("[[dta]]\nca_file = {:?}\n", dta.path("ca.pem")),
+        )
+    });
+    site.write(
+        "stock.toml",
+        &format!("key_file = 'stock.key'\n{}", String::from_iter(pins)),
+    );
+    wait_for("the server share", || {
+        site.run("request server-share --config stock.toml --out stock.share")
+            .code
+            == 0
+    });
+    site.configure("verifier", "stock_clients = true\nstock_customer = '../../../stock.toml'\nstock_server_share = '../../../stock.share'");
+    site.app("shop --redirect https://shop.example/cb");
+}
+
+#[test]
+fn a_stock_client_moves_to_the_real_curve_logs_in_and_is_refused_with_a_wrong_pin() {
+    let site = LoginSite::start();
+    serve_stock_clients(&site);
+    site.enrolled("bob");
+    let (mut client, invitation) = (Client(Visitor::of(&site)), site.run("user add alice").ok());
+    let code = invitation
+        .trim()
+        .split_once("?user_id=alice&code=")
+        .unwrap()
+        .1;
+    let [for_bob, confirmed] = ["bob", "alice"].map(|name| {
+        client.post(
+            "/verification/confirmation",
+            &json!({ "userId": name, "code": code }),
+        )
+    });
+    assert_eq!(for_bob["error"], "UNSUCCESSFUL_VERIFICATION");
+    let first_key = "01".repeat(128);
+    let first = client.register("alice", &confirmed["actToken"], &first_key);
+    assert_eq!(first["curve"], "BN254CX");
+    let [again, twice] = [(); 2].map(|()| {
+        client.authenticate((&first["mpinId"], &first_key), "jwt", String::new(), |_| {
+            String::new()
+        })
+    });
+    assert!(again["jwt"].is_null() && twice["error"] == "EXPIRED_MPINID");
+
+    let key = hex::encode(
+        <MasterSecret>::from_be_bytes(&std::array::from_fn(|at| u8::from(at == 31)))
+            .unwrap()
+            .server_share()
+            .encode(Encoding::Milagro),
+    );
+    let [for_bob, real, twice] = ["bob", "alice", "alice"]
+        .map(|name| client.register(name, &again["dvsRegister"]["token"], &key));
+    assert_eq!(
+        [&for_bob["error"], &twice["error"]],
+        ["INVALID_ACTIVATION_TOKEN"; 2]
+    );
+    let urls = [0, 1].map(|at| real["secretUrls"][at].as_str().unwrap());
+    let shares = urls.map(|url| {
+        <ClientShare>::decode(
+            Encoding::Milagro,
+            &bytes(&client.0.get(url).json()["dvsClientSecret"]),
+        )
+        .unwrap()
+    });
+    let identity =
+        &Identity::of_mpin_id(&[bytes(&real["mpinId"]), hex::decode(&key).unwrap()].concat());
+    let token = &Token::extract(
+        ClientShare::combine(&shares).unwrap(),
+        &IdentityPoint::hash(Suite::Milagro, identity),
+        &Pin::new(1234).unwrap(),
+    )
+    .unwrap();
+    let log_in = |client: &mut Client, pin, scope| {
+        let device = Device::without_permit(&Factors {
+            suite: Suite::Milagro,
+            identity,
+            token,
+            pin: &Pin::new(pin).unwrap(),
+        })
+        .unwrap();
+        let pass = device.begin().unwrap();
+        client.authenticate(
+            (&real["mpinId"], &key),
+            scope,
+            hex::encode(pass.u().encode(Encoding::Milagro)),
+            |y| {
+                hex::encode(
+                    pass.respond(&Challenge::from_be_bytes(y[16..].try_into().unwrap()).unwrap())
+                        .unwrap()
+                        .encode(Encoding::Milagro),
+                )
+            },
+        )
+    };
+    let (for_the_shop, for_a_code) = (
+        log_in(&mut client, 1234, "jwt"),
+        log_in(&mut client, 1234, "reg-code"),
+    );
+    assert_eq!(
+        client.0.get(urls[0]).status,
+        403,
+        "no share after the first login"
+    );
+    assert!(
+        for_the_shop["jwt"].is_string()
+            && client.post("/verification/quickcode", &for_the_shop)["code"].is_null()
+    );
+    let code = client.post("/verification/quickcode", &for_a_code)["code"].take();
+    assert_eq!(
+        client.0.api("invitation", &json!({ "code": code }))["error"],
+        "unknown-code"
+    );
+    assert!(
+        client.post(
+            "/verification/confirmation",
+            &json!({ "userId": "alice", "code": code })
+        )["actToken"]
+            .is_string()
+    );
+    let errors = [1, 2, 3, 1234].map(|pin| log_in(&mut client, pin, "jwt")["error"].take());
+    assert_eq!(
+        errors,
+        [
+            "UNSUCCESSFUL_AUTHENTICATION",
+            "UNSUCCESSFUL_AUTHENTICATION",
+            "REVOKED_MPINID",
+            "EXPIRED_MPINID"
+        ]
+    );
+}
