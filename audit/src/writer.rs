@@ -44,6 +44,8 @@ struct Queue {
     closed: bool,
     /// The last event of this process was handed over.
     ended: bool,
+    /// How many entries the last batch had.
+    last_batch: usize,
 }
 
 /// What the writer does next.
@@ -63,6 +65,11 @@ pub(crate) enum Inspection {
 
 /// How long the writer stands still at most, while it waits for the HSM and the disk.
 pub(crate) const PAUSE: Duration = Duration::from_secs(1);
+
+/// How long a busy log waits for more entries, so that they share one sync and one wake-up.
+const GATHER: Duration = Duration::from_millis(2);
+/// So many entries share a sync well enough.
+const FULL_BATCH: usize = 64;
 
 /// The writer is asked to stand still between two batches.
 #[derive(Debug)]
@@ -259,7 +266,18 @@ impl Shared {
         if let Some(why) = queue.inspection.take() {
             return Some(Work::Inspect(why));
         }
+        // One client alone never waits. Two who meet once do not go on waiting.
+        if (queue.waiting.len() > 1 || queue.last_batch > 2)
+            && queue.waiting.len() < FULL_BATCH
+            && queue.last_batch < FULL_BATCH
+            && !queue.closed
+        {
+            drop(queue);
+            std::thread::sleep(GATHER);
+            queue = lock(&self.queue);
+        }
         let batch = std::mem::take(&mut queue.waiting);
+        queue.last_batch = batch.len();
         (!batch.is_empty()).then_some(Work::Batch(batch))
     }
 }

@@ -188,7 +188,14 @@ impl Fitness {
 
     /// Warns that `who` keeps its keys outside the device.
     pub fn keeps_files(&mut self, who: &str) {
-        self.note(Level::Info, "key files", format!("{who} keeps keys and objects as files on this host: a destroyed seal key lives on in every backup of them"));
+        self.note(
+            Level::Info,
+            "key files",
+            format!(
+                "{who} keeps keys and objects as files on this host: a destroyed seal key \
+                 lives on in every backup of them"
+            ),
+        );
     }
 
     fn note(&mut self, level: Level, topic: &'static str, what: impl Into<String>) {

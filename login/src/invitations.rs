@@ -215,10 +215,28 @@ impl Login<'_> {
             return Err(Refusal::TooManyDevices.into());
         }
         self.atomically(|| {
-self.run("DELETE FROM device WHERE identity = (SELECT device FROM invitation WHERE hash = ?)", [&open.hash])?;
-self.run("UPDATE invitation SET device = ?, attempts = attempts + 1 WHERE hash = ?", (&identity, &open.hash))?;
-self.run("INSERT INTO device (identity, user, label, master, added_by, enrolled_at) VALUES (?, ?, ?, ?, ?, ?)", (&identity, &open.user.id, shortened(label), &master.id, &open.made_by, self.now))
-})
+            self.run(
+                "DELETE FROM device WHERE identity = (SELECT device FROM invitation WHERE \
+                 hash = ?)",
+                [&open.hash],
+            )?;
+            self.run(
+                "UPDATE invitation SET device = ?, attempts = attempts + 1 WHERE hash = ?",
+                (&identity, &open.hash),
+            )?;
+            self.run(
+                "INSERT INTO device (identity, user, label, master, added_by, enrolled_at) \
+                 VALUES (?, ?, ?, ?, ?, ?)",
+                (
+                    &identity,
+                    &open.user.id,
+                    shortened(label),
+                    &master.id,
+                    &open.made_by,
+                    self.now,
+                ),
+            )
+        })
     }
 
     /// Stores `code` in the place of the one that its maker gave this user before.
@@ -236,9 +254,24 @@ self.run("INSERT INTO device (identity, user, label, master, added_by, enrolled_
             .key
             .tag(&["bond", &hash, &user.id, &expires.to_string()]);
         self.atomically(|| {
-self.run("DELETE FROM invitation WHERE user = ? AND purpose = ? AND made_by = ?", (&user.id, purpose.as_str(), made_by))?;
-self.run("INSERT INTO invitation (hash, bond, user, purpose, made_by, made_at, expires) VALUES (?, ?, ?, ?, ?, ?, ?)", (hash, bond, &user.id, purpose.as_str(), made_by, self.now, expires))
-})
+            self.run(
+                "DELETE FROM invitation WHERE user = ? AND purpose = ? AND made_by = ?",
+                (&user.id, purpose.as_str(), made_by),
+            )?;
+            self.run(
+                "INSERT INTO invitation (hash, bond, user, purpose, made_by, made_at, \
+                 expires) VALUES (?, ?, ?, ?, ?, ?, ?)",
+                (
+                    hash,
+                    bond,
+                    &user.id,
+                    purpose.as_str(),
+                    made_by,
+                    self.now,
+                    expires,
+                ),
+            )
+        })
     }
 
     pub(crate) fn open_code(&self, code: &Secret, purpose: Use) -> Result<Open> {

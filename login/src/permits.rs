@@ -8,7 +8,8 @@ use crate::{DAY, Login, Result, Seconds};
 
 /// A D-TA gives permits for no more days ahead.
 const MOST_DAYS: u32 = 31;
-const IN_USE: &str = "FROM device JOIN user ON id = user WHERE master = ?1 AND state = 'active' AND disabled_at IS NULL AND last_login IS NOT NULL";
+const IN_USE: &str = "FROM device JOIN user ON id = user WHERE master = ?1 AND state = 'active' \
+                 AND disabled_at IS NULL AND last_login IS NOT NULL";
 
 impl Login<'_> {
     /// The permit of a device that may log in, if it is stored.
@@ -23,7 +24,13 @@ impl Login<'_> {
 
     /// The identities that need a permit for `day`.
     pub fn lacking_permits(&self, day: u32) -> Result<Vec<String>> {
-        self.column(&format!("SELECT identity {IN_USE} AND NOT EXISTS (SELECT 1 FROM permit WHERE device = identity AND day = ?2)"), (&self.settings.master.id, day))
+        self.column(
+            &format!(
+                "SELECT identity {IN_USE} AND NOT EXISTS (SELECT 1 FROM permit WHERE device \
+                 = identity AND day = ?2)"
+            ),
+            (&self.settings.master.id, day),
+        )
     }
 
     /// A device that has ended meanwhile gets none.

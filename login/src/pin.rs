@@ -117,9 +117,13 @@ impl Login<'_> {
             .checked_sub(1)
             .ok_or(Refusal::Locked)?;
         self.atomically(|| {
-self.run("INSERT INTO wrong_pin VALUES (?, ?)", (identity, self.now))?;
-self.run("UPDATE device SET wrong_in_a_row = wrong_in_a_row + 1, state = iif(?, 'locked', state) WHERE identity = ?", (left == 0, identity))
-})?;
+            self.run("INSERT INTO wrong_pin VALUES (?, ?)", (identity, self.now))?;
+            self.run(
+                "UPDATE device SET wrong_in_a_row = wrong_in_a_row + 1, state = iif(?, \
+                 'locked', state) WHERE identity = ?",
+                (left == 0, identity),
+            )
+        })?;
         if pairing() == Verdict::BadPin {
             let refusal = if left == 0 {
                 Refusal::Locked
@@ -130,11 +134,15 @@ self.run("UPDATE device SET wrong_in_a_row = wrong_in_a_row + 1, state = iif(?, 
             return Err(refusal.into());
         }
         self.atomically(|| {
-self.run("DELETE FROM wrong_pin WHERE rowid = (SELECT max(rowid) FROM wrong_pin WHERE device = ?)", [identity])?;
-let mut finished = self.welcome(user, device)?;
-reward(&mut finished)?;
-Ok(finished)
-})
+            self.run(
+                "DELETE FROM wrong_pin WHERE rowid = (SELECT max(rowid) FROM wrong_pin \
+                 WHERE device = ?)",
+                [identity],
+            )?;
+            let mut finished = self.welcome(user, device)?;
+            reward(&mut finished)?;
+            Ok(finished)
+        })
     }
 
     pub(crate) fn answer_once(&self, challenge: Hash, expires: Seconds) -> Result<()> {
@@ -198,7 +206,11 @@ Ok(finished)
                 .map(Secret);
             finished.mail = Mail::new_device(user, device, &self.settings.page);
             finished.devices_changed = true;
-            self.run("INSERT INTO news SELECT identity, ?1 FROM device WHERE user = ?2 AND state = 'active' AND identity != ?1", (identity, &user.id))?;
+            self.run(
+                "INSERT INTO news SELECT identity, ?1 FROM device WHERE user = ?2 AND state \
+                 = 'active' AND identity != ?1",
+                (identity, &user.id),
+            )?;
             self.note("enrolled", &user.id, Some(identity), None)?;
         }
         for new in self.column::<String>(

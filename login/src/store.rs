@@ -68,15 +68,27 @@ impl Store {
             .map_err(|e| broken(&e))?
             .ino();
         let db = Connection::open(&path)?;
-        let header = "SELECT application_id, user_version, (SELECT count(*) FROM sqlite_schema) FROM pragma_application_id, pragma_user_version";
+        let header = "SELECT application_id, user_version, (SELECT count(*) FROM sqlite_schema) \
+                 FROM pragma_application_id, pragma_user_version";
         match db.query_row(header, [], |row| <(i64, i64, i64)>::try_from(row))? {
-(0, 0, 0) => db.execute_batch(&format!("BEGIN; {} PRAGMA application_id = {APPLICATION}; PRAGMA user_version = {VERSION}; COMMIT", include_str!("schema.sql")))?,
-(APPLICATION, VERSION, _) => {}
-(APPLICATION, later, _) => return Err(broken(&format!("it has version {later}, and this program knows {VERSION}"))),
-_ => return Err(broken(&"it is another program's database")),
-}
+            (0, 0, 0) => db.execute_batch(&format!(
+                "BEGIN; {} PRAGMA application_id = {APPLICATION}; PRAGMA user_version = \
+                 {VERSION}; COMMIT",
+                include_str!("schema.sql")
+            ))?,
+            (APPLICATION, VERSION, _) => {}
+            (APPLICATION, later, _) => {
+                return Err(broken(&format!(
+                    "it has version {later}, and this program knows {VERSION}"
+                )));
+            }
+            _ => return Err(broken(&"it is another program's database")),
+        }
         // No write-ahead log: one that a killed process left would be replayed over a backup that is put in the file's place.
-        db.execute_batch("PRAGMA journal_mode = TRUNCATE; PRAGMA synchronous = FULL; PRAGMA foreign_keys = ON; PRAGMA trusted_schema = OFF")?;
+        db.execute_batch(
+            "PRAGMA journal_mode = TRUNCATE; PRAGMA synchronous = FULL; PRAGMA \
+                 foreign_keys = ON; PRAGMA trusted_schema = OFF",
+        )?;
         db.set_prepared_statement_cache_capacity(100);
         Ok(Self {
             db,
@@ -127,14 +139,24 @@ impl Login<'_> {
     /// Deletes what has expired.
     pub fn sweep(&self) -> Result<()> {
         self.atomically(|| {
-self.run("DELETE FROM invitation WHERE expires <= ?", [self.now])?;
-self.run("DELETE FROM session WHERE idle_until <= ?", [self.now])?;
-self.run("DELETE FROM code WHERE expires <= ?", [self.now])?;
-self.run("DELETE FROM permit WHERE day < ?", [self.today()])?;
-self.run("DELETE FROM wrong_pin WHERE at <= ?", [self.now - pin::LATELY])?;
-self.run("DELETE FROM event WHERE at < ?", [self.now - self.settings.keep_events])?;
-self.run("DELETE FROM device WHERE last_login IS NULL AND NOT EXISTS (SELECT 1 FROM invitation WHERE device = identity)", [])
-})
+            self.run("DELETE FROM invitation WHERE expires <= ?", [self.now])?;
+            self.run("DELETE FROM session WHERE idle_until <= ?", [self.now])?;
+            self.run("DELETE FROM code WHERE expires <= ?", [self.now])?;
+            self.run("DELETE FROM permit WHERE day < ?", [self.today()])?;
+            self.run(
+                "DELETE FROM wrong_pin WHERE at <= ?",
+                [self.now - pin::LATELY],
+            )?;
+            self.run(
+                "DELETE FROM event WHERE at < ?",
+                [self.now - self.settings.keep_events],
+            )?;
+            self.run(
+                "DELETE FROM device WHERE last_login IS NULL AND NOT EXISTS (SELECT 1 FROM \
+                 invitation WHERE device = identity)",
+                [],
+            )
+        })
     }
 
     /// The last `most` events, of everybody or of the user with this id; the oldest first.

@@ -8,8 +8,7 @@
 
 use std::collections::BTreeMap;
 
-use audit::{Entry, Event, IdentityTag, LogKey, SignedRequest, Weight};
-use mpin::IdentityPoint;
+use audit::{Entry, Event, IdentityTag, SignedRequest, Weight};
 use state::{CustomerId, PointMark, Revocation, Revocations, SealingKey};
 use wire::Problem;
 use wire::api::PermitDate;
@@ -211,10 +210,9 @@ impl Desk {
 pub(super) fn revoked_from(
     revocations: &Revocations,
     customer: &CustomerId,
-    (point, log_key): (&IdentityPoint, &LogKey),
+    tag: &IdentityTag,
 ) -> Option<u32> {
-    let tag = log_key.tag(&point.to_compressed());
-    revocations.revoked_from(customer, &mark_of_tag(&tag))
+    revocations.revoked_from(customer, &mark_of_tag(tag))
 }
 
 /// The name under which a revocation is kept that was taken over.

@@ -352,15 +352,17 @@ impl<'a> Case<'a> {
         let permits = request.permits_in(&chunks);
         self.charge(Meter::Operation(Operation::TimePermit), permits)?;
         // Of many, those that are revoked are named in the reply, and the others get their permits.
-        if let [identity] = request.identities[..] {
-            self.refuse_revoked(identity, &request, master.suite)?;
-        }
+        let only = match request.identities[..] {
+            [identity] => Some(self.refuse_revoked(identity, &request, master.suite)?),
+            _ => None,
+        };
         let Issuance {
             logged, context, ..
         } = self.issuance(master);
         Ok(PermitOrder {
             request,
             chunks,
+            only,
             version: master.info.key,
             authority_id: self.names.authority_id,
             logged,
@@ -401,7 +403,7 @@ impl<'a> Case<'a> {
         Issuance {
             authority_id: &self.names.authority_id,
             master,
-            log_key: &self.keyring.log_key,
+
             logged,
             context: self.credential.context(self.names.authority_id),
         }

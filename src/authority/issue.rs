@@ -3,7 +3,7 @@
 //! Nothing here decides whether to issue, and nothing leaves from here: the caller logs the event, and
 //! only when that is durable sends the body.
 
-use audit::{Event, IdentityTag, LogKey, Request as LoggedRequest};
+use audit::{Event, IdentityTag, Request as LoggedRequest};
 use mpin::{Day, IdentityPoint, PermitPoint, Statement};
 use wire::api::{
     AuthorityIdHex, Blind, ClientShareReply, ClientShareRequest, Encoding, IdentityHex,
@@ -27,7 +27,7 @@ pub(super) struct Issued {
 pub(super) struct Issuance<'a> {
     pub(super) authority_id: &'a AuthorityIdHex,
     pub(super) master: &'a Master,
-    pub(super) log_key: &'a LogKey,
+
     pub(super) logged: LoggedRequest,
     /// What a sealed reply is bound to.
     pub(super) context: ReplyContext,
@@ -77,11 +77,12 @@ impl Issuance<'_> {
         Ok(Issued { body, event })
     }
 
-    /// `s * A_T` for each identity and day of one chunk, but for those of revoked identities.
+    /// `s * A_T` for each identity and day of one chunk, except for revoked identities. `tags` has one for each identity.
     pub(super) fn time_permits(
         self,
         request: &TimePermitRequest,
         chunk: u32,
+        tags: &[IdentityTag],
         revoked: Vec<RevokedIdentity>,
     ) -> Result<Issued, Problem> {
         let suite = self.master.suite;
@@ -126,24 +127,21 @@ impl Issuance<'_> {
             blind: blind()?,
         };
         let body = self.sealed(request.recipient.as_ref(), content.to_json())?;
-        let tag = |id: &IdentityHex| self.tag(&IdentityPoint::hash(suite, &identity(*id)));
+
         let (identities, left_out): (Vec<_>, Vec<_>) = request
             .identities_of(chunk)
             .iter()
-            .partition(|id| given(id));
+            .zip(tags)
+            .partition(|(id, _)| given(id));
         let event = Event::TimePermits {
-            identities: identities.into_iter().map(tag).collect(),
-            revoked: left_out.into_iter().map(tag).collect(),
+            identities: identities.into_iter().map(|(_, tag)| *tag).collect(),
+            revoked: left_out.into_iter().map(|(_, tag)| *tag).collect(),
             request: self.logged,
             from: request.from.to_string(),
             days: request.days.into(),
             chunk,
         };
         Ok(Issued { body, event })
-    }
-
-    fn tag(&self, point: &IdentityPoint) -> IdentityTag {
-        self.log_key.tag(&point.to_compressed())
     }
 
     /// The body as it leaves: sealed for this request, if a recipient is named.

@@ -7,6 +7,7 @@ use wire::api::{CommitmentHex, KeyVersion, MasterKeyInfo, PermitDate};
 
 use super::*;
 
+const TAG: IdentityTag = base::Hex([7; 32]);
 const AUTHORITY: AuthorityIdHex = AuthorityIdHex::from_bytes([1; 32]);
 
 fn records(name: &str) -> Vec<Value> {
@@ -34,11 +35,10 @@ fn master(secret: &str) -> Master {
     }
 }
 
-fn issuance<'a>(master: &'a Master, log_key: &'a LogKey) -> Issuance<'a> {
+fn issuance(master: &Master) -> Issuance<'_> {
     Issuance {
         authority_id: &AUTHORITY,
         master,
-        log_key,
         logged: LoggedRequest {
             customer: "acme".to_owned(),
             key: "k1".to_owned(),
@@ -58,7 +58,6 @@ fn hex_identity(record: &Value) -> IdentityHex {
 
 #[test]
 fn client_and_server_shares_leave_as_milagro_makes_them() {
-    let log_key = LogKey::from_bytes(&[7; 32]);
     let records = records("milagro_bls381.json");
     assert!(records.len() > 10);
     for record in &records {
@@ -72,8 +71,8 @@ fn client_and_server_shares_leave_as_milagro_makes_them() {
                 proof: true,
             };
             let point = IdentityPoint::hash(Suite::Milagro, &identity(request.identity));
-            let tag = log_key.tag(&point.to_compressed());
-            let issued = issuance(&master, &log_key).client_share(&request, &point, tag);
+            let tag = TAG;
+            let issued = issuance(&master).client_share(&request, &point, tag);
             let reply: Value = serde_json::from_slice(&issued.unwrap().body).unwrap();
             assert_eq!(text(&reply, "share"), text(record, client));
 
@@ -81,7 +80,7 @@ fn client_and_server_shares_leave_as_milagro_makes_them() {
                 encoding: Some(Encoding::Milagro),
                 ..ServerShareRequest::default()
             };
-            let issued = issuance(&master, &log_key).server_share(&request).unwrap();
+            let issued = issuance(&master).server_share(&request).unwrap();
             let reply: Value = serde_json::from_slice(&issued.body).unwrap();
             assert_eq!(text(&reply, "share"), text(record, server));
         }
@@ -90,7 +89,6 @@ fn client_and_server_shares_leave_as_milagro_makes_them() {
 
 #[test]
 fn permits_leave_as_milagro_makes_them() {
-    let log_key = LogKey::from_bytes(&[7; 32]);
     let mut compared = 0;
     for record in &records("milagro_bls381_time_permits.json") {
         let day = u32::try_from(record["DATE"].as_u64().unwrap()).unwrap();
@@ -111,8 +109,8 @@ fn permits_leave_as_milagro_makes_them() {
                 proof: true,
                 first_chunk: 0,
             };
-            let issued = issuance(&master, &log_key)
-                .time_permits(&request, 0, Vec::new())
+            let issued = issuance(&master)
+                .time_permits(&request, 0, &[TAG], Vec::new())
                 .unwrap();
             let chunk: Value = serde_json::from_slice(&issued.body).unwrap();
             assert_eq!(text(&chunk["permits"][0], "share"), text(record, permit));
@@ -123,7 +121,6 @@ fn permits_leave_as_milagro_makes_them() {
 
 #[test]
 fn revoked_identities_are_named_and_the_others_get_their_permits_and_one_proof() {
-    let log_key = LogKey::from_bytes(&[7; 32]);
     let master = master(text(&records("milagro_bls381.json")[0], "MS1"));
     let identities: Vec<_> = (0..3).map(|n| IdentityHex::from_bytes([n; 32])).collect();
     let request = TimePermitRequest {
@@ -141,7 +138,7 @@ fn revoked_identities_are_named_and_the_others_get_their_permits_and_one_proof()
         from: request.from,
     };
     let issue = |revoked: Vec<RevokedIdentity>| {
-        let issued = issuance(&master, &log_key).time_permits(&request, 0, revoked);
+        let issued = issuance(&master).time_permits(&request, 0, &[TAG; 3], revoked);
         let issued = issued.unwrap();
         let Event::TimePermits {
             identities,
@@ -168,7 +165,6 @@ fn revoked_identities_are_named_and_the_others_get_their_permits_and_one_proof()
 
 #[test]
 fn every_encoding_is_the_same_point_of_its_documented_length() {
-    let log_key = LogKey::from_bytes(&[7; 32]);
     let record = &records("milagro_bls381.json")[0];
     let master = master(text(record, "MS1"));
     let mut seen = Vec::new();
@@ -183,7 +179,7 @@ fn every_encoding_is_the_same_point_of_its_documented_length() {
             encoding: wanted,
             ..ServerShareRequest::default()
         };
-        let issued = issuance(&master, &log_key).server_share(&request).unwrap();
+        let issued = issuance(&master).server_share(&request).unwrap();
         let reply: Value = serde_json::from_slice(&issued.body).unwrap();
         let bytes = hex::decode(text(&reply, "share")).unwrap();
         assert_eq!(bytes.len(), g2);
@@ -200,8 +196,8 @@ fn every_encoding_is_the_same_point_of_its_documented_length() {
             proof: false,
             first_chunk: 0,
         };
-        let issued = issuance(&master, &log_key)
-            .time_permits(&request, 0, Vec::new())
+        let issued = issuance(&master)
+            .time_permits(&request, 0, &[TAG], Vec::new())
             .unwrap();
         let chunk: Value = serde_json::from_slice(&issued.body).unwrap();
         let bytes = hex::decode(text(&chunk["permits"][0], "share")).unwrap();

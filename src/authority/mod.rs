@@ -20,6 +20,8 @@ mod backup;
 mod bulk;
 mod carried;
 mod config;
+#[cfg(test)]
+mod cost_tests;
 mod customers;
 mod decide;
 mod desk;

@@ -10,7 +10,6 @@ use std::ops::Range;
 use audit::Request as LoggedRequest;
 use hyper::header::ACCEPT;
 use hyper::http::request::Parts;
-use mpin::IdentityPoint;
 use state::{CustomerStatus, Operation, Policy};
 use wire::api::{
     AuthorityIdHex, KeyVersion, NDJSON_MEDIA_TYPE, RevokedIdentity, TimePermitRequest,
@@ -22,8 +21,8 @@ use wire::{Problem, ProblemType};
 use zeroize::Zeroizing;
 
 use super::issue::{Issuance, Issued, internal};
-use super::keyring::{Keyring, identity};
-use super::revocations::revoked_for;
+use super::keyring::Keyring;
+use super::revocations::{Marks, revoked_for};
 use super::revoke::date;
 use super::window;
 
@@ -35,6 +34,8 @@ pub(super) struct PermitOrder {
     pub(super) request: TimePermitRequest,
     /// The numbers of the chunks that the reply holds.
     pub(super) chunks: Range<u32>,
+    /// The marks of its identity, if it has only one.
+    pub(super) only: Option<Marks>,
     /// The master key that was meant.
     pub(super) version: KeyVersion,
     pub(super) authority_id: AuthorityIdHex,
@@ -83,10 +84,13 @@ impl PermitOrder {
         }
         self.check_policy(&caller.customer.policy, now)?;
         let master = caller.master(Some(self.version))?;
-        let mut revoked = Vec::new();
+        let (mut tags, mut revoked) = (Vec::new(), Vec::new());
         for hex in self.request.identities_of(number) {
-            let point = IdentityPoint::hash(master.suite, &identity(*hex));
-            let from = revoked_for(keyring, &caller.customer.id, &point, &self.request);
+            let marks = self
+                .only
+                .unwrap_or_else(|| Marks::of(*hex, master.suite, &keyring.log_key));
+            tags.push(marks.tag);
+            let from = revoked_for(keyring, &caller.customer.id, &marks, &self.request);
             if let Some(from) = from {
                 revoked.push(RevokedIdentity {
                     identity: *hex,
@@ -97,11 +101,11 @@ impl PermitOrder {
         let issuance = Issuance {
             authority_id: &self.authority_id,
             master,
-            log_key: &keyring.log_key,
+
             logged: self.logged.clone(),
             context: self.context,
         };
-        issuance.time_permits(&self.request, number, revoked)
+        issuance.time_permits(&self.request, number, &tags, revoked)
     }
 
     /// What the policy says of each permit; how many there may be was looked at, and paid, before the first.

@@ -1,6 +1,6 @@
 //! What is decided about revoked identities: permits refused, orders to revoke and to lift, lists.
 
-use audit::SignedRequest;
+use audit::{IdentityTag, LogKey, SignedRequest};
 use mpin::{IdentityPoint, Suite};
 use serde_json::Value;
 use state::{CustomerId, PointMark, Revocation, Revocations, Role};
@@ -19,19 +19,36 @@ use super::rates::Meter;
 use super::revoke::{Order, What, date, not_revoked};
 use crate::operator::{Answer, REVOCATIONS_AT_ONCE};
 
+/// How revocations and the log name an identity. It costs a hash to the curve, so it is made once and passed along.
+#[derive(Clone, Copy)]
+pub(super) struct Marks {
+    point: PointMark,
+    pub(super) tag: IdentityTag,
+}
+
+impl Marks {
+    pub(super) fn of(hex: IdentityHex, suite: Suite, log_key: &LogKey) -> Self {
+        let bytes = <IdentityPoint>::hash(suite, &identity(hex)).to_compressed();
+        Self {
+            point: mark(&bytes),
+            tag: log_key.tag(&bytes),
+        }
+    }
+}
+
 /// From which day on an identity is revoked, if that is one of the days asked for or before them.
 pub(super) fn revoked_for(
     keyring: &Keyring,
     customer: &CustomerId,
-    point: &IdentityPoint,
+    marks: &Marks,
     request: &TimePermitRequest,
 ) -> Option<u32> {
     let last = request.last_day().day_number();
-    let mark = mark(point);
-    let revoked = keyring.revocations.revoked_from(customer, &mark);
-    let by_tag = (point, &keyring.log_key);
-    let carried = carried::revoked_from(&keyring.revocations, customer, by_tag);
-    let held = keyring.holds.held_from(customer, &mark);
+
+    let revoked = keyring.revocations.revoked_from(customer, &marks.point);
+
+    let carried = carried::revoked_from(&keyring.revocations, customer, &marks.tag);
+    let held = keyring.holds.held_from(customer, &marks.point);
     let from = [revoked, carried, held].into_iter().flatten().min()?;
     (from <= last).then_some(from)
 }
@@ -43,13 +60,13 @@ impl Case<'_> {
         hex: IdentityHex,
         request: &TimePermitRequest,
         suite: Suite,
-    ) -> Result<(), Problem> {
-        let point = IdentityPoint::hash(suite, &identity(hex));
+    ) -> Result<Marks, Problem> {
+        let marks = Marks::of(hex, suite, &self.keyring.log_key);
         let customer = &self.caller.customer.id;
-        let Some(from) = revoked_for(self.keyring, customer, &point, request) else {
-            return Ok(());
+        let Some(from) = revoked_for(self.keyring, customer, &marks, request) else {
+            return Ok(marks);
         };
-        self.identity = Some(self.tag(&point));
+        self.identity = Some(marks.tag);
         let detail = format!("identity {hex} is revoked from {} on", date(from)?);
         let names = Value::from(vec![hex.to_string()]);
         Err(Problem::new(ProblemType::Revoked, detail).with("revoked", names))
@@ -116,7 +133,7 @@ impl Case<'_> {
             customer: self.caller.customer.id.clone(),
             identity: hex,
             what,
-            points: points.each_ref().map(mark),
+            points: points.each_ref().map(|point| mark(&point.to_compressed())),
             tags: points.iter().map(|point| self.tag(point)).collect(),
             request: SignedRequest {
                 customer: self.caller.customer.id.to_string(),
@@ -179,8 +196,6 @@ fn page(
     })
 }
 
-fn mark(point: &IdentityPoint) -> PointMark {
-    let mut mark = PointMark::default();
-    mark.copy_from_slice(&point.to_compressed()[..16]);
-    mark
+fn mark(compressed: &[u8; 48]) -> PointMark {
+    std::array::from_fn(|at| compressed[at])
 }

@@ -399,12 +399,12 @@ fn usable(view: &View) -> Result<(&Link, &Registry), Problem> {
 }
 
 /// The request as it came: method, path, query, every end-to-end field in order, body.
-fn forwarded(head: Parts, body: Bytes) -> Request<Full<Bytes>> {
+fn forwarded(head: Parts, body: Bytes) -> Request<Bytes> {
     let target = head
         .uri
         .path_and_query()
         .map_or("/", |target| target.as_str());
-    let mut request = Request::new(Full::new(body));
+    let mut request = Request::new(body);
     *request.uri_mut() = internal_uri(target);
     // A probe gets the head of a GET, from an authority of any version. A signature covers the method.
     let is_probe = head.method == Method::HEAD && !is_signed(&head);

@@ -5,7 +5,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use base::time::unix_seconds;
-use http_body_util::Full;
 use hyper::{Request, StatusCode};
 use tokio::sync::watch;
 use wire::ProblemType;
@@ -54,7 +53,7 @@ impl Monitored for Metrics {
 }
 
 async fn ask(view: &View) -> Option<Health> {
-    let mut request = Request::new(Full::default());
+    let mut request = Request::new(bytes::Bytes::new());
     *request.uri_mut() = internal_uri(HEALTH_PATH);
     let reply = view.link()?.send(request).await.ok()?;
     if reply.status() == StatusCode::SERVICE_UNAVAILABLE {

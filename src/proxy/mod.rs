@@ -10,6 +10,7 @@ mod config;
 mod cors;
 mod documents;
 mod handler;
+mod lane;
 mod metrics;
 mod remote;
 mod sent;

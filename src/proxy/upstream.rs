@@ -26,8 +26,10 @@ use wire::keys::VerifyingKey;
 use wire::{Problem, ProblemType};
 
 use super::config::Config;
+use super::lane::Lane;
 use super::remote::{Remote, RemoteError, WayError};
-use crate::service::link::{REGISTRY_PATH, SEEN_PATH, SeenReport, Snapshot};
+use crate::service::lane::Outgoing;
+use crate::service::link::{LANE_PATH, REGISTRY_PATH, SEEN_PATH, SeenReport, Snapshot};
 
 /// How long the authority may take to answer one request.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(15);
@@ -96,16 +98,16 @@ impl Registry {
 
 /// A handle on the connection; requests sent through its copies travel side by side.
 #[derive(Clone, Debug)]
-pub(crate) struct Link(SendRequest<Full<Bytes>>);
+pub(crate) struct Link {
+    streams: SendRequest<Either<Full<Bytes>, Outgoing>>,
+    lane: Option<Lane>,
+}
 
 impl Link {
     /// Sends one of the proxy's own reports. Says whether the authority took it.
     pub(super) async fn tell(self, path: &str, report: impl serde::Serialize) -> bool {
         let body = serde_json::to_vec(&report).expect("a report is plain JSON");
-        let mut request = Request::new(Full::new(Bytes::from(body)));
-        *request.method_mut() = Method::POST;
-        *request.uri_mut() = internal_uri(path);
-        self.send(request)
+        self.send(post(path, body.into()))
             .await
             .is_ok_and(|reply| reply.status().is_success())
     }
@@ -118,10 +120,14 @@ impl Link {
     /// deterministic and a nonce is burnt at most once, so the caller may sign and send again.
     pub(crate) async fn send(
         mut self,
-        request: Request<Full<Bytes>>,
+        request: Request<Bytes>,
     ) -> Result<Response<Either<Full<Bytes>, Incoming>>, Problem> {
         let replied = async {
-            let reply = self.0.send_request(request).await?;
+            if let Some(lane) = self.lane.filter(|lane| lane.takes(&request)) {
+                let reply = lane.send(request).await.ok_or(LinkError::LaneEnded)?;
+                return Ok(reply.map(whole));
+            }
+            let reply = self.streams.send_request(request.map(whole)).await?;
             let short = reply
                 .body()
                 .size_hint()
@@ -132,17 +138,28 @@ impl Link {
             }
             let (head, body) = reply.into_parts();
             let body = body.collect().await?.to_bytes();
-            Ok::<_, hyper::Error>(Response::from_parts(head, Either::Left(Full::new(body))))
+            Ok::<_, LinkError>(Response::from_parts(head, whole(body)))
         };
         match tokio::time::timeout(REPLY_TIMEOUT, replied).await {
             Ok(Ok(reply)) => Ok(reply),
             Ok(Err(error)) => {
-                tracing::warn!(%error, "the connection to the authority broke");
+                tracing::warn!("{}", causes(&error));
                 Err(unavailable("the connection to the authority broke"))
             }
             Err(_) => Err(unavailable("the authority did not answer in time")),
         }
     }
+}
+
+fn whole<R>(body: Bytes) -> Either<Full<Bytes>, R> {
+    Either::Left(Full::new(body))
+}
+
+fn post<B>(path: &str, body: B) -> Request<B> {
+    let mut request = Request::new(body);
+    *request.method_mut() = Method::POST;
+    *request.uri_mut() = internal_uri(path);
+    request
 }
 
 /// The problem of a proxy without its authority.
@@ -240,6 +257,8 @@ enum LinkError {
     Refused(u16),
     #[error("the authority ended the snapshot stream")]
     Ended,
+    #[error("the connection to the authority broke: the lane ended")]
+    LaneEnded,
     #[error("the configuration names another way to it now")]
     Moved,
     #[error("the authority sent a snapshot longer than {MAX_SNAPSHOT} bytes")]
@@ -282,28 +301,37 @@ async fn read_on(
         .await?;
     tokio::spawn(connection);
 
-    let mut request = Request::new(Full::default());
+    let mut request = Request::new(whole(Bytes::new()));
     *request.uri_mut() = internal_uri(REGISTRY_PATH);
     let reply = sender.send_request(request).await?;
     if !reply.status().is_success() {
         return Err(LinkError::Refused(reply.status().as_u16()));
     }
+    // Over a network, one stream's window would hold all requests back.
+    let lane = matches!(target.way, Way::Socket(_))
+        .then(|| Lane::open(|body| sender.send_request(post(LANE_PATH, Either::Right(body)))));
+    let link = Link {
+        streams: sender,
+        lane,
+    };
     let mut body = reply.into_body();
     let mut buffer = BytesMut::new();
     while let Some(frame) = body.frame().await {
-        if let Ok(data) = frame?.into_data() {
-            buffer.extend_from_slice(&data);
-        }
-        while let Some(end) = buffer.iter().position(|byte| *byte == b'\n') {
-            let line = buffer.split_to(end + 1);
+        let data = frame?.into_data().unwrap_or_default();
+        for part in data.split_inclusive(|byte| *byte == b'\n') {
+            buffer.extend_from_slice(part);
+            if !part.ends_with(b"\n") {
+                break;
+            }
+            let line = std::mem::take(&mut buffer);
             let snapshot: Snapshot = serde_json::from_slice(&line)
                 .map_err(|error| LinkError::Unreadable(error.to_string()))?;
             let number = snapshot.number;
-            let view = read_snapshot(snapshot, Link(sender.clone()), &target.public_authority)?;
+            let view = read_snapshot(snapshot, link.clone(), &target.public_authority)?;
             tracing::info!(state = view.state(), "the authority pushed its registry");
             views.send_replace(Arc::new(view));
             // An operator may be waiting for this.
-            tokio::spawn(Link(sender.clone()).tell(SEEN_PATH, SeenReport { number }));
+            tokio::spawn(link.clone().tell(SEEN_PATH, SeenReport { number }));
         }
         if buffer.len() > MAX_SNAPSHOT {
             return Err(LinkError::TooLong);

@@ -48,9 +48,14 @@ async fn asked(
     let link = Builder::new(TokioExecutor::new()).handshake(TokioIo::new(near));
     let (sender, connection) = link.await.unwrap();
     tokio::spawn(connection);
-    let mut request = Request::new(Full::default());
+    let mut request = Request::new(Bytes::new());
     *request.uri_mut() = internal_uri("/v1/client-shares");
-    Link(sender).send(request).await
+    Link {
+        streams: sender,
+        lane: None,
+    }
+    .send(request)
+    .await
 }
 
 #[tokio::test]

@@ -122,10 +122,10 @@ pub(crate) async fn serve<H: Host>(
     let (mut open, refused) = (JoinSet::new(), Seldom::default());
     loop {
         let (stream, peer) = tokio::select! {
-        biased;
-        () = shutdown.requested() => break,
-        Some(_) = open.join_next() => continue,
-        accepted = listeners.accept() => accepted,
+            biased;
+            () = shutdown.requested() => break,
+            Some(_) = open.join_next() => continue,
+            accepted = listeners.accept() => accepted,
         };
         let (terms, host) = current();
         let Ok(place) = terms.connections.enter(Party::Network(peer.ip().into()), 1) else {

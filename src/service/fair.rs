@@ -133,8 +133,8 @@ pub(crate) struct Place<P: Clone + Eq + Hash>(Arc<Taken<P>>);
 pub(crate) struct Turn<P: Clone + Eq + Hash> {
     // First: whoever gets the turn next finds the place free.
     place: Arc<Taken<P>>,
-    /// What the thread had computed when it began; of use for a core's turn alone, which is over before the next `await`.
-    began: Duration,
+    /// The thread's CPU time at the start of a core's turn. Such a turn ends before the next `await`.
+    began: Option<Duration>,
     _permit: OwnedSemaphorePermit,
 }
 
@@ -164,7 +164,7 @@ impl<P: Clone + Eq + Hash> Place<P> {
         Turn {
             _permit: turns.acquire_owned().await.expect(OPEN),
             place: Arc::clone(taken),
-            began: computed(),
+            began: taken.fair.cores.then(computed),
         }
     }
 }
@@ -186,16 +186,16 @@ impl<P: Clone + Eq + Hash> Taken<P> {
 impl<P: Clone + Eq + Hash> Drop for Turn<P> {
     fn drop(&mut self) {
         let Taken { fair, party, .. } = &*self.place;
-        if !fair.cores {
+        let Some(began) = self.began else {
             return;
-        }
+        };
         let now = Instant::now();
         let mut book = fair.book();
         if book.lately.note(party, now)
             && let Some(party) = book.parties.get_mut(party)
         {
             let turns = u32::try_from(fair.limits.turns).unwrap_or(u32::MAX);
-            let took = computed().saturating_sub(self.began);
+            let took = computed().saturating_sub(began);
             party.pace.charge(took, now, turns);
         }
     }

@@ -9,6 +9,7 @@ pub(crate) mod config;
 pub(crate) mod door;
 pub(crate) mod fair;
 pub(crate) mod http;
+pub(crate) mod lane;
 pub(crate) mod link;
 pub(crate) mod listen;
 pub(crate) mod login_link;

@@ -39,6 +39,14 @@ pub(crate) enum Claim<'a> {
 }
 
 impl Call {
+    /// Whether it asks for a share or for permits.
+    pub(crate) fn issues(self) -> bool {
+        matches!(
+            self,
+            Self::ClientShare | Self::ServerShare | Self::TimePermits
+        )
+    }
+
     /// Ticket or signature? Proxy and authority both ask here, so they cannot disagree.
     pub(crate) fn claim<'a>(self, request: &RequestParts<'a>) -> Claim<'a> {
         match (carried_ticket(request), self.takes()) {

@@ -5,7 +5,7 @@
 //! noticed, and never blessed by a fresh MAC. When a change returns it is durable; the caller writes its
 //! generation into the audit entry.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use mpin::{KeyContext, MasterSecret, Suite};
 use quorum::{DomainSet, Timestamp};
@@ -90,37 +90,25 @@ impl StateDir {
     ) -> Result<Change<NewMasterKey>, ChangeError> {
         let domain = self.domain().cloned();
         self.change(key, |registry, puts| {
-            let NewCustomer {
-                id,
-                policy,
-                suite,
-                signing_keys,
-                now,
-            } = new;
-            if registry.customer(&id).is_some() {
-                return Err(ChangeError::CustomerExists { id });
-            }
-            if !policy.allows_suite(suite) {
-                return Err(ChangeError::SuiteNotAllowed { suite });
-            }
-            for new in signing_keys {
-                puts.signing_key(&signing_key(registry, id.clone(), new, now)?)?;
-            }
-            let new = NewVersion {
-                customer: &id,
-                version: KeyVersion::FIRST,
-                suite,
-            };
-            let made = master_key(key, domain.as_ref(), new, now)?;
-            puts.master_key(&made.key);
-            let customer = Customer {
-                id,
-                status: CustomerStatus::Active,
-                policy,
-                created: now,
-            };
-            puts.customer(&customer);
-            Ok(made)
+            puts.new_customer(registry, key, domain.as_ref(), new)
+        })
+    }
+
+    /// Registers several customers in one change. Each change reads the whole registry, so a large one is filled this way.
+    ///
+    /// # Errors
+    /// As [`StateDir::add_customer`].
+    pub fn add_customers(
+        &mut self,
+        key: &SealingKey,
+        new: impl IntoIterator<Item = NewCustomer>,
+    ) -> Result<Change<()>, ChangeError> {
+        let domain = self.domain().cloned();
+        self.change(key, |registry, puts| {
+            new.into_iter().try_for_each(|new| {
+                puts.new_customer(registry, key, domain.as_ref(), new)
+                    .map(drop)
+            })
         })
     }
 
@@ -228,7 +216,7 @@ impl StateDir {
         let made = make(&Registry::from_rows(before, &rows)?, &mut puts)?;
 
         let generation = before + 1;
-        for (table, row_key, body) in puts.0 {
+        for ((table, row_key), body) in puts.0 {
             let row = macs.row(table, &row_key, body);
             let sql = format!(
                 "INSERT INTO {} (key, body, mac) VALUES (?1, ?2, ?3) \
@@ -258,13 +246,13 @@ impl StateDir {
 
 /// The rows that a change writes.
 #[derive(Default)]
-pub(crate) struct Puts(Vec<(Table, String, String)>);
+pub(crate) struct Puts(BTreeMap<(Table, String), String>);
 
 impl Puts {
     pub(crate) fn put<T: Serialize>(&mut self, table: Table, key: String, record: &T) {
         let body = base::json::canonical(record);
         let body = String::from_utf8(body).expect("JSON is UTF-8");
-        self.0.push((table, key, body));
+        self.0.insert((table, key), body);
     }
 
     pub(crate) fn customer(&mut self, customer: &Customer) {
@@ -276,14 +264,52 @@ impl Puts {
         self.put(Table::MasterKey, row, key);
     }
 
+    fn new_customer(
+        &mut self,
+        registry: &Registry,
+        key: &SealingKey,
+        domain: Option<&DomainSet>,
+        new: NewCustomer,
+    ) -> Result<NewMasterKey, ChangeError> {
+        let NewCustomer {
+            id,
+            policy,
+            suite,
+            signing_keys,
+            now,
+        } = new;
+        if registry.customer(&id).is_some()
+            || self.0.contains_key(&(Table::Customer, id.to_string()))
+        {
+            return Err(ChangeError::CustomerExists { id });
+        }
+        if !policy.allows_suite(suite) {
+            return Err(ChangeError::SuiteNotAllowed { suite });
+        }
+        for new in signing_keys {
+            self.signing_key(&signing_key(registry, id.clone(), new, now)?)?;
+        }
+        let new = NewVersion {
+            customer: &id,
+            version: KeyVersion::FIRST,
+            suite,
+        };
+        let made = master_key(key, domain, new, now)?;
+        self.master_key(&made.key);
+        let customer = Customer {
+            id,
+            status: CustomerStatus::Active,
+            policy,
+            created: now,
+        };
+        self.customer(&customer);
+        Ok(made)
+    }
+
     /// Refuses the same key twice in one change; the registry only knows those before it.
     fn signing_key(&mut self, key: &SigningKey) -> Result<(), ChangeError> {
         let id = key.keyid.to_string();
-        if self
-            .0
-            .iter()
-            .any(|(table, other, _)| *table == Table::SigningKey && *other == id)
-        {
+        if self.0.contains_key(&(Table::SigningKey, id.clone())) {
             return Err(ChangeError::KeyExists {
                 keyid: key.keyid.clone(),
                 customer: key.customer.clone(),

@@ -19,6 +19,8 @@ pub struct Registry {
     generation: u64,
     customers: BTreeMap<CustomerId, Customer>,
     signing_keys: BTreeMap<KeyId, SigningKey>,
+    /// The ids in `signing_keys`, by customer.
+    keyids: BTreeMap<CustomerId, Vec<KeyId>>,
     master_keys: BTreeMap<(CustomerId, KeyVersion), MasterKey>,
 }
 
@@ -59,9 +61,11 @@ impl Registry {
 
     /// A customer's signing keys, revoked ones too.
     pub fn signing_keys_of(&self, customer: &CustomerId) -> impl Iterator<Item = &SigningKey> {
-        self.signing_keys
-            .values()
-            .filter(move |key| key.customer == *customer)
+        self.keyids
+            .get(customer)
+            .into_iter()
+            .flatten()
+            .map(|keyid| &self.signing_keys[keyid])
     }
 
     /// All master keys of all customers.
@@ -76,8 +80,9 @@ impl Registry {
     /// A customer's master keys, oldest first.
     pub fn master_keys_of(&self, customer: &CustomerId) -> impl Iterator<Item = &MasterKey> {
         self.master_keys
-            .values()
-            .filter(move |key| key.customer == *customer)
+            .range((customer.clone(), KeyVersion::FIRST)..)
+            .map(|(_, key)| key)
+            .take_while(move |key| key.customer == *customer)
     }
 
     /// The customer's master keys that are served, oldest first. With more than one, requests must name theirs.
@@ -87,14 +92,22 @@ impl Registry {
 
     /// From checked rows.
     pub(crate) fn from_rows(generation: u64, rows: &Rows) -> Result<Self, StateError> {
-        let registry = Self {
+        let mut registry = Self {
             generation,
+            keyids: BTreeMap::new(),
             customers: parse(rows, Table::Customer, |c: &Customer| c.id.clone())?,
             signing_keys: parse(rows, Table::SigningKey, |k: &SigningKey| k.keyid.clone())?,
             master_keys: parse(rows, Table::MasterKey, |k: &MasterKey| {
                 (k.customer.clone(), k.version)
             })?,
         };
+        for (keyid, key) in &registry.signing_keys {
+            registry
+                .keyids
+                .entry(key.customer.clone())
+                .or_default()
+                .push(keyid.clone());
+        }
         let owners = registry
             .signing_keys()
             .map(|key| &key.customer)

@@ -386,7 +386,15 @@ impl Visit<'_> {
                 "each holder makes a key",
                 "dta holder new alice",
             );
-            self.say(Level::Next, "ceremony", "plan who unlocks it, and how many (--m) are needed", format!("dta ceremony plan --authority {name} --m 1 --holder-pub alice.holder.pub {hsm} >plan.toml"));
+            self.say(
+                Level::Next,
+                "ceremony",
+                "plan who unlocks it, and how many (--m) are needed",
+                format!(
+                    "dta ceremony plan --authority {name} --m 1 --holder-pub alice.holder.pub \
+                 {hsm} >plan.toml"
+                ),
+            );
             self.say(
                 Level::Next,
                 "ceremony",

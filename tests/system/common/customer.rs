@@ -66,8 +66,9 @@ impl Customer {
     /// Has one D-TA give it client shares as fast as it can.
     #[track_caller]
     pub fn lift_rate(&self, dta: &Dta) {
-        let rate = "[rates.client-share]\nper_minute = 1000000\nburst = 1000000\n";
-        write_private(&self.path("policy.toml"), rate);
+        let rates = ["client-share", "server-share", "time-permit"]
+            .map(|name| format!("[rates.{name}]\nper_minute = 1000000\nburst = 1000000\n"));
+        write_private(&self.path("policy.toml"), &rates.concat());
         let file = self.arg("policy.toml");
         dta.operator(&["customer", "policy", "set", &self.name, "--file", &file])
             .ok();

@@ -49,6 +49,8 @@ pub struct Dta {
     pub clock: Option<Clock>,
     /// What its processes log: `debug`, so that a test that fails shows why.
     pub log_level: &'static str,
+    /// The `dta` that runs it.
+    pub program: PathBuf,
     directory: tempfile::TempDir,
     authority_id: OnceLock<String>,
 }
@@ -73,8 +75,10 @@ impl Dta {
 
     /// The same as it is installed, for a benchmark: logs cost time, on the processors and on the disk.
     #[track_caller]
-    pub fn unlocked_as_installed(name: &str) -> Self {
-        let mut dta = Self::found(name, 2, 3);
+    pub fn unlocked_as_installed(program: &Path) -> Self {
+        let mut dta = Self::before_the_ceremony("bench", 2, 3);
+        dta.program = program.to_owned();
+        dta.run_ceremony().ok();
         dta.log_level = "info";
         dta.start();
         dta.unlock(&[1, 2]);
@@ -100,6 +104,7 @@ impl Dta {
             ca_pem,
             clock: None,
             log_level: "debug",
+            program: dta().to_owned(),
             directory,
             authority_id: OnceLock::new(),
         };
@@ -189,7 +194,7 @@ impl Dta {
         let clock = self.clock_environment();
         let clock = clock.iter().map(|(name, value)| (&**name, &**value));
         let environment: Vec<_> = clock.chain([(&*pair.0, &*pair.1)]).collect();
-        process::run(arguments, &environment)
+        process::run_program(&self.program, arguments, &environment)
     }
 
     /// Runs an operator's command: `--socket` is added.
@@ -244,7 +249,9 @@ impl Dta {
     /// Starts the HSM process, the authority and the proxy, and waits until they answer.
     #[track_caller]
     pub fn start(&mut self) {
-        self.hsm.start_with(dta()).expect("the HSM process starts");
+        self.hsm
+            .start_with(&self.program)
+            .expect("the HSM process starts");
         self.start_authority();
         self.start_proxy();
     }
@@ -260,7 +267,7 @@ impl Dta {
 
     /// Starts the authority under further environment variables and waits for nothing.
     pub fn spawn_authority(&self, environment: &[(&str, &str)]) -> Server {
-        let mut command = Command::new(dta());
+        let mut command = Command::new(&self.program);
         command.args(["authority", "--config", &self.arg("authority.toml")]);
         command
             .env("DTA_LOG", self.log_level)
@@ -272,7 +279,7 @@ impl Dta {
     /// Starts the proxy and waits for its port.
     #[track_caller]
     pub fn start_proxy(&mut self) {
-        let mut command = Command::new(dta());
+        let mut command = Command::new(&self.program);
         command
             .args(["proxy", "--config", &self.arg("proxy.toml")])
             .envs(self.clock_environment())

@@ -74,7 +74,15 @@ impl From<Output> for Ran {
 
 /// Runs `dta` with these arguments and no standard input.
 pub fn run<S: AsRef<std::ffi::OsStr>>(arguments: &[S], environment: &[(&str, &str)]) -> Ran {
-    Command::new(dta())
+    run_program(dta(), arguments, environment)
+}
+
+pub fn run_program<S: AsRef<std::ffi::OsStr>>(
+    program: &Path,
+    arguments: &[S],
+    environment: &[(&str, &str)],
+) -> Ran {
+    Command::new(program)
         .args(arguments)
         .envs(environment.iter().copied())
         .stdin(Stdio::null())

@@ -104,7 +104,13 @@ fn oauth2_proxy() {
                 .replace("https://wiki.example", &format!("http://localhost:{port}"))
                 .replace("COOKIE", &"c".repeat(32)),
         );
-        site.command("oauth2-proxy", &format!("--config proxy.cfg --client-id my-app --client-secret-file secret --http-address 127.0.0.1:{port} --provider-ca-file {ETC}/ca.pem"))
+        site.command(
+            "oauth2-proxy",
+            &format!(
+                "--config proxy.cfg --client-id my-app --client-secret-file secret \
+                 --http-address 127.0.0.1:{port} --provider-ca-file {ETC}/ca.pem"
+            ),
+        )
     });
 }
 

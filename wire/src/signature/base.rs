@@ -9,20 +9,17 @@ use super::structured::{Component, SignatureInput};
 /// # Errors
 /// The identifier of the component without a value.
 pub(super) fn signature_base<'v>(
-    input: &SignatureInput,
-    value: impl Fn(&Component) -> Option<std::borrow::Cow<'v, str>>,
+    input: &SignatureInput<'_>,
+    value: impl Fn(&Component<'_>) -> Option<std::borrow::Cow<'v, str>>,
 ) -> Result<String, String> {
-    let mut base = String::new();
+    let mut base = String::with_capacity(1_280);
     for component in &input.components {
-        let identifier = component.serialize();
-        let value = value(component).ok_or_else(|| identifier.clone())?;
-        base.push_str(&identifier);
-        base.push_str(": ");
-        base.push_str(&value);
-        base.push('\n');
+        let value = value(component).ok_or_else(|| component.serialize())?;
+        component.push(&mut base);
+        base.extend([": ", &value, "\n"]);
     }
     base.push_str("\"@signature-params\": ");
-    base.push_str(&input.signature_params());
+    input.push_params(&mut base);
     Ok(base)
 }
 

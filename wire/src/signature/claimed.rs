@@ -3,7 +3,6 @@
 use super::RequestParts;
 use super::base::single_field;
 use super::shape::SIGNATURE_INPUT;
-use super::structured::{Bare, SignatureInput};
 
 /// The key id that a request names, whether or not its signature holds; `None` where it names none that can
 /// be read.
@@ -11,12 +10,9 @@ use super::structured::{Bare, SignatureInput};
 /// It says in whose line a request may wait for its signature check, and nothing else.
 pub fn claimed_keyid(parts: &RequestParts<'_>) -> Option<String> {
     let field = single_field(&parts.headers, SIGNATURE_INPUT).ok()??;
-    let input = SignatureInput::parse(field).ok()?;
-    let mut parameters = input.parameters.into_iter();
-    match parameters.find(|(name, _)| name == "keyid")?.1 {
-        Bare::Text(keyid) => Some(keyid),
-        Bare::Integer(_) => None,
-    }
+    // The verifier parses the field. No other part of a request that it accepts can hold this text.
+    let (_, rest) = field.split_once(";keyid=\"")?;
+    Some(rest.split_once('"')?.0.to_owned())
 }
 
 #[cfg(test)]

@@ -109,7 +109,7 @@ impl VerifiedHead {
 
     /// The id of the key that signed.
     pub fn keyid(&self) -> String {
-        self.0.key.keyid()
+        self.0.shape.keyid.clone()
     }
 
     /// Compares the body that came with the signed digest.
@@ -125,7 +125,6 @@ impl VerifiedHead {
 /// still to be compared.
 struct Claim {
     shape: Shape,
-    base: String,
     key: VerifyingKey,
 }
 
@@ -136,8 +135,7 @@ impl Claim {
         expected: &Expected<'_>,
         key: impl FnOnce(&str) -> Option<VerifyingKey>,
     ) -> Result<Claim, Problem> {
-        let shape = Shape::parse(parts, content)?;
-        let base = shape.base(parts, expected.public_authority)?;
+        let shape = Shape::parse(parts, content, expected.public_authority)?;
         if shape.dta_authority != expected.authority_id_hex {
             let detail = format!("`{DTA_AUTHORITY}` must be {}", expected.authority_id_hex);
             return Err(Problem::new(ProblemType::WrongAuthority, detail));
@@ -146,7 +144,7 @@ impl Claim {
             let detail = format!("no signing key {:?} is registered here", shape.keyid);
             Problem::new(ProblemType::UnknownKey, detail)
         })?;
-        let claim = Claim { shape, base, key };
+        let claim = Claim { shape, key };
         if claim.key.algorithm() != claim.shape.algorithm {
             let detail = format!(
                 "`alg` must be \"{}\", that of this key",
@@ -171,12 +169,12 @@ impl Claim {
 
     fn check_signature(&self) -> Result<(), Problem> {
         self.key
-            .verify(self.base.as_bytes(), &self.shape.signature)
+            .verify(self.shape.base.as_bytes(), &self.shape.signature)
             .map_err(|_| self.bad("the signature does not fit key and signature base"))
     }
 
     fn bad(&self, detail: &str) -> Problem {
-        Problem::new(ProblemType::BadSignature, detail).with_signature_base(&self.base)
+        Problem::new(ProblemType::BadSignature, detail).with_signature_base(&self.shape.base)
     }
 
     fn into_request(self) -> VerifiedRequest {
@@ -188,7 +186,7 @@ impl Claim {
             created: shape.created,
             expires: shape.expires,
             signature_field: shape.signature_field,
-            signature_base: self.base,
+            signature_base: shape.base,
         }
     }
 }
@@ -201,7 +199,7 @@ pub fn request_keyid(parts: &RequestParts<'_>) -> Option<String> {
         .parameters
         .into_iter()
         .find_map(|(name, value)| match value {
-            Bare::Text(keyid) if name == "keyid" => Some(keyid),
+            Bare::Text(keyid) if name == "keyid" => Some(keyid.into_owned()),
             _ => None,
         })
 }
@@ -269,27 +267,25 @@ pub fn sign_request(
         headers.push((CONTENT_DIGEST, content_digest(request.body)));
     }
     let number = |seconds: u64| Bare::Integer(i64::try_from(seconds).unwrap_or(i64::MAX));
-    let text = |value: &str| Bare::Text(value.to_owned());
+    let keyid = key.verifying_key().keyid();
+    let text = |value| Bare::Text(Cow::Borrowed(value));
     let input = SignatureInput {
-        label: LABEL.to_owned(),
+        label: LABEL,
         components: required(Content::of(request.body))
             .map(Component::plain)
             .collect(),
         parameters: vec![
-            ("created".to_owned(), number(stamp.created)),
-            ("expires".to_owned(), number(stamp.expires)),
-            ("nonce".to_owned(), text(stamp.nonce.as_str())),
-            ("keyid".to_owned(), text(&key.verifying_key().keyid())),
-            (
-                "alg".to_owned(),
-                text(key.verifying_key().algorithm().as_str()),
-            ),
-            ("tag".to_owned(), text(REQUEST_TAG)),
+            ("created", number(stamp.created)),
+            ("expires", number(stamp.expires)),
+            ("nonce", text(stamp.nonce.as_str())),
+            ("keyid", text(&keyid)),
+            ("alg", text(key.verifying_key().algorithm().as_str())),
+            ("tag", text(REQUEST_TAG)),
         ],
     };
     let query = query_component(request.query);
     let base = signature_base(&input, |component| {
-        Some(Cow::from(match component.name.as_str() {
+        Some(Cow::from(match &*component.name {
             "@method" => request.method,
             "@authority" => request.public_authority,
             "@path" => request.path,

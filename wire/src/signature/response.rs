@@ -108,19 +108,17 @@ pub fn sign_response(
     key: &SigningKey,
 ) -> Result<Vec<(&'static str, String)>, KeyError> {
     let digest = content_digest(response.body);
-    let text = |value: &str| Bare::Text(value.to_owned());
+    let keyid = key.verifying_key().keyid();
+    let text = |value| Bare::Text(Cow::Borrowed(value));
     let created = i64::try_from(response.created).unwrap_or(i64::MAX);
     let input = SignatureInput {
-        label: LABEL.to_owned(),
+        label: LABEL,
         components: components(request),
         parameters: vec![
-            ("created".to_owned(), Bare::Integer(created)),
-            ("keyid".to_owned(), text(&key.verifying_key().keyid())),
-            (
-                "alg".to_owned(),
-                text(key.verifying_key().algorithm().as_str()),
-            ),
-            ("tag".to_owned(), text(RESPONSE_TAG)),
+            ("created", Bare::Integer(created)),
+            ("keyid", text(&keyid)),
+            ("alg", text(key.verifying_key().algorithm().as_str())),
+            ("tag", text(RESPONSE_TAG)),
         ],
     };
     let checkpoint = serialize_bytes(response.checkpoint.as_bytes());
@@ -262,7 +260,7 @@ const LABEL: &str = "dta";
 /// The field with the audit log's latest checkpoint.
 pub const CHECKPOINT: &str = "dta-checkpoint";
 
-fn components(request: &RequestBinding<'_>) -> Vec<Component> {
+fn components(request: &RequestBinding<'_>) -> Vec<Component<'static>> {
     let mut components: Vec<_> = ["@status", CONTENT_DIGEST, CONTENT_TYPE, CHECKPOINT]
         .map(Component::plain)
         .into();
@@ -276,13 +274,13 @@ fn components(request: &RequestBinding<'_>) -> Vec<Component> {
 }
 
 fn base(
-    input: &SignatureInput,
+    input: &SignatureInput<'_>,
     request: &RequestBinding<'_>,
     covered: &Covered<'_>,
 ) -> Option<String> {
     signature_base(input, |component| {
         let of_request = !component.parameters.is_empty();
-        Some(match (component.name.as_str(), of_request) {
+        Some(match (&*component.name, of_request) {
             // Never the response's own word for it.
             (TICKET_DIGEST, false) => match request.credential {
                 Credential::Ticket(digest) => Cow::from(digest.field()),
@@ -306,23 +304,23 @@ fn base(
 
 /// The `created` of parameters that are exactly the profile's and name this key.
 fn check_parameters(
-    parameters: &[(String, Bare)],
+    parameters: &[(&str, Bare<'_>)],
     key: &VerifyingKey,
 ) -> Result<u64, ResponseError> {
-    let mut names: Vec<_> = parameters.iter().map(|(name, _)| name.as_str()).collect();
+    let mut names: Vec<_> = parameters.iter().map(|(name, _)| *name).collect();
     names.sort_unstable();
     if names != ["alg", "created", "keyid", "tag"] {
         return Err(ResponseError::Coverage);
     }
     let mut created = None;
     for (name, value) in parameters {
-        match (name.as_str(), value) {
+        match (*name, value) {
             ("created", Bare::Integer(seconds)) => created = u64::try_from(*seconds).ok(),
             ("tag", Bare::Text(tag)) if tag == RESPONSE_TAG => {}
             ("keyid", Bare::Text(found)) if *found != key.keyid() => {
                 return Err(ResponseError::OtherKey {
                     expected: key.keyid(),
-                    found: found.clone(),
+                    found: found.to_string(),
                 });
             }
             ("keyid", Bare::Text(_)) => {}

@@ -60,9 +60,10 @@ fn insufficient(detail: impl Into<String>) -> Problem {
     Problem::new(ProblemType::InsufficientCoverage, detail)
 }
 
-/// Everything that can be said of a request without knowing the verifier, the key or the time.
+/// Everything that can be said of a request without knowing the key or the time.
 pub(super) struct Shape {
-    input: SignatureInput,
+    /// The signature base, with the verifier's own name as `@authority`.
+    pub(super) base: String,
     pub(super) signature: Vec<u8>,
     pub(super) signature_field: String,
     pub(super) created: u64,
@@ -75,7 +76,11 @@ pub(super) struct Shape {
 }
 
 impl Shape {
-    pub(super) fn parse(parts: &RequestParts<'_>, content: Content) -> Result<Shape, Problem> {
+    pub(super) fn parse(
+        parts: &RequestParts<'_>,
+        content: Content,
+        public_authority: &str,
+    ) -> Result<Shape, Problem> {
         check_target(parts)?;
         let field = |name| single_field(&parts.headers, name).map_err(malformed);
         let (input_field, signature_field) = match (field(SIGNATURE_INPUT)?, field(SIGNATURE)?) {
@@ -116,27 +121,8 @@ impl Shape {
             algorithm: parameters.algorithm,
             dta_authority: dta_authority.to_owned(),
             body_digest,
-            input,
+            base: base(&input, parts, public_authority)?,
         })
-    }
-
-    /// The base, with the verifier's own name as `@authority`.
-    pub(super) fn base(
-        &self,
-        parts: &RequestParts<'_>,
-        public_authority: &str,
-    ) -> Result<String, Problem> {
-        let query = query_component(parts.query);
-        signature_base(&self.input, |component| {
-            Some(Cow::from(match component.name.as_str() {
-                "@method" => parts.method.to_owned(),
-                "@authority" => public_authority.to_owned(),
-                "@path" => parts.path.to_owned(),
-                "@query" => query.clone(),
-                name => single_field(&parts.headers, name).ok()??.to_owned(),
-            }))
-        })
-        .map_err(|missing| malformed(format!("covered component {missing} is not in the request")))
     }
 
     pub(super) fn check_time(&self, now: u64) -> Result<(), Problem> {
@@ -160,6 +146,24 @@ impl Shape {
     }
 }
 
+fn base(
+    input: &SignatureInput<'_>,
+    parts: &RequestParts<'_>,
+    public_authority: &str,
+) -> Result<String, Problem> {
+    let query = query_component(parts.query);
+    signature_base(input, |component| {
+        Some(Cow::from(match &*component.name {
+            "@method" => parts.method,
+            "@authority" => public_authority,
+            "@path" => parts.path,
+            "@query" => &query,
+            name => single_field(&parts.headers, name).ok()??,
+        }))
+    })
+    .map_err(|missing| malformed(format!("covered component {missing} is not in the request")))
+}
+
 /// The target must be what an origin server reads one way only.
 pub(crate) fn check_target(parts: &RequestParts<'_>) -> Result<(), Problem> {
     let visible = |text: &str| text.bytes().all(|byte| (b'!'..=b'~').contains(&byte));
@@ -179,20 +183,21 @@ pub(crate) fn check_target(parts: &RequestParts<'_>) -> Result<(), Problem> {
     Ok(())
 }
 
-fn check_coverage(components: &[Component], content: Content) -> Result<(), Problem> {
+fn check_coverage(components: &[Component<'_>], content: Content) -> Result<(), Problem> {
     let demanded = || required(content).collect::<Vec<_>>().join(" ");
     for (at, component) in components.iter().enumerate() {
-        let shown = component.serialize();
+        let shown = || component.serialize();
         if !component.parameters.is_empty() {
-            let detail = format!("component {shown} must have no parameters");
+            let detail = format!("component {} must have no parameters", shown());
             return Err(insufficient(detail));
         }
         if components[..at].contains(component) {
-            return Err(malformed(format!("component {shown} is covered twice")));
+            return Err(malformed(format!("component {} is covered twice", shown())));
         }
         if !required(content).any(|name| name == component.name) {
             let detail = format!(
-                "{shown} must not be covered, expected exactly {}",
+                "{} must not be covered, expected exactly {}",
+                shown(),
                 demanded()
             );
             return Err(insufficient(detail));
@@ -233,9 +238,9 @@ struct Parameters {
 }
 
 impl Parameters {
-    fn of(parameters: &[(String, Bare)]) -> Result<Parameters, Problem> {
+    fn of(parameters: &[(&str, Bare<'_>)]) -> Result<Parameters, Problem> {
         for (at, (name, _)) in parameters.iter().enumerate() {
-            if !PARAMETERS.contains(&name.as_str()) {
+            if !PARAMETERS.contains(name) {
                 return Err(malformed(format!(
                     "signature parameter `{name}` is unknown here"
                 )));
@@ -247,7 +252,7 @@ impl Parameters {
             }
         }
         let find = |wanted: &str| {
-            let found = parameters.iter().find(|(name, _)| name == wanted);
+            let found = parameters.iter().find(|(name, _)| *name == wanted);
             found.map(|(_, value)| value).ok_or_else(|| {
                 let all = PARAMETERS.join(" ");
                 insufficient(format!(
@@ -256,7 +261,7 @@ impl Parameters {
             })
         };
         let text = |wanted: &str| match find(wanted)? {
-            Bare::Text(text) => Ok(text.as_str()),
+            Bare::Text(text) => Ok(&**text),
             Bare::Integer(_) => Err(malformed(format!("`{wanted}` must be a string"))),
         };
         let seconds = |wanted: &str| {

@@ -2,11 +2,17 @@
 //! member, whose value is either an inner list of strings with parameters (`Signature-Input`) or a
 //! byte sequence (`Signature`, `Content-Digest`).
 //!
-//! Only the canonical serialisation is accepted, that is what a conforming serialiser writes: what
-//! is parsed is written again and compared. So no two readers can understand one text differently.
+//! Only the canonical serialisation is accepted, that is what a conforming serialiser writes.
+//! So no two readers can understand one text differently.
+
+use std::borrow::Cow;
+use std::fmt::Write as _;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+
+/// Room for the profile's components, or its parameters.
+const USUAL_MEMBERS: usize = 8;
 
 /// Why a field cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -15,112 +21,114 @@ pub(super) struct Unreadable(pub(super) String);
 
 /// One member of an inner list: the name of a component and whether parameters follow it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Component {
+pub(super) struct Component<'a> {
     /// The name, e.g. `@method`.
-    pub(super) name: String,
-    /// Boolean parameters, e.g. `req`; other kinds are unreadable.
-    pub(super) parameters: Vec<String>,
+    pub(super) name: Cow<'a, str>,
+    /// Boolean parameters as they are written, e.g. `;req`; other kinds are unreadable.
+    pub(super) parameters: &'a str,
 }
 
 /// A bare item: the two kinds that signature parameters have.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Bare {
+pub(super) enum Bare<'a> {
     /// An integer.
     Integer(i64),
     /// A string, unescaped.
-    Text(String),
+    Text(Cow<'a, str>),
 }
 
 /// The one member of a `Signature-Input` field.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct SignatureInput {
+pub(super) struct SignatureInput<'a> {
     /// The label.
-    pub(super) label: String,
+    pub(super) label: &'a str,
     /// The covered components, in order.
-    pub(super) components: Vec<Component>,
+    pub(super) components: Vec<Component<'a>>,
     /// The parameters, in order.
-    pub(super) parameters: Vec<(String, Bare)>,
+    pub(super) parameters: Vec<(&'a str, Bare<'a>)>,
 }
 
-impl SignatureInput {
+impl<'a> SignatureInput<'a> {
     /// Reads the value of a `Signature-Input` field.
-    pub(super) fn parse(value: &str) -> Result<SignatureInput, Unreadable> {
+    pub(super) fn parse(value: &'a str) -> Result<Self, Unreadable> {
         let mut reader = Reader::new(value);
         let label = reader.key()?;
         reader.expect('=')?;
         let components = reader.inner_list()?;
-        let mut parameters = Vec::new();
+        let mut parameters = Vec::with_capacity(USUAL_MEMBERS);
         while reader.eat(';') {
             let name = reader.key()?;
             reader.expect('=')?;
             parameters.push((name, reader.bare_item()?));
         }
         reader.end()?;
-        let input = SignatureInput {
+        Ok(Self {
             label,
             components,
             parameters,
-        };
-        if input.serialize() != value {
-            return Err(Unreadable(
-                "not in canonical form (RFC 9651 section 4.1)".into(),
-            ));
-        }
-        Ok(input)
+        })
     }
 
     /// The whole field value: `label=(...);...`.
     pub(super) fn serialize(&self) -> String {
-        format!("{}={}", self.label, self.signature_params())
+        let mut text = String::with_capacity(320);
+        text.extend([self.label, "="]);
+        self.push_params(&mut text);
+        text
     }
 
-    /// The value of `@signature-params`: the field value without its label.
-    pub(super) fn signature_params(&self) -> String {
-        let components: Vec<_> = self.components.iter().map(Component::serialize).collect();
-        let mut text = format!("({})", components.join(" "));
+    /// Appends the value of `@signature-params`: the field value without its label.
+    pub(super) fn push_params(&self, text: &mut String) {
+        text.push('(');
+        for (at, component) in self.components.iter().enumerate() {
+            if at > 0 {
+                text.push(' ');
+            }
+            component.push(text);
+        }
+        text.push(')');
         for (name, value) in &self.parameters {
-            text.push(';');
-            text.push_str(name);
-            text.push('=');
+            text.extend([";", name, "="]);
             match value {
-                Bare::Integer(number) => text.push_str(&number.to_string()),
-                Bare::Text(string) => text.push_str(&serialize_string(string)),
+                Bare::Integer(number) => write!(text, "{number}").expect("a string takes any text"),
+                Bare::Text(string) => push_string(text, string),
             }
         }
-        text
     }
 }
 
-impl Component {
+impl<'a> Component<'a> {
     /// A component without parameters.
-    pub(super) fn plain(name: &str) -> Component {
-        Component {
-            name: name.to_owned(),
-            parameters: Vec::new(),
+    pub(super) fn plain(name: &'a str) -> Self {
+        Self {
+            name: name.into(),
+            parameters: "",
         }
     }
 
     /// A component of the request, in a response's signature.
-    pub(super) fn of_request(name: &str) -> Component {
-        Component {
-            name: name.to_owned(),
-            parameters: vec!["req".to_owned()],
+    pub(super) fn of_request(name: &'a str) -> Self {
+        Self {
+            name: name.into(),
+            parameters: ";req",
         }
     }
 
     /// The component identifier: `"name"` and its parameters.
     pub(super) fn serialize(&self) -> String {
-        let mut text = serialize_string(&self.name);
-        for parameter in &self.parameters {
-            text.push(';');
-            text.push_str(parameter);
-        }
+        let mut text = String::new();
+        self.push(&mut text);
         text
+    }
+
+    pub(super) fn push(&self, text: &mut String) {
+        push_string(text, &self.name);
+        text.push_str(self.parameters);
     }
 }
 
 /// Reads a dictionary whose one member is a byte sequence: its key and the bytes.
-pub(super) fn parse_bytes_member(value: &str) -> Result<(String, Vec<u8>), Unreadable> {
+pub(super) fn parse_bytes_member(value: &str) -> Result<(&str, Vec<u8>), Unreadable> {
     let mut reader = Reader::new(value);
     let key = reader.key()?;
     reader.expect('=')?;
@@ -145,16 +153,25 @@ pub(super) fn parse_bytes(value: &str) -> Result<Vec<u8>, Unreadable> {
 
 /// Writes an item that is a byte sequence.
 pub(super) fn serialize_bytes(bytes: &[u8]) -> String {
-    format!(":{}:", STANDARD.encode(bytes))
+    [":", &STANDARD.encode(bytes), ":"].concat()
 }
 
 /// Writes a dictionary whose one member is a byte sequence.
 pub(super) fn serialize_bytes_member(key: &str, bytes: &[u8]) -> String {
-    format!("{key}=:{}:", STANDARD.encode(bytes))
+    [key, "=:", &STANDARD.encode(bytes), ":"].concat()
 }
 
-fn serialize_string(text: &str) -> String {
-    format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""))
+fn push_string(text: &mut String, string: &str) {
+    text.push('"');
+    match string.bytes().any(needs_escape) {
+        true => text.push_str(&string.replace('\\', "\\\\").replace('"', "\\\"")),
+        false => text.push_str(string),
+    }
+    text.push('"');
+}
+
+fn needs_escape(byte: u8) -> bool {
+    matches!(byte, b'"' | b'\\')
 }
 
 struct Reader<'a> {
@@ -217,44 +234,53 @@ impl<'a> Reader<'a> {
     }
 
     /// `key`, RFC 9651 section 4.2.3.3.
-    fn key(&mut self) -> Result<String, Unreadable> {
-        let start = self.at;
+    fn key(&mut self) -> Result<&'a str, Unreadable> {
         if !self
             .peek()
             .is_some_and(|c| c.is_ascii_lowercase() || c == '*')
         {
             return Err(self.unexpected("a lower-case key"));
         }
-        let allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "_-.*".contains(c);
-        while self.peek().is_some_and(allowed) {
-            self.bump();
-        }
-        Ok(self.text[start..self.at].to_owned())
+        Ok(self.run(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_' | b'-' | b'.' | b'*')))
     }
 
-    fn inner_list(&mut self) -> Result<Vec<Component>, Unreadable> {
+    /// Takes ASCII characters for as long as they fit.
+    fn run(&mut self, fits: impl Fn(u8) -> bool) -> &'a str {
+        let rest = self.rest();
+        let length = rest
+            .bytes()
+            .take_while(|byte| byte.is_ascii() && fits(*byte))
+            .count();
+        self.at += length;
+        &rest[..length]
+    }
+
+    fn inner_list(&mut self) -> Result<Vec<Component<'a>>, Unreadable> {
         self.expect('(')?;
-        let mut components = Vec::new();
+        let mut components = Vec::with_capacity(USUAL_MEMBERS);
         while !self.eat(')') {
             if !components.is_empty() {
                 self.expect(' ')?;
             }
             let name = self.string()?;
-            let mut parameters = Vec::new();
+            let start = self.at;
             while self.eat(';') {
-                parameters.push(self.key()?);
+                self.key()?;
                 if self.peek() == Some('=') {
                     return Err(Unreadable(format!(
                         "component {name:?} has a parameter with a value"
                     )));
                 }
             }
-            components.push(Component { name, parameters });
+            components.push(Component {
+                name,
+                parameters: &self.text[start..self.at],
+            });
         }
         Ok(components)
     }
 
-    fn bare_item(&mut self) -> Result<Bare, Unreadable> {
+    fn bare_item(&mut self) -> Result<Bare<'a>, Unreadable> {
         match self.peek() {
             Some('"') => self.string().map(Bare::Text),
             Some(c) if c == '-' || c.is_ascii_digit() => self.integer().map(Bare::Integer),
@@ -266,32 +292,34 @@ impl<'a> Reader<'a> {
     fn integer(&mut self) -> Result<i64, Unreadable> {
         let start = self.at;
         self.eat('-');
-        let digits = self.at;
-        while self.peek().is_some_and(|c| c.is_ascii_digit()) {
-            self.bump();
-        }
-        if !(1..=15).contains(&(self.at - digits)) {
+        let digits = self.run(|byte| byte.is_ascii_digit());
+        if !(1..=15).contains(&digits.len()) {
             return Err(Unreadable(format!(
                 "expected an integer of 1 to 15 digits at position {start}"
             )));
         }
         let text = &self.text[start..self.at];
+        if digits.starts_with('0') && text != "0" {
+            return Err(Unreadable(
+                "not in canonical form (RFC 9651 section 4.1)".into(),
+            ));
+        }
         text.parse()
             .map_err(|_| Unreadable(format!("{text} is not an integer")))
     }
 
     /// Visible ASCII and spaces, with `\"` and `\\` as the only escapes, RFC 9651 section 3.3.3.
-    fn string(&mut self) -> Result<String, Unreadable> {
+    fn string(&mut self) -> Result<Cow<'a, str>, Unreadable> {
         self.expect('"')?;
-        let mut text = String::new();
+        let mut text = Cow::from(self.run(|byte| !byte.is_ascii_control() && !needs_escape(byte)));
         loop {
             match self.bump() {
                 Some('"') => return Ok(text),
                 Some('\\') => match self.bump() {
-                    Some(escaped @ ('"' | '\\')) => text.push(escaped),
+                    Some(escaped @ ('"' | '\\')) => text.to_mut().push(escaped),
                     _ => return Err(Unreadable("a string with an unknown escape".into())),
                 },
-                Some(c @ ' '..='~') => text.push(c),
+                Some(c @ ' '..='~') => text.to_mut().push(c),
                 Some(_) => {
                     return Err(Unreadable(
                         "a string with a character that is not ASCII".into(),

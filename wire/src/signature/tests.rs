@@ -81,7 +81,7 @@ fn the_ed25519_example_of_rfc_9421_is_built_and_signed_byte_for_byte() {
     assert_eq!(input.serialize(), field);
     let base = signature_base(&input, |component| {
         Some(
-            match component.name.as_str() {
+            match &*component.name {
                 "date" => "Tue, 20 Apr 2021 02:07:55 GMT",
                 "@method" => "POST",
                 "@path" => "/foo",

@@ -1,0 +1,164 @@
+//! Fills a D-TA, killed while unlocked, with customers or log entries, by its own keys. Through its sockets that would take hours.
+
+use std::time::{Duration, Instant};
+
+use audit::{Event, Log, Options};
+use ceremony::holder::HolderSecrets;
+use ceremony::passphrase::Passphrase;
+use ceremony::sharefile;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use mpin::Suite;
+use quorum::{Collector, Timestamp};
+use serde_json::{Value, json};
+use state::{
+    KeyAlgorithm, NewCustomer, NewSigningKey, Policy, Role, SealContext, SealingKey, StateDir,
+    open_k_hsm,
+};
+use wire::keys::{Algorithm, SigningKey};
+
+use crate::common::Dta;
+use crate::common::customer::{new_identity, now};
+use crate::load::Stand;
+
+pub fn customers(stand: &mut Stand, count: usize) -> Value {
+    let dta = &mut stand.dta;
+    dta.authority = None;
+    let mut state = StateDir::open(&dta.path("state")).unwrap();
+    let key = sealing_key(dta, &state);
+    let change = state.add_customers(&key, (1..count).map(customer)).unwrap();
+    drop(state);
+    // A start believes only a registry whose root is in the log.
+    let mut entry = last(dta, "policy-changed");
+    entry["generation"] = change.generation.into();
+    entry["registry_before"] = hex::encode(change.roots.before).into();
+    entry["registry"] = hex::encode(change.roots.after).into();
+    append(dta, [serde_json::from_value(entry).unwrap()]);
+    let mut times = restart(stand);
+    times["change"] = seconds(|| stand.customer.lift_rate(&stand.dta));
+    times
+}
+
+pub fn entries(stand: &mut Stand, count: usize) -> Value {
+    let dta = &mut stand.dta;
+    stand.customer.client_share(dta, &new_identity());
+    // A change returns only once the log is signed.
+    stand.customer.lift_rate(dta);
+    dta.authority = None;
+    let mut entry = last(dta, "client-share");
+    // As in a log that grew for weeks, the nonces have expired.
+    entry["expires"] = (now() - 86_400).into();
+    append(
+        dta,
+        (0..count).map(|number| {
+            entry["nonce"] = format!("{number:022}").into();
+            serde_json::from_value(entry.clone()).unwrap()
+        }),
+    );
+    let (log, vkey) = (dta.arg("state/audit"), dta.arg("out/authority.vkey"));
+    let verify = seconds(|| {
+        dta.dta(&["audit", "verify", "--log", &log, "--vkey", &vkey])
+            .ok()
+    });
+    let mut times = restart(stand);
+    times["verify"] = verify;
+    times
+}
+
+fn restart(Stand { dta, customer }: &mut Stand) -> Value {
+    let start = seconds(|| dta.start_authority());
+    let unlock = seconds(|| dta.unlock(&[1, 2]));
+    customer.wait_until_known(dta);
+    json!({ "start": start, "unlock": unlock })
+}
+
+fn seconds<T>(work: impl FnOnce() -> T) -> Value {
+    let began = Instant::now();
+    work();
+    json!(began.elapsed().as_millis() as f64 / 1e3)
+}
+
+fn customer(number: usize) -> NewCustomer {
+    let pair = SigningKey::generate(Algorithm::Ed25519).unwrap();
+    let key = NewSigningKey {
+        keyid: pair.verifying_key().keyid().parse().unwrap(),
+        algorithm: KeyAlgorithm::Ed25519,
+        public_key: pair.verifying_key().as_bytes().to_vec(),
+        roles: [Role::Enrol].into(),
+        not_before: None,
+        not_after: None,
+    };
+    NewCustomer {
+        id: format!("customer-{number}").parse().unwrap(),
+        policy: Policy::default(),
+        suite: Suite::Ro,
+        signing_keys: vec![key],
+        now: Timestamp::from_unix_seconds(now()).unwrap(),
+    }
+}
+
+fn sealing_key(dta: &Dta, state: &StateDir) -> SealingKey {
+    let (chain, passphrase) = (
+        state.chain(),
+        Passphrase::from_file(&dta.path("passphrase")).unwrap(),
+    );
+    let (mut collector, context) = (Collector::new(chain), SealContext::of(chain));
+    for number in [1, 2] {
+        let holder = HolderSecrets::open(&dta.holder_key(number), &passphrase).unwrap();
+        let share = sharefile::open(&dta.share(number), &holder).unwrap();
+        assert!(
+            collector
+                .offer(share.share().index(), share.encoded())
+                .is_accepted()
+        );
+    }
+    let k_quorum = collector.combine().unwrap().k_quorum(&context.set_id);
+    let k_hsm = open_k_hsm(
+        &dta.hsm.client(),
+        &state.wraps()[0],
+        &context,
+        &chain.current().check_value,
+    );
+    SealingKey::derive(&k_hsm.unwrap(), &k_quorum, context).unwrap()
+}
+
+/// The event of the last entry of this kind.
+fn last(dta: &Dta, event: &str) -> Value {
+    let mut entry = dta
+        .audit_entries()
+        .into_iter()
+        .rfind(|entry| entry["event"] == event)
+        .unwrap();
+    entry
+        .as_object_mut()
+        .unwrap()
+        .retain(|name, _| !["v", "index", "time"].contains(&name.as_str()));
+    entry
+}
+
+/// Appends the events, and has the HSM sign them.
+fn append(dta: &Dta, events: impl IntoIterator<Item = Event>) {
+    let vkey = std::fs::read_to_string(dta.path("out/authority.vkey")).unwrap();
+    let options = Options {
+        anchor_dir: Some(dta.path("anchor")),
+        max_wait: Duration::from_secs(60),
+        ..Options::default()
+    };
+    let (log, _) = Log::open(
+        &dta.path("state/audit"),
+        &vkey.trim().parse().unwrap(),
+        options,
+    )
+    .unwrap();
+    let appends = stream::iter(events)
+        .map(|event| log.append(event))
+        .buffered(512);
+    tokio::runtime::Runtime::new()
+        .unwrap()
+        .block_on(appends.try_for_each(async |_| Ok(())))
+        .unwrap();
+    let state = StateDir::open(&dta.path("state")).unwrap();
+    let label = state.chain().current().node_keys[0].node.to_string();
+    log.checkpoint(|text| dta.hsm.client().sign(&label, text))
+        .unwrap();
+    assert!(log.wait_for_tiles(Duration::from_secs(600)));
+}

@@ -1,0 +1,131 @@
+//! The requests that are measured, and the arithmetic without which each cannot be answered.
+
+use std::fmt;
+use std::hint::black_box;
+use std::time::Instant;
+
+use base::hpke::PrivateKey;
+use mpin::{Identity, IdentityPoint, MasterSecret, Suite};
+use serde_json::{Value, json};
+use wire::api::PermitDate;
+use wire::keys::{Algorithm, SigningKey};
+
+use crate::common::customer::{new_identity, now};
+
+#[derive(Clone, Copy)]
+pub struct Operation {
+    kind: Kind,
+    proof: bool,
+    sealed: bool,
+}
+
+#[derive(Clone, Copy)]
+enum Kind {
+    ClientShare,
+    ServerShare,
+    Permits(usize),
+}
+
+impl Operation {
+    pub const SHARE: Self = Self {
+        kind: Kind::ClientShare,
+        proof: false,
+        sealed: false,
+    };
+
+    pub fn all() -> impl Iterator<Item = Self> {
+        let forms = [(false, false), (true, false), (false, true), (true, true)];
+        [
+            Kind::ClientShare,
+            Kind::Permits(1),
+            Kind::Permits(100),
+            Kind::ServerShare,
+        ]
+        .into_iter()
+        .flat_map(move |kind| {
+            forms.map(|(proof, sealed)| Self {
+                kind,
+                proof,
+                sealed,
+            })
+        })
+        .filter(|one| !(one.proof && matches!(one.kind, Kind::ServerShare)))
+    }
+
+    /// Shares or permits in one reply.
+    pub fn items(self) -> usize {
+        match self.kind {
+            Kind::Permits(count) => count,
+            _ => 1,
+        }
+    }
+
+    /// Path and body, for new identities.
+    pub fn request(self) -> (&'static str, Value) {
+        let proof = self.proof;
+        let (path, mut body) = match self.kind {
+            Kind::ClientShare => (
+                "/v1/client-shares",
+                json!({ "identity": new_identity(), "proof": proof }),
+            ),
+            Kind::ServerShare => ("/v1/server-shares", json!({})),
+            Kind::Permits(count) => {
+                let identities = Vec::from_iter((0..count).map(|_| new_identity()));
+                let from = PermitDate::from_unix_seconds(now()).unwrap().to_string();
+                (
+                    "/v1/time-permits",
+                    json!({ "identities": identities, "from": from, "days": 1, "proof": proof }),
+                )
+            }
+        };
+        if self.sealed {
+            body["recipient"] = hex::encode(PrivateKey::derive(&[7; 32]).public()).into();
+        }
+        (path, body)
+    }
+
+    /// Microseconds an item: hash to the curve, multiplication, and its part of one signature check. Proof and seal are not in it.
+    pub fn arithmetic(self) -> f64 {
+        let (secret, identity) = (
+            <MasterSecret>::random().unwrap(),
+            Identity::of_mpin_id(b"bench"),
+        );
+        let key = SigningKey::generate(Algorithm::Ed25519).unwrap();
+        let signature = key.sign(&[7; 600]).unwrap();
+        let check = median(|| key.verifying_key().verify(&[7; 600], &signature).unwrap());
+        let curve = match self.kind {
+            Kind::ServerShare => median(|| secret.server_share()),
+            _ => median(|| {
+                secret.client_share(&IdentityPoint::hash(Suite::Ro, black_box(&identity)))
+            }),
+        };
+        curve + check / self.items() as f64
+    }
+}
+
+impl fmt::Display for Operation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.kind {
+            Kind::ClientShare => write!(f, "client share"),
+            Kind::ServerShare => write!(f, "server share"),
+            Kind::Permits(1) => write!(f, "one permit"),
+            Kind::Permits(count) => write!(f, "{count} permits"),
+        }?;
+        f.write_str(match (self.proof, self.sealed) {
+            (false, false) => ", plain",
+            (true, false) => ", proof",
+            (false, true) => ", seal",
+            (true, true) => ", proof and seal",
+        })
+    }
+}
+
+fn median<T>(work: impl Fn() -> T) -> f64 {
+    let mut times = [(); 201].map(|()| {
+        let began = Instant::now();
+        black_box(work());
+        began.elapsed()
+    });
+    times.sort_unstable();
+    times[100].as_secs_f64() * 1e6
+}

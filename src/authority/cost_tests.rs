@@ -1,0 +1,134 @@
+//! Guards what a request costs. It counts instructions, because seconds are noise on a shared machine.
+#![allow(clippy::unwrap_used)]
+
+use std::collections::BTreeMap;
+use std::process::Command;
+use std::{env, fs};
+
+use base::time::unix_seconds;
+use bytes::Bytes;
+use http_body_util::Full;
+use serde_json::json;
+use wire::api::PermitDate;
+use wire::signature::{Content, Expected, verify_head};
+
+use super::testing::{World, signed};
+use crate::service::http::request_parts;
+use crate::service::routes::Call;
+
+const FIGURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/instructions.toml");
+const REQUESTS: [(&str, Call, u8); 3] = [
+    ("client-share", Call::ClientShare, 1),
+    ("one-permit", Call::TimePermits, 1),
+    ("ten-permits", Call::TimePermits, 10),
+];
+/// The least count of so many is taken. The others may fill a table or seed a generator.
+const ROUNDS: usize = 4;
+
+#[test]
+fn no_request_takes_three_percent_more_instructions_than_recorded() {
+    let counts = count();
+    // On any processor: a permit hashes once more than a share, not three times more.
+    assert!(
+        counts["one-permit"] < counts["client-share"] * 3 / 2,
+        "{counts:?}"
+    );
+    let mut figures: BTreeMap<String, BTreeMap<String, u64>> =
+        toml::from_str(&fs::read_to_string(FIGURES).unwrap()).unwrap();
+    if env::var_os("DTA_UPDATE_GOLDEN").is_some() {
+        figures.insert(processor(), counts.clone());
+        fs::write(FIGURES, toml::to_string(&figures).unwrap()).unwrap();
+    }
+    for (name, recorded) in figures.get(&processor()).into_iter().flatten() {
+        let count = counts[name];
+        assert!(
+            (recorded * 90..=recorded * 103).contains(&(count * 100)),
+            "{name}: {count} instructions, recorded are {recorded}; see docs/performance.md"
+        );
+    }
+}
+
+/// The curve's code depends on it.
+fn processor() -> String {
+    let has_adx = fs::read_to_string("/proc/cpuinfo")
+        .unwrap()
+        .contains(" adx");
+    [env::consts::ARCH, if has_adx { "-adx" } else { "" }].concat()
+}
+
+fn count() -> BTreeMap<String, u64> {
+    let directory = tempfile::tempdir().unwrap();
+    let out = directory.path().join("out");
+    let ran = Command::new("valgrind")
+        .arg("--tool=callgrind")
+        .arg("--toggle-collect=*cost_tests::counted")
+        .arg(concat!("--dump-after=", module_path!(), "::dumped"))
+        .arg(format!("--callgrind-out-file={}", out.display()))
+        .arg(env::current_exe().unwrap())
+        .args(["--ignored", "the_requests_that_are_counted"])
+        .output()
+        .expect("no valgrind here; scripts/prerequisites.sh tests installs it");
+    assert!(ran.status.success(), "{ran:?}");
+    let mut totals = (1..).map(|number: u32| {
+        let dump = fs::read_to_string(out.with_extension(number.to_string())).unwrap();
+        dump.rsplit_once("totals:")
+            .unwrap()
+            .1
+            .trim()
+            .parse()
+            .unwrap()
+    });
+    REQUESTS
+        .map(|(name, ..)| (name.to_owned(), totals.by_ref().take(ROUNDS).min().unwrap()))
+        .into()
+}
+
+/// The proxy's check of the signature, and all that the authority does on the request's own thread.
+#[test]
+#[ignore = "the guard runs it under valgrind"]
+fn the_requests_that_are_counted() {
+    let office = World::new().into_office();
+    let (names, key) = (&office.names, &office.customer_key);
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_time()
+        .build()
+        .unwrap();
+    for (_, call, count) in REQUESTS.into_iter().flat_map(|one| [one; ROUNDS]) {
+        let now = unix_seconds();
+        let identities = Vec::from_iter((0..count).map(|byte| hex::encode([byte; 32])));
+        let tomorrow = PermitDate::from_unix_seconds(now + 86_400).unwrap();
+        let body = Bytes::from(
+            match call {
+                Call::ClientShare => json!({ "identity": identities[0] }),
+                _ => json!({ "identities": identities, "from": tomorrow, "days": 1 }),
+            }
+            .to_string(),
+        );
+        let head = signed(names, key, call, &body, now);
+        let expected = Expected {
+            public_authority: &names.public_authority,
+            authority_id_hex: &names.authority_id_hex,
+            now_unix: now,
+        };
+        dumped(&|| {
+            let known = |_: &str| Some(key.verifying_key().clone());
+            let verified = verify_head(&request_parts(&head), Content::Present, &expected, known);
+            verified.unwrap().check_body(&body).unwrap();
+            let answer = office
+                .issuer
+                .answer(call, head.clone(), Full::new(body.clone()));
+            runtime.block_on(answer).status().as_u16()
+        });
+    }
+}
+
+/// Valgrind writes a count after each call of this.
+#[inline(never)]
+fn dumped(request: &dyn Fn() -> u16) {
+    assert!(counted(request));
+}
+
+#[inline(never)]
+fn counted(request: &dyn Fn() -> u16) -> bool {
+    request() == 200
+}
