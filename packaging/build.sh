@@ -29,6 +29,8 @@ install -Dm644 packaging/needrestart.conf "$root/etc/needrestart/conf.d/dta.conf
 echo /etc/needrestart/conf.d/dta.conf >"$root/DEBIAN/conffiles"
 install -Dm644 -t "$root/usr/share/dta" monitoring/{alerts.yml,dashboard.json}
 install -Dm644 -t "$doc" docs/*.md docs/openapi.json CHANGELOG.md
+install -Dm644 -t "$doc/ceremony" docs/ceremony/*
+install -Dm644 -t "$doc/examples" docs/examples/trial.sh
 install -Dm644 -t "$doc/guides" docs/guides/*
 install -Dm644 -t "$doc/samples" docs/samples/*
 install -Dm644 LICENSE "$doc/copyright"
