@@ -1,16 +1,19 @@
-//! What an entry waits for the disk, beside what the disk itself takes, in one run.
+//! Compares the latency of an append with that of the bare disk, in one run.
 //!
-//! The log is used as the authority uses it: futures on a tokio runtime, a checkpoint every second and its tiles derived
-//! meanwhile. The load is open: entries come when they are due, whether or not earlier ones are done. Beside it, in turns, stands
-//! `the disk alone`: one thread that writes what is due as one batch and calls fdatasync, with nobody to wake. No log that shares
-//! syncs can do better; an entry that comes while a sync is under way waits for that one and for its own.
+//! The bench uses the log as the authority does: futures on a tokio runtime, a checkpoint every second, and tiles
+//! derived in the background. The load is open-loop: entries arrive on schedule, whether or not earlier ones are done.
 //!
-//! A shared disk stands still now and then, for longer than many syncs take, and a virtual machine loses its processors to others for
-//! milliseconds, in which nothing runs, the load included. Neither is the log's doing. So there are two answers: what is usual, the
-//! median over many short windows; and what came of all windows together. There an entry waits for slow syncs more often than they
-//! happen, as more entries come during a long one than during a short one: it is compared with the fdatasync that an entry meets,
-//! where each counts for as long as it took. One part in a hundred of the time is enough to decide that answer, so it counts in a run
-//! from which next to nothing was taken.
+//! The log takes turns with a baseline, `the disk alone`: one thread that writes the due entries as one batch, calls
+//! fdatasync and wakes nobody. No log with group commit can do better, because an entry that arrives during a sync
+//! waits for that sync and then for its own.
+//!
+//! A shared disk sometimes stalls for the length of many syncs. A virtual machine can lose its processors for
+//! milliseconds, which stops the load too. Neither is the log's fault, so the bench gives two results:
+//!
+//! - The usual latency: the median over many short windows.
+//! - The latency over all windows together. More entries arrive during a slow sync than during a fast one, so this is
+//!   compared with fdatasync times weighted by their duration. One percent of the time can decide this result, so it
+//!   counts only in a run with almost no stolen processor time.
 #![allow(clippy::unwrap_used, clippy::print_stdout, missing_docs)]
 
 mod common;
@@ -38,8 +41,8 @@ const HARDEST: Duration = Duration::from_secs(2);
 const TURNS: usize = 150;
 const WINDOW: Duration = Duration::from_millis(100);
 
-/// Below this part of the processors' time taken by other machines, a run says what the log does. Half load is measured again until
-/// there is such a run, so many times at most.
+/// A run counts if other machines stole less than this fraction of the processor time. The bench repeats the half-load
+/// run until one counts, at most `MOST_RUNS` times.
 const UNDISTURBED: f64 = 0.0005;
 const MOST_RUNS: usize = 6;
 
@@ -68,8 +71,8 @@ fn main() {
                 std::thread::sleep(Duration::from_millis(50));
             }
         });
-        // Before the hardest load: it leaves a hundred megabytes of tiles in memory, and while the kernel writes them, every
-        // sync waits.
+        // Run this before the heaviest load, which leaves a hundred megabytes of tiles in memory. Every sync waits
+        // while the kernel writes them out.
         for _ in 0..MOST_RUNS {
             let stolen = at_rate(&runtime, &log, &mut disk, 5_000.0, "half of 10,000/s");
             println!();
@@ -201,8 +204,8 @@ fn stolen_seconds() -> f64 {
     stolen / 100.0
 }
 
-/// Entries come at this rate for one window: the waits, and how late they came. One that was refused, because the disk stood
-/// still and the queue was full, counts as long as an append waits at most.
+/// Appends at this rate for one window. Returns how long each entry waited and how late it arrived. If a stalled disk
+/// fills the queue, each refused entry counts as the longest possible wait.
 fn open_load(runtime: &Runtime, log: &Log, rate: f64) -> (Vec<Duration>, Vec<Duration>) {
     let (sender, receiver) = mpsc::channel();
     let mut late = Vec::new();
@@ -289,7 +292,7 @@ impl Disk {
         let mut came: Vec<Instant> = Vec::new();
         let mut next = 0;
         while next < schedule.total {
-            // Those that are due while it sleeps come when it wakes, as they do to the log.
+            // Entries that fall due during the sleep arrive on waking, as they do for the log.
             let ready = schedule.began.elapsed();
             schedule.sleep_until(next);
             let now = schedule.began.elapsed();

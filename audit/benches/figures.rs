@@ -1,5 +1,7 @@
-//! What a large log costs, beside a small one, each figure with what it is compared with, in one run. `DTA_BENCH_ENTRIES` says how
-//! many entries the large one has, 1,000,000 without it; 10,000,000 need 12 GB of disk beside the build's output.
+//! Compares the costs of a large log and a small one in one run, each figure beside its baseline.
+//!
+//! `DTA_BENCH_ENTRIES` sets the size of the large log (default 1,000,000). 10,000,000 entries need 12 GB of disk beside
+//! the build output.
 #![allow(clippy::unwrap_used, clippy::print_stdout, missing_docs)]
 
 mod common;

@@ -1,7 +1,8 @@
-//! Closed shards go into an archive: each into a directory of its own that verifies with the verifier key alone.
+//! Archives closed shards. Each gets its own directory, which can be verified with the verifier key alone.
 //!
-//! Whatever is there already is compared and never overwritten. A shard leaves the log only after its copy verified, after the
-//! log with all its tiles did, and the oldest first; so each step can be repeated after it was interrupted.
+//! Existing files are compared, never overwritten. A shard is removed from the log only after its copy and the log,
+//! with all its tiles, have been verified. The oldest shard goes first. So every step is safe to repeat after an
+//! interruption.
 
 use std::fs::{self, DirBuilder, File};
 use std::io;
@@ -34,11 +35,12 @@ pub struct Archived {
     pub removed: bool,
 }
 
-/// Copies every closed shard of the log into the directory `to` and verifies each copy by itself. With `remove_before`, those
-/// whose last entry is older are then removed from the log, with their entries' bundles; the hashes in the tiles stay.
+/// Copies every closed shard into the directory `to` and verifies each copy on its own. Then removes from the log the
+/// shards whose last entry is older than `remove_before`, if given. Their entry bundles go too, but the hashes in the
+/// tiles stay.
 ///
 /// # Errors
-/// What could not be copied, or does not verify. What was done until then stays.
+/// When a shard cannot be copied or verification fails. Completed steps are not undone.
 pub fn archive(
     directory: &Path,
     key: &VerifierKey,
@@ -117,7 +119,7 @@ fn put(shard: &Shard, to: &Path) -> Result<(PathBuf, bool), ArchiveError> {
     if fs::symlink_metadata(&place).is_ok() {
         return match compare(shard, &place).map_err(ArchiveError::io(&place))? {
             Found::Copy => {
-                // Whoever made it may not have waited for the disk.
+                // An existing copy may not have been synced.
                 sync_copy(&place).map_err(ArchiveError::io(&place))?;
                 Ok((place, true))
             }

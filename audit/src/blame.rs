@@ -1,4 +1,4 @@
-//! Which entry was rewritten, dropped or added: the tiles tell, where they are those that were signed.
+//! Uses the tiles to find which entry was rewritten, dropped or added. This works if the tiles match the signed root.
 
 use std::cmp::Reverse;
 use std::path::{Path, PathBuf};
@@ -11,8 +11,9 @@ use crate::tile_reader::TileReader;
 use crate::tree::{Tree, leaf_hash};
 use crate::{Checkpoint, ShardGap, Timestamp, VerifyError, files};
 
-/// Names the first entry that is not the one that was signed, in place of an error that says only that some are not, or that
-/// some are missing: whoever drops an entry can number the others anew. The error as it is where the tiles do not tell.
+/// Narrows an error about changed or missing entries to the first entry that differs from what was signed. Indexes
+/// alone do not show it: an attacker who drops an entry can renumber the rest. Returns the error unchanged if the tiles
+/// do not help.
 pub(crate) fn name_entry(
     error: VerifyError,
     directory: &Path,
@@ -43,8 +44,8 @@ pub(crate) fn name_entry(
     }
 }
 
-/// Goes through hashes and entries side by side. The hashes count once they lead to the signed root, and not before: whoever
-/// rewrites an entry can write a tile as well.
+/// Compares the tile hashes with the entries. The hashes are trusted only once they lead to the signed root, because an
+/// attacker who rewrites an entry can rewrite a tile too.
 fn first_rewritten(
     directory: &Path,
     elsewhere: &[PathBuf],
@@ -81,8 +82,8 @@ fn first_rewritten(
     first.filter(|_| tree.head() == signed)
 }
 
-/// Names the shard before a gap where it is that one which lacks entries, or has too many: the checkpoint that closed it leads to
-/// the shard after the gap.
+/// Blames the shard before a gap if its closing checkpoint leads to the shard after the gap. The earlier shard then has
+/// too few or too many entries.
 fn cut_shard(directory: &Path, elsewhere: &[PathBuf], gap: ShardGap) -> Option<VerifyError> {
     let shards = shards::find(directory, elsewhere).ok()?;
     let next = shards.iter().position(|shard| shard.first == gap.first)?;

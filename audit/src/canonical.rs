@@ -94,8 +94,8 @@ fn write_value(out: &mut Vec<u8>, value: &Value) -> Result<(), NotRepresentable>
     Ok(())
 }
 
-// Sorts by itself: serde_json's map keeps insertion order as soon as any crate in the build asks for
-// that feature, and the entries must not depend on it.
+// Sorts the keys here. serde_json's map keeps insertion order if any crate in the build enables that feature, and
+// entries must not depend on it.
 fn write_object(out: &mut Vec<u8>, fields: &Map<String, Value>) -> Result<(), NotRepresentable> {
     let mut sorted: Vec<_> = fields.iter().collect();
     sorted.sort_unstable_by_key(|(key, _)| key.as_bytes());
@@ -286,8 +286,8 @@ impl<'a> Checker<'a> {
     }
 }
 
-/// How many bytes a string goes on with that stand for themselves, as far as whole words show it: most bytes of an entry are
-/// such, and eight at a time they cost a quarter.
+/// Counts the leading bytes of a string that need no escaping, eight at a time. Most bytes of an entry need none, and
+/// checking whole words takes a quarter of the time.
 pub(crate) fn plain_bytes(bytes: &[u8]) -> usize {
     const ONES: u64 = u64::from_ne_bytes([1; 8]);
     const TOPS: u64 = u64::from_ne_bytes([0x80; 8]);

@@ -1,5 +1,7 @@
-//! What a start must know of the whole log, collected entry by entry; the first entry of a shard carries it on, so that a start
-//! reads one shard only. Whoever reads more out of old entries at a start adds it here.
+//! The facts about the whole log that the authority needs at startup, collected entry by entry.
+//!
+//! The first entry of each shard carries them forward, so startup reads only one shard. If startup needs another fact
+//! from old entries, add it here.
 
 use std::collections::{BTreeMap, BTreeSet};
 

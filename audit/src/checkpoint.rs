@@ -1,4 +1,4 @@
-//! Checkpoints: signed tree heads, as c2sp.org/tlog-checkpoint has them.
+//! Checkpoints: signed tree heads in the format of c2sp.org/tlog-checkpoint.
 
 use std::io;
 use std::path::Path;
@@ -93,7 +93,7 @@ pub(crate) fn body(origin: &Origin, head: &TreeHead) -> String {
     )
 }
 
-/// The tree head in a note, whoever signed it.
+/// The tree head in a note, without checking the signature.
 pub(crate) fn unchecked_head(note: &str) -> Option<TreeHead> {
     let (text, _) = note.split_once("\n\n")?;
     parse_body(text)

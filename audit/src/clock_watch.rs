@@ -1,7 +1,7 @@
-//! Whether the wall clock can be right.
+//! Checks the wall clock against the monotonic clock.
 //!
-//! It is compared with the monotonic clock. Small differences are ordinary: NTP makes a step, or the machine stood still for a
-//! snapshot. They are taken over, up to five minutes a day in sum. Anything more needs an operator's word.
+//! Small differences are normal: NTP steps the clock, or the machine pauses for a snapshot. The log accepts up to five
+//! minutes a day in total. An operator must confirm anything more.
 
 use std::collections::VecDeque;
 

@@ -1,7 +1,8 @@
-//! The checkpoints that closed a log's shards. Each stands in the first entry of the next shard, too, so that it is there when
-//! the shard itself was archived.
+//! The checkpoints that closed a log's shards. The first entry of the next shard repeats each one, so it is still
+//! available after its shard is archived.
 //!
-//! They count as much as the file `checkpoint`: who puts an older one there does not make the entries unsigned that they cover.
+//! They count as much as the file `checkpoint`. Replacing that file with an older one does not make the entries they
+//! cover unsigned.
 
 use std::path::PathBuf;
 
@@ -10,8 +11,8 @@ use crate::reader::Step;
 use crate::shards::Shard;
 use crate::{Checkpoint, Event, VerifierKey};
 
-/// The last of them that the key signed, and the file that it is in; none when there is none. What is wrong with the others is
-/// for who reads the entries to say.
+/// The last closing checkpoint that the key signed, if any, and its file. Faults in the others are left for the reader
+/// of the entries to report.
 pub(crate) fn last(shards: &[Shard], key: &VerifierKey) -> Option<(PathBuf, Checkpoint)> {
     (0..shards.len()).rev().find_map(|at| {
         let note = note_before(&shards[at])?;

@@ -1,4 +1,4 @@
-//! A copy of a log that another process has left: for a state directory that is made anew.
+//! Copies a log that is not in use, to rebuild a state directory.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io;

@@ -1,5 +1,4 @@
-//! What a start needs from before the shard that it reads: what was used lately, and the heads at old
-//! checkpoints.
+//! Reads what startup needs from earlier shards: recently used values, and the tree heads at old checkpoints.
 
 use std::path::Path;
 
@@ -11,11 +10,11 @@ use crate::weight::Outline;
 use crate::{Entry, Log, OpenError, TileError, Timestamp, TreeHead, Weight};
 
 impl Log {
-    /// Shows every entry that is here to `visit`, oldest first, through all shards. They are compared with what was found when the
-    /// log was opened, but only after the last one.
+    /// Passes the entries of all local shards to `visit`, oldest first. Only after the last entry does it check them
+    /// against what was found when the log was opened.
     ///
     /// # Errors
-    /// As [`Log::open`], of the shards.
+    /// As [`Log::open`], for the shards.
     pub fn read_back(&self, mut visit: impl FnMut(&Entry<'_>, Weight)) -> Result<(), OpenError> {
         visit_earlier(&self.directory, None, &mut visit)?;
         let journal = || Shard::open(&self.directory).map_err(OpenError::at);
@@ -31,8 +30,9 @@ impl Log {
     }
 }
 
-/// Shows the entries of the closed shards that reach beyond `since`, oldest first: what was used lately is in them. Without it, of
-/// all that are here. They are compared with the tree that the journal goes on with, but only after the last one.
+/// Visits the entries of the closed shards that end after `since`, oldest first, to find recently used values. Without
+/// `since`, visits all local closed shards. Only after the last entry does it check them against the tree that the
+/// journal continues.
 pub(crate) fn visit_earlier(
     directory: &Path,
     since: Option<Timestamp>,

@@ -1,4 +1,4 @@
-//! Offline: the entries of a log one after another, through all its shards, and on into what is written meanwhile.
+//! Reads a log's entries offline, across all shards, and can follow the log as it grows.
 
 use std::path::{Path, PathBuf};
 use std::slice;
@@ -11,8 +11,8 @@ use crate::{
     Checkpoint, Entry, Outdated, Progress, TreeHead, VerifierKey, VerifyError, blame, closing,
 };
 
-/// Reads a log's entries in order. Framing and order are checked on the way; whether the entries are the signed ones is for
-/// [`SignedEntries`] and for [`verify`](crate::verify()).
+/// Reads a log's entries and checks their framing and order. To check that they are the signed ones, use
+/// [`SignedEntries`] or [`verify`](crate::verify()).
 #[derive(Debug)]
 pub struct Entries {
     directory: PathBuf,
@@ -22,10 +22,10 @@ pub struct Entries {
 }
 
 impl Entries {
-    /// Of the log in `directory`, with closed shards that lie elsewhere.
+    /// Opens the log in `directory`, plus the closed shards in `elsewhere`.
     ///
     /// # Errors
-    /// When a journal is missing or is none.
+    /// When a journal is missing or invalid.
     pub fn open(directory: &Path, elsewhere: &[PathBuf]) -> Result<Self, VerifyError> {
         let shards = shards::find(directory, elsewhere).map_err(VerifyError::at)?;
         Self::of(shards, directory)
@@ -39,7 +39,7 @@ impl Entries {
         })
     }
 
-    /// The next entry; none at the end of what was there when it was looked at last.
+    /// The next entry, or `None` at the last known end of the log.
     ///
     /// # Errors
     /// When a journal cannot be read or an entry is damaged.
@@ -66,9 +66,11 @@ impl Entries {
     }
 }
 
-/// Reads the entries that the log's latest checkpoint covers, and only those, and compares them with what it signed: whoever has
-/// read them to the end has read just what the node key signed. The latest is the file `checkpoint`, or what closed the last
-/// shard where somebody put an older one there, or a later one that was [`seen`](SignedEntries::with_seen).
+/// Reads only the entries that the latest checkpoint covers, and checks them against it. A caller that reaches the end
+/// has read exactly what the node key signed.
+///
+/// The latest checkpoint is normally the file `checkpoint`. The last shard's closing checkpoint, or one that was
+/// [`seen`](SignedEntries::with_seen), takes its place if it is newer.
 #[derive(Debug)]
 pub struct SignedEntries {
     directory: PathBuf,
@@ -84,10 +86,10 @@ pub struct SignedEntries {
 }
 
 impl SignedEntries {
-    /// Of the log in `directory`, up to its latest checkpoint, with closed shards that lie elsewhere.
+    /// Opens the log in `directory` up to its latest checkpoint, plus the closed shards in `elsewhere`.
     ///
     /// # Errors
-    /// When the checkpoint is refused, or a journal is missing, is none, or is another log's.
+    /// When the checkpoint is refused, or a journal is missing, invalid or from another log.
     pub fn open(
         directory: &Path,
         key: &VerifierKey,
@@ -128,8 +130,8 @@ impl SignedEntries {
         })
     }
 
-    /// Of a log of which these checkpoints were shown earlier, each under the name by which an error calls it: the log must
-    /// contain what they signed, and is read up to the latest of them. One that ends before the first entry here is passed over.
+    /// Adds checkpoints that were seen earlier, each with a name for error messages. The log must contain what they
+    /// cover, and is read up to the latest of them. A checkpoint that ends before the first available entry is skipped.
     #[must_use]
     pub fn with_seen(mut self, seen: Vec<(PathBuf, Checkpoint)>) -> Self {
         self.signed = later(self.signed, seen.iter().cloned());
@@ -137,7 +139,7 @@ impl SignedEntries {
         self
     }
 
-    /// Reads all of them, and then hands them out from the first one on.
+    /// Checks all entries, then returns a reader that starts again at the first.
     ///
     /// # Errors
     /// As [`SignedEntries::next_entry`] for any of the entries.
@@ -207,10 +209,10 @@ impl SignedEntries {
         }
     }
 
-    /// The next entry; none after the last that is signed. Nothing that was read counts before this returned none.
+    /// The next entry, or `None` after the last signed one. Trust no entry until this has returned `None`.
     ///
     /// # Errors
-    /// As [`verify`](crate::verify()) for what is wrong with an entry, and when the entries end before the checkpoint does.
+    /// As [`verify`](crate::verify()) for a bad entry, and when there are fewer entries than the checkpoint covers.
     pub fn next_entry(&mut self) -> Result<Option<Entry<'_>>, VerifyError> {
         let name = |error, signed| {
             let signed = slice::from_ref(signed);
@@ -276,8 +278,8 @@ fn later(
         })
 }
 
-/// Reads the entries that the log's latest checkpoint covers, as [`SignedEntries`], and hands out none before all of them were
-/// compared with what was signed. For that each is read twice.
+/// Like [`SignedEntries`], but checks all entries against the checkpoint before it returns the first. So it reads each
+/// entry twice.
 #[derive(Debug)]
 pub struct VerifiedEntries {
     /// Is at the checkpoint's end always.
@@ -286,7 +288,7 @@ pub struct VerifiedEntries {
 }
 
 impl VerifiedEntries {
-    /// Of the log in `directory`, up to its latest checkpoint, with closed shards that lie elsewhere.
+    /// Opens the log in `directory` up to its latest checkpoint, plus the closed shards in `elsewhere`.
     ///
     /// # Errors
     /// As [`SignedEntries::open`], and as [`SignedEntries::next_entry`] for any of the entries.
@@ -309,8 +311,8 @@ impl VerifiedEntries {
         self.behind.checkpoint()
     }
 
-    /// As [`SignedEntries::outdated`]; the newer one can have been the file `checkpoint` itself, before somebody put an older one
-    /// there.
+    /// As [`SignedEntries::outdated`]. The newer checkpoint may have come from the file `checkpoint` itself, before
+    /// somebody replaced it with an older one.
     pub fn outdated(&self) -> Option<Outdated> {
         self.ahead.outdated()
     }
@@ -328,8 +330,8 @@ impl VerifiedEntries {
         self.behind.next_entry()
     }
 
-    /// Goes on to the log's latest checkpoint, once all entries before were read; stays where it is while an older one is there,
-    /// which [`VerifiedEntries::outdated`] tells.
+    /// Advances to the log's latest checkpoint, once all earlier entries have been read. If it finds an older
+    /// checkpoint, it does not move, and [`VerifiedEntries::outdated`] reports that.
     ///
     /// # Errors
     /// When that checkpoint is refused, or as [`SignedEntries::next_entry`] for any of the entries.

@@ -53,8 +53,8 @@ impl Entry<'_> {
         serde_json::from_str(self.envelope.get(Field::Registry)?).ok()
     }
 
-    /// The nonce that the entry's request burnt, on entries of signed requests. A ticket that was refused gave nothing, perhaps to
-    /// somebody who stole it: it is still good for the request that it was made for.
+    /// The nonce that the entry's signed request used up. A refused ticket is not used up: it yielded nothing, and a
+    /// thief may have sent it. It stays valid for the request it was made for.
     pub fn nonce(&self) -> Option<BurntNonce> {
         if self.event == "refused" && self.envelope.get(Field::Ticket).is_some() {
             return None;
@@ -94,8 +94,8 @@ pub(crate) fn event(bytes: &[u8]) -> Result<Event, serde_json::Error> {
     serde_json::from_value(Value::Object(fields))
 }
 
-/// An event as it will stand in its entry, but for index and time. Whoever appends it writes it, so that the one thread through
-/// which all entries go has little left to do.
+/// An event serialized as an entry, except for index and time. The appending caller serializes it, to spare the single
+/// writer thread.
 #[derive(Debug)]
 pub(crate) struct Draft {
     text: Vec<u8>,

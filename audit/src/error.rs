@@ -12,10 +12,10 @@ use crate::reader::ReadError;
 use crate::shards::PathError;
 use crate::{BadEntry, Hash, HeaderFault, Latch, ShardGap, TileError, Timestamp};
 
-/// An event was not logged; what it records must not happen.
+/// An event was not logged, so the caller must not do what it records.
 ///
-/// After [`AppendError::TimedOut`] the entry may still reach the log: an entry without its reply is
-/// harmless, a reply without its entry never leaves.
+/// After [`AppendError::TimedOut`] the entry may still reach the log. An entry without a reply is harmless, but a reply
+/// is never sent without its entry.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum AppendError {
     /// Writing or syncing failed, now or earlier; unless the disk was only full, the log stays blocked until it is opened anew.
@@ -318,8 +318,8 @@ impl OpenError {
     }
 }
 
-/// Whether what blocks the log shows by itself for as long as it lasts: a disk that is too full to write to. A failed sync does
-/// not, whatever its reason: the kernel tells it once.
+/// Whether the failure stays visible for as long as it lasts, as when a write finds the disk full. A failed sync never
+/// does: the kernel reports it only once.
 pub(crate) fn shows_itself(operation: &str, source: &io::Error) -> bool {
     operation == "writing" && is_disk_full(source)
 }

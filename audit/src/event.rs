@@ -70,8 +70,8 @@ pub enum Event {
         config: Hash,
         /// The registry's generation found on the disk.
         generation: u64,
-        /// The first entry before this one that no checkpoint covered then, if there was any: it and those after it may be made
-        /// up, and never count for more.
+        /// The first earlier entry that no checkpoint covered at this start, if any. The entries from there to this one
+        /// may be forged, and later checkpoints do not make them more trustworthy.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         unsigned: Option<u64>,
     },
@@ -435,7 +435,7 @@ pub enum Event {
     HsmAdded(HsmEvent),
     /// An HSM was removed within the epoch.
     HsmRemoved(HsmEvent),
-    /// An operator said that an HSM that was removed is there no more, so that nobody waits for its seal keys any longer. Nothing
+    /// An operator declared that a removed HSM no longer exists, so nobody waits for its seal keys any more. Nothing
     /// was destroyed.
     HsmDeclaredGone {
         /// Its serial number.
@@ -493,7 +493,7 @@ pub enum Event {
         /// The serial number of the HSM.
         hsm: String,
     },
-    /// The log key was handed out: whoever has it can ask of any identity whether it is in the log.
+    /// The log key was exported. Anyone who has it can test whether an identity is in the log.
     LogKeyExported {
         /// The numeric user id that asked for it.
         operator: u32,
@@ -557,8 +557,8 @@ pub enum Event {
         /// How many bytes were removed.
         removed: u64,
     },
-    /// The first entry of every shard but the first: the shard before it was closed. It carries on what a start must know
-    /// of the closed shards, so that they can be moved away.
+    /// The first entry of every shard except the first. It carries forward what startup needs from the closed shards,
+    /// so they can be moved away.
     ShardOpened {
         /// The checkpoint over all entries before this one, a signed note.
         checkpoint: String,

@@ -1,4 +1,4 @@
-//! The names of all events, as entries have them and as they are asked for.
+//! The names of all events, as used in entries and filters.
 
 use crate::Event;
 

@@ -4,8 +4,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Hash, Hex};
 
-/// The roots of the registry before and after a change: MACs over all of it, as `state.db` has them. So log and registry are one
-/// chain. Entries of versions before this one name none.
+/// The registry's roots before and after a change. A root is a MAC over the whole registry, as stored in `state.db`.
+/// The roots chain log and registry together. Entries from older versions have none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Roots {
     /// The root after the change.
@@ -91,9 +91,9 @@ pub struct CustomerChange {
     pub operator: Option<u32>,
 }
 
-/// The signed request behind an issue, or the one with a ticket.
+/// The request, signed or with a ticket, that led to an issuance.
 ///
-/// Not a hash of it: that would be an unkeyed hash of the identity in its body.
+/// The log keeps no hash of the request: that would be an unkeyed hash of the identity in its body.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Request {
     pub customer: String,

@@ -22,9 +22,8 @@ pub(crate) fn anchor_path(directory: &Path, origin: &Origin) -> PathBuf {
     directory.join(format!("{}.checkpoint", origin.as_str().replace('/', "-")))
 }
 
-/// Writes a file so that it is there with the old or the new content at any moment: write, fsync,
-/// rename, fsync of the directory. Mode 0600. An anchor directory may be shared: whatever stands where
-/// the draft goes is removed, never opened.
+/// Replaces a file atomically, with mode 0600: write, fsync, rename, fsync the directory. An anchor directory may be
+/// shared, so anything at the temporary path is removed, never opened.
 pub(crate) fn write_atomically(path: &Path, content: &[u8]) -> io::Result<()> {
     let (draft, file) = write_draft(path, content)?;
     file.sync_all()?;
@@ -85,8 +84,8 @@ pub(crate) fn shown(path: &Path) -> String {
     path.display().to_string().chars().map(shown).collect()
 }
 
-/// Opens a file for reading, and nothing else that may lie in its place: who hands over a log decides what is in it, and a pipe
-/// would be waited for.
+/// Opens a regular file for reading and refuses anything else. A log from somebody else could contain a pipe, which
+/// would block the reader.
 pub(crate) fn open_regular(path: &Path) -> io::Result<File> {
     let at_once = rustix::fs::OFlags::NONBLOCK.bits().cast_signed();
     let file = OpenOptions::new()
@@ -102,10 +101,10 @@ pub(crate) fn open_regular(path: &Path) -> io::Result<File> {
     Err(io::Error::new(io::ErrorKind::InvalidInput, other))
 }
 
-/// Reads the whole of a file, if it has at most `limit` bytes and is one: see `open_regular`.
+/// Reads a whole regular file of at most `limit` bytes. See `open_regular`.
 ///
 /// # Errors
-/// What the operating system says, or that it is no file, or a longer one.
+/// When reading fails, or the file is not regular or is too long.
 pub fn read_regular(path: &Path, limit: u64) -> io::Result<Vec<u8>> {
     let file = open_regular(path)?;
     let length = file.metadata()?.len();

@@ -1,4 +1,4 @@
-//! Which entries somebody wants to see, and how what an entry says came out.
+//! Filters that select entries, and the outcome that an entry records.
 
 use std::fmt;
 use std::str::FromStr;

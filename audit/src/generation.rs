@@ -1,4 +1,4 @@
-//! How far a log knows the changes of the registry.
+//! The latest generation of the registry that a log records.
 
 use crate::{Entry, Event, Hash, HsmEvent, Weight};
 

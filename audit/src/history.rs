@@ -1,7 +1,8 @@
-//! Finds entries that no honest authority writes, in a log that is formally sound.
+//! Finds entries in a well-formed log that no honest authority would write.
 //!
-//! It follows what the entries say: sealed or not, who holds shares, which customers and keys there are. What came before the
-//! first entry that is read is not known, and neither is the registry after a restore. It calls out only what it knows.
+//! The check tracks the state that the entries describe: sealed or not, the holders, the customers and the keys. It
+//! does not know the state before the first entry it reads, or the registry after a restore. It reports only what it is
+//! sure of.
 
 use std::collections::{BTreeSet, HashMap};
 use std::hash::{BuildHasher, RandomState};

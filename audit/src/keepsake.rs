@@ -1,7 +1,7 @@
-//! The log's last checkpoint as an HSM keeps it.
+//! The copy of the log's last checkpoint that an HSM keeps.
 //!
-//! State directory and anchor directory can be put back together, as from a snapshot of the machine. The token is no part of
-//! that snapshot, and its checkpoint covers entries that the older log lacks.
+//! A machine snapshot can roll back the state directory and the anchor directory together. The token is not in that
+//! snapshot, so its checkpoint covers entries that the older log lacks.
 
 use std::path::PathBuf;
 
@@ -35,10 +35,12 @@ impl Log {
 
     /// Checks that the log contains what an earlier [`Log::keepsake`] covers.
     ///
-    /// A value that no node key in force has signed says nothing. That is safe: whoever can write the object can also delete it.
+    /// Ignores a value that no current node key signed. That is safe: anyone who can write the object can also delete
+    /// it.
     ///
     /// # Errors
-    /// [`OpenError::Shorter`] or [`OpenError::Differs`] if it does not; others if the log cannot be read.
+    /// [`OpenError::Shorter`] or [`OpenError::Differs`] if the log does not contain it; others if the log cannot be
+    /// read.
     pub fn check_keepsake(&self, value: &[u8]) -> Result<(), OpenError> {
         let Some(kept) = self.kept_head(value) else {
             tracing::warn!("the checkpoint on the HSM is not of this audit log and is passed over");

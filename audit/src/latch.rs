@@ -1,8 +1,8 @@
-//! The latch: after a failed write or sync the log stays shut, across restarts too, until a person has looked.
+//! The latch: after a failed write or sync, the log stays blocked until a person clears it.
 //!
-//! A supervisor that starts the authority again must not stand for that person. So what failed is written to the file `blocked`
-//! beside the journal and, since that disk may be the one that fails, into the anchor directory. A disk that is too
-//! full to write to is no such case: it shows by itself for as long as it lasts.
+//! A restart by a supervisor must not clear it. So the log records the failure in the file `blocked` beside the
+//! journal. It also records it in the anchor directory, because the journal's disk may be the failing one. A write to a
+//! full disk sets no latch: that failure stays visible for as long as it lasts.
 
 use std::fmt;
 use std::fs;
@@ -116,8 +116,8 @@ impl Latch {
 }
 
 impl Log {
-    /// Lets a log go on that a failed write had blocked, after a person has seen to the disk: opens it, says in it who cleared
-    /// what, and removes the latch. None when it was not blocked; killed halfway, it can be run again.
+    /// Unblocks a log after a person has dealt with the disk: opens it, logs who cleared which failure, and removes the
+    /// latch. Returns `None` if the log was not blocked. Safe to run again after an interruption.
     pub fn unblock(
         directory: &Path,
         key: &VerifierKey,

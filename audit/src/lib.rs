@@ -1,12 +1,16 @@
 //! The tamper-evident log: append, checkpoint, verify.
 //!
-//! An append-only **journal** of canonical JSON **entries** is the durable truth. The entries are the
-//! leaves of an RFC 6962 Merkle tree; a **checkpoint** is that tree's head in a note signed by the node
-//! key, kept beside the journal and in an anchor directory on another disk. An entry is durable before
-//! [`Log::append`] resolves, and all appends in flight share one `fdatasync`.
+//! The source of truth is an append-only **journal** of canonical JSON **entries**. The entries are the leaves of an
+//! RFC 6962 Merkle tree. A **checkpoint** is that tree's head in a note signed by the node key. It is kept beside the
+//! journal and in an anchor directory on another disk. An entry is durable before [`Log::append`] resolves, and all
+//! appends in flight share one `fdatasync`.
 //!
-//! What this room refuses to do: recreate a log that is missing, cut or not ours; go on after a failed
-//! write; let an entry's time run backwards; hold a share, a proof or a digest of an unsealed reply.
+//! This crate refuses to:
+//!
+//! - recreate a log that is missing, truncated or another authority's;
+//! - carry on after a failed write;
+//! - let entry times run backwards;
+//! - store a share, a proof or a digest of an unsealed reply.
 #![forbid(unsafe_code)]
 
 mod archive;

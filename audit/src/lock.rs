@@ -1,4 +1,4 @@
-//! The exclusive lock of a log: whoever writes into its directory has the lock of its journal.
+//! The exclusive lock of a log. A process must lock the journal before it writes to the log's directory.
 
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -17,15 +17,15 @@ impl Locked {
         self.0.as_ref().expect("it is there until it is kept")
     }
 
-    /// Leaves the lock to whoever has the file.
+    /// Returns the file, which stays locked.
     pub(crate) fn keep(mut self) -> File {
         self.0.take().expect("it is kept once")
     }
 }
 
 impl Drop for Locked {
-    /// Closing the file would be enough but for a process that is being started at this moment, which has a copy of the
-    /// descriptor until it is. Nothing is lost when it fails.
+    /// Unlocks explicitly. Closing the file is not enough, because a child process that is just starting has a copy of
+    /// the descriptor. A failure here is harmless.
     fn drop(&mut self) {
         if let Some(journal) = &self.0 {
             let _ = rustix::fs::flock(journal, FlockOperation::Unlock);

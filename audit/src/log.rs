@@ -159,8 +159,8 @@ pub struct Statistics {
     pub checkpoint_age: Duration,
 }
 
-/// The audit log of a running authority. One process at a time; made by [`Log::create`] and
-/// [`Log::open`]. Dropping it writes what is waiting and ends.
+/// The audit log of a running authority, from [`Log::create`] or [`Log::open`]. Only one process can have it open.
+/// Dropping it writes the queued entries and closes the log.
 pub struct Log {
     pub(crate) shared: Arc<Shared>,
     pub(crate) writer: Option<JoinHandle<()>>,
@@ -219,10 +219,10 @@ impl Log {
         self.hand_over(&event)?.wait()
     }
 
-    /// Hands an event over that is to be logged in any case, however long the disk takes.
+    /// Queues an event that must be logged however long the disk takes.
     ///
     /// # Errors
-    /// As [`Log::append`], when it was not taken.
+    /// As [`Log::append`], when the event was not queued.
     pub fn hand_over(&self, event: &Event) -> Result<Handed, AppendError> {
         let (sender, answer) = mpsc::sync_channel(1);
         self.shared.push(event, Answer::Thread(sender))?;
@@ -241,8 +241,8 @@ impl Log {
         Ok(())
     }
 
-    /// Names the entries that no checkpoint covered when the log was opened, unless a start did. A ceremony calls this first, so
-    /// that its own entries do not count among them. Otherwise it happens before the first signature.
+    /// Logs which entries no checkpoint covered when the log was opened, unless a `start` entry already did. A ceremony
+    /// calls this first, so its own entries are not among them. Otherwise the log does it before the first signature.
     pub fn name_unsigned(&self) -> Result<(), AppendError> {
         let mut unnamed = lock(&self.unnamed);
         if let Some(first) = *unnamed {
@@ -338,7 +338,7 @@ impl Log {
         let now = Instant::now();
         lock(&self.latest).tried = Some(now);
         let checkpoint = seal_checkpoint(self.tree_head(), &self.key, sign)?;
-        // Whoever reads the checkpoint finds its tiles, except while many are still to be derived.
+        // A reader of the checkpoint finds its tiles, unless many are still to be derived.
         let size = checkpoint.head().size;
         self.tiler.want(size);
         self.tiler.wait(size, TILES_WAIT);
@@ -406,8 +406,8 @@ impl Log {
         self.shared.inspect(Inspection::Routine);
     }
 
-    /// Believes the wall clock from now on, and logs who said so. Returns the time that was expected instead; none if the clock
-    /// was not in doubt.
+    /// Trusts the wall clock from now on, and logs who confirmed it. Returns the time that the log expected, or `None`
+    /// if the clock was not in doubt.
     ///
     /// # Errors
     /// As [`Log::append`]. The clock then stays in doubt.
@@ -579,13 +579,13 @@ impl Log {
             .is_due(first, bytes, first.map_or(now, |first| first.max(now)))
     }
 
-    /// Closes the shard that is being written and goes on in the next. Blocks on the signer and on the disk; appends wait for
-    /// a second at most, after which it is given up.
+    /// Closes the current shard and starts the next. Blocks on the signer and on the disk. Appends wait for at most a
+    /// second; after that the rotation is abandoned.
     ///
     /// `sign` is as for [`Log::checkpoint`].
     ///
     /// # Errors
-    /// Why the shard was not closed. Nothing is lost then, and it can be tried again.
+    /// When the shard was not closed. Nothing is lost, and the caller can retry.
     pub fn rotate<E>(
         &self,
         sign: impl FnOnce(&[u8]) -> Result<Vec<u8>, E>,

@@ -1,7 +1,7 @@
-//! The log key as a file, for the auditor who is to find identities in the log.
+//! The log key as a file, for an auditor who needs to find identities in the log.
 //!
-//! One line of canonical JSON, `{"key":"64 hex digits","log":"dta/...","v":1}`. It opens nothing, issues nothing and signs
-//! nothing; but whoever has it can try identities against the log.
+//! It is one line of canonical JSON, `{"key":"64 hex digits","log":"dta/...","v":1}`. The key cannot decrypt, issue or
+//! sign. But anyone who has it can test identities against the log.
 
 use std::fmt;
 

@@ -40,7 +40,7 @@ pub(crate) fn consistency(
         return Ok(proof);
     }
     let (mut from, mut to) = (0, new);
-    // As long as nothing was cut off on the left, the old root is known to whoever checks.
+    // The verifier already knows the old root, as long as nothing was cut off on the left.
     while old != to {
         let middle = from + split(to - from);
         let sibling = if old <= middle {

@@ -1,4 +1,4 @@
-//! The nonces that a log shows to have been burnt lately, collected in flat memory.
+//! Collects the recently used nonces from a log. Memory use does not grow with the log.
 
 use crate::reader::Step;
 use crate::{Entry, Hash, Log, OpenError, Timestamp, shards};
@@ -48,7 +48,7 @@ impl RecentNonces {
         }
     }
 
-    /// Those that matter after an entry of time `last`, which was the last one.
+    /// The nonces that still matter at `last`, the time of the last entry.
     pub(crate) fn finish(mut self, last: Timestamp) -> Vec<BurntNonce> {
         self.prune(last);
         self.nonces
@@ -66,8 +66,8 @@ impl RecentNonces {
 }
 
 impl Log {
-    /// Shows `burn` every logged nonce that expires at `since` (unix seconds) or later. After the clock went back, their requests
-    /// are in time again.
+    /// Passes to `burn` every logged nonce that expires at `since` (unix seconds) or later. If the clock goes back,
+    /// their requests look fresh again.
     pub fn visit_nonces(
         &self,
         since: u64,

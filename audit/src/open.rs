@@ -1,8 +1,8 @@
-//! Creating a log, and opening one again: everything is checked before anything is written.
+//! Creates and opens logs. Everything is checked before anything is written.
 //!
-//! The journal is read from the start. A torn tail, which only the last unsynced batch can leave, is
-//! replaced by an entry that says so; any other damage, a missing file, a journal shorter than or
-//! different from one of its checkpoints, and another log's files are refused.
+//! Opening reads the journal from the start. Only the last unsynced batch can leave a torn tail, which is replaced by
+//! an entry that records it. Opening refuses any other damage, a missing file, and another log's files. It also refuses
+//! a journal that is shorter than one of its checkpoints or differs from it.
 
 use std::error::Error;
 use std::fs::{self, DirBuilder, File};
@@ -120,8 +120,9 @@ impl Log {
         Self::open_with(directory, key, options, |_, _| ())
     }
 
-    /// Opens the log and shows every entry of its shard to `visit`, in order and with what it is good for, and before those the closed
-    /// shards as far back as [`Options::look_back`] says. The log is checked against its checkpoints only after the last one.
+    /// Opens the log and passes entries to `visit` in order, each with its `Weight`. The closed shards within
+    /// [`Options::look_back`] come first, then the current shard. The log is checked against its checkpoints only after
+    /// the last entry.
     pub fn open_with(
         directory: &Path,
         key: &VerifierKey,
@@ -132,8 +133,8 @@ impl Log {
         Self::open_anyway(directory, key, options, false, visit)
     }
 
-    /// Opens the log although its latch is set. The batch that was written last is written once more: after a sync that failed the
-    /// kernel has those bytes, takes them for written, and the disk may lack them.
+    /// Opens the log although its latch is set, and rewrites the last batch. After a failed sync the kernel treats
+    /// those bytes as written, but the disk may lack them.
     pub(crate) fn open_latched(
         directory: &Path,
         key: &VerifierKey,
@@ -482,8 +483,8 @@ impl Kept {
         sizes.max().unwrap_or_default()
     }
 
-    /// Takes the anchor directory's copy for none when it is the last checkpoint of the log that was lost before this one was
-    /// begun, as its first entry says; [`Kept::compare`] demands that a checkpoint covers that entry.
+    /// Ignores the anchor directory's copy if this log's first entry names it as the last checkpoint of a lost log.
+    /// [`Kept::compare`] requires a checkpoint to cover that entry.
     fn forget_lost(&mut self, outline: &Outline) {
         if let Some(anchor) = &mut self.anchor {
             let lost = |checkpoint: &mut Checkpoint| Some(checkpoint.head()) == outline.lost;
@@ -491,8 +492,7 @@ impl Kept {
         }
     }
 
-    /// Refuses a journal that does not contain what they were signed over, and an anchor directory
-    /// that has lost its copy.
+    /// Refuses a journal that lacks what the kept checkpoints cover, and an anchor directory that has lost its copy.
     fn compare(&self, found: &Found) -> Result<(), OpenError> {
         if let Some(anchor) = &self.anchor
             && anchor.checkpoint.is_none()
@@ -532,7 +532,8 @@ impl Kept {
                 _ => {}
             }
         }
-        // Whoever writes the disk could append one, and then put back any older state directory.
+        // An attacker who can write to the disk could append a `restored` entry, then roll back to any older state
+        // directory.
         if let Some(index) = found.restored
             && self
                 .all()
@@ -543,8 +544,7 @@ impl Kept {
         Ok(())
     }
 
-    /// Puts the copy into an anchor directory that is used for the first time; returns the directory
-    /// when an entry has to say so.
+    /// Copies the checkpoint into an anchor directory on its first use. Returns the directory if that must be logged.
     fn new_anchor(&self, found: &Found) -> Result<Option<String>, OpenError> {
         let Some(anchor) = &self.anchor else {
             return Ok(None);
@@ -578,10 +578,10 @@ fn read_checkpoint(path: &Path, key: &VerifierKey) -> Result<Option<Checkpoint>,
         })
 }
 
-/// The first entry of a shard carries on what a start must know. Until a checkpoint covers it, anybody can have written it.
+/// Checks the first entry of the current shard, which carries forward what startup needs.
 ///
-/// Refuses the shard that is being written when its first entry is none of the `signed` ones, and does not say what the shard
-/// before it, under the checkpoint that closed it, says.
+/// Anybody could have written that entry until a checkpoint covers it. So unless it is among the `signed` entries, it
+/// must agree with the previous shard, as signed by that shard's closing checkpoint.
 fn check_opening(directory: &Path, key: &VerifierKey, signed: u64) -> Result<(), OpenError> {
     let mut shards = shards::find(directory, &[]).map_err(OpenError::at)?;
     let open = shards.pop().expect("a log has a journal");

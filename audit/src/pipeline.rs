@@ -1,8 +1,8 @@
-//! Verification on all cores, in flat memory: records are read in blocks, checked and hashed by whoever is free, and put together
-//! in their order again.
+//! Verifies on all cores, in bounded memory. Records are read in blocks. Any free thread checks and hashes a block, and
+//! the results are put back in order.
 //!
-//! A block in which all is well needs nothing else. Where something is wrong, or the journal ends, the journal's own reader
-//! goes on record by record and says what it is.
+//! A good block needs no more work. At a fault or at the end of the journal, the ordinary reader takes over, record by
+//! record, and reports what it finds.
 
 use std::collections::VecDeque;
 use std::num::NonZero;

@@ -1,6 +1,6 @@
-//! Proofs as files: that an entry is in the log, and that a log only grew.
+//! Proof files, which show that an entry is in the log or that the log only grew.
 //!
-//! Both hold the checkpoint they lead to, so that whoever has the verifier key needs nothing else: neither the log nor us.
+//! Both kinds include their checkpoint. Checking one takes only the verifier key, not the log or the authority.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -175,10 +175,11 @@ pub struct ConsistencyProof {
 }
 
 impl ConsistencyProof {
-    /// Makes the proof from the checkpoint `old` to `new` out of the tiles in the log's directory, and checks it.
+    /// Builds the proof from checkpoint `old` to `new` from the tiles in the log's directory, and checks it.
     ///
     /// # Errors
-    /// When `new` is the smaller one, the tiles are missing or are not those of `new`, or the two are of two logs.
+    /// When `new` is smaller than `old`, the tiles are missing or do not match `new`, or the checkpoints belong to
+    /// different logs.
     pub fn make(directory: &Path, old: &Checkpoint, new: &Checkpoint) -> Result<Self, ProveError> {
         let (old, head) = (old.head(), new.head());
         if old.size > head.size {

@@ -1,6 +1,6 @@
-//! Reads a journal from the start and checks every record on the way, in flat memory.
+//! Reads a journal from the start and checks every record, in bounded memory.
 //!
-//! Opening, verifying and showing a log are all this one reader; it never changes the file.
+//! Opening, verifying and showing a log all use this reader. It never changes the file.
 
 use std::fs::{File, Metadata};
 use std::io::{self, BufReader, Read, Seek, SeekFrom};
@@ -282,8 +282,8 @@ impl JournalReader {
         }
     }
 
-    /// Passes over the records before that of entry `index`: only their lengths are read. Stops early at the end, and at a
-    /// record that is none; [`JournalReader::step`] says so then.
+    /// Skips to entry `index`, reading only record lengths. Stops early at the end or at an invalid record, which
+    /// [`JournalReader::step`] then reports.
     pub(crate) fn skip_to(&mut self, index: u64) -> Result<(), ReadError> {
         while self.index < index && self.length - self.offset >= RECORD_HEAD as u64 {
             let mut head = [0; RECORD_HEAD];
@@ -301,8 +301,8 @@ impl JournalReader {
         Ok(())
     }
 
-    /// Fills the block with the next records: only their lengths are looked at. It stays empty at the end, and before what is
-    /// no whole record; [`JournalReader::step`] says which.
+    /// Fills the block with the next records, checking only their lengths. The block stays empty at the end or before
+    /// an incomplete record; [`JournalReader::step`] reports which.
     pub(crate) fn fill(&mut self, block: &mut Block) -> Result<(), io::Error> {
         block.first = self.index;
         block.offset = self.offset;
@@ -356,9 +356,11 @@ impl JournalReader {
         Ok(checked)
     }
 
-    /// Looks behind the bad record for a good one whose batch began after it: only then had the bad
-    /// one been synced. Windows overlap by one record, so that none is missed. What a crash leaves has hardly a head that looks
-    /// like one of a later batch; where there are so many that their entries would be read twice over, somebody made them up.
+    /// Searches past the bad record for a good one from a later batch. Only that proves the bad record was synced.
+    /// Windows overlap by one record, so none is missed.
+    ///
+    /// A crash rarely leaves bytes that look like a header from a later batch. If there are so many such headers that
+    /// their entries would be read twice over, they are forged.
     fn is_followed_by_durable_record(&mut self) -> Result<bool, io::Error> {
         const WINDOW: usize = 4 * (RECORD_HEAD + MAX_ENTRY_BYTES);
         const OVERLAP: usize = RECORD_HEAD + MAX_ENTRY_BYTES;

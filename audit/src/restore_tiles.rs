@@ -1,5 +1,5 @@
-//! Tiles made anew from all shards, archived ones included: for a log that has lost `tile`, which after an archive has the only
-//! hashes of the entries that were taken out.
+//! Rebuilds the tiles from all shards, including archived ones, for a log that has lost `tile`. That directory has the
+//! log's only hashes of the entries that archiving removed.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -11,9 +11,9 @@ use crate::{
     OpenError, Progress, SignedEntries, VerifierKey, VerifyError, VerifyOptions, shards, verify,
 };
 
-/// Writes the tiles of a log up to its latest checkpoint, wherever they are missing or wrong, out of its journals and those of
-/// the archived `shards`. Bundles of entries that were taken out of the log stay out. Everything is verified first, and no
-/// authority may have the log open. Returns how many entries the tiles cover.
+/// Rewrites missing or wrong tiles up to the latest checkpoint, from the log's journals and the archived `shards`. It
+/// does not restore the bundles of removed entries. Everything is verified first, and no authority may have the log
+/// open. Returns how many entries the tiles cover.
 ///
 /// # Errors
 /// When the log is in use or does not verify, a shard is missing, or a tile cannot be written.

@@ -1,8 +1,8 @@
-//! A quick way through many entries: most look like one before, with other values in the same fields.
+//! A fast path for checking entries. Most have the same fields as an earlier entry and differ only in their values.
 //!
-//! A shape is what stood between the values of an entry that was checked in full. An entry with the same bytes there, and
-//! nothing but plain strings and short integers between, is canonical as well, and was read in a third of the time. All others,
-//! those with an array or an escape in them for one, are checked in full.
+//! A shape is the bytes between the values of a fully checked entry. Another entry of that shape is canonical too, if
+//! its values are all plain strings or short integers. This check takes a third of the time. Any other entry, such as
+//! one with an array or an escape, gets the full check.
 
 use std::ops::Range;
 

@@ -1,7 +1,8 @@
-//! The journals of one log: the closed shards, oldest first, and the one that is being written.
+//! The journals of one log: the closed shards, oldest first, and the current one.
 //!
-//! `shards/<first index, 12 digits>/` holds `journal` and the `checkpoint` that closes it, and can be moved away and verified
-//! by itself. A folder with another name than its journal's first index is refused: two of one shard could differ.
+//! `shards/<first index, 12 digits>/` holds a `journal` and its closing `checkpoint`. It can be moved away and verified
+//! on its own. The directory's name must be its journal's first index, or there could be two different copies of one
+//! shard.
 
 use std::fs::{self, File};
 use std::io::{self, Read};
@@ -91,7 +92,7 @@ impl Shard {
     }
 }
 
-/// The name of the log that the journal in this directory says it is of.
+/// The log name that the journal in this directory claims.
 ///
 /// # Errors
 /// When there is no journal.
@@ -105,9 +106,9 @@ pub(crate) fn shard_directory(log: &Path, first: u64) -> PathBuf {
     log.join(SHARDS).join(format!("{first:012}"))
 }
 
-/// All journals of the log in `directory`, and of shards that lie elsewhere, oldest first; the last is the one being written.
-/// Whether they follow on one another is for the caller to see. A shard from elsewhere is among them, or a copy of one that is,
-/// or else refused.
+/// Lists the journals in `directory` and `elsewhere`, oldest first. The last is the current one. The caller must check
+/// that they are contiguous. A shard from `elsewhere` is never ignored: it is listed, is a copy of a listed one, or is
+/// refused.
 pub(crate) fn find(directory: &Path, elsewhere: &[PathBuf]) -> Result<Vec<Shard>, PathError> {
     // The journal first: if it is closed meanwhile, it is found again below and left out.
     let journal = Shard::open(directory)?;
@@ -296,8 +297,8 @@ impl LogReader {
     }
 }
 
-/// Refuses the first entry of a shard that does not say that it continues the tree `before`; the first shard may begin with
-/// anything. Returns the note that closed the shard before it.
+/// Checks that a shard's first entry continues the tree `before`. The first shard may begin with any entry. Returns the
+/// note that closed the previous shard.
 pub(crate) fn check_first(entry: &[u8], before: &Tree) -> Result<Option<String>, Fault> {
     if before.size() == 0 {
         return Ok(None);

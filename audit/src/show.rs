@@ -5,8 +5,8 @@ use std::path::Path;
 
 use crate::{Entries, Entry, Filter, VerifyError};
 
-/// Shows the entries that the filter admits to `visit`, in order, until it breaks. Framing and order
-/// are checked on the way; whether the entries are the signed ones is for [`verify`](crate::verify()).
+/// Passes the entries that match the filter to `visit`, in order, until it breaks. Checks framing and order only. Use
+/// [`verify`](crate::verify()) to check that the entries are the signed ones.
 ///
 /// # Errors
 /// When the journal cannot be read or an entry is damaged.

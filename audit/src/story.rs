@@ -1,7 +1,7 @@
-//! Where in a log an entry may stand.
+//! Rules for where an entry may appear in a log.
 //!
-//! `shard-opened` is the first entry of a later shard, and of nothing else: it carries on what a start must know of the shards
-//! before. After `stop` nobody is there who could issue, judge a share or change the registry, until the next `start`.
+//! `shard-opened` appears only as the first entry of a later shard, where it carries forward what startup needs.
+//! Between `stop` and the next `start` no authority runs, so nothing can issue, check a share or change the registry.
 
 use crate::Fault;
 

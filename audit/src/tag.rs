@@ -45,8 +45,9 @@ impl LogKey {
         Hex(mac.finalize().into_bytes().into())
     }
 
-    /// What the log says of its key, so that another key is told from this one: HMAC-SHA256 over `dta log key check v1`. The key
-    /// is random, so this is no help in guessing it; and it is no identity's tag, nor a ticket's, for those are over other lengths.
+    /// The value that identifies this key in the log: HMAC-SHA256 over `dta log key check v1`. The key is random, so
+    /// the value does not help to guess it. It is never an identity's or a ticket's tag, because their inputs have
+    /// other lengths.
     pub fn check_value(&self) -> Hash {
         let mut mac = Hmac::<Sha256>::new_from_slice(self.0.as_slice())
             .expect("HMAC takes a key of any length");
@@ -54,8 +55,8 @@ impl LogKey {
         Hex(mac.finalize().into_bytes().into())
     }
 
-    /// The tag of a request with a ticket: HMAC-SHA256 over `dta ticket v1` and the 32 bytes of the request's digest. It is
-    /// shorter than a point, so it is no identity's tag.
+    /// The tag of a request with a ticket: HMAC-SHA256 over `dta ticket v1` and the request's 32-byte digest. That
+    /// input is shorter than a point, so the tag is never an identity's.
     pub fn ticket_tag(&self, digest: &[u8; 32]) -> Hash {
         let mut mac = Hmac::<Sha256>::new_from_slice(self.0.as_slice())
             .expect("HMAC takes a key of any length");

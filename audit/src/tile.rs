@@ -1,7 +1,7 @@
-//! The names of the files of c2sp.org/tlog-tiles: which hashes or entries stand in which file.
+//! File names from c2sp.org/tlog-tiles: which file holds which hashes or entries.
 //!
-//! `tile/<L>/<N>` holds 256 hashes of level `L`, `tile/entries/<N>` the entries whose leaf hashes are in `tile/0/<N>`; with
-//! `.p/<W>` after it, the first `W` of them. At level `L` each hash covers `256^L` entries.
+//! `tile/<L>/<N>` holds 256 hashes of level `L`, each covering `256^L` entries. `tile/entries/<N>` holds the entries
+//! whose leaf hashes are in `tile/0/<N>`. A file with the suffix `.p/<W>` holds only the first `W`.
 
 use std::fmt;
 use std::ops::Range;

@@ -1,4 +1,4 @@
-//! Compares every tile and every entry bundle with the entries, one after another, in flat memory.
+//! Compares every tile and entry bundle with the entries, in order and in bounded memory.
 
 use std::fs;
 use std::io;
@@ -88,8 +88,8 @@ impl TileCheck {
         Ok(())
     }
 
-    /// Compares the partial tiles at the end; then no file may be left that a log of `size` entries has not. A log that
-    /// has grown meanwhile has more.
+    /// Compares the final partial tiles, then checks for files that a log of `size` entries should not have. A log that
+    /// has grown meanwhile has more files.
     pub(crate) fn finish(
         mut self,
         size: u64,

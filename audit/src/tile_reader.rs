@@ -1,6 +1,6 @@
-//! Hashes and entries out of tiles: O(log n) files for a proof, each read once.
+//! Reads hashes and entries from tiles. A proof takes O(log n) files, each read once.
 //!
-//! Nothing that is read here is believed: whoever asks compares the root that comes out with one that is signed.
+//! Tiles are untrusted: the caller must compare the resulting root with a signed one.
 
 use std::collections::HashMap;
 use std::io;
@@ -41,8 +41,8 @@ pub enum TileError {
     #[error("the tile {} is not that of the log's entries", path.display())]
     Wrong {
         path: PathBuf,
-        /// The entries among which is the first one that it has otherwise: one entry, or as many as one hash is over. None when
-        /// it is no tile at all.
+        /// The range that contains the tile's first mismatch: one entry, or all that one hash covers. Empty if the file
+        /// is not a tile at all.
         other: Range<u64>,
     },
     #[error("{} is no tile of a log of {size} entries", files::shown(path))]
@@ -182,8 +182,8 @@ impl TileReader {
         Ok(&self.known[&tile])
     }
 
-    /// A tile's file, or else that of the narrowest wider one: tiles that were derived anew have the widths of the present size,
-    /// and the full one takes the place of all.
+    /// Opens a tile's file, or else the next wider one. Rebuilt tiles have only the widths of the current size, and a
+    /// full tile replaces all partial ones.
     fn file(&self, tile: Tile) -> Result<File, TileError> {
         for _ in 0..LOOKS {
             let mut wider = widths(&self.directory.join(tile.partials()))?;

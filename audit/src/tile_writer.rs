@@ -1,7 +1,7 @@
-//! Derives tiles and entry bundles from the entries, one after another, in flat memory.
+//! Derives tiles and entry bundles from the entries, in order and in bounded memory.
 //!
-//! Nothing here is the truth: what stands in the files already is compared with what the journal says, and written anew where
-//! it differs. So a tile that a power cut left half written is put right at the next start, and none needs an `fsync`.
+//! The journal is the source of truth: existing files are compared with it and rewritten if they differ. So the next
+//! start repairs a tile that a power cut left half written, and no tile needs an `fsync`.
 
 use std::fs::{self, DirBuilder};
 use std::io;
@@ -105,8 +105,8 @@ impl TileWriter {
         Ok(())
     }
 
-    /// Writes the partial tiles of the latest checkpoint, which has `size` entries and no more than are covered; the first time,
-    /// those that are there already are put right too.
+    /// Writes the partial tiles of the latest checkpoint. Its `size` must not exceed the entries covered so far. The
+    /// first call also repairs existing partial tiles.
     pub(crate) fn finish(&mut self, size: u64) -> io::Result<()> {
         if !std::mem::replace(&mut self.mended, true) {
             self.mend_partials()?;
@@ -115,8 +115,8 @@ impl TileWriter {
         self.remove_old_bundles(size)
     }
 
-    /// Removes the partial bundles that this one repeats: one for each checkpoint would fill the disk. The last one before it stays,
-    /// for somebody may be reading it.
+    /// Removes the partial bundles that this one supersedes, because one per checkpoint would fill the disk. Keeps the
+    /// previous one, which somebody may be reading.
     fn remove_old_bundles(&self, size: u64) -> io::Result<()> {
         let (index, width) = (size / WIDTH, size % WIDTH);
         let full = Tile {
@@ -134,7 +134,7 @@ impl TileWriter {
         Ok(())
     }
 
-    /// Writes the partial tiles of a checkpoint over the first `size` entries. Those that are full by now hold them already.
+    /// Writes the partial tiles for a checkpoint of `size` entries. A tile that is full by now needs none.
     pub(crate) fn write_partials(&mut self, size: u64) -> io::Result<()> {
         let (mut hashes, mut known) = (size, self.size);
         for level in 0..self.levels.len() {
@@ -161,8 +161,8 @@ impl TileWriter {
         Ok(())
     }
 
-    /// Compares the partial tiles of earlier checkpoints with the entries, and removes those of a larger size, for which there is
-    /// no checkpoint: what the log goes on with may be something else.
+    /// Compares the partial tiles of earlier checkpoints with the entries. Removes larger ones that have no checkpoint,
+    /// because the log may continue with different entries.
     fn mend_partials(&mut self) -> io::Result<()> {
         let mut hashes = self.size;
         for level in 0..=MAX_LEVEL {
@@ -203,8 +203,8 @@ impl TileWriter {
     }
 }
 
-/// Makes sure that each partial tile that is there holds the bytes that a tile of its width `begins` with, and that none is there
-/// that is wider than what is known. Returns how many did not.
+/// Ensures that each existing partial tile holds the bytes that `begins` gives for its width, and that none is wider
+/// than the known data. Returns how many were wrong.
 fn mend<'a>(
     directory: &Path,
     content: Content,

@@ -1,11 +1,10 @@
-//! The thread that derives the tiles: it reads the journal again, behind the entries that are durable, and never makes anybody
-//! wait who issues.
+//! The thread that derives the tiles. It rereads the durable entries from the journal and never blocks issuance.
 //!
-//! Under load some full tiles are written ahead of the next checkpoint: all of a second at once would take a core for so long that
-//! entries wait for it, and each by itself would disturb them all the time.
+//! Under load it writes some full tiles ahead of the next checkpoint. Writing a second's worth at once would occupy a
+//! core long enough to delay appends. Writing each tile separately would disturb them constantly.
 //!
-//! At the start it goes through the shard that is being written, and through the earlier ones as far as tiles are missing.
-//! What fails is said in the log of the service and tried again later: tiles are not the truth, and no reason to stop.
+//! At startup it reads the current shard, and earlier ones if their tiles are missing. It reports failures in the
+//! service log and retries later. Tiles are derived data, so a failure is no reason to stop.
 
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
@@ -295,8 +294,8 @@ fn next_shard(directory: &Path, size: u64) -> Result<JournalReader, TilerError> 
     Ok(next.ok_or(TilerError::Ends(size))?.read()?)
 }
 
-/// Whether every full tile that ends between these entries is there, with the length that it should have: one that a power cut
-/// left has none.
+/// Whether every full tile that ends between these entries exists and has the right length. A power cut can leave a
+/// tile empty.
 fn has_tiles(directory: &Path, from: u64, to: u64) -> bool {
     let there = |content, index| {
         let width = WIDTH;

@@ -20,8 +20,8 @@ impl TreeHead {
     }
 }
 
-/// The roots of the perfect subtrees that cover the entries so far, largest first: as many as the
-/// size has one bits.
+/// The roots of the perfect subtrees that cover the entries so far, largest first. There is one for each set bit of the
+/// size.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Tree {
     size: u64,
@@ -29,8 +29,8 @@ pub(crate) struct Tree {
 }
 
 impl Tree {
-    /// The tree over `size` entries whose perfect subtrees have these roots, largest first; none when there are not as many
-    /// as the size has one bits.
+    /// Rebuilds the tree of `size` entries from the roots of its perfect subtrees, largest first. Returns `None` unless
+    /// there is one root for each set bit of `size`.
     pub(crate) fn resume(size: u64, peaks: Vec<[u8; 32]>) -> Option<Self> {
         (peaks.len() == size.count_ones() as usize).then_some(Self { size, peaks })
     }

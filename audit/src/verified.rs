@@ -1,7 +1,7 @@
-//! What a verification has read so far, and what that is compared with.
+//! The state of a verification: what it has read so far, and what that must match.
 //!
-//! A tile that is not that of the entries accuses either of the two. So the first one is remembered and the reading goes on: only
-//! when the entries turn out to be those that were signed is it the tile that is wrong.
+//! If a tile and its entries disagree, either could be wrong. So verification remembers the first mismatch and reads
+//! on. It blames the tile only if the entries prove to be the signed ones.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -40,9 +40,9 @@ impl Start {
         starts
     }
 
-    /// Checks the first entry of the journal after the entries of `tree`. It holds the note that closed the shard before it,
-    /// so that this one is under the signature of every later checkpoint, whose key it is signed by may be gone. Where there is
-    /// none, as only `covered` entries are signed otherwise, its own signature must be good.
+    /// Checks the first entry of the journal that follows `tree`. That entry holds the note that closed the previous
+    /// shard. Every later checkpoint vouches for the note, even if the key that signed it is gone. If the entry is not
+    /// among the `covered` ones, the note's own signature must be valid.
     fn check(
         &self,
         key: &VerifierKey,
@@ -79,8 +79,7 @@ impl Start {
         }
     }
 
-    /// It is the entries that are wrong, and not this journal's header, where they are not those that the checkpoint was signed
-    /// over that closed their shard.
+    /// Blames the earlier entries, not this journal's header, if they do not match their shard's closing checkpoint.
     fn not_continued(&self, key: &VerifierKey, tree: &Tree) -> VerifyError {
         let TreeHead { size, root: found } = tree.head();
         let closing = self.closing.as_ref().and_then(|path| {
@@ -150,8 +149,8 @@ impl<'a> Verified<'a> {
         self.tile_fault.is_some()
     }
 
-    /// Takes the entries before `begin` out of the tiles: their hashes, not themselves. Without tiles, what the shard says of
-    /// them; that it is true shows when the first checkpoint is reached.
+    /// Skips the entries before `begin` and takes their hashes from the tiles. Without tiles it uses what the shard
+    /// claims about them. The first checkpoint then tests that claim.
     pub(crate) fn pass(
         &mut self,
         directory: &Path,
@@ -256,8 +255,8 @@ impl<'a> Verified<'a> {
         self.tiles = None;
     }
 
-    /// Everything was read: nothing may be missing, no tile may be wrong, and none may know of more. Returns what is
-    /// to be said of the tiles; none when there are none.
+    /// The final checks: nothing is missing, no tile is wrong, and no tile covers more entries than were read. Returns
+    /// the report on the tiles, if there are any.
     pub(crate) fn finish(
         self,
         torn: Option<BadEntry>,

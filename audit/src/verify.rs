@@ -35,8 +35,8 @@ pub struct Progress {
 pub struct VerifyOptions<'a> {
     /// Checkpoints that were shown earlier, each under the name by which an error calls it: the log must contain what they signed.
     pub known: Vec<(PathBuf, Checkpoint)>,
-    /// A checkpoint up to which the log was verified before: the entries that it covers are not read again, only their hashes
-    /// in the tiles. Where these do not lead to it, all entries are read.
+    /// A checkpoint up to which the log is already verified. For the entries it covers, only the tile hashes are read.
+    /// If those do not match it, all entries are read.
     pub from: Option<(PathBuf, Checkpoint)>,
     /// Directories of closed shards that lie elsewhere.
     pub shards: Vec<PathBuf>,
@@ -105,12 +105,12 @@ pub struct Outdated {
     pub size: u64,
 }
 
-/// Verifies a log: framing, checksums, canonical form, order of indexes and times, the signature of
-/// the latest checkpoint, that the entries are those it signed, and that tiles and bundles are theirs.
+/// Verifies a log: framing, checksums, canonical form, the order of indexes and times, and the latest checkpoint's
+/// signature. The entries must match that checkpoint, and tiles and bundles must match the entries.
 ///
 /// # Errors
-/// The first thing that is wrong, with index and byte offset where it is an entry, with its path where it is a file. A tile is
-/// called wrong only where the entries are those that were signed; where no checkpoint covers them, both are named.
+/// The first fault, with an entry's index and byte offset or a file's path. A tile is blamed only if its entries are
+/// the signed ones. If no checkpoint covers them, the error names both.
 pub fn verify(
     directory: &Path,
     key: &VerifierKey,
@@ -183,8 +183,8 @@ struct Reading<'a> {
 }
 
 impl Reading<'_> {
-    /// Reads what came after the first `from` entries, over which there is a checkpoint: where the tiles do not lead there, or the
-    /// log, all entries are read, and tell why.
+    /// Verifies what follows the first `from` entries, which a checkpoint covers. If the tiles or the log do not match
+    /// that checkpoint, reads all entries to find out why.
     fn run_from(
         &self,
         from: u64,
@@ -211,8 +211,8 @@ impl Reading<'_> {
         latest.expect("the log's own is always there")
     }
 
-    /// Reads the entries from `from` on; those before it are passed over by their hashes in the tiles. None when the tiles do not
-    /// lead there.
+    /// Reads the entries starting at `from`, and uses tile hashes for the earlier ones. Returns `None` if the tiles do
+    /// not lead up to `from`.
     fn run(
         &self,
         from: u64,
@@ -310,8 +310,9 @@ impl Reading<'_> {
         }))
     }
 
-    /// Whether shards that ended at this time were still in their log when its last signed entry was written. The times of later
-    /// entries say nothing: anybody can have written those. Where that entry is not here, it is itself what is missing.
+    /// Whether shards that ended at this time were still in the log when its last signed entry was written. The times
+    /// of later entries are ignored, because anybody could have written them. If the last signed entry is absent, that
+    /// entry itself is what is missing.
     fn is_too_young(&self, ended: Timestamp, signed: u64) -> bool {
         let last = signed.checked_sub(1);
         let last = last.and_then(|last| blame::time_of(last, self.directory, self.elsewhere));

@@ -194,8 +194,8 @@ impl VerifyError {
         }
     }
 
-    /// Whether the log was read and found wrong, as against not having been read at all. What lies in the place of a file and is
-    /// none was put there.
+    /// Whether the log was read and found wrong, rather than being unreadable. Anything but a regular file at a file's
+    /// path counts as wrong: somebody put it there.
     pub fn is_verdict(&self) -> bool {
         match self {
             Self::Io { source, .. }

@@ -1,4 +1,4 @@
-//! The public keys that sign a log's checkpoints, as the file `authority.vkey` has them, and what they verify.
+//! The public keys that verify a log's checkpoints, and their file `authority.vkey`.
 
 use std::fmt;
 use std::str::FromStr;
@@ -23,9 +23,10 @@ const TYPE_ECDSA: u8 = 0x02;
 const PEM_BEGIN: &str = "-----BEGIN PUBLIC KEY-----";
 const PEM_END: &str = "-----END PUBLIC KEY-----";
 
-/// The public keys that sign a log's checkpoints, and the log's origin: the file `authority.vkey`.
+/// The contents of `authority.vkey`: a log's origin and the public keys that verify its checkpoints.
 ///
-/// The first key is the one that signs now; a log whose authority has several HSMs, or had, is verified with all of theirs.
+/// The first key is the current signer's. If the authority has or had several HSMs, verification uses the keys of all
+/// of them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VerifierKey {
     origin: Origin,
@@ -64,10 +65,10 @@ impl VerifierKey {
         }
     }
 
-    /// The same, verifying also what the keys of `others` signed.
+    /// Adds the keys of `others`, so their signatures verify too.
     ///
     /// # Errors
-    /// [`VerifierKeyError::OtherOrigin`] when one of them is of another log.
+    /// [`VerifierKeyError::OtherOrigin`] when one belongs to another log.
     pub fn or(mut self, others: impl IntoIterator<Item = Self>) -> Result<Self, VerifierKeyError> {
         for other in others {
             if other.origin != self.origin {
@@ -119,10 +120,10 @@ impl VerifierKey {
         self.each().map(one).collect()
     }
 
-    /// Reads the content of `authority.vkey`.
+    /// Parses the contents of `authority.vkey`.
     ///
     /// # Errors
-    /// When one of its keys is of neither form, or of another log than the first.
+    /// When a key is in neither format, or the keys belong to different logs.
     pub fn from_file(text: &str) -> Result<Self, VerifierKeyError> {
         let lines = text.lines().map(str::trim_end);
         let mut lines = lines.filter(|line| !line.is_empty()).peekable();
@@ -172,8 +173,8 @@ impl VerifierKey {
         [digest[0], digest[1], digest[2], digest[3]]
     }
 
-    /// Puts a signature of one of the keys under a text and checks it: 64 bytes, Ed25519 or raw `r || s` of P-256 over
-    /// SHA-256, as an HSM returns it.
+    /// Attaches a signature by one of the keys to a text, and checks it. The signature is 64 bytes as an HSM returns
+    /// them: Ed25519, or raw `r || s` for P-256 with SHA-256.
     pub(crate) fn seal(&self, text: &str, signature: &[u8]) -> Result<String, NoteError> {
         let mut sealed = self.each().map(|key| key.seal_alone(text, signature));
         sealed

@@ -1,12 +1,12 @@
-//! Which entries count, and which were unsigned when the authority that follows them started.
+//! Tells trusted entries from those that were unsigned when the authority next started.
 //!
-//! Behind the last checkpoint anybody can write who can write the disk: a record has no more than a checksum. A start has to go on
-//! from there, and the next checkpoint covers those entries too. So the start says how many it found: its entry names the first
-//! of them, and they never count for more than they did then, whoever reads them later.
+//! A record has only a checksum, so anyone who can write to the disk can add entries after the last checkpoint. The
+//! authority must continue from there, and its next checkpoint covers those entries too. So its `start` entry names the
+//! first unsigned entry it found. Every later reader still treats those entries as unsigned.
 //!
-//! The latest start is true, for everything after it was written by a running authority. An earlier one counts only where no
-//! later start found it unsigned: it may be made up. So they are looked through from the last one backwards, before anything else
-//! in the journal is believed.
+//! The latest `start` is genuine, because a running authority wrote everything after it. An earlier one may be forged,
+//! and counts only if no later start found it unsigned. So the starts are examined from last to first, before anything
+//! else in the journal is trusted.
 
 use std::ops::Range;
 

@@ -1,8 +1,10 @@
-//! Witnesses: somebody else's word that a checkpoint was seen, and that the log only grew until it.
+//! Witnesses: third parties who attest that they saw a checkpoint, and that the log only grew up to it.
 //!
-//! Follows c2sp.org/tlog-cosignature, `cosignature/v1`: Ed25519, key type `0x04`, over the lines `cosignature/v1`, `time` and
-//! the seconds since 1970, and the text of the checkpoint. A witness never signs a smaller log than the last one it signed, nor
-//! another one of the same size, nor one of which nobody showed that it begins with it.
+//! Follows c2sp.org/tlog-cosignature, `cosignature/v1`: Ed25519, key type `0x04`. The signature covers the line
+//! `cosignature/v1`, the line `time` with the seconds since 1970, and the checkpoint's text.
+//!
+//! A witness compares each log with the last one it signed. It refuses a smaller log, a different log of the same size,
+//! and a larger log without a consistency proof.
 
 use std::fmt;
 use std::str::FromStr;
@@ -113,10 +115,10 @@ impl WitnessSecret {
         Ok(Self { name, seed })
     }
 
-    /// Reads the line of the file.
+    /// Parses the line in the key file.
     ///
     /// # Errors
-    /// When it is of another form; nothing of it is repeated.
+    /// When it is malformed. The error quotes none of it.
     pub fn parse(line: &str) -> Result<Self, VerifierKeyError> {
         let rest = line.strip_prefix(PRIVATE).ok_or(VerifierKeyError::Form)?;
         let (name, id, seed) = fields(rest)?;
@@ -148,8 +150,8 @@ impl WitnessSecret {
         }
     }
 
-    /// Examines a checkpoint against the last one that this witness cosigned, and puts the cosignature under it. Whoever calls
-    /// it keeps the result as the last one, durably, before anybody else sees it.
+    /// Checks a checkpoint against the last one that this witness cosigned, and cosigns it. The caller must store the
+    /// result durably as the last one before anybody else sees it.
     pub fn cosign(
         &self,
         new: &Checkpoint,

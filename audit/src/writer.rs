@@ -1,10 +1,9 @@
-//! The one thread that writes the journal: group commit, the latch, and the clock's rules.
+//! The only thread that writes the journal: group commit, the latch, and the clock rules.
 //!
-//! It takes whatever is waiting, writes it as one batch, syncs once, and only then answers. A failed
-//! write or sync blocks the log until it is opened anew; what was written of that batch is cut off
-//! again, since a page whose sync failed cannot be trusted to reach the disk later.
+//! It writes all queued entries as one batch, syncs once, and only then answers. A failed write or sync blocks the log
+//! until it is reopened. The writer truncates that batch, because a page whose sync failed may never reach the disk.
 //!
-//! A full disk and a journal that left its place lose no byte. The writer goes on once they are mended, and logs the outage.
+//! A full disk or a moved journal loses no data. The writer resumes once that is fixed, and logs the outage.
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -74,10 +73,10 @@ const FULL_BATCH: usize = 64;
 /// The writer is asked to stand still between two batches.
 #[derive(Debug)]
 pub(crate) struct Pause {
-    /// Where it says that it does, with the tree and the time of an entry that would be written now. It says nothing when the
-    /// log is not in order.
+    /// The writer reports here that it has paused, with the tree and the time that a new entry would get. It sends
+    /// nothing if the log is unhealthy.
     pub(crate) ready: mpsc::SyncSender<(Tree, Timestamp)>,
-    /// Where it goes on, if that comes in time; whoever sends nothing lets it go on as it was.
+    /// The shard to continue in. If none arrives in time, the writer stays in the current one.
     pub(crate) order: mpsc::Receiver<io::Result<NextShard>>,
     pub(crate) gate: Arc<Gate>,
 }
@@ -295,8 +294,8 @@ pub(crate) struct Writer {
     pub(crate) tiles: Arc<Orders>,
     /// Where the latch is kept.
     pub(crate) latches: Vec<PathBuf>,
-    /// Whether a torn tail stands behind the last entry. It stays until the entry that says so stands in its place, durable: whoever cut
-    /// it first and died then would have taken it away without a word.
+    /// Whether a torn tail follows the last entry. The tail stays until the entry that records it has durably replaced
+    /// it. If it were truncated first, a crash could leave no trace of it.
     pub(crate) torn: bool,
 }
 

@@ -1,4 +1,4 @@
-//! Closed shards that went into an archive: each verifies by itself, nothing is overwritten, and the log still proves them.
+//! Archived shards: each verifies on its own, nothing is overwritten, and the log can still prove their entries.
 #![allow(clippy::unwrap_used)]
 
 mod common;

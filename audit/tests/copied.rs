@@ -1,4 +1,4 @@
-//! A copy that is taken as the auditors' guide says verifies, also when the log is written meanwhile.
+//! A copy made by following the auditors' guide verifies, even if the log grows during the copy.
 #![allow(clippy::unwrap_used)]
 
 mod common;

@@ -1,6 +1,7 @@
-//! Real disks that fail: a small one that fills up, and one that is mounted anew for reading only. They are file systems in
-//! memory; mounting them needs root: the tests say so where
-//! they cannot, and fail in the gate (`CI` set).
+//! Real disk failures: a small disk that fills up, and one that is remounted read-only.
+//!
+//! Both are in-memory file systems, and mounting them needs root. Without it the tests print a notice, or fail if `CI`
+//! is set.
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 
 mod common;

@@ -1,4 +1,4 @@
-//! Shards that are given with a log: each is read, or refused with the reason; none is passed over in silence.
+//! Each shard supplied with a log is read, or refused with a reason. None is silently skipped.
 #![allow(clippy::unwrap_used)]
 
 mod common;

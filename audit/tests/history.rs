@@ -1,4 +1,4 @@
-//! Logs that are formally sound, and tell what cannot have happened.
+//! Well-formed logs that record an impossible history.
 #![allow(clippy::unwrap_used)]
 
 mod common;

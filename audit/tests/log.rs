@@ -322,7 +322,7 @@ fn a_rewritten_log_is_refused_by_its_anchor() {
     place.checkpoint(&log);
     drop(log);
 
-    // Whoever has the node key writes another history of the same length.
+    // An attacker with the node key writes another history of the same length.
     let other = Place {
         options: place.options.clone(),
         ..Place::new()

@@ -1,4 +1,4 @@
-//! What later shards carry on. The log commits to its key: the files in `vectors` are never edited.
+//! What later shards carry forward, and the log's commitment to its key. The files in `vectors` are never edited.
 #![allow(clippy::unwrap_used)]
 
 mod common;

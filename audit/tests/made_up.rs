@@ -1,4 +1,5 @@
-//! Whoever writes the disk can make up entries that nobody signed: they bring no older state back, and hide nothing that was signed.
+//! An attacker who can write to the disk can forge unsigned entries. These cannot roll the state back or hide signed
+//! entries.
 #![allow(clippy::unwrap_used)]
 
 mod common;

@@ -1,4 +1,4 @@
-//! Whatever is changed in whatever file of a log, it is noticed, and the entry or the file is named.
+//! Verification detects any change to any file of a log, and names the entry or file.
 #![allow(clippy::unwrap_used)]
 
 mod common;

@@ -1,5 +1,5 @@
-//! An older, genuine checkpoint in place of the latest: what it does not cover is never called signed, nor a tile wrong that has
-//! something else there; and the checkpoints that closed shards count.
+//! An older, genuine checkpoint replaces the latest. Entries beyond it are never reported as signed, and a tile that
+//! disagrees with them is not blamed. The shards' closing checkpoints still count.
 #![allow(clippy::unwrap_used)]
 
 mod common;

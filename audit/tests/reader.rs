@@ -1,4 +1,4 @@
-//! A reader in another language, written from the specification alone, finds the same: `reader/audit_reader.py`.
+//! `reader/audit_reader.py`, written from the specification alone, gets the same results as this crate.
 #![allow(clippy::unwrap_used)]
 
 mod common;

@@ -1,4 +1,4 @@
-//! A log that goes on beside a restored state directory, and one that is begun anew after the log was lost.
+//! Continuing a log beside a restored state directory, and starting a new log after the old one is lost.
 #![allow(clippy::unwrap_used)]
 
 mod common;

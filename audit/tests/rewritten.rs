@@ -1,4 +1,4 @@
-//! Entries that were written anew, checksums and all, in logs that have tiles: the entry is named, and no honest file is blamed.
+//! Entries rewritten with valid checksums, in logs with tiles. Verification names the entry and blames no intact file.
 #![allow(clippy::unwrap_used)]
 
 mod common;

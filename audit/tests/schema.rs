@@ -1,4 +1,4 @@
-//! The table of all events in docs/formats.md is that of the code: names, fields, and which of them may be absent.
+//! The table of events in docs/formats.md matches the code: names, fields, and which fields are optional.
 #![allow(clippy::unwrap_used)]
 
 use std::collections::{BTreeMap, BTreeSet};

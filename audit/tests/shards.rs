@@ -1,4 +1,4 @@
-//! A log that is closed shard by shard is one log: verified through all of them, in each of them, and without the old ones.
+//! A sharded log is still one log. It verifies as a whole, shard by shard, and without its old shards.
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 
 mod common;

@@ -1,4 +1,4 @@
-//! Every change of the files is noticed and named; a torn tail is repaired and said.
+//! Every change to the files is detected and named. A torn tail is repaired and reported.
 #![allow(clippy::unwrap_used)]
 
 mod common;

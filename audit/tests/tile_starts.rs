@@ -1,5 +1,4 @@
-//! What a start makes of the tiles that it finds: they are those of the journal afterwards, and the same as before where they
-//! were right.
+//! Startup makes the tiles match the journal, and leaves correct tiles unchanged.
 #![allow(clippy::unwrap_used)]
 
 mod common;

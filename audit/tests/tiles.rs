@@ -1,4 +1,4 @@
-//! Tiles and entry bundles are those of the journal, are made again when they are missing, and lead to proofs.
+//! Tiles and entry bundles match the journal, are rebuilt when missing, and yield proofs.
 #![allow(clippy::unwrap_used)]
 
 mod common;

@@ -1,4 +1,4 @@
-//! `verify --from`: what was verified before is not read again, and a log that was cut or forked since says so.
+//! `verify --from` skips what is already verified, and detects a log that was truncated or forked since.
 #![allow(clippy::unwrap_used)]
 
 mod common;

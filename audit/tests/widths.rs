@@ -1,4 +1,4 @@
-//! Tiles that were derived anew have the widths of the present size only: what an older checkpoint needs is taken out of them.
+//! Rebuilt tiles have only the widths of the current size, yet still serve older checkpoints.
 #![allow(clippy::unwrap_used)]
 
 mod common;

@@ -1,4 +1,4 @@
-//! A witness cosigns what only grew, and nothing else.
+//! A witness cosigns a log only if it extends the last one.
 #![allow(clippy::unwrap_used)]
 
 mod common;
@@ -51,7 +51,7 @@ fn keys_and_cosignatures_are_those_of_the_specification() {
     let cosigned = secret.cosign(&checkpoint, None, None, noon(0)).unwrap();
     assert_eq!(cosigned.note(), format!("{note}{LINE}"));
     assert_eq!(secret.public().cosigned(&cosigned), Ok(noon(0)));
-    // For whoever knows no witnesses it is the checkpoint that it was.
+    // A verifier that knows no witnesses sees the same checkpoint as before.
     assert_eq!(
         Checkpoint::open(cosigned.note(), &key).unwrap().head(),
         checkpoint.head()

@@ -1,4 +1,4 @@
-//! What the tests of the log share: a signing key, a log in a temporary directory, a clock to turn.
+//! Shared test helpers: a signing key, a log in a temporary directory, and an adjustable clock.
 #![allow(clippy::unwrap_used, dead_code, unreachable_pub)]
 
 use std::convert::Infallible;
@@ -113,8 +113,7 @@ impl Place {
         log.checkpoint(|text| self.node.sign(text)).unwrap();
     }
 
-    /// Closes the shard and goes on in the next. A disk that is busy can make that too slow: then it is tried again, as the
-    /// authority does.
+    /// Closes the shard and starts the next. Retries if a busy disk makes that too slow, as the authority does.
     pub fn rotate(&self, log: &Log) -> Checkpoint {
         loop {
             match log.rotate(|text| self.node.sign(text)) {
