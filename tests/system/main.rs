@@ -31,6 +31,7 @@ mod drill;
 mod dry_pass;
 mod evil_proxy;
 mod forged;
+mod formats;
 mod hsm_change_faults;
 mod hsm_faults;
 mod hsm_gone;
