@@ -15,7 +15,7 @@ pub struct Sealed {
     pub ciphertext: Vec<u8>,
 }
 
-/// `None` if `recipient` is no X25519 key, or a point of small order, for which everybody has the key.
+/// Returns `None` if `recipient` is not an X25519 key, or has small order, which would let anybody decrypt.
 ///
 /// # Panics
 /// If the system has no random numbers.

@@ -1,4 +1,4 @@
-//! The encodings that several rooms share. Each stands here once, so that signer and verifier cannot disagree.
+//! Encodings that several crates share. Each is defined once, so that signer and verifier cannot disagree.
 #![forbid(unsafe_code)]
 
 pub mod error;

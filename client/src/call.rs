@@ -1,4 +1,4 @@
-//! What a customer asks for: from one D-TA, or from all in parallel and then combined.
+//! A customer's calls. Each goes to one D-TA, or to all in parallel with the results combined.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -187,9 +187,8 @@ impl Client {
         Ok(keys.issued(ServerShare::combine(&shares)?))
     }
 
-    /// Time permits for these identities (none twice), from this day on for `days` days (1 to 31):
-    /// identity by identity, the days of each in a row. For long lists see
-    /// [`Self::permit_chunks`], of which these are all at once.
+    /// Time permits for these distinct identities, for `days` days (1 to 31) from the given day. They are ordered by
+    /// identity, then by day. For long lists, use [`Self::permit_chunks`].
     ///
     /// # Errors
     /// As [`Self::client_share`], and [`ClientError::Revoked`].
@@ -204,11 +203,11 @@ impl Client {
         chunks.all().await
     }
 
-    /// The same permits, as the D-TAs give them: chunk by chunk, each verified and combined when it is there, so that a
-    /// list of any length needs no more memory than one chunk.
+    /// Fetches time permits chunk by chunk. Each chunk is verified and combined as it arrives, so a list of any length
+    /// needs memory for only one chunk.
     ///
     /// # Errors
-    /// As [`Self::client_share`]; what concerns one chunk comes from [`PermitChunks::next`].
+    /// As [`Self::client_share`]. Errors in a single chunk come from [`PermitChunks::next`].
     pub async fn permit_chunks<'a>(
         &'a self,
         identities: &'a [IdentityHex],
@@ -284,8 +283,8 @@ impl Client {
             })
     }
 
-    /// Whom to ask, and which version to name to each. A D-TA of which one key is pinned is asked for that one, so that its
-    /// next rotation changes nothing here until the new key is pinned as well.
+    /// Chooses the D-TAs to ask and the key version for each. If only one key is pinned, the request names it. A
+    /// rotation at that D-TA then has no effect until the new key is pinned too.
     fn choose(&self, source: Source<'_>, which: Which<'_>) -> Result<Question<'_>, ClientError> {
         let dtas = self.select(source)?;
         let version = |dta: &&Dta| match which {
@@ -360,8 +359,8 @@ pub(crate) struct Keys {
 }
 
 impl Keys {
-    /// Takes the results apart: what was given, and under which keys. All must be of one suite,
-    /// with commitments that differ.
+    /// Splits the results into the issued values and their keys. All keys must have the same suite and distinct
+    /// commitments.
     fn collect<T>(
         dtas: &[&Dta],
         results: Vec<Result<Verified<T>, DtaError>>,

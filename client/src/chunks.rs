@@ -32,9 +32,10 @@ pub struct Revoked {
     pub from: PermitDate,
 }
 
-/// Permits that are being fetched. Dropping it ends that, at the D-TAs too.
+/// A running fetch of permits. Dropping it cancels the work, at the D-TAs too.
 ///
-/// A reply that was cut short is gone on with from the chunk that is missing, as long as each attempt brings one.
+/// If a reply is cut short, the fetch resumes at the missing chunk, as long as each attempt delivers at least one
+/// chunk.
 pub struct PermitChunks<'a> {
     client: &'a Client,
     dtas: Vec<&'a Dta>,
@@ -93,11 +94,11 @@ impl<'a> PermitChunks<'a> {
         })
     }
 
-    /// The next chunk; none when that was all.
+    /// The next chunk, or `None` after the last.
     ///
     /// # Errors
-    /// As [`Client::client_share`]. Asking again then makes no sense; a new list may begin with the identities that the
-    /// chunks so far were not about.
+    /// As [`Client::client_share`]. Do not call this again after an error. Start a new list with the remaining
+    /// identities.
     pub async fn next(&mut self) -> Result<Option<Issued<Chunk>>, ClientError> {
         loop {
             let Some(mut replies) = self.reply.take() else {
@@ -230,7 +231,7 @@ fn is_cut<T>(result: &Result<T, DtaError>) -> bool {
     }
 }
 
-/// Adds the permits of all D-TAs, identity by identity and day by day, but for whoever is revoked at one of them.
+/// Adds the permits of all D-TAs for each identity and day. Skips identities that any D-TA has revoked.
 fn combine_permits(
     of_dtas: Vec<VerifiedChunk>,
     revoked: &[Revoked],

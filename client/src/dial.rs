@@ -1,4 +1,4 @@
-//! From a URL to a TLS stream: over whichever address of the name answers, and through the proxy that the environment names.
+//! Opens a TLS stream to a URL. Uses whichever address of the host answers, and the proxy that the environment names.
 
 use std::io;
 use std::net::SocketAddr;

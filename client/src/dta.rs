@@ -285,7 +285,7 @@ impl Dta {
             .map_err(|source| DtaError::Proof { key, source })
     }
 
-    /// Whoever published the commitment knows the secret behind it, and made it for this customer.
+    /// Checks that the commitment's publisher knows its secret and made it for this customer.
     fn check_knowledge(&self, customer: &str, key: &MasterKeyInfo) -> Result<(), DtaError> {
         // A missing proof is refused like an empty one.
         let proof = key.proof.as_deref().unwrap_or_default();

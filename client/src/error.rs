@@ -1,4 +1,4 @@
-//! What can go wrong between a customer and its D-TAs; always named: which D-TA, what, what to do.
+//! Errors between a customer and its D-TAs. Each names the D-TA, the cause and the remedy.
 
 use std::time::Duration;
 
@@ -103,7 +103,7 @@ pub enum ClientError {
 }
 
 impl ClientError {
-    /// What whoever sees this can do about it.
+    /// What the user can do about this error.
     pub fn remedy(&self) -> Option<String> {
         match self {
             ClientError::Dta { source, .. } => source.remedy(),
@@ -305,7 +305,7 @@ impl From<LogError> for DtaError {
 }
 
 impl DtaError {
-    /// What whoever sees this can do about it.
+    /// What the user can do about this error.
     pub fn remedy(&self) -> Option<String> {
         let fixed = match self {
             DtaError::Log(error) => return Some(error.remedy()),

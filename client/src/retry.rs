@@ -1,12 +1,14 @@
-//! Asking again, when a D-TA gave no answer.
+//! Retries when a D-TA does not answer.
 //!
-//! Issuing is deterministic, so a request may be repeated after a timeout or a broken connection: signed afresh, with a new
-//! nonce and a new `created`, it gives the same share. Repeated is what may go well the next time: no connection, no answer, a
-//! failure of the D-TA (5xx). A refusal (4xx) is final, but for the one that says itself when it ends: too fast. So is a sealed
-//! D-TA, for which people are needed, and whatever cannot be believed: who stands in the way would do so again.
+//! Issuing is deterministic, so a retry gives the same share. Each retry is signed again, with a new nonce and a new
+//! `created`.
 //!
-//! The wait doubles with each attempt and is random by half, so that many clients do not come back at one moment. A D-TA that
-//! names a time is not asked before it. A time that nobody has signed is heeded up to [`LONGEST_UNSIGNED`].
+//! The client retries after a failed connection, a timeout, a failure of the D-TA (5xx) or a rate limit. Every other
+//! refusal (4xx) is final. So is a sealed D-TA, because people must unlock it. So is a reply that fails verification,
+//! because an attacker on the path would interfere again.
+//!
+//! The wait doubles with each attempt. Half of it is random, so that clients do not all return at once. If the D-TA
+//! names a wait, the client waits at least that long. A wait from an unsigned reply is capped at [`LONGEST_UNSIGNED`].
 
 use std::future::Future;
 use std::time::Duration;

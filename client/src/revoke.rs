@@ -1,7 +1,7 @@
-//! Revoking identities at D-TAs, and lifting that.
+//! Revokes identities at D-TAs, and lifts revocations.
 //!
-//! A login takes the permits of all D-TAs, so a revocation counts from the first day on which one of them enforces it. Each is
-//! asked, and each answers for itself: one that is away does not keep the others from revoking.
+//! A login needs the permits of all D-TAs, so a revocation takes effect as soon as one of them enforces it. Each D-TA
+//! is asked separately, so one that is down does not stop the others.
 
 use futures_util::future::join_all;
 use wire::api::{
@@ -24,11 +24,11 @@ pub struct Revocations {
 pub type Answered<T> = (String, Result<T, ClientError>);
 
 impl Client {
-    /// Asks for no more permits of this identity from that day on, by default from today on. Each D-TA names the day that
-    /// holds: the one after the last permit that may have left.
+    /// Stops permits for this identity from the given day on, by default today. Each D-TA returns the effective day:
+    /// the day after the last permit that it may have issued.
     ///
     /// # Errors
-    /// [`ClientError::UnknownDta`], [`ClientError::NoKey`]; what each D-TA refused is in its answer.
+    /// [`ClientError::UnknownDta`], [`ClientError::NoKey`]. A refusal by one D-TA is in that D-TA's answer.
     pub async fn revoke(
         &self,
         identity: &IdentityHex,
@@ -89,8 +89,9 @@ impl Client {
     }
 }
 
-/// After which identity the next page of a list begins; nothing after the last one. A page goes on from where it was asked to and
-/// ends with one of its own: else a D-TA could keep us asking for ever, or have us take a part for the whole.
+/// The identity after which the next page begins, or `None` after the last page. A page must start where the request
+/// asked, and its cursor must be its own last entry. Otherwise a D-TA could keep the client asking for ever, or pass
+/// off part of the list as all of it.
 pub(crate) fn next_page(
     asked_after: Option<IdentityHex>,
     page: &RevocationList,

@@ -1,4 +1,4 @@
-//! Tickets: what a customer's server makes for its user's device, and what the device has.
+//! Tickets, as a customer's server makes them and as a user's device holds them.
 
 use wire::api::{AuthorityIdHex, IdentityHex, RecipientHex};
 use wire::sealed::RecipientKey;

@@ -1,4 +1,4 @@
-//! TLS 1.3, towards D-TAs: who may certify their keys.
+//! TLS 1.3 to D-TAs, and the root certificates to trust.
 
 use std::fmt;
 use std::sync::Arc;

@@ -85,7 +85,7 @@ impl HsmChild {
         if last_try == LastTry::Spend {
             command.arg("--spend-last-try");
         }
-        // The interrupt key and a hang-up of the terminal are for whoever asked; it still needs the HSM to take back what it made.
+        // Only the parent should get Ctrl-C and terminal hang-ups. It still needs the HSM to undo its work.
         command.process_group(0);
         command.envs(environment.iter().map(|(name, value)| (name, value)));
         let (process, client) = start(command, &socket)?;

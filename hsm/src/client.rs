@@ -177,12 +177,12 @@ impl HsmClient {
         }
     }
 
-    /// The health check: checks the key's attributes, seals and opens a random value with it. After
-    /// a token was removed only its real keys tell; sessions and random numbers go on working.
+    /// The health check: checks the key's attributes, then seals and opens a random value. Only using a real key
+    /// reveals a removed token, because sessions and random numbers keep working.
     ///
     /// # Errors
-    /// [`HsmError::KeyMissing`], [`HsmError::UnsafeKey`], [`HsmError::TokenRemoved`] and those that
-    /// say why the token cannot be reached.
+    /// [`HsmError::KeyMissing`], [`HsmError::UnsafeKey`], [`HsmError::TokenRemoved`], or the reason why the token
+    /// cannot be reached.
     pub fn check_seal_key(&self, label: &str) -> Result<(), HsmError> {
         self.expect_done(
             &Request::CheckSealKey {
@@ -212,7 +212,7 @@ impl HsmClient {
     /// Opens what [`HsmClient::seal`] made.
     ///
     /// # Errors
-    /// [`HsmError::DoesNotOpen`] when ciphertext, IV, AAD or key is another one: the HSM is well.
+    /// [`HsmError::DoesNotOpen`] if the HSM works but the ciphertext, IV, AAD or key is wrong.
     pub fn open(
         &self,
         label: &str,

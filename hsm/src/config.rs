@@ -122,8 +122,7 @@ impl Config {
         })
     }
 
-    /// The text of a configuration like this one for a private process: another socket, nobody
-    /// else allowed, every path absolute.
+    /// This configuration as TOML for a private process, with another socket, no other users, and absolute paths.
     pub(crate) fn to_private_toml(&self, socket: &Path) -> String {
         let mut table = toml::Table::new();
         let mut set = |key: &str, value: String| table.insert(key.to_owned(), value.into());

@@ -1,8 +1,7 @@
-//! Every way in which the HSM can let an operator down, in the operator's words.
+//! HSM errors, worded for operators.
 //!
-//! One enum for the whole room, because the cause found by the process `dta hsm` must reach the
-//! person at `dta status` unchanged: it travels over the protocol as it is. It never carries a
-//! secret, a PIN or a plaintext.
+//! The crate has one error enum, because a cause that `dta hsm` finds must reach `dta status` unchanged over the
+//! protocol. An error never carries a secret, a PIN or a plaintext.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -342,8 +341,8 @@ impl HsmError {
         })
     }
 
-    /// Whether the same request may succeed once somebody has seen to the HSM: the secret material
-    /// on the token is not in question, only the way to it.
+    /// Whether the request may succeed once access to the HSM is restored. Such an error casts no doubt on the token's
+    /// keys.
     pub fn is_unavailable(&self) -> bool {
         !matches!(
             self,

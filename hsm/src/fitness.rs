@@ -1,6 +1,7 @@
-//! Whether an HSM will do: everything that a D-TA asks of it is tried once, with throw-away objects labelled `dta-check-...`.
+//! Checks that an HSM is suitable. Tries each operation that a D-TA needs, on throw-away objects labelled
+//! `dta-check-...`.
 //!
-//! A lack does not end the trial, so that the owner hears of all at once.
+//! The check continues after a failure, so that it reports all problems at once.
 
 use std::time::{Duration, Instant};
 

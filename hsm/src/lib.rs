@@ -1,10 +1,8 @@
 //! The HSM: everything this project does with a PKCS#11 token.
 //!
-//! The vendor's PKCS#11 library is loaded by one small process and by nothing else: `dta hsm`
-//! ([`server`]). The authority and the ceremonies talk to that process over a Unix socket
-//! ([`HsmClient`], [`protocol`]). A crash in the vendor's library therefore takes down neither the
-//! authority nor the secrets it has unlocked, and the process that holds those secrets holds no
-//! token session.
+//! Only one small process, `dta hsm` ([`server`]), loads the vendor's PKCS#11 library. The authority and the ceremonies
+//! talk to it over a Unix socket ([`HsmClient`], [`protocol`]). So the authority stays running and unlocked if the
+//! library crashes, and the process that holds the secrets has no token session.
 //!
 //! | who | uses |
 //! |---|---|
@@ -15,9 +13,8 @@
 //! | the binary | [`run_process`] for `dta hsm --config FILE` |
 //! | tests, the demo, rehearsals | [`harness`] (cargo feature `harness`): private SoftHSM2 tokens |
 //!
-//! This room refuses: to overwrite a key, to use a key whose attributes would let it leave the
-//! token, to pick one of two objects with the same label, to offer a PIN that the token has
-//! already refused, and to call a damaged ciphertext an HSM failure or the other way round.
+//! This crate never overwrites a key, uses a key that could leave the token, chooses between two objects with the same
+//! label, or retries a refused PIN. It distinguishes a damaged ciphertext from an HSM failure.
 #![deny(unsafe_code)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 

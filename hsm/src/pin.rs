@@ -96,8 +96,7 @@ impl Pin {
         AuthPin::from(self.0.as_str())
     }
 
-    /// Whether both are the same. Compares our own two readings of one file, so time tells nobody
-    /// anything.
+    /// Compares two of our own reads of the same file, so timing leaks nothing.
     pub(crate) fn is_same(&self, other: &Self) -> bool {
         *self.0 == *other.0
     }

@@ -66,7 +66,7 @@ impl SealKey<'_> {
     }
 
     /// # Errors
-    /// [`HsmError::DoesNotOpen`] if the HSM is well, and ciphertext, AAD or key is another one.
+    /// [`HsmError::DoesNotOpen`] if the HSM works but the ciphertext, AAD or key is wrong.
     pub fn open(&self, aad: &[u8], sealed: &Sealed) -> Result<Zeroizing<Vec<u8>>, HsmError> {
         match self.rsa() {
             None => self.client.open(self.label, aad, sealed),

@@ -1,13 +1,12 @@
 //! The process `dta hsm`: the only one that loads the vendor's PKCS#11 library.
 //!
-//! It listens on a Unix socket, lets in its own user, root and `allow_users` (the kernel tells who
-//! calls, `SO_PEERCRED`), and answers one request after another per connection, one thread each.
-//! It starts even when the token is away, so that the operator sees the cause through `dta status`,
-//! and tries again on each request. SIGTERM and SIGINT end it after the requests in hand: a key
-//! that is being made is made or not, never half.
+//! It listens on a Unix socket and serves only its own user, root and `allow_users`, identified by `SO_PEERCRED`. Each
+//! connection has a thread, which answers requests in order.
 //!
-//! It refuses to take over the socket of a live process, to answer anybody else, and to log a PIN,
-//! a plaintext or a signature.
+//! It starts even if the token is unavailable, so that `dta status` can show the cause. Each request tries the token
+//! again. On SIGTERM or SIGINT it finishes the current requests first, so no key is left half made.
+//!
+//! It never takes over the socket of a live process, and never logs a PIN, a plaintext or a signature.
 
 mod connection;
 mod listener;
@@ -60,8 +59,7 @@ pub fn run_process(config_path: &Path, last_try: LastTry) -> Result<(), HsmError
     forbid_core_dumps()?;
     let mut shutdown = Shutdown::on_signals()?;
     if std::env::var_os(ROLE_VARIABLE).is_some_and(|role| role == ROLE) {
-        // Signals are caught and left alone: a PIN that is being set is set or not, and the process
-        // ends with its parent.
+        // Signals are caught and ignored, so that they cannot interrupt a PIN change. The process ends with its parent.
         return officer::serve(&config);
     }
     if std::env::var_os(ROLE_VARIABLE).is_some_and(|role| role == new_token::ROLE) {
@@ -167,7 +165,7 @@ pub struct ShutdownHandle {
 }
 
 impl Shutdown {
-    /// An order given by dropping the handle.
+    /// Shuts down when the handle is dropped.
     ///
     /// # Errors
     /// [`HsmError::Io`] when the process is out of file descriptors.
@@ -181,7 +179,7 @@ impl Shutdown {
         ))
     }
 
-    /// An order given by SIGTERM or SIGINT.
+    /// Shuts down on SIGTERM or SIGINT.
     ///
     /// # Errors
     /// [`HsmError::Io`] when the handlers cannot be installed.

@@ -1,4 +1,4 @@
-//! The values that cross this room's border: labels, sealed bytes, public keys, token facts.
+//! The crate's public types: labels, sealed bytes, public keys, token facts.
 
 use std::fmt;
 use std::str::FromStr;

@@ -1,4 +1,4 @@
-//! What the keys made here let nobody do, not even somebody with the PIN and the vendor's library.
+//! Key attributes protect the keys even from somebody with the PIN and the vendor's library.
 #![allow(clippy::unwrap_used)]
 
 use std::process::Command;

@@ -127,7 +127,7 @@ fn the_officers_notes_are_read_without_a_login_and_never_taken_for_the_users_obj
         session.put_note("admin-1", b"second").unwrap();
     }
     assert_eq!(officer.note("admin-1").unwrap(), b"second");
-    // Whoever reaches the token can make public objects: the user reads the private ones alone.
+    // Anybody who reaches the token can make public objects, so the user reads only private ones.
     let missing = softhsm.client().get_data("admin-1").unwrap_err();
     assert!(matches!(missing, HsmError::KeyMissing { .. }), "{missing}");
 }

@@ -1,4 +1,5 @@
-//! Which devices count. Every session, code and token is checked against its device, so all of them end with it.
+//! Which devices are valid. Every session, code and token is checked against its device, so revoking the device ends
+//! them all.
 
 use rusqlite::Row;
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,4 @@
-//! Why a request is not done, for each of three readers: the page, an application, an operator.
+//! Errors for three audiences: the page, applications and operators.
 
 use serde::{Deserialize, Serialize};
 

@@ -106,7 +106,7 @@ impl IdTokenKeys {
         })
     }
 
-    /// The claims of a token that one of these keys signed, however old it is and whoever it is for.
+    /// The claims of a token that one of these keys signed. Checks neither expiry nor audience.
     pub(crate) fn read<T: DeserializeOwned>(&self, token: &str) -> Option<T> {
         self.0.iter().find_map(|key| {
             let mut rules = Validation::new(key.algorithm.into());

@@ -1,6 +1,7 @@
-//! Invitations, and the other codes that are good once.
+//! Invitations and other single-use codes.
 //!
-//! A device that enrols claims its invitation, and uses it up with its first login. So a reply that is lost costs nobody the invitation.
+//! Enrolling claims an invitation, but only the device's first login uses it up. So a lost reply does not waste the
+//! invitation.
 
 use serde::{Deserialize, Serialize};
 use url::form_urlencoded;

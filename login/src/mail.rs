@@ -11,7 +11,7 @@ use crate::settings::Origin;
 use crate::users::{User, is_address};
 use crate::{Seconds, Secret};
 
-/// Each language with its file. The first is for whoever has none.
+/// Each language with its file. The first is the default.
 pub const LANGUAGES: [(&str, &str); 2] = [
     ("en", include_str!("../../page/words/en.json")),
     ("de", include_str!("../../page/words/de.json")),

@@ -1,4 +1,4 @@
-//! Time permits, fetched ahead so that a D-TA which is away costs no login.
+//! Time permits, fetched ahead so that logins keep working while a D-TA is down.
 
 use base::Hex;
 use mpin::server::PermitPolicy;

@@ -11,7 +11,7 @@ pub const MOST_PEOPLE: usize = 100_000;
 const MOST_MISTAKES: usize = 20;
 
 /// # Errors
-/// What is wrong, by line. Nothing of such a list is used: whoever stood in a skipped line would be disabled.
+/// The problems, by line. The whole list is refused, because skipping a line would disable that user.
 pub fn parse(text: &str) -> Result<Vec<Person>, Vec<String>> {
     let is_preamble = |line: &&str| line.trim().is_empty() || line.starts_with("sep=");
     let preamble: Vec<_> = text.split_inclusive('\n').take_while(is_preamble).collect();

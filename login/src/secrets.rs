@@ -1,4 +1,4 @@
-//! Codes and tokens, and the key that makes their hashes and vouches for what a browser carries.
+//! Codes and tokens, and the key that hashes them and authenticates data held by a browser.
 
 use std::fmt;
 

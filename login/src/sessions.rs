@@ -1,4 +1,4 @@
-//! Who a browser is, from a login until it signs out or is idle for too long.
+//! Browser sessions. A session lasts from login until sign-out or idle timeout.
 
 use serde::{Deserialize, Serialize};
 

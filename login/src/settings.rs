@@ -20,7 +20,7 @@ pub struct Settings {
     pub issuer: Origin,
     /// Where people see the PIN page.
     pub page: Origin,
-    /// Whoever can only write `login.db` lacks this key, and so makes no invitation, session or code.
+    /// Without this key, an attacker who can write `login.db` cannot forge an invitation, session or code.
     pub key: Key,
     pub id_tokens: IdTokenKeys,
     pub master: Master,

@@ -1,10 +1,11 @@
-//! MIRACL's browser client, unpatched.
+//! Supports MIRACL's browser client, unpatched.
 //!
-//! It always registers on the curve BN254CX, which no D-TA has. That registration gets a public point for a share, and is worth only
-//! an invitation: its first login is told to register again on BLS12-381, which the client does by itself with the PIN just typed.
+//! The client always registers on BN254CX, which no D-TA supports. That registration gets a public point in place of a
+//! share and serves only as an invitation. At the first login, the client is told to register again on BLS12-381. It
+//! does so automatically, with the PIN just typed.
 //!
-//! These devices sign nothing, and a thief of the server share can make one up. So they have a master key of their own, get no
-//! session, and cannot invite a device of the page.
+//! These devices sign nothing, so a thief of the server share can forge one. They therefore have their own master key,
+//! get no session, and cannot invite a PIN page device.
 
 use base::{Hash, Hex};
 use mpin::server::{DeviceKey, PendingLogin};

@@ -1,5 +1,5 @@
-//! What a client share costs, and its parts, per backend: hash to the curve, multiplication by
-//! the secret, the whole share as it leaves the room (compressed).
+//! Benchmarks a client share on each backend: the hash to the curve, the multiplication by the secret, and the whole
+//! compressed share.
 
 use std::hint::black_box;
 

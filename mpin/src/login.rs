@@ -1,4 +1,4 @@
-//! What both sides of a login share: points and scalars on the wire, and who claims to log in.
+//! Types that both sides of a login use: points and scalars on the wire, and the claimed identity.
 
 use std::fmt;
 

@@ -1,8 +1,7 @@
-//! What a D-TA issues, and how the shares of several D-TAs become one.
+//! The shares that a D-TA issues, and how to combine those of several D-TAs.
 //!
-//! All three are secret: `s * Q` is the server's key, and with it or with a hash of a share
-//! whoever steals a token can try PINs offline. So they are boxed, wiped on drop, neither cloned
-//! nor printed, and compared in constant time.
+//! All three kinds are secret. `s * Q` is the server's key. With it, or with a hash of a share, the thief of a token
+//! can try PINs offline. So shares are boxed, wiped on drop, never cloned or printed, and compared in constant time.
 
 use std::fmt;
 
@@ -44,9 +43,8 @@ macro_rules! share {
                 $encode::<C>(encoding, &self.point)
             }
 
-            /// Adds the shares of several D-TAs. The caller has verified each against the
-            /// commitment it pinned. Refuses none, two equal ones, and a sum at infinity; one
-            /// share alone is its own sum.
+            /// Adds the shares of several D-TAs. The caller must have verified each against its pinned commitment.
+            /// Refuses an empty list, two equal shares, and a sum at infinity. A single share is allowed.
             pub fn combine(shares: &[Self]) -> Result<Self, CombineError> {
                 let sum = sum_of_distinct(
                     shares.iter().map(|share| &**share.point),

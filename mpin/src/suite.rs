@@ -11,10 +11,10 @@ pub enum Suite {
     Ro,
     /// RFC 9380 `BLS12381G1_XMD:SHA-256_SSWU_NU_`; the client tag is that of MIRACL Core.
     Nu,
-    /// `mapit` of Apache Milagro's curve BLS381.
+    /// `mapit` of Apache Milagro's curve BLS381. Use it only for existing clients.
     ///
-    /// It has a hole by construction: client share and time permit of crafted inputs coincide, so
-    /// that whoever may enrol can make permits. Only for clients that exist already.
+    /// It has a design flaw: the client share of a crafted input equals a time permit. So anybody who may enrol can
+    /// make permits.
     Milagro,
 }
 

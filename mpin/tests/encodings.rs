@@ -1,4 +1,4 @@
-//! Wire forms of points, and everything that is refused as one, on both backends.
+//! Point encodings, valid and invalid, on both backends.
 #![allow(clippy::unwrap_used)]
 
 mod common;

@@ -1,13 +1,11 @@
-//! The chain of admin sets: which holders share the SO PIN of the HSMs now, and who agreed to it.
+//! The chain of admin sets: which holders share the SO PIN of the HSMs now, and who approved that.
 //!
-//! The first admin set stands in genesis. Whoever uses the SO PIN puts it together in one place, so each
-//! use ends with a new set, and each new set with an [`AdminRecord`], signed by M holders of the set
-//! before. The set of record number n has epoch n, genesis being number 1, so that its shares say which
-//! it is; its SO PIN on each HSM is [`crate::QuorumSecret::so_pin`].
+//! Genesis holds the first admin set. Using the SO PIN reconstructs it in one place, so each use ends by dealing a new
+//! set. Each new set has an [`AdminRecord`], signed by M holders of the previous set. Genesis is record 1. The set of
+//! record n has epoch n, so a share identifies its set. A set's SO PIN on each HSM is [`crate::QuorumSecret::so_pin`].
 //!
-//! Every holder of a new set confirms that the share could be opened, or is named in the record as one
-//! who did not: the M who sign vouch for that. At least M of the new set must have confirmed. Records are
-//! public. Which of them a token follows only the token knows.
+//! At least M holders of a new set must confirm that they could open their share. The record names those who did not,
+//! and its M signers vouch for that list. Records are public. Only the token knows which record's PIN is in force.
 
 use std::collections::BTreeSet;
 
@@ -166,11 +164,10 @@ impl AdminChain {
         Ok(())
     }
 
-    /// Adds those records of `others` that this chain does not have. Both may hold what the other lacks
-    /// of one history; the longer one counts.
+    /// Adds the records of `others` that this chain lacks. Both must share one history, and the longer one wins.
     ///
     /// # Errors
-    /// When a record does not follow, or is another than the one of that number here.
+    /// When a record does not follow, or differs from this chain's record with the same number.
     pub fn extend(
         &mut self,
         others: impl IntoIterator<Item = SignedAdminRecord>,
@@ -232,8 +229,8 @@ impl AdminChain {
         self.current().epoch().next()
     }
 
-    /// Collects the shares of the set of this number. A share of an earlier or later admin set is stale,
-    /// one of an unlock or domain set is told what it is of.
+    /// Collects the shares of the set with this number. A share of any other admin set is stale. For a share of an
+    /// unlock or domain set, the verdict names that set.
     pub fn collector(&self, number: u32) -> Option<Collector> {
         let set = self.set(number)?;
         let earlier = self.records.iter().map(|signed| &signed.record.set);

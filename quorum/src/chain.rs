@@ -1,11 +1,13 @@
-//! The chain of manifests from genesis to today, and who had to sign each.
+//! The chain of manifests from genesis to today, and who must sign each.
 //!
-//! Genesis is signed by all N of its own holders; every later manifest by at least M holders of the
-//! one before. Every signature that is present must be good: a wrong or foreign one is refused, not
-//! skipped. A later manifest either keeps the epoch and every set as they are (an HSM was added) or goes
-//! on to the next epoch with a set id never used before; it may then have a new domain set too. After a
-//! recovery M holders of the domain set sign in place of the unlock set's, and it is always a new epoch.
-//! The admin set of genesis stays in every manifest: later ones have a chain of their own.
+//! All N holders sign genesis. Each later manifest is signed by at least M holders of the previous one. An invalid or
+//! foreign signature is refused, not skipped.
+//!
+//! A later manifest either keeps the epoch and all sets (an HSM was added), or starts the next epoch with an unused set
+//! id. A new epoch may also have a new domain set. A recovery always starts a new epoch, and M holders of the domain
+//! set sign it instead of the unlock set.
+//!
+//! Every manifest keeps the admin set of genesis. Later admin sets have their own chain.
 
 use std::collections::BTreeSet;
 

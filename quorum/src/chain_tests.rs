@@ -1,4 +1,4 @@
-//! Chains that hold and chains that do not.
+//! Valid and invalid chains.
 
 #![allow(clippy::unwrap_used)]
 

@@ -150,8 +150,8 @@ impl Commitments {
         pinned.verify_share(&*value.to_point()).is_ok()
     }
 
-    /// The secret under these commitments, from exactly M values with different indexes; none when
-    /// what they give does not lie under the first commitment.
+    /// Reconstructs the secret from exactly M values with distinct indexes. Returns `None` if it does not match the
+    /// first commitment.
     pub(crate) fn combine<'a>(
         &self,
         values: impl IntoIterator<Item = &'a ShareValue>,

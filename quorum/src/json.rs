@@ -2,11 +2,11 @@
 
 use serde::Serialize;
 
-/// The canonical JSON of `document`: RFC 8785 (JCS) for what this house writes, that is objects with
-/// ASCII keys whose values are strings, integers below 2^53, booleans, arrays and objects.
+/// The canonical JSON of `document`. This is RFC 8785 (JCS) for objects with ASCII keys that hold strings, integers
+/// below 2^53, booleans, arrays and objects.
 ///
 /// # Errors
-/// When the document cannot be written as JSON at all, such as a map with keys that are no strings.
+/// When the document cannot be written as JSON, such as a map whose keys are not strings.
 pub fn canonical_json<T: Serialize + ?Sized>(document: &T) -> Result<Vec<u8>, serde_json::Error> {
     let mut value = serde_json::to_value(document)?;
     // Sorted anyway, unless some crate in the build asks serde_json to keep the order of insertion.

@@ -192,8 +192,8 @@ impl Collector {
         ))
     }
 
-    /// For any set of an authority. `others` are its further sets, of whatever kind, now or before: of them a share is told
-    /// what it is of. The set itself may be among them.
+    /// A collector for any set of an authority. `others` lists the authority's past and present sets, so that a verdict
+    /// can name the set of a stray share. It may include this set.
     pub fn for_set(
         authority_id: AuthorityId,
         (kind, set): (SetKind, &SetDescription),
@@ -219,8 +219,8 @@ impl Collector {
         &self.set
     }
 
-    /// Judges an encoded share that the holder at `signer` has signed for, and keeps it if it is one
-    /// more share of the set. Whether `signer` really signed is for the caller to check before.
+    /// Checks an encoded share from the holder at `signer`, and keeps it if it is a new, valid share of the set. The
+    /// caller must verify that holder's signature first.
     pub fn offer(&mut self, signer: ShareIndex, encoded: &[u8]) -> Verdict {
         match self.judge(signer, encoded) {
             Ok(share) => {

@@ -402,7 +402,7 @@ pub enum KeyError {
 }
 
 impl KeyError {
-    /// What whoever supplied the key can do about it.
+    /// What the user can do about this error.
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
             KeyError::Form(form) => Some(form.remedy()),

@@ -96,7 +96,7 @@ impl Problem {
         self.extension("verdict")?.as_str()
     }
 
-    /// What whoever sees this can do about it.
+    /// What the user can do about this problem.
     pub fn remedy(&self) -> Option<&'static str> {
         Some(self.kind.remedy())
     }

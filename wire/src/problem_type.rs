@@ -111,7 +111,7 @@ impl ProblemType {
         self.row().2
     }
 
-    /// What whoever sees the problem can do about it.
+    /// What the user can do about this problem.
     pub const fn remedy(self) -> &'static str {
         self.row().3
     }

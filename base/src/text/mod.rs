@@ -78,8 +78,8 @@ pub fn decode(bytes: &[u8]) -> Result<Text, NotText> {
     }
 }
 
-/// The same lines, each ended by one line feed: without blanks at their ends, invisible characters or typographic spaces, dashes
-/// and quotes, and without mail's `> ` where every line has it. Line numbers stay.
+/// Strips trailing blanks and invisible characters, and replaces typographic spaces, dashes and quotes. Removes mail's
+/// `> ` if every line has it. Each line ends with one line feed and keeps its line number.
 pub fn tidy(text: &str) -> Text {
     let mut plain = Text::new(String::with_capacity(text.len()));
     plain.extend(text.chars().filter_map(as_typed));

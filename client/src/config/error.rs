@@ -80,7 +80,7 @@ impl ConfigError {
         }
     }
 
-    /// What whoever sees this can do about it.
+    /// What the user can do about this error.
     pub fn remedy(&self) -> Option<String> {
         match self {
             ConfigError::In { source, .. } => source.remedy(),

@@ -1,4 +1,4 @@
-//! The text of `customer.toml`: names and types, before anything is believed of it.
+//! The fields of `customer.toml` as parsed, before validation.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

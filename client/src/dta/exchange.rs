@@ -1,5 +1,7 @@
-//! Calls, signed or with a ticket, and replies that are believed: signed for this very request, by a response key that a
-//! pinned node key certifies, naming an audit log that has only grown.
+//! Sends calls, signed or with a ticket, and verifies the replies.
+//!
+//! A reply must be signed for this request, by a response key that a pinned node key certifies. The audit log that it
+//! names may only have grown.
 
 use std::sync::Arc;
 
@@ -83,8 +85,8 @@ impl Ask {
 }
 
 impl Dta {
-    /// A call whose reply is sealed: the body, opened. So whoever ends TLS on the D-TA's side sees no
-    /// share. The key is made for this one request, or is the device's that a ticket is for.
+    /// Makes a call and decrypts its sealed reply. Sealing hides the share from the proxy that terminates TLS. The
+    /// recipient key is fresh for each request; with a ticket, it is the device's key.
     pub(super) async fn post(
         &self,
         by: By<'_>,
@@ -235,8 +237,8 @@ impl Dta {
         }
     }
 
-    /// Asks for the response key, believes it if a pinned node key certifies it and it is not
-    /// older than one seen before, and checks that the reply is signed by that very key.
+    /// Fetches the response key. A pinned node key must certify it, it must not be older than one seen before, and it
+    /// must have signed this reply.
     pub(super) async fn fetch_response_key(&self) -> Result<VerifyingKey, DtaError> {
         let message = Message {
             method: Method::GET,

@@ -1,4 +1,5 @@
-//! Time permits of one D-TA, chunk by chunk: each signed, opened and proven before it is given out.
+//! Time permits of one D-TA, chunk by chunk. Each chunk is decrypted, and its signature and proof are checked, before
+//! the caller gets it.
 
 use http::Method;
 use mpin::{Day, Identity, PermitPoint, Statement, TimePermit};
@@ -120,10 +121,10 @@ impl Dta {
 }
 
 impl PermitStream<'_> {
-    /// The next chunk. Whoever asks knows from the request how many there are.
+    /// The next chunk. The caller knows the number of chunks from the request.
     ///
     /// # Errors
-    /// [`DtaError::Cut`] when the reply ends before it.
+    /// [`DtaError::Cut`] if the reply ends early.
     pub(crate) async fn next(&mut self) -> Result<Verified<VerifiedChunk>, DtaError> {
         let timeout = self.dta.timeout;
         let line = tokio::time::timeout(timeout, self.lines.next())

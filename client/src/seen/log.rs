@@ -1,9 +1,11 @@
-//! The audit log as each D-TA showed it last: what a customer holds against a log that is cut later.
+//! The last audit checkpoint seen from each D-TA. It is the customer's evidence if the log is truncated later.
 //!
-//! Every signed reply names the log's latest checkpoint, signed by the node key. A log only grows. So a reply must not name a
-//! smaller log than was known when its request was sent, nor another log of the same size as one that is known. The latest
-//! checkpoint is kept in a file of its own, as it was signed, for `dta audit verify --seen`; that a longer log begins with all
-//! of the shorter is found out there, by who has the log. One that is refused is kept too: it convicts whoever signed both.
+//! Every signed reply carries the latest checkpoint, signed by the node key. A log only grows. So the client refuses a
+//! log that is shorter than the one it knew when it sent the request. It also refuses a different log of the same size.
+//!
+//! The latest checkpoint is saved, as signed, for `dta audit verify --seen`. That command has the log, so it can check
+//! that the longer log extends the shorter. A refused checkpoint is saved too: the pair proves that the signer
+//! misbehaved.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -61,7 +63,7 @@ pub enum LogError {
 }
 
 impl LogError {
-    /// What whoever sees this can do about it.
+    /// What the user can do about this error.
     pub fn remedy(&self) -> String {
         match self {
             LogError::Checkpoint(_) => {

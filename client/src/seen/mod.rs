@@ -1,5 +1,4 @@
-//! What each D-TA showed last, kept from one process to the next: what a customer holds against a D-TA that is set back, or
-//! against whoever answers in its place.
+//! Remembers across runs what each D-TA last showed, so that a customer can detect a rollback or an impostor.
 
 mod file;
 mod log;

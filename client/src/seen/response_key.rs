@@ -1,9 +1,8 @@
-//! The newest certificate of a response key that each D-TA showed.
+//! The newest response key certificate seen from each D-TA.
 //!
-//! The authority makes a response key in memory at each unlock, and the node key certifies it without an end. Whoever got hold
-//! of an old one could sign replies for ever. So no certificate is believed that is older than one which was known when it
-//! was asked for; the newest is kept in a file of its own, as it was signed, since a command like `dta request` is a new
-//! process each time.
+//! The authority makes a response key in memory at each unlock, and its certificate never expires. A thief of an old
+//! key could sign replies for ever. So the client refuses a certificate older than the one it knew when it asked. The
+//! newest is saved to a file, as signed, because a command like `dta request` is a new process each time.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -50,7 +49,7 @@ pub enum ResponseKeyError {
 }
 
 impl ResponseKeyError {
-    /// What whoever sees this can do about it.
+    /// What the user can do about this error.
     pub fn remedy(&self) -> String {
         match self {
             ResponseKeyError::Stale { path, .. } => format!(

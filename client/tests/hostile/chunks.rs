@@ -1,4 +1,4 @@
-//! Permits in chunks, from D-TAs that keep to the rules and from others.
+//! Permits in chunks, from honest and misbehaving D-TAs.
 
 use client::{Chunk, ClientError, DayRange, DtaError, Issued, Source};
 use wire::api::{IdentityHex, PermitDate};

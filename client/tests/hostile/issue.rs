@@ -1,4 +1,4 @@
-//! What a D-TA issues, rightly or under a trick.
+//! The shares that the test D-TA issues, correct or deliberately wrong.
 
 use mpin::{
     ClientShare, Day, Identity, IdentityPoint, KeyContext, MasterSecret, PermitPoint, ServerShare,

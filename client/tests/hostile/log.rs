@@ -1,4 +1,4 @@
-//! A D-TA whose audit log does not grow, as a log does.
+//! A D-TA whose audit log is not append-only.
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;

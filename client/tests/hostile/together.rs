@@ -1,4 +1,4 @@
-//! D-TAs that must not be taken together.
+//! D-TAs that must not be combined.
 
 use client::{ClientError, Source};
 use mpin::{MasterSecret, Suite};

@@ -1,14 +1,12 @@
-//! The security officer: the other user of a token, who sets PINs and can use no key.
+//! The security officer (SO): the token user who sets PINs and cannot use keys.
 //!
-//! PKCS#11 knows one login per application, and officer and user exclude each other. So this is done
-//! by a short-lived process of its own, `dta hsm` started as [`Officer`] starts it, never by the one
-//! that serves the authority. The two ends of a socket pair are all there is of a socket: one is the
-//! standard input of the child, which ends when the other end is gone.
+//! PKCS#11 allows one login per application, as either officer or user. So [`Officer`] starts a short-lived `dta hsm`
+//! process, separate from the one that serves the authority. They talk over a socket pair. One end is the child's
+//! standard input, and the child exits when the other end closes.
 //!
-//! Real HSMs erase themselves after a few wrong PINs of the officer. This room therefore refuses:
-//! to try a PIN when the token says that one try is left (unless the caller takes that risk in so
-//! many words), to try the same wrong PIN twice, to repeat any request, and to choose a token by
-//! label alone. What the outcome of a lost request was only the token knows; the error says so.
+//! Real HSMs erase themselves after a few wrong SO PINs. So this module uses the last try only if the caller explicitly
+//! accepts the risk. It never tries the same wrong PIN twice, repeats a request, or chooses a token by label alone. If
+//! a request is lost, the error says that the outcome is unknown.
 
 mod protocol;
 mod serve;
@@ -139,13 +137,12 @@ impl Officer {
         }
     }
 
-    /// Offers `pin` once. A right one logs in until the session is dropped; to check a PIN drop it at
-    /// once.
+    /// Tries `pin` once. The login lasts until the session is dropped. To only check a PIN, drop the session at once.
     ///
     /// # Errors
-    /// [`HsmError::WrongSoPin`]: one try is spent. [`HsmError::SoFinalTry`], [`HsmError::SoPinLocked`],
-    /// [`HsmError::OfficerUnsupported`], [`HsmError::OfficerBlocked`]: none is.
-    /// [`HsmError::OfficerLost`]: not known.
+    /// [`HsmError::WrongSoPin`] costs one try. [`HsmError::SoFinalTry`], [`HsmError::SoPinLocked`],
+    /// [`HsmError::OfficerUnsupported`] and [`HsmError::OfficerBlocked`] cost none. After [`HsmError::OfficerLost`],
+    /// the cost is unknown.
     pub fn log_in(&mut self, pin: &Pin, last_try: LastTry) -> Result<OfficerSession<'_>, HsmError> {
         let token = self.token.clone();
         self.expect_done(&Request::LogIn { token, last_try }, pin.as_bytes())?;

@@ -1,4 +1,4 @@
-//! Frames on a Unix socket, each before a deadline: a peer that stalls holds up nobody.
+//! Reads and writes frames on a Unix socket. Each has a deadline, so a stalled peer blocks nobody.
 
 use std::io::{ErrorKind, Read, Write};
 use std::os::unix::net::UnixStream;

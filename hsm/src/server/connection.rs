@@ -182,7 +182,7 @@ fn answer(token: &Token<'_>, request: &Request, body: &Body) -> (Reply, Zeroizin
             answer
         }
         Err(error) => {
-            // That there is none is an answer as well; whoever asked says whether it is trouble.
+            // A missing object is a valid answer. The caller decides whether it is a problem.
             match (request, &error) {
                 (Request::GetData { .. }, HsmError::KeyMissing { .. })
                 | (_, HsmError::NoDataObjects { .. } | HsmError::MechanismUnsupported { .. }) => {

@@ -63,7 +63,7 @@ fn listen(config: &Config) -> Result<UnixListener, HsmError> {
     };
     let socket =
         UnixListener::bind(path).map_err(|e| io_error(path, "cannot listen on the socket", &e))?;
-    // Whoever connects before the mode is set is still asked who he is.
+    // A peer that connects before the mode is set still has its credentials checked.
     fs::set_permissions(path, fs::Permissions::from_mode(mode))
         .map_err(|e| io_error(path, "cannot set its mode", &e))?;
     socket

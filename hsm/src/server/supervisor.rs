@@ -1,4 +1,4 @@
-//! Tells systemd (`Type=notify`) how far this process is, so that the next one starts in order.
+//! Reports this process's state to systemd (`Type=notify`), so that services start in order.
 
 use std::ffi::OsStr;
 use std::io;

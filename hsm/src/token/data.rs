@@ -1,13 +1,12 @@
-//! Small private data objects (`CKO_DATA`): what must not roll back together with the disk.
+//! Small private data objects (`CKO_DATA`), for values that must not roll back with the disk.
 //!
-//! Tokens do not let a value be changed in place (SoftHSM2: `CKR_ATTRIBUTE_READ_ONLY`), so a new
-//! object is made before the old one goes. `CKA_APPLICATION` counts the versions, `dta:1`, `dta:2`
-//! and so on: when a crash leaves two behind, the higher one counts and the next write clears up.
+//! Tokens cannot change a value in place (SoftHSM2: `CKR_ATTRIBUTE_READ_ONLY`), so a write creates the new object and
+//! then deletes the old one. `CKA_APPLICATION` holds the version: `dta:1`, `dta:2` and so on. If a crash leaves two,
+//! the higher one wins and the next write cleans up.
 //!
-//! A private object is for the user only. A public one is what the security officer can write, and
-//! what anybody who reaches the token can read and replace, without any PIN: it must prove itself by
-//! what it says. So each is looked for among its own kind: a public object of a private one's label,
-//! whatever version it claims, is as good as not there.
+//! Only the user can access private objects. The security officer writes public ones. Anybody who reaches the token can
+//! read and replace those without a PIN, so their content must authenticate itself. A lookup therefore searches only
+//! one kind: a public object never hides a private one, whatever version it claims.
 
 use cryptoki::error::{Error, RvError};
 use cryptoki::object::{Attribute, AttributeType, ObjectClass, ObjectHandle};
@@ -125,7 +124,7 @@ pub(super) fn get(session: &Session, readers: Readers, label: &KeyLabel) -> Resu
     })
 }
 
-/// The objects of that label that these readers have, whoever made them.
+/// The objects with this label and visibility, regardless of who made them.
 pub(super) fn find(
     session: &Session,
     readers: Readers,

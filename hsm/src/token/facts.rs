@@ -1,4 +1,4 @@
-//! What a token says about itself, in this room's terms.
+//! Converts a token's description of itself to this crate's types.
 
 use crate::types::{OfficerInfo, PinState, TokenId, plain_name};
 

@@ -1,4 +1,4 @@
-//! What a PKCS#11 return code means here: a cause to tell, or a session that may be lost.
+//! Classifies a PKCS#11 return code as an error to report or as a possibly lost session.
 
 use cryptoki::context::Function;
 use cryptoki::error::{Error, RvError};
@@ -11,7 +11,7 @@ use crate::types::TokenId;
 pub(super) enum Fault {
     /// The cause is known; the session is fine.
     Told(HsmError),
-    /// Token, session or handle may be gone: whoever holds the session throws it away.
+    /// The token, session or handle may be gone. The caller must discard the session.
     Lost {
         /// The call and its code: `C_EncryptInit returned CKR_OBJECT_HANDLE_INVALID`.
         problem: String,

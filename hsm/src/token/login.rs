@@ -1,4 +1,4 @@
-//! The user's login: one try of the PIN, and the session that comes of it.
+//! The user's login: tries the PIN once and returns the session.
 
 use cryptoki::context::Pkcs11;
 use cryptoki::error::{Error, RvError};

@@ -1,13 +1,14 @@
 //! The token, inside the process `dta hsm`: module, session and login, one caller at a time.
 //!
-//! The module is loaded once. Label and serial select the token, since slot numbers change. One
-//! read-write session is kept logged in; after an error that may mean that token or session are
-//! gone it is thrown away, the library is initialised anew, and the next attempt logs in again.
-//! A token answers one caller at a time anyway, creation of objects must not run concurrently, and
-//! vendors' libraries have crashed under concurrency; so callers queue here, with a time limit.
+//! The module is loaded once. Label and serial select the token, since slot numbers change. One read-write session
+//! stays logged in. If an error suggests that the token or session is gone, the session is discarded and the library is
+//! reinitialised. The next attempt logs in again.
 //!
-//! It refuses to offer a PIN that the token refused before: three impatient retries would lock it.
-//! It offers none at all while the token says that one try is left.
+//! Callers queue here, with a time limit. A token serves one caller at a time anyway, objects must not be created
+//! concurrently, and vendors' libraries have crashed under concurrency.
+//!
+//! A refused PIN is never tried again, because three retries would lock the token. No PIN is tried while the token
+//! reports only one try left.
 
 mod data;
 mod facts;
@@ -46,9 +47,9 @@ use crate::types::{KeyLabel, LastTry, NodeKey, Sealed, TokenId, TokenInfo};
 /// How long a caller queues while another one's PKCS#11 call does not return.
 const QUEUE_WITHIN: Duration = Duration::from_secs(15);
 
-/// The token of a configuration. It need not be there yet.
+/// The configured token, which need not be present yet.
 ///
-/// A handle may work for one caller: what that caller asked for is not begun any more once it is gone.
+/// A handle may be tied to one caller. Once that caller is gone, its waiting requests are not started.
 #[derive(Clone)]
 pub(crate) struct Token<'caller> {
     shared: Arc<Shared>,
@@ -297,8 +298,8 @@ impl Token<'_> {
                 QUEUE_WITHIN,
             )
         })?;
-        // Asked while this caller has the token: a successor that started after the caller's end, and
-        // under its exclusive lock, finds all that the caller did, and nothing is done behind its back.
+        // Check while holding the token. The caller's successor, which starts later under the same exclusive lock, then
+        // sees all of the caller's work. None of it runs afterwards.
         if self.caller.is_some_and(has_left) {
             return Err(HsmError::CallerGone {});
         }

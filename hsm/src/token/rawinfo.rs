@@ -1,7 +1,6 @@
-//! `C_GetTokenInfo` without the binding, which refuses a token that claims a clock and leaves its time blank.
+//! Calls `C_GetTokenInfo` directly, because the binding refuses a token that claims a clock but leaves its time blank.
 //!
-//! The one place of this room with `unsafe` code: functions of the vendor's library are called
-//! through the table the library itself hands out.
+//! This is the crate's only `unsafe` code. It calls the vendor's library through the library's own function table.
 #![allow(unsafe_code)]
 
 use std::path::Path;

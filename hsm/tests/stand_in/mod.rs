@@ -25,8 +25,8 @@ pub(crate) fn write_script(path: &Path, line: &str) {
     install(&draft, path, "0700");
 }
 
-/// Another process writes the executable: were it this one, a child that another test starts at the
-/// same moment could still hold it open for writing, and it would be "text file busy".
+/// Writes the executable from another process. Otherwise a child that another test starts at that moment could inherit
+/// the open file, causing "text file busy".
 pub(crate) fn install(from: &Path, to: &Path, mode: &str) {
     let status = Command::new("install")
         .args(["-m", mode])

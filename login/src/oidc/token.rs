@@ -1,4 +1,4 @@
-//! `/token` and `/userinfo`: an application's server fetches what a code stands for.
+//! `/token` and `/userinfo`: an application's server exchanges a code for tokens and claims.
 
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine};
 use serde_json::{Value, json};

@@ -1,4 +1,4 @@
-//! Who published `C` knows `s`: a Schnorr proof bound to whom and what the key is for.
+//! A Schnorr proof that the publisher of `C` knows `s`, bound to the key's owner and purpose.
 
 use std::fmt;
 

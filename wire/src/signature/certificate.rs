@@ -120,7 +120,7 @@ pub enum CertificateError {
 }
 
 impl CertificateError {
-    /// What whoever sees this can do about it.
+    /// What the user can do about this error.
     pub fn remedy(&self) -> Option<&'static str> {
         Some(
             "compare `node_key` and `authority` in customer.toml with what the operators published",

@@ -243,7 +243,7 @@ pub enum ResponseError {
 }
 
 impl ResponseError {
-    /// What whoever sees this can do about it.
+    /// What the user can do about this error.
     pub fn remedy(&self) -> Option<&'static str> {
         Some(match self {
             ResponseError::Stale { .. } => "check your clock; the D-TA's may differ by 5 s at most",
