@@ -6,7 +6,7 @@ use serde::Serialize;
 /// arrays and objects.
 ///
 /// # Errors
-/// When the document is no JSON at all, such as a map whose keys are no strings.
+/// When the document cannot be written as JSON, such as a map whose keys are not strings.
 pub fn try_canonical<T: Serialize + ?Sized>(document: &T) -> Result<Vec<u8>, serde_json::Error> {
     let mut value = serde_json::to_value(document)?;
     // Sorted anyway, unless some crate in the build asks serde_json to keep the order of insertion. A customer's program may.

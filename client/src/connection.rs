@@ -235,7 +235,7 @@ impl Lines {
                 return Ok(None);
             };
             if let Ok(data) = frame.map_err(DtaError::Http)?.into_data() {
-                // Made anew: a vector that grows leaves copies of shares behind.
+                // Made again: a vector that grows leaves copies of shares behind.
                 let read = [&self.read[..], &data[..]].concat();
                 self.read = Zeroizing::new(read);
             }

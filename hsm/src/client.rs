@@ -88,7 +88,7 @@ impl HsmClient {
     /// see [`HsmClient::check_seal_key`].
     ///
     /// # Errors
-    /// Any that says why the token cannot be reached.
+    /// If the token cannot be reached.
     pub fn token_info(&self) -> Result<TokenInfo, HsmError> {
         match self.ask(&Request::TokenInfo {}, &[])?.head {
             Reply::Token { info } => Ok(info),
@@ -161,7 +161,7 @@ impl HsmClient {
     /// Whether the token holds a seal key of that label. Says nothing about its attributes.
     ///
     /// # Errors
-    /// Any that says why the token cannot be reached.
+    /// If the token cannot be reached.
     pub fn seal_key_exists(&self, label: &str) -> Result<bool, HsmError> {
         match self
             .ask(
@@ -283,7 +283,7 @@ impl HsmClient {
     /// Destroys the seal key or node key of that label. Fine when there is none.
     ///
     /// # Errors
-    /// Any that says why the token cannot be reached.
+    /// If the token cannot be reached.
     pub fn destroy_key(&self, label: &str) -> Result<(), HsmError> {
         self.expect_done(
             &Request::DestroyKey {

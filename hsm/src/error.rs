@@ -178,7 +178,7 @@ pub enum HsmError {
         /// The most that is allowed.
         limit: usize,
     },
-    /// A label that this room does not use.
+    /// A label that this crate does not use.
     #[error("{label:?} is not a usable label: {problem}")]
     BadLabel { label: String, problem: String },
     #[error("configuration {path}: {problem}", path = path.display())]

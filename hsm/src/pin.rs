@@ -1,6 +1,6 @@
 //! PINs: read from a file, never from the environment or the command line.
 //!
-//! The file is read anew for each login, so a corrected PIN needs no restart. It must belong to the
+//! The file is read again for each login, so a corrected PIN needs no restart. It must belong to the
 //! user that runs the process (or root) and nobody else may read it. The PIN is zeroised after use.
 
 use std::fmt;

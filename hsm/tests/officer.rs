@@ -63,7 +63,7 @@ fn the_user_pin_is_set_anew_while_a_process_is_logged_in_and_the_keys_stay() {
         session.set_user_pin(&new).unwrap();
     }
     officer.check_user_pin(&new).unwrap();
-    // The process that was logged in goes on; once it is started anew it needs the new PIN.
+    // The process that was logged in goes on; once it is started again it needs the new PIN.
     client.check_seal_key("seal-1").unwrap();
     softhsm.restart();
     let refused = softhsm.client().check_seal_key("seal-1").unwrap_err();

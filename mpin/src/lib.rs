@@ -1,6 +1,6 @@
 //! M-Pin mathematics over BLS12-381: what a D-TA issues, what a device and a server do with it.
 //!
-//! This room has no I/O, no clock and no configuration: days, times and protocol messages come
+//! This crate has no I/O, no clock and no configuration: days, times and protocol messages come
 //! from the caller. Randomness for a secret is drawn from the operating system at the place
 //! where the secret is made; each such function has a `..._with` sibling that takes it from the
 //! caller, for known answers.

@@ -113,7 +113,7 @@ impl Commitments {
     /// From compressed points, the secret's commitment first.
     ///
     /// # Errors
-    /// When there are none or more than 16, or one is no point of G1 (curve and subgroup are checked)
+    /// When there are none or more than 16, or one is not a point of G1 (curve and subgroup are checked)
     /// or the identity.
     pub fn from_compressed(points: &[[u8; 48]]) -> Result<Self, CommitmentsError> {
         if points.is_empty() || points.len() > usize::from(Threshold::MAX_HOLDERS) {

@@ -1,6 +1,6 @@
 //! M-of-N sharing of a set's secret, the manifest chain, and the verdict on each share entered.
 //!
-//! This room is for everything about a quorum that can be decided without I/O: it splits a fresh
+//! This crate is for everything about a quorum that can be decided without I/O: it splits a fresh
 //! random scalar by Feldman's scheme ([`split`]), encodes one holder's [`Share`], describes a set of
 //! holders in a [`Manifest`] signed by those holders, follows a [`ManifestChain`] from genesis, and
 //! judges shares one at a time in a [`Collector`].

@@ -225,7 +225,7 @@ impl NodeKey {
     /// uncompressed: `04 || x || y`).
     ///
     /// # Errors
-    /// When the bytes have not that shape.
+    /// When the bytes have another shape.
     pub fn new(
         node: Name,
         algorithm: NodeAlgorithm,

@@ -90,7 +90,7 @@ impl Share {
     /// Reads the bytes of a share.
     ///
     /// # Errors
-    /// When they are no share of version 1, whole and undamaged.
+    /// When they are not a share of version 1, whole and undamaged.
     pub fn decode(bytes: &[u8]) -> Result<Self, ShareError> {
         behind_version(bytes)?;
         let length = ShareError::Length { have: bytes.len() };

@@ -1,4 +1,4 @@
-//! What the tests of this room share: a reproducible generator, holders, a set with its shares.
+//! What the tests of this crate share: a reproducible generator, holders, a set with its shares.
 
 #![allow(clippy::unwrap_used)]
 

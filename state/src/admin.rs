@@ -1,9 +1,9 @@
-//! Which admin set holds the SO PIN of each HSM: the records, on the disk and on the token.
+//! Records, on disk and on the token, which admin set holds the SO PIN of each HSM.
 //!
-//! Records are public and prove themselves by their signatures ([`AdminChain`]), so no MAC guards them.
-//! A record is kept before the SO PIN is changed for it; that an HSM follows it is noted afterwards. Where
-//! the two notes, on the disk and on the HSM, do not both name the newest record, the change was
-//! interrupted, or the disk is an older copy: then only a try tells which PIN is in force.
+//! Records are public and signed ([`AdminChain`]), so they need no MAC. A record is stored before the SO PIN changes.
+//! Afterwards, a note on the disk and one on the HSM say that the change is done. If either note does not name the
+//! newest record, the change was interrupted or the disk is an older copy. Then only trying a PIN shows which one is in
+//! force.
 
 use std::collections::BTreeMap;
 
@@ -45,8 +45,7 @@ impl AdminNote {
         base::json::canonical(self)
     }
 
-    /// Reads the bytes of the object. Anybody who reaches the token can write it: what is no note of
-    /// `authority` says nothing.
+    /// Parses the object. Anybody who reaches the token can write it, so anything but a note of `authority` is ignored.
     pub fn decode(bytes: &[u8], authority: AuthorityId) -> Option<Self> {
         let note: Self = serde_json::from_slice(bytes).ok()?;
         (note.authority == authority).then_some(note)

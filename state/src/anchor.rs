@@ -1,4 +1,4 @@
-//! What is kept on the token to tell a rolled-back disk: authority, manifest hash and epoch.
+//! The anchor on the token, which reveals a rolled-back disk: authority, manifest hash and epoch.
 
 use hsm::{HsmClient, HsmError, KeyLabel};
 use quorum::{AuthorityId, Epoch, HsmKey, ManifestChain, ManifestHash, Version1};
@@ -41,7 +41,7 @@ impl AnchorObject {
     /// Reads the bytes of the object.
     ///
     /// # Errors
-    /// When they are no anchor of this version.
+    /// When they are not an anchor of this version.
     pub fn decode(bytes: &[u8]) -> Result<Self, AnchorError> {
         serde_json::from_slice(bytes).map_err(|e| AnchorError::Unreadable(e.to_string()))
     }
@@ -76,13 +76,14 @@ impl AnchorObject {
 /// A seal key's label is this, the set id, a dash and the epoch.
 pub const SEAL_KEY_PREFIX: &str = "dta-seal-";
 
-/// Compares the token behind `client` with `chain`, by which it holds the seal key `key`.
+/// Compares the token behind `client` with `chain`, which says that the token holds the seal key `key`.
 ///
-/// Without an anchor object the labels of its seal keys tell. The disk is older if its key is gone and one of a later epoch is there.
-/// A later key beside the disk's own says nothing: it may be of a reshare that was not committed, or of another D-TA.
+/// If there is no anchor object, the seal keys' labels decide. The disk is older if its key is gone and a key of a
+/// later epoch exists. If both exist, that proves nothing: the later key may belong to an uncommitted reshare or to
+/// another D-TA.
 ///
 /// # Errors
-/// The outer one if the token cannot be asked, the inner one if it does not fit the disk.
+/// The outer error if the token cannot be queried, the inner one if it does not match the disk.
 pub fn compare_anchor(
     client: &HsmClient,
     chain: &ManifestChain,
@@ -128,8 +129,8 @@ pub fn checkpoint_label(authority: &AuthorityId) -> String {
 pub enum AnchorCheck {
     /// The token knows of no other manifest.
     Same,
-    /// The disk is further: a ceremony stopped after the disk and before the token, or the token has no object. The caller writes
-    /// the token's object anew.
+    /// The disk is ahead: a ceremony stopped between writing the disk and the token, or the token has no object. The
+    /// caller rewrites the token's object.
     TokenBehind,
 }
 

@@ -1,9 +1,8 @@
-//! Changes of the registry: each one transaction, each checked against everything before it.
+//! Changes to the registry, each in one transaction.
 //!
-//! A change reads and verifies the whole registry, adds to it in memory, and writes the rows with the
-//! next generation and all MACs computed from memory. So what somebody changed in the file meanwhile is
-//! noticed, and never blessed by a fresh MAC. When a change returns it is durable; the caller writes its
-//! generation into the audit entry.
+//! A change reads and verifies the whole registry and edits it in memory. It then writes the rows with the next
+//! generation, computing all MACs from memory. So tampering with the file is detected and never gets a fresh MAC. A
+//! change is durable when it returns. The caller writes its generation into the audit entry.
 
 use std::collections::{BTreeMap, BTreeSet};
 

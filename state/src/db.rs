@@ -88,8 +88,8 @@ pub(crate) fn open(path: &Path) -> Result<Connection, StateError> {
     Ok(db)
 }
 
-/// Moves everything from the write-ahead log into the database and empties the log: what `secure_delete` wiped in the
-/// database stands in no older page of the log either.
+/// Checkpoints and empties the write-ahead log, so that its old pages keep nothing that `secure_delete` wiped from the
+/// database.
 pub(crate) fn empty_log(db: &Connection) -> Result<(), StateError> {
     db.query_row("PRAGMA wal_checkpoint(TRUNCATE)", [], |_| Ok(()))
         .map_err(|e| StateError::database("emptying the write-ahead log", e))

@@ -145,12 +145,12 @@ impl StateDir {
         mac::read_generation(&self.db)
     }
 
-    /// Checks the MACs of the whole registry and gives its content. A backup key is made where there never was one; one that is
-    /// there must open, so that nobody learns at the next backup only that it or its escrow was exchanged.
+    /// Checks the MACs of the whole registry and returns it. Creates a backup key if there never was one. An existing
+    /// backup key must open, so that a swapped key or escrow is detected now rather than at the next backup.
     ///
     /// # Errors
-    /// [`StateError::TamperedRow`] and [`StateError::TamperedTable`] with the place of what was changed
-    /// by hand; [`StateError::Seal`] of the backup key; [`StateError::OtherSealingKey`].
+    /// [`StateError::TamperedRow`] and [`StateError::TamperedTable`] say what was changed by hand; [`StateError::Seal`]
+    /// for the backup key; [`StateError::OtherSealingKey`].
     pub fn unlock(&self, key: &SealingKey) -> Result<Registry, StateError> {
         self.check_sealing_key(key)?;
         let macs = Macs::new(key);

@@ -31,15 +31,14 @@ pub(crate) fn make_directory(path: &Path) -> Result<(), StateError> {
 pub(crate) struct Lock(File);
 
 impl Drop for Lock {
-    /// Closing the file would be enough but for a process that is being started at this moment: until
-    /// it is, it has a copy of the descriptor. Unlocking is for all copies. Nothing is lost when it
-    /// fails.
+    /// Unlocks explicitly, because a child process that is just starting holds a copy of the descriptor. Unlocking
+    /// affects all copies, and closing does not. A failure is harmless.
     fn drop(&mut self) {
         let _ = rustix::fs::flock(&self.0, FlockOperation::Unlock);
     }
 }
 
-/// Takes the exclusive lock and leaves our process id for whoever comes next.
+/// Takes the exclusive lock and records our process id for other processes to read.
 pub(crate) fn lock(path: &Path) -> Result<Lock, StateError> {
     let file_path = path.join(LOCK);
     let mut file = private_file(&file_path, OpenOptions::new().create(true).truncate(false))?;

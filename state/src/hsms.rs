@@ -1,7 +1,7 @@
-//! Another HSM, or one less, within an epoch: k_hsm and K stay, and so does everything that is sealed.
+//! Adds or removes an HSM within an epoch. `k_hsm`, K and all sealed data stay the same.
 //!
-//! The successor manifest is appended, the wraps are those of its HSM keys, and the generation goes up by one so that the log
-//! and the disk know of one another's age; one transaction. That a wrap opens is for whoever made it to check.
+//! One transaction appends the next manifest, stores the wraps for its HSM keys, and increments the generation. The
+//! generation shows whether the log or the disk is behind. The caller must check that a new wrap opens.
 
 use quorum::SignedManifest;
 use rusqlite::TransactionBehavior;
@@ -31,12 +31,12 @@ pub struct HsmChange<'a> {
 }
 
 impl StateDir {
-    /// Goes over to a manifest of the same epoch with other HSM keys.
+    /// Switches to a manifest with the same epoch and different HSM keys.
     ///
     /// # Errors
-    /// When the manifest does not follow or begins another epoch, the wraps are not those of its HSM keys, something in the
-    /// registry was changed by hand, or writing fails. The manifest before is then in force in memory; on the disk too, once
-    /// [`StateDir::settle`] says so.
+    /// When the manifest does not follow or begins another epoch, the wraps do not match its HSM keys, the registry was
+    /// changed by hand, or writing fails. The previous manifest then stays in force in memory. [`StateDir::settle`]
+    /// confirms that for the disk.
     pub fn change_hsms(&mut self, change: HsmChange<'_>) -> Result<Change<()>, StateError> {
         let HsmChange {
             manifest,

@@ -235,8 +235,8 @@ impl Killed {
         }
     }
 
-    /// One round of `job`, and what it left: the last generation that was reported, or the one after it. `None` once rounds
-    /// enough were killed, some before anything was done and some later.
+    /// Runs one round of `job`, which leaves the last reported generation or the next. Returns `None` once enough
+    /// rounds were killed, some before any work and some later.
     #[track_caller]
     fn round(&mut self, job: &str) -> Option<Round> {
         let delay = self.kills.next()?;

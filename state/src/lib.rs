@@ -1,16 +1,16 @@
-//! The state directory of a D-TA: what must survive, and what guards it.
+//! The state directory of a D-TA: its durable data and how that is protected.
 //!
-//! One directory with one SQLite file, `state.db`, under an exclusive lock. It holds the manifest
-//! chain, the wraps of `k_hsm`, every customer's sealed master secrets, signing keys and policy, and
-//! the sealed audit log key. [`StateDir`] reads and changes it; [`SealingKey`] is the key made of both
-//! locks, and whatever may only be done while unlocked asks for a reference to it; [`Registry`] is the
-//! plain picture of customers and keys that the authority keeps in memory.
+//! The directory has one SQLite file, `state.db`, under an exclusive lock. It holds the manifest chain, the wraps of
+//! `k_hsm`, the sealed audit log key, and each customer's sealed master secrets, signing keys and policy.
 //!
-//! What it refuses: a second process in the same directory, a directory that others can enter, a
-//! database of a newer schema or with objects that do not belong, an older copy of the database, a
-//! row that was added, changed or removed by hand, and to overwrite a genesis.
+//! [`StateDir`] reads and changes it. [`SealingKey`] is derived from both locks, and every operation that needs an
+//! unlocked D-TA takes a reference to it. [`Registry`] is the authority's in-memory view of customers and keys.
 //!
-//! It holds no audit log and speaks to the HSM only to wrap and to open `k_hsm`.
+//! The crate refuses a second process in the directory, a directory that others can enter, a newer schema, unknown
+//! database objects, an older copy of the database, and rows added, changed or removed by hand. It never overwrites a
+//! genesis.
+//!
+//! It holds no audit log, and uses the HSM only to wrap and open `k_hsm`.
 #![forbid(unsafe_code)]
 
 mod admin;

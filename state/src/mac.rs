@@ -1,21 +1,20 @@
 //! The MACs that make a change by hand visible.
 //!
-//! Each row of a protected table carries a MAC over its table, key and body. Each table has a MAC over
-//! the ordered set of its rows' MACs, and one root MAC covers all tables and the generation. So a row
-//! that was changed or added is named; one that was removed or put back shows in its table; tables of
-//! different ages show in the root. All are HMAC-SHA256 under a key derived from K, over
-//! length-prefixed fields (`be64(length) || bytes`):
+//! Each row of a protected table carries a MAC over its table, key and body. Each table has a MAC over the ordered set
+//! of its rows' MACs, and one root MAC covers all tables and the generation. So a row that was changed or added is
+//! named; one that was removed or put back shows in its table; tables of different ages show in the root. All are
+//! HMAC-SHA256 under a key derived from K, over length-prefixed fields (`be64(length) || bytes`):
 //!
 //! - row: `dta registry row v1`, table, key, body;
 //! - table: `dta registry table v1`, table, then for each row in the order of keys its MAC;
-//! - the table of revocations, unless it is empty: `dta registry table v2`, table, be64(number of rows), and the XOR of all
-//!   rows' **elements**: element: `dta registry element v1`, table, key, body;
+//! - the table of revocations, unless it is empty: `dta registry table v2`, table, be64(number of rows), and the XOR of
+//!   all rows' **elements**: element: `dta registry element v1`, table, key, body;
 //! - root: `dta registry v1`, be64(generation), then the MACs of the tables;
 //! - the session in which the registry got its root: `dta registry session v1`, session id, root.
 //!
-//! Elements are written nowhere, neither by themselves nor as the XOR of all. To whoever has not the key they are
-//! independent random numbers that he never sees, so he finds no other set of rows with the same XOR; and a change of one
-//! row among a hundred thousand takes two of them.
+//! Neither the elements nor their XOR are ever stored. To an attacker without the key they are unknown, independent
+//! random numbers, so the attacker cannot find another set of rows with the same XOR. Changing one row computes only
+//! two elements, however large the table is.
 
 use hmac::{Hmac, Mac};
 use rusqlite::Connection;
@@ -130,7 +129,7 @@ impl Macs {
         same(&self.session(session, root), mac)
     }
 
-    /// Writes the MACs anew after a change of the revocations; returns the root.
+    /// Writes the MACs again after a change of the revocations; returns the root.
     pub(crate) fn store_carried(
         &self,
         db: &Connection,

@@ -1,10 +1,11 @@
-//! Which registry the audit log knows, and whether the one on the disk goes on from it.
+//! Checks that the registry on disk continues from the one that the audit log records.
 //!
-//! A number does not tell two registries apart: after a restore from an older backup the same numbers are given again. So each
-//! change names the registry's root, a MAC over all of it, before and after it. A change that was committed and whose entry was lost
-//! in a crash is known by the unlock session in which it was made: `state.db` keeps that beside the root, under a MAC of its own.
-//! Within one session there is one process and one line of changes, so a later generation of that session can only go on from the
-//! last one that the log knows.
+//! Generation numbers are not enough, because they repeat after a restore from an older backup. So each change logs the
+//! registry's root, a MAC over all of it, before and after.
+//!
+//! A crash can lose the log entry of a committed change. Such a change is recognised by its unlock session, which
+//! `state.db` stores beside the root under a separate MAC. A session has one process and one sequence of changes. So a
+//! later generation from that session must continue from the last logged one.
 
 use rusqlite::{Connection, OptionalExtension, params};
 
@@ -59,12 +60,12 @@ impl StateDir {
         Ok(read_root(&self.db)?.1)
     }
 
-    /// Compares the registry on the disk with what the audit log says of it.
+    /// Compares the registry on disk with the audit log's record of it.
     ///
     /// # Errors
-    /// [`StateError::OlderThanLog`] when an older copy of the database was put back; [`StateError::OtherThanLog`] when it is no
-    /// older one and does not go on from the registry that the log knows; [`StateError::LogIsBehind`] when more than one change
-    /// is missing from a log that names no roots.
+    /// [`StateError::OlderThanLog`] when an older copy of the database was put back. [`StateError::OtherThanLog`] when
+    /// it is not older but has diverged from the log. [`StateError::LogIsBehind`] when a log without roots lacks more
+    /// than one change.
     pub fn check_generation(&self, logged: &Logged) -> Result<GenerationCheck, StateError> {
         let (disk, root) = read_root(&self.db)?;
         let latest = logged.latest.unwrap_or(0);

@@ -1,4 +1,4 @@
-//! An older registry, and another one of the same number, are told from the one that the audit log knows.
+//! The audit log reveals an older registry, and a different one with the same generation.
 #![allow(clippy::unwrap_used)]
 
 use std::fs;

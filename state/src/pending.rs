@@ -1,13 +1,13 @@
-//! Which seal key a reshare is making on a token: kept on that token, so that neither an older disk nor whoever writes the
-//! disk decides which keys are destroyed.
+//! Records which seal key a reshare is creating. The record is on the token, so that an old or tampered disk cannot
+//! decide which keys are destroyed.
 
 use quorum::{AuthorityId, Name, Version1};
 use serde::{Deserialize, Serialize};
 
 use crate::anchor::AnchorError;
 
-/// The content of the token's data object (`CKO_DATA`): canonical JSON of `authority`, `key` and `v` = 1. Written before
-/// the key is made; `key` goes when the reshare is done, or undone, with everything that belongs to it.
+/// The content of the token's data object (`CKO_DATA`): canonical JSON of `authority`, `key` and `v` = 1. It is written
+/// before the key is made. `key` is removed once the reshare is fully done or fully undone.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PendingObject {

@@ -17,8 +17,7 @@ pub use self::origin::WebOrigin;
 pub use self::rate::Rate;
 use crate::names::UnknownName;
 
-/// A customer's policy. Every field has a default, so that a policy written before a field existed
-/// still reads, and a file says only what is to be otherwise.
+/// A customer's policy. Every field has a default, so older policies still parse and a file lists only what differs.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Policy {
@@ -34,8 +33,8 @@ pub struct Policy {
     pub suites: Vec<Suite>,
     /// How fast each operation may be asked for; [`Rate::default_of`] what is not named. See [`Policy::rate`].
     pub rates: BTreeMap<Operation, Rate>,
-    /// From where requests may come, at most [`Policy::MOST_LISTED`]; none by default, which is everywhere. The proxies
-    /// see to it, and nobody else can: a compromised proxy says what it likes of the caller's address.
+    /// Allowed source addresses, at most [`Policy::MOST_LISTED`] ranges. The default, empty, allows all. Only the
+    /// proxies can enforce this, and a compromised proxy can lie about the caller's address.
     #[serde(deserialize_with = "listed")]
     pub ip_ranges: BTreeSet<IpRange>,
     /// What is only issued sealed to a key that the request names: server shares by default.

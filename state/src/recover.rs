@@ -1,9 +1,9 @@
-//! Recovery: a state directory for another HSM, out of a backup and the domain key alone.
+//! Recovery: builds a state directory for another HSM from only a backup and the domain key.
 //!
-//! [`Backup::open_with_domain`] opens every escrow in a backup and compares each secret with its commitment; what comes out
-//! says whether an unlocked authority made the file, which vouches for the rows of the registry: their own MACs are
-//! under a K that nobody has any more. [`StateDir::recover`] then writes everything under the K of a new epoch. The escrows
-//! stay: the domain set is the same.
+//! [`Backup::open_with_domain`] opens every escrow and compares each secret with its commitment. With those secrets it
+//! checks that an unlocked authority made the file. This authenticates the registry's rows, whose own MACs need the
+//! lost K. [`StateDir::recover`] then writes everything under the K of a new epoch. The domain set does not change, so
+//! the escrows are kept.
 
 use std::path::Path;
 

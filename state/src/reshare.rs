@@ -1,9 +1,11 @@
-//! Reshare: everything sealed under K of one epoch is sealed under K of the next, in one transaction.
+//! Reshare: reseals everything under the next epoch's K, in one transaction.
 //!
-//! The successor manifest is appended, the wraps of the old seal key go, every master secret, the audit log's key and the backup key are
-//! opened and sealed again, and escrowed anew if there is a new domain set, every row gets its new MAC, the transcript is kept, and the
-//! generation goes up by one. Killed at any moment, the database holds the old epoch or the new one, whole. Whatever the old K still
-//! opens afterwards (earlier copies of this file) is closed by destroying the old seal key on the HSM, which is not this room's business.
+//! The transaction appends the next manifest and deletes the old seal key's wraps. It reseals every master secret, the
+//! audit log's key and the backup key, and escrows them again if the domain set is new. It recomputes every row's MAC,
+//! stores the transcript, and increments the generation. After a crash, the database holds either the whole old epoch
+//! or the whole new one.
+//!
+//! The old K still opens earlier copies of the file. To prevent that, the caller destroys the old seal key on the HSM.
 
 use std::fs::File;
 
@@ -41,7 +43,7 @@ pub struct Reshare<'a> {
 }
 
 impl StateDir {
-    /// Goes over to the next epoch.
+    /// Switches to the next epoch.
     ///
     /// # Errors
     /// When the manifest does not follow, wraps or keys do not belong to it, something in the registry was changed by
@@ -114,8 +116,8 @@ impl StateDir {
 
         // It is done: only from here on does memory know the new epoch.
         self.go_over(chain, wraps);
-        // Older pages hold every master secret's escrow to the dismissed domain set. An error here would say that nothing was
-        // reshared; the caller's next `settle` tries again and reports it.
+        // Old pages hold every master secret's escrow to the previous domain set. Returning an error here would imply
+        // that the reshare failed. The caller's next `settle` retries and reports it.
         self.has_old_pages = true;
         let _ = self.settle();
         Ok(Change {
@@ -131,12 +133,12 @@ impl StateDir {
 }
 
 impl StateDir {
-    /// Makes sure that the disk holds the epoch that memory knows. After a commit that failed the next start might find the new
-    /// epoch, so no key of it may be destroyed before this has succeeded. After one that succeeded,
-    /// it wipes the old epoch from the write-ahead log.
+    /// Makes sure that disk and memory hold the same epoch. After a failed commit, the next start might still find the
+    /// new epoch, so destroy none of its keys until this succeeds. After a successful commit, this wipes the old epoch
+    /// from the write-ahead log.
     ///
     /// # Errors
-    /// [`StateError::InDoubt`]: only the next start will tell.
+    /// [`StateError::InDoubt`]: the epoch on disk is unknown until the next start.
     pub fn settle(&mut self) -> Result<(), StateError> {
         if self.has_old_pages && !self.in_doubt {
             self.empty_log()?;

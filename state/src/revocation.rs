@@ -1,9 +1,11 @@
-//! Revoked identities: to whom no time permits are issued, from which day on.
+//! Revoked identities, which get no time permits from a given day on.
 //!
-//! A revocation is kept per customer and identity, and enforced by the point `A` of each suite, so that inputs which hash to
-//! one point are one. There may be very many, so a change of one neither reads nor MACs the others: [`Revocations`] is held
-//! in memory from unlock on, with the keyed set hash of all rows (see `mac`), and a change of one row updates that hash.
-//! What somebody changed in the file meanwhile is not blessed: the hash is that of the rows as they were checked.
+//! A revocation is stored per customer and identity. It is enforced on the point `A` of each suite, so it covers all
+//! inputs that hash to that point.
+//!
+//! There may be very many, so changing one neither reads nor MACs the others. From unlock on, [`Revocations`] stays in
+//! memory with a keyed set hash of all rows (see `mac`). Each change updates that hash. It covers only verified rows,
+//! so tampering with the file never gets a valid MAC.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -18,8 +20,8 @@ use crate::origin::{Roots, write_session};
 use crate::registry::Registry;
 use crate::seal::SealingKey;
 
-/// By what a point `A` is recognised: the first 16 bytes of its compressed form. Who finds two of his identities with the same
-/// has revoked both.
+/// Identifies a point `A` by the first 16 bytes of its compressed form. If two of a customer's identities collide,
+/// revoking one revokes both.
 pub type PointMark = [u8; 16];
 
 /// One revoked identity.
@@ -87,8 +89,8 @@ impl Revocations {
         self.len() == 0
     }
 
-    /// Whether this customer may have one more. It holds at most [`Revocations::MOST_EACH`], and never more than is still free:
-    /// so nobody uses up what others need.
+    /// Whether this customer may add a revocation. It may hold at most [`Revocations::MOST_EACH`], and never more than
+    /// remain free, so it cannot use up the space that others need.
     pub fn has_room(&self, customer: &CustomerId) -> bool {
         let held = self.count_of(customer) as u64;
         held < Self::MOST_EACH && held < Self::MOST.saturating_sub(self.len())
@@ -136,8 +138,8 @@ impl Revocations {
         }
     }
 
-    /// Lets a change take effect here. On the disk it is [`StateDir::change_revocation`] that makes it, and only then is the
-    /// hash of all rows known: see [`Revocations::settle`].
+    /// Applies a change in memory. [`StateDir::change_revocation`] writes it to disk. Only then is the hash of all rows
+    /// known: see [`Revocations::settle`].
     pub fn apply(&mut self, step: &RevocationStep) {
         self.exchange(step, step.after);
     }
@@ -232,12 +234,11 @@ impl StateDir {
         Revocations::from_rows(&rows, hash, &registry)
     }
 
-    /// Makes one change of one revocation durable, as the next generation. Reads no other row: the set hash in the step, which
-    /// is that of the rows as they were checked at unlock and of every change since, must be the one that the registry vouches
-    /// for.
+    /// Writes a change to one revocation as the next generation, without reading other rows. The step's set hash covers
+    /// the rows checked at unlock and every change since. It must match the registry's MAC.
     ///
     /// # Errors
-    /// [`StateError::TamperedTable`] when it is not; [`ChangeError::TooManyRevocations`]; when writing fails.
+    /// [`StateError::TamperedTable`] when it does not; [`ChangeError::TooManyRevocations`]; when writing fails.
     pub fn change_revocation(
         &mut self,
         key: &SealingKey,

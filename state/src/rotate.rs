@@ -1,9 +1,8 @@
-//! Rotation: a customer's next master key beside the one in use, and the end of an old one.
+//! Rotates and retires a customer's master keys.
 //!
-//! After [`StateDir::rotate_master_key`] the new key is live and every earlier one that is not retired is old: both are served,
-//! and requests must say which they mean. [`StateDir::retire_master_key`] takes one out of service and wipes its sealed secret and its escrow;
-//! its row stays with the commitment, so that no version is ever given twice. Each is one transaction: killed at any
-//! moment, the keys are those before or those after.
+//! After [`StateDir::rotate_master_key`], the new key is live and earlier unretired keys are old. All are served, so
+//! requests must name a version. [`StateDir::retire_master_key`] takes a key out of service and wipes its sealed secret
+//! and escrow. Its row and commitment stay, so that no version is reused. Each operation is one atomic transaction.
 
 use mpin::Suite;
 use quorum::Timestamp;
@@ -106,8 +105,8 @@ impl StateDir {
             puts.master_key(&retired);
             Ok(retired)
         })?;
-        // It is retired, and an error would say that it is not. Should this fail, what lies in the write-ahead log is sealed, and
-        // opening the database empties it.
+        // The key is already retired, and returning an error would imply otherwise. If this fails, the data in the
+        // write-ahead log is still sealed, and the next open empties the log.
         let _ = self.empty_log();
         Ok(change)
     }

@@ -63,8 +63,8 @@ impl SealContext {
     }
 }
 
-/// K: there only while both locks are open. In locked memory, wiped when dropped; neither cloned nor
-/// printed. A reference to it is the permission to do what only an unlocked D-TA may.
+/// K, which exists only while both locks are open. It is kept in locked memory, wiped on drop, and never cloned or
+/// printed. Operations that need an unlocked D-TA take a reference to it.
 pub struct SealingKey {
     key: LockedKey,
     context: SealContext,

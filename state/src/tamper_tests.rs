@@ -1,4 +1,4 @@
-//! What somebody changed in the registry by hand is noticed and named.
+//! Manual changes to the registry are detected and located.
 
 #![allow(clippy::unwrap_used)]
 

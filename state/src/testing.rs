@@ -1,4 +1,4 @@
-//! What the tests of this room share: a small D-TA with its holders, keys and directory.
+//! What the tests of this crate share: a small D-TA with its holders, keys and directory.
 
 #![allow(clippy::unwrap_used)]
 
@@ -197,7 +197,7 @@ impl World {
         SealingKey::derive(&khsm(next.k_hsm), &next.k_quorum, context).unwrap()
     }
 
-    /// Goes over to `next`.
+    /// Switches to `next`.
     pub(crate) fn reshare(
         &self,
         state: &mut StateDir,

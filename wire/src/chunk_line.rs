@@ -97,7 +97,7 @@ impl ChunkLine {
     /// The chunk, if this key has signed it as the answer to this request.
     ///
     /// # Errors
-    /// [`ChunkError::OtherKey`] may mean that the authority was unlocked anew: the caller fetches the certificate
+    /// [`ChunkError::OtherKey`] may mean that the authority was unlocked again: the caller fetches the certificate
     /// again, once.
     pub fn verify(&self, context: &ReplyContext, key: &VerifyingKey) -> Result<&[u8], ChunkError> {
         if self.keyid != key.keyid() {
@@ -127,7 +127,7 @@ impl fmt::Debug for ChunkLine {
 pub enum Line {
     /// A chunk, not verified yet.
     Chunk(ChunkLine),
-    /// Why the stream ends here, in the words of whoever ended it: nobody vouches for them.
+    /// Why the stream ended early. This is not authenticated.
     Broken(Problem),
 }
 
@@ -135,7 +135,7 @@ impl Line {
     /// Reads a line, with or without its line feed.
     ///
     /// # Errors
-    /// [`FieldError`] says what does not fit.
+    /// [`FieldError`] says what is wrong.
     pub fn parse(line: &[u8]) -> Result<Line, FieldError> {
         match from_json::<BrokenLine>(line) {
             Ok(BrokenLine { problem }) => Ok(Line::Broken(problem)),

@@ -185,11 +185,10 @@ impl SignedKeyOrder {
         })
     }
 
-    /// Reads the thirteen lines, and nothing but them. Whose signature it is, and whether it holds, is for
-    /// [`SignedKeyOrder::is_signed_by`].
+    /// Parses exactly thirteen lines. Check the signature with [`SignedKeyOrder::is_signed_by`].
     ///
     /// # Errors
-    /// [`KeyOrderError`] names the line that does not fit.
+    /// [`KeyOrderError`] names the invalid line.
     pub fn parse(bytes: &[u8]) -> Result<Self, KeyOrderError> {
         let text = text(bytes)?;
         let mut lines = text.lines();

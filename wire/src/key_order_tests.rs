@@ -1,4 +1,4 @@
-//! What a key order is, and everything that is none.
+//! Valid and invalid key orders.
 #![allow(clippy::unwrap_used)]
 
 use super::*;

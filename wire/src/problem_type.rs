@@ -17,7 +17,7 @@ pub enum ProblemType {
     AuthorityUnavailable,
     /// The D-TA itself went wrong.
     Internal,
-    /// The request has not the shape that the API documents.
+    /// The request does not have the shape that the API documents.
     Malformed,
     /// The body or the headers are longer than allowed.
     TooLarge,

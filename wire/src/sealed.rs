@@ -1,12 +1,12 @@
 //! Sealed replies: a reply's body that only the key named in its request opens, by HPKE (RFC 9180).
 //!
-//! Base mode, DHKEM(X25519, HKDF-SHA256), HKDF-SHA256, ChaCha20-Poly1305; `aad` is empty. `info` is
-//! `dta reply v1`, the 32 bytes of the authority id and 32 bytes of SHA-256: over the signature base
-//! of a signed request, or over ticket and body of one with a ticket. So a sealed reply opens as the
-//! answer to that very request, of that very D-TA, and as nothing else.
+//! Base mode, DHKEM(X25519, HKDF-SHA256), HKDF-SHA256, ChaCha20-Poly1305; `aad` is empty. `info` is `dta reply v1`, the
+//! 32 bytes of the authority id and 32 bytes of SHA-256: over the signature base of a signed request, or over ticket
+//! and body of one with a ticket. So a sealed reply opens as the answer to that very request, of that very D-TA, and as
+//! nothing else.
 //!
-//! Sealing hides a reply from whoever stands between authority and recipient. It does not say who
-//! sealed it: that is what the response's signature is for.
+//! Sealing hides a reply from everybody between the authority and the recipient. It does not authenticate the sender;
+//! the response signature does.
 
 use std::fmt;
 use std::str::FromStr;
@@ -181,7 +181,7 @@ impl SealedReply {
     /// Reads a body whose response signature has been verified.
     ///
     /// # Errors
-    /// [`FieldError`] says what does not fit; an open reply is none.
+    /// [`FieldError`] says what is wrong; an open reply is none.
     pub fn parse(body: &[u8]) -> Result<SealedReply, FieldError> {
         from_json(body)
     }
@@ -191,11 +191,11 @@ impl SealedReply {
         to_json(self)
     }
 
-    /// The body that was sealed: secret, wiped on drop.
+    /// Decrypts the body, which is secret and wiped on drop.
     ///
     /// # Errors
-    /// [`DoesNotOpen`] if it was sealed to another key, for another request or by another D-TA, or
-    /// was changed since; which, nobody can tell.
+    /// [`DoesNotOpen`] if it was modified, or sealed to another key, for another request or by another D-TA. These
+    /// cases are indistinguishable.
     pub fn open(
         &self,
         key: &RecipientKey,

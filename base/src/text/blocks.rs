@@ -18,7 +18,7 @@ pub struct Block {
     pub damaged_line: Option<usize>,
 }
 
-/// The blocks of a text. Line breaks count for nothing, so a block may be wrapped anew or stand on one line.
+/// The blocks of a text. Line breaks count for nothing, so a block may be wrapped again or stand on one line.
 pub fn blocks(text: &str) -> Vec<Block> {
     let text = tidy(text);
     let mut pieces = text.split("-BEGIN");

@@ -161,7 +161,7 @@ impl Dta {
             },
         };
         let verified = match verify(&reply, &binding, response_key) {
-            // Unlocked anew since the key was fetched: once more, with the key of now.
+            // Unlocked again since the key was fetched: once more, with the key of now.
             Err(ResponseError::OtherKey { .. }) => {
                 let fresh = self.fetch_response_key().await?;
                 verify(&reply, &binding, &fresh)

@@ -163,7 +163,7 @@ impl PermitStream<'_> {
     /// The chunk's content, signed as the part of the answer that is due, and opened.
     async fn believed(&mut self, line: &ChunkLine) -> Result<Zeroizing<Vec<u8>>, DtaError> {
         if let Err(ChunkError::OtherKey { .. }) = line.verify(&self.context, &self.response_key) {
-            // Unlocked anew since the key was fetched: once more, with the key of now.
+            // Unlocked again since the key was fetched: once more, with the key of now.
             let dta = self.dta;
             let fresh = tokio::time::timeout(dta.timeout, dta.fetch_response_key()).await;
             self.response_key = fresh.map_err(|_| DtaError::Timeout(dta.timeout))??;

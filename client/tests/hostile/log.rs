@@ -72,7 +72,7 @@ async fn a_log_that_was_cut_is_noticed_by_the_same_client_and_by_the_next() {
         std::fs::read_to_string(refused).unwrap(),
         alpha.checkpoint()
     );
-    // A log begun anew that the operators have told of.
+    // A log begun again that the operators have told of.
     std::fs::rename(&path, path.with_extension("lost")).unwrap();
     ask(&customer.client(&[&alpha])).await.unwrap();
 }

@@ -268,7 +268,7 @@ impl TestDta {
         self.state.lock().unwrap().failures = failures.into();
     }
 
-    /// Unlocks anew: another response key, made so many seconds after the first.
+    /// Unlocks again: another response key, made so many seconds after the first.
     pub(crate) fn unlock_anew(&self, seconds_later: i64) {
         let mut state = self.state.lock().unwrap();
         state.response = SigningKey::generate(Algorithm::Ed25519).unwrap();

@@ -113,7 +113,7 @@ impl Officer {
     /// What the token tells about its PINs. No login, no try.
     ///
     /// # Errors
-    /// Those that say why the token cannot be reached.
+    /// If the token cannot be reached.
     pub fn look(&mut self) -> Result<OfficerInfo, HsmError> {
         let token = self.token.clone();
         match self.ask(&Request::Look { token }, &[])?.0 {

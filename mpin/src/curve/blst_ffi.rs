@@ -1,4 +1,4 @@
-//! The only `unsafe` code of this room: calls into blst's C functions.
+//! The only `unsafe` code of this crate: calls into blst's C functions.
 //!
 //! Why it is needed: blst's safe wrappers speak of signatures only; they neither give the point
 //! `A` itself, which audit and limits key on, nor multiply an arbitrary point. Invariants that

@@ -50,7 +50,7 @@ pub enum PointFault {
 }
 
 mod sealed {
-    /// Keeps [`super::Curve`] to the backends of this room: its invariants are security.
+    /// Keeps [`super::Curve`] to the backends of this crate: its invariants are security.
     pub trait Sealed {}
 }
 

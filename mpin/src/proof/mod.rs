@@ -1,17 +1,16 @@
-//! Proofs that a D-TA gives: it knows `s` behind `C` ([`KnowledgeProof`]), and shares were made
-//! with that very `s` ([`ShareProof`]).
+//! Proofs that a D-TA gives: it knows `s` behind `C` ([`KnowledgeProof`]), and shares were made with that very `s`
+//! ([`ShareProof`]).
 //!
-//! Both are 64 bytes: the challenge `c`, then the response `z = k - c * s`, each a canonical scalar
-//! of 32 bytes, big endian. In what follows `f(x)` is `be16(length of x) || x`, and `H2S` is
-//! `hash_to_scalar` of RFC 9497 (RFC 9380 `hash_to_field`, `L` = 48, `expand_message_xmd` with
-//! SHA-256) under the tag `HashToScalar-` followed by the context string.
+//! Both are 64 bytes: the challenge `c`, then the response `z = k - c * s`, each a canonical scalar of 32 bytes, big
+//! endian. In what follows `f(x)` is `be16(length of x) || x`, and `H2S` is `hash_to_scalar` of RFC 9497 (RFC 9380
+//! `hash_to_field`, `L` = 48, `expand_message_xmd` with SHA-256) under the tag `HashToScalar-` followed by the context
+//! string.
 //!
-//! The nonce `k` is hedged: it comes from a key derived from `s`, fresh randomness and the whole
-//! statement, so that neither a stuck generator nor a repeated state can reveal `s`.
+//! The nonce `k` is hedged: it comes from a key derived from `s`, fresh randomness and the whole statement, so that
+//! neither a stuck generator nor a repeated state can reveal `s`.
 //!
-//! A proof about a share is, beside `s * Q` and the share itself, one of the things that let
-//! whoever stole a token test PINs offline: it goes to whom the share goes, and is never stored
-//! or logged. A [`KnowledgeProof`] speaks of `C` only and is public.
+//! Like `s * Q` and the share itself, a share proof lets the thief of a token test PINs offline. So it goes only to the
+//! share's recipient, and is never stored or logged. A [`KnowledgeProof`] concerns only `C` and is public.
 
 mod knowledge;
 mod shares;
@@ -128,7 +127,7 @@ impl Transcript {
         Self(Vec::with_capacity(512))
     }
 
-    /// Appends `f(bytes)`. All fields are points, hashes and constants of this room.
+    /// Appends `f(bytes)`. All fields are points, hashes and constants of this crate.
     fn field(mut self, bytes: &[u8]) -> Self {
         let length = u16::try_from(bytes.len()).expect("fields are below 64 KiB");
         self.0.extend_from_slice(&length.to_be_bytes());

@@ -1,4 +1,4 @@
-//! What the tests of this room share: both backends, vectors, secrets by number.
+//! What the tests of this crate share: both backends, vectors, secrets by number.
 #![allow(dead_code, unreachable_pub, clippy::unwrap_used)]
 
 pub mod world;

@@ -1,9 +1,9 @@
-//! What MACs backups, so that whoever can only write files, or only sign with the HSM, makes none that is accepted.
+//! The MAC key for backups. An attacker who can only write files, or only sign with the HSM, cannot forge a backup.
 //!
-//! The key of the MAC is HKDF-SHA256 (ikm = backup key || every master secret that is served, 32 bytes each, in the order of
-//! their rows; info = `dta backup mac v1`). The backup key alone would not do: anybody can escrow another one to the domain
-//! set's public key. With the master secrets in it, a forged file is one whose master keys have other commitments than the
-//! customers pinned.
+//! The key is HKDF-SHA256 (ikm = backup key || every master secret in service, 32 bytes each, in row order; info = `dta
+//! backup mac v1`). The backup key alone is not enough, because anybody can escrow another one to the domain set's
+//! public key. A forger must therefore replace the master secrets too, and their commitments then differ from those
+//! that customers pinned.
 
 use std::fmt;
 

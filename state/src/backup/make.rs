@@ -22,11 +22,11 @@ pub struct BackupFacts<'a> {
 }
 
 impl StateDir {
-    /// Makes a backup. Everything in the registry is checked before; `sign` makes the node key's signature (64 bytes) over
-    /// the bytes it is given. What was made is read and opened again, as whoever will need it would.
+    /// Checks the whole registry, makes a backup, and tests it by parsing and opening it. `sign` returns the node key's
+    /// 64-byte signature over its input.
     ///
     /// # Errors
-    /// When the registry was changed by hand, the node key does not sign, or the result would be refused.
+    /// When the registry was changed by hand, signing fails, or the backup fails the test.
     pub fn backup<E: std::error::Error + 'static>(
         &self,
         key: &SealingKey,

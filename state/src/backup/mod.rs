@@ -1,13 +1,15 @@
 //! A backup: the whole state of a D-TA in one file that is safe to store anywhere.
 //!
-//! It opens nothing without the HSM and the quorum, or without the domain quorum: what is secret in it is sealed under K, as in
-//! `state.db`, and escrowed to the domain set. Three lines of text: a fixed first line, the document as canonical JSON, and a
-//! trailer with SHA-256 of the two before, the node key's signature over that hash, and a MAC over it under a key that only
-//! who opens the backup has: of the **backup key** and the master secrets. The signature tells anybody whose it is; the MAC
-//! tells whoever opens it that an unlocked D-TA made it, and not somebody who could write files or sign with the HSM.
+//! Its secrets are sealed under K, as in `state.db`, and escrowed to the domain set. Opening them takes either the HSM
+//! and the quorum, or the domain quorum.
 //!
-//! [`Backup::parse`] checks everything that can be checked without a secret. What opens with which key is in
-//! [`Backup::open`] (both locks) and [`Backup::open_with_domain`] (the domain set).
+//! The file has three lines: a fixed first line, the document as canonical JSON, and a trailer. The trailer holds the
+//! SHA-256 of the first two lines, and a signature and a MAC over that hash. The node key's signature shows anybody
+//! which D-TA the backup belongs to. The MAC key derives from the **backup key** and the master secrets. So the MAC
+//! proves that an unlocked D-TA made the file, not just somebody who could write files or sign with the HSM.
+//!
+//! [`Backup::parse`] runs every check that needs no secret. [`Backup::open`] opens a backup with both locks, and
+//! [`Backup::open_with_domain`] with the domain set.
 
 mod document;
 mod error;
@@ -53,7 +55,7 @@ impl Backup {
     /// node key of the manifest in force.
     ///
     /// # Errors
-    /// [`BackupError`] says what does not fit, and where.
+    /// [`BackupError`] says what is wrong, and where.
     pub fn parse(bytes: &[u8]) -> Result<Self, BackupError> {
         if bytes.len() > LONGEST_BACKUP {
             return Err(BackupError::TooLong(bytes.len()));
@@ -163,8 +165,8 @@ impl Backup {
         &self.wraps
     }
 
-    /// The registry as it stands there: for the eye, or once [`Backup::open`] or
-    /// [`Backup::open_with_domain`] has vouched for it.
+    /// The registry, unverified. Use it only for display, unless [`Backup::open`] or [`Backup::open_with_domain`] has
+    /// succeeded.
     ///
     /// # Errors
     /// When a row cannot be read.
@@ -201,11 +203,11 @@ impl Backup {
         }
     }
 
-    /// Opens everything in it with K of its epoch, and gives the registry: the MACs of all rows, the backup key and the MAC
-    /// of the file, the audit log's key, and every master secret compared with its commitment.
+    /// Opens the backup with the K of its epoch and returns the registry. Checks all row MACs, the backup key, the
+    /// file's MAC and the audit log's key. Compares every master secret with its commitment.
     ///
     /// # Errors
-    /// The first thing that does not open or fit.
+    /// The first check that fails.
     pub fn open(&self, key: &SealingKey) -> Result<Registry, BackupError> {
         if *key.context() != SealContext::of(&self.chain) {
             return Err(BackupError::OtherKey);

@@ -1,4 +1,4 @@
-//! A state directory out of a backup, for when the disk is lost and HSM and unlock set remain.
+//! Restores a state directory from a backup, when the disk is lost but the HSM and the unlock set remain.
 
 use std::path::Path;
 
@@ -8,12 +8,12 @@ use crate::dir::{StateDir, insert_chain, insert_sealed, insert_wraps};
 use crate::error::StateError;
 
 impl StateDir {
-    /// Makes in `path` the state directory that was backed up, byte for byte what K will check at the next unlock. Nothing
-    /// here needs K. Atomic: interrupted at any moment it leaves nothing or everything.
+    /// Restores the state directory into `path`, atomically. This needs no K: the content is copied byte for byte, and
+    /// the next unlock checks it.
     ///
     /// # Errors
-    /// [`StateError::Exists`] when there is a D-TA already; when the directory is in use or open to others; when writing
-    /// fails.
+    /// [`StateError::Exists`] when there is a D-TA already; when the directory is in use or open to others; when
+    /// writing fails.
     pub fn restore(path: &Path, backup: &Backup) -> Result<Self, RestoreError> {
         let document = &backup.document;
         let log_key = document.log_key.sealed()?;

@@ -62,8 +62,7 @@ fn backed() -> Backed {
     }
 }
 
-/// The same backup with its document changed, hash and signature made anew: what who can write files and has the node key
-/// sign could make.
+/// Changes a backup's document, then hashes and signs it again, as an attacker with file access and the node key could.
 fn forged(backup: &Backup, change: impl FnOnce(&mut serde_json::Value)) -> Vec<u8> {
     let text = std::str::from_utf8(backup.to_bytes()).unwrap();
     let lines: Vec<_> = text.lines().collect();

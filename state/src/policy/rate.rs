@@ -29,8 +29,8 @@ impl Rate {
         Ok(Self { per_minute, burst })
     }
 
-    /// What a customer has whose policy says nothing: more than a bank of a million users needs on its worst day, and
-    /// less than what keeps others from being served.
+    /// The default rate. It covers the busiest day of a bank with a million users, but does not let one customer starve
+    /// the others.
     pub const fn default_of(operation: Operation) -> Self {
         let (per_minute, burst) = match operation {
             Operation::ClientShare => (6_000, 1_000),

@@ -35,7 +35,7 @@ impl AuthorityInfo {
     /// Reads a body.
     ///
     /// # Errors
-    /// [`FieldError`] says what does not fit.
+    /// [`FieldError`] says what is wrong.
     pub fn parse(body: &[u8]) -> Result<Self, FieldError> {
         from_json(body)
     }

@@ -29,10 +29,10 @@ impl Fields {
         })
     }
 
-    /// A member that must be there, a string read by `FromStr`.
+    /// A required member: a string read by `FromStr`.
     ///
     /// # Errors
-    /// If it is missing, no string, or its text is refused.
+    /// If it is missing, not a string, or its text is refused.
     pub fn required<T: FromStr<Err = String>>(
         &mut self,
         name: &'static str,
@@ -41,10 +41,10 @@ impl Fields {
             .ok_or_else(|| FieldError::new(name, "is missing"))
     }
 
-    /// A member that may be there, a string read by `FromStr`.
+    /// An optional member: a string read by `FromStr`.
     ///
     /// # Errors
-    /// If it is no string (`null` neither), or its text is refused.
+    /// If it is not a string (`null` is refused too), or its text is refused.
     pub fn optional<T: FromStr<Err = String>>(
         &mut self,
         name: &'static str,
@@ -54,10 +54,10 @@ impl Fields {
             .transpose()
     }
 
-    /// A member that must be there, an array of strings read by `FromStr`: 1 to `most` of them.
+    /// A required member: an array of strings read by `FromStr`: 1 to `most` of them.
     ///
     /// # Errors
-    /// If it is missing, no array, empty or too long, or an element is refused.
+    /// If it is missing, not an array, empty or too long, or an element is refused.
     pub fn required_list<T: FromStr<Err = String>>(
         &mut self,
         name: &'static str,
@@ -79,10 +79,10 @@ impl Fields {
             .collect()
     }
 
-    /// A member that must be there, an integer from 1 to `most`.
+    /// A required member: an integer from 1 to `most`.
     ///
     /// # Errors
-    /// If it is missing, no integer, or outside that range.
+    /// If it is missing, not an integer, or outside that range.
     pub fn required_count(&mut self, name: &'static str, most: u8) -> Result<u8, FieldError> {
         let value = self
             .take(name)
@@ -95,10 +95,10 @@ impl Fields {
             .ok_or_else(|| mistyped(name, &expected, &value))
     }
 
-    /// A member that may be there, an integer from 0 on; absent is 0.
+    /// An optional member: an integer from 0 on; absent is 0.
     ///
     /// # Errors
-    /// If it is no integer, or more than 32 bits hold.
+    /// If it is not an integer, or more than 32 bits hold.
     pub fn index(&mut self, name: &'static str) -> Result<u32, FieldError> {
         let Some(value) = self.take(name) else {
             return Ok(0);
@@ -109,7 +109,7 @@ impl Fields {
             .ok_or_else(|| mistyped(name, "an integer from 0 on", &value))
     }
 
-    /// A member that may be there, `true` or `false`; absent is `false`.
+    /// An optional member: `true` or `false`; absent is `false`.
     ///
     /// # Errors
     /// If it is anything else.
@@ -121,10 +121,10 @@ impl Fields {
         }
     }
 
-    /// A member that must be there, a string of any content.
+    /// A required member: a string of any content.
     ///
     /// # Errors
-    /// If it is missing or no string.
+    /// If it is missing or not a string.
     pub fn required_text(&mut self, name: &'static str) -> Result<String, FieldError> {
         match self.take(name) {
             Some(Value::String(text)) => Ok(text),
@@ -133,7 +133,7 @@ impl Fields {
         }
     }
 
-    /// A member that must be there, whole seconds since 1970.
+    /// A required member: whole seconds since 1970.
     ///
     /// # Errors
     /// If it is missing or anything else.
@@ -146,10 +146,10 @@ impl Fields {
             .ok_or_else(|| mistyped(name, "whole seconds since 1970", &value))
     }
 
-    /// A member that must be there, an object of its own.
+    /// A required member: an object of its own.
     ///
     /// # Errors
-    /// If it is missing or no object.
+    /// If it is missing or not an object.
     pub fn required_object(&mut self, name: &'static str) -> Result<Fields, FieldError> {
         match self.take(name) {
             Some(Value::Object(members)) => Ok(Fields {

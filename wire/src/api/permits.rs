@@ -168,7 +168,7 @@ pub struct RevokedIdentity {
 pub struct PermitChunk {
     /// One for each of [`TimePermitRequest::permits_of`] whose identity is not in `revoked`, in that order.
     pub permits: Vec<IssuedPermit>,
-    /// Those that are given none, in the order of the request.
+    /// Identities that get no permits, in request order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub revoked: Vec<RevokedIdentity>,
     /// The master key they were made with.
@@ -187,7 +187,7 @@ impl PermitChunk {
     /// Reads a chunk whose signature has been verified, and that has been opened if it was sealed.
     ///
     /// # Errors
-    /// [`FieldError`] says what does not fit.
+    /// [`FieldError`] says what is wrong.
     pub fn parse(content: &[u8]) -> Result<Self, FieldError> {
         from_json(content)
     }
@@ -213,14 +213,14 @@ impl<C: DeserializeOwned> TimePermitReply<C> {
     /// Reads a body whose response signature has been verified.
     ///
     /// # Errors
-    /// [`FieldError`] says what does not fit.
+    /// [`FieldError`] says what is wrong.
     pub fn parse(body: &[u8]) -> Result<Self, FieldError> {
         from_json(body)
     }
 }
 
-/// The body of a [`TimePermitReply`] of chunks that are JSON already, in memory of the right size: secret, wiped on
-/// drop.
+/// Builds the body of a [`TimePermitReply`] from chunks that are already JSON. The body is secret, so its buffer is
+/// sized in advance and wiped on drop.
 pub fn chunks_document(
     chunks: &[Zeroizing<Vec<u8>>],
     next_chunk: Option<u32>,

@@ -84,7 +84,7 @@ impl RevocationInfo {
     /// Reads a body whose response signature has been verified.
     ///
     /// # Errors
-    /// [`FieldError`] says what does not fit.
+    /// [`FieldError`] says what is wrong.
     pub fn parse(body: &[u8]) -> Result<Self, FieldError> {
         from_json(body)
     }
@@ -145,7 +145,7 @@ impl RevocationList {
     /// Reads a body whose response signature has been verified.
     ///
     /// # Errors
-    /// [`FieldError`] says what does not fit.
+    /// [`FieldError`] says what is wrong.
     pub fn parse(body: &[u8]) -> Result<Self, FieldError> {
         from_json(body)
     }

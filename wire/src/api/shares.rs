@@ -74,7 +74,7 @@ impl ClientShareReply {
     /// Reads a body whose response signature has been verified.
     ///
     /// # Errors
-    /// [`FieldError`] says what does not fit.
+    /// [`FieldError`] says what is wrong.
     pub fn parse(body: &[u8]) -> Result<Self, FieldError> {
         from_json(body)
     }
@@ -139,7 +139,7 @@ impl ServerShareReply {
     /// Reads a body whose response signature has been verified.
     ///
     /// # Errors
-    /// [`FieldError`] says what does not fit.
+    /// [`FieldError`] says what is wrong.
     pub fn parse(body: &[u8]) -> Result<Self, FieldError> {
         from_json(body)
     }

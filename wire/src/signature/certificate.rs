@@ -71,7 +71,7 @@ impl ResponseCertificate {
     /// Verifies the certificate against pinned values: the response key.
     ///
     /// # Errors
-    /// [`CertificateError`] says what does not fit.
+    /// [`CertificateError`] says what is wrong.
     pub fn verify(
         &self,
         authority: &AuthorityIdHex,

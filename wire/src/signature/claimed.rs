@@ -1,13 +1,12 @@
-//! Who a request says it is from, before anything of it is checked.
+//! The claimed sender of a request, before verification.
 
 use super::RequestParts;
 use super::base::single_field;
 use super::shape::SIGNATURE_INPUT;
 
-/// The key id that a request names, whether or not its signature holds; `None` where it names none that can
-/// be read.
+/// The unverified key id of a request, or `None` if it has no readable one.
 ///
-/// It says in whose line a request may wait for its signature check, and nothing else.
+/// Use it only to choose the queue in which the request waits for its signature check.
 pub fn claimed_keyid(parts: &RequestParts<'_>) -> Option<String> {
     let field = single_field(&parts.headers, SIGNATURE_INPUT).ok()??;
     // The verifier parses the field. No other part of a request that it accepts can hold this text.

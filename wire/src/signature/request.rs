@@ -66,11 +66,11 @@ pub fn verify_request(
     Ok(claim.into_request())
 }
 
-/// Verifies a signed request before its body is there, which the signature covers by its digest: so
-/// that nobody without a key makes a verifier wait for a body and hold it.
+/// Verifies a signed request before its body arrives. The signature covers the body's digest. So a caller without a key
+/// cannot make the verifier wait for a body and buffer it.
 ///
-/// Refusals come in the order of [`verify_request`], but for the digest: see
-/// [`VerifiedHead::check_body`].
+/// Refusals come in the same order as in [`verify_request`], except that [`VerifiedHead::check_body`] checks the
+/// digest.
 ///
 /// # Errors
 /// As [`verify_request`].

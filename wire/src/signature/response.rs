@@ -1,15 +1,14 @@
 //! Signing and verifying responses.
 //!
 //! The response key's signature covers `@status content-digest content-type dta-checkpoint` and, with `;req`, the
-//! request's `@method @path signature`; for an unsigned request only `@method @path`. The response
-//! to a request with a ticket covers the digest of ticket and body in a field of its own,
-//! `dta-ticket-digest`, in place of the request's `signature`. So one request cannot be answered with
-//! another's reply. Parameters: `created keyid alg tag`. Every
+//! request's `@method @path signature`; for an unsigned request only `@method @path`. The response to a request with a
+//! ticket covers the digest of ticket and body in a field of its own, `dta-ticket-digest`, in place of the request's
+//! `signature`. So one request cannot be answered with another's reply. Parameters: `created keyid alg tag`. Every
 //! response of a D-TA has a body, problems too.
 //!
-//! `dta-checkpoint` is the latest checkpoint of the audit log, a note that the node key signed, as a byte sequence
-//! (RFC 8941, `:base64:`). What it says is for whoever keeps it to judge; here it is bytes, of which the response key
-//! says that they are the latest, so that nobody on the way names an older one.
+//! `dta-checkpoint` is the audit log's latest checkpoint, a note signed by the node key, as a byte sequence (RFC 8941,
+//! `:base64:`). This module does not interpret it. The response signature covers it, so nobody on the path can
+//! substitute an older one.
 
 use std::borrow::Cow;
 
@@ -147,8 +146,8 @@ pub fn sign_response(
 /// Verifies a response against the request it is said to answer.
 ///
 /// # Errors
-/// [`ResponseError`] says what does not fit. [`ResponseError::OtherKey`] may mean that the
-/// authority was unlocked anew: the caller fetches the certificate again, once.
+/// [`ResponseError`] says what is wrong. [`ResponseError::OtherKey`] may mean that the
+/// authority was unlocked again: the caller fetches the certificate again, once.
 pub fn verify_response(
     parts: &ResponseParts<'_>,
     body: &[u8],

@@ -1,4 +1,4 @@
-//! The shape of a signed request: all that the profile demands of it whoever verifies it, and when.
+//! The shape of a signed request: the profile's rules that depend on neither the verifier nor the time.
 
 use std::borrow::Cow;
 

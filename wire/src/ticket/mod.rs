@@ -197,14 +197,14 @@ impl fmt::Debug for Thumbprint {
 
 string_serde!(Thumbprint);
 
-/// SHA-256 over a ticket and the body that came with it: one request, which a ticket is used up by,
-/// to which its reply is sealed and its response signed.
+/// SHA-256 over a ticket and the request body. It identifies the one request that uses up the ticket. The reply's seal
+/// and signature are bound to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TicketDigest([u8; 32]);
 
 impl TicketDigest {
-    /// Of a ticket in compact form and the body. No ticket contains a `{`, and every body begins
-    /// with one or with white space, so the pair is framed.
+    /// Hashes a ticket in compact form and the body. The boundary is unambiguous: no ticket contains a `{`, and every
+    /// body begins with one or with white space.
     pub fn of(ticket: impl AsRef<[u8]>, body: &[u8]) -> TicketDigest {
         let digest = Sha256::new_with_prefix(ticket).chain_update(body);
         TicketDigest(digest.finalize().into())

@@ -66,8 +66,7 @@ impl VerifiedTicket {
     }
 }
 
-/// The ticket that a request comes with, if it comes with one of whatever shape, in the first field of
-/// that scheme: what follows the scheme.
+/// The request's ticket, unchecked: the bytes after the scheme, in the first field with the ticket scheme.
 pub fn carried_ticket<'a>(parts: &RequestParts<'a>) -> Option<&'a [u8]> {
     parts.headers.iter().find_map(|(name, value)| {
         let (scheme, rest) = value.split_at_checked(SCHEME.len())?;
@@ -118,8 +117,8 @@ pub fn verify_ticket(
     })
 }
 
-/// The id of the key that is said to have signed the ticket of a request, if it has the shape of one. Unverified:
-/// nothing may be allowed because of it.
+/// The key id that the request's ticket claims, if the ticket is well formed. It is unverified, so never use it to
+/// grant access.
 pub fn claimed_ticket_keyid(parts: &RequestParts<'_>) -> Option<String> {
     let text = std::str::from_utf8(carried_ticket(parts)?).ok()?;
     Jws::parse(text).ok().map(|jws| jws.keyid)
@@ -128,7 +127,7 @@ pub fn claimed_ticket_keyid(parts: &RequestParts<'_>) -> Option<String> {
 /// The D-TA that a ticket is for, unverified: so that a device knows where to take it.
 ///
 /// # Errors
-/// If it has not the shape of a ticket.
+/// If it does not have the shape of a ticket.
 pub fn read_audience(text: &str) -> Result<AuthorityIdHex, Problem> {
     Jws::parse(text).map(|jws| jws.ticket.audience)
 }

@@ -1,9 +1,9 @@
-//! Malformed and attacking requests, each with the problem type it must get.
+//! Malformed and hostile requests, each with the problem type it must get.
 //!
-//! The requests stand in `tests/vectors/signature_negative.json`, so that other implementations can
+//! The requests are in `tests/vectors/signature_negative.json`, so that other implementations can
 //! be held to them. They are made here, from one good request each and a change before or after
 //! signing; wherever an attack allows it the signature is a *valid* one over the weaker coverage.
-//! `DTA_WRITE_VECTORS=1 cargo test -p wire --test negative_requests` writes the file anew.
+//! `DTA_WRITE_VECTORS=1 cargo test -p wire --test negative_requests` writes the file again.
 #![allow(clippy::unwrap_used)]
 
 mod suite;

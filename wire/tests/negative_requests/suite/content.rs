@@ -164,7 +164,7 @@ pub(crate) fn target(c: &mut Cases) {
         "bad-signature",
         "does not fit",
         |m| {
-            // Signed for bb..., then relabelled by whoever forwarded it.
+            // Signed for bb..., then relabelled in transit.
             let mut draft = Draft::new(&id);
             *draft.message.header(A) = "bb".repeat(32);
             *m = draft.sign();

@@ -1,4 +1,4 @@
-//! Signatures that cover something else than they must, and parameters that are wrong.
+//! Signatures with the wrong coverage or the wrong parameters.
 
 use super::cases::Cases;
 use super::draft::{COMPONENTS, NOW};

@@ -1,4 +1,4 @@
-//! Well-shaped requests that nobody entitled has signed, or not now.
+//! Well-formed requests with an unauthorised signature, or outside their time window.
 
 use wire::keys::VerifyingKey;
 

@@ -1,4 +1,4 @@
-//! Cases that came later: at the end, so that those before keep their places.
+//! Additional cases. They go last, so that the other vectors keep their positions.
 
 use wire::keys::VerifyingKey;
 
