@@ -1,4 +1,4 @@
-//! Every command, as `clap` knows it: help with an example that can be pasted, a JSON form of what it reports, 80 columns.
+//! Checks that every command has a pasteable example, JSON output, and help that fits 80 columns.
 
 use std::process::Stdio;
 
@@ -7,8 +7,7 @@ use clap::error::ErrorKind;
 
 use super::*;
 
-/// What has no JSON form: processes, and commands whose output is itself a file (a plan, a script) or was JSON or bare
-/// hex from the beginning.
+/// Commands without a JSON form: servers, and commands that print a file (a plan, a script), JSON or bare hex anyway.
 const WITHOUT_JSON: [&str; 10] = [
     "dta demo",
     "dta manual",

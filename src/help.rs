@@ -1,7 +1,6 @@
-//! What `--help` shows, beyond what `clap` does by itself: a usage line and examples of at most 80 columns, and examples that a
-//! shell takes as they stand.
+//! Wraps the usage line and examples in `--help` to 80 columns, so that examples still paste into a shell.
 //!
-//! An example is written on one line, however long: behind `Example: `, or indented below a heading. Here it gets its line breaks.
+//! Write each example on one line, after `Example: ` or indented under a heading. This module adds the line breaks.
 
 use ceremony::room::console;
 

@@ -1,8 +1,7 @@
-//! `dta`: one binary, a subcommand per role and task.
+//! `dta`: one binary, with a subcommand per role and task.
 //!
-//! The processes are `dta hsm`, `dta authority` and `dta proxy`, and for the login `dta verifier` and `dta portal`;
-//! everything else is a tool for the
-//! people around them. This file only sorts the command line; each module is a room of its own.
+//! The servers are `dta hsm`, `dta authority` and `dta proxy`, plus `dta verifier` and `dta portal` for the login. The
+//! other subcommands are tools for people. This file only parses the command line and dispatches to the modules.
 #![forbid(unsafe_code)]
 
 mod audit_cli;

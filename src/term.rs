@@ -127,10 +127,10 @@ pub(crate) fn finish(result: CliResult) -> ExitCode {
     }
 }
 
-/// The same for a tool whose output somebody reads. It ends without a word when that reader has gone, as `head` has once it has seen
-/// enough; it has failed then, for what it had to say was not heard.
+/// The same for a tool whose output may be piped. If the reader goes away, as `head` does, the tool fails silently.
 ///
-/// `println!` panics where it cannot write, so what was begun is taken back as after any other panic. A full disk is said as an error.
+/// `println!` panics when it cannot write, so unfinished work is undone as after any panic. A full disk is reported as
+/// an error.
 pub(crate) fn finish_for_a_reader(run: impl FnOnce() -> CliResult) -> ExitCode {
     let tell = panic::take_hook();
     panic::set_hook(Box::new(move |info| {

@@ -1,4 +1,4 @@
-//! `dta audit archive`: closed shards go where a retention rule wants them, each verified by itself.
+//! `dta audit archive`: moves closed shards to an archive, and verifies each one separately.
 
 use std::path::PathBuf;
 

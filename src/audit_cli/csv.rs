@@ -1,4 +1,4 @@
-//! CSV as RFC 4180 has it, for spreadsheets, whose formulas a logged text must never become.
+//! CSV (RFC 4180) for spreadsheets. A spreadsheet must never read logged text as a formula.
 
 /// One line, ended by CR LF. A field that a spreadsheet would take for a formula gets an apostrophe before it.
 pub(super) fn line<'a>(fields: impl IntoIterator<Item = &'a str>) -> String {

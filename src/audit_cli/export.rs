@@ -1,4 +1,4 @@
-//! `dta audit export`: what the node key signed, and nothing else, in one new file for other tools.
+//! `dta audit export`: writes only the entries that the node key signed to a new file, for other tools.
 
 use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! `dta audit export-key`: the log key, for an auditor, out of a running, unlocked authority.
+//! `dta audit export-key`: fetches the log key for an auditor from a running, unlocked authority.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,4 @@
-//! `dta audit find`: was a share issued for this identity? For who has the log key.
+//! `dta audit find`: was a share issued for this identity? Needs the log key.
 
 use std::collections::BTreeMap;
 use std::io::Read;

@@ -1,5 +1,5 @@
-//! What the command line names: each file is read within bounds, and nothing is waited for. What is wrong with one is said of that
-//! file, and not of the log.
+//! Reads the files named on the command line, with size limits and without blocking. An error blames the file, not the
+//! log.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -76,7 +76,7 @@ pub(super) fn verifier_key(path: &Path) -> CliResult<VerifierKey> {
     VerifierKey::from_file(&text).map_err(|error| VERIFIER_KEY.refuse(path, error))
 }
 
-/// The directory of a log, before anything is said of the log: whoever mistypes it has not found a log that is wrong.
+/// Checks the log's directory first, so that a mistyped path is not reported as a bad log.
 pub(super) fn log(directory: &Path) -> CliResult {
     let why = match std::fs::metadata(directory) {
         Err(error) => return Err(unreadable(directory, &error)),

@@ -1,7 +1,7 @@
-//! `dta audit`: what an auditor does with a log, offline, from the files and the public key alone.
+//! `dta audit`: the auditor's commands. They work offline, from the log files and the public key.
 //!
-//! Nothing here locks or changes the log, and nothing here needs the authority: but for `unblock`, which clears the latch,
-//! and `export-key` and `vkey`, which ask the authority for a key.
+//! They do not lock or change the log, and do not need the authority. The exceptions: `unblock` clears the latch, and
+//! `export-key` and `vkey` ask the authority for a key.
 
 mod archive;
 mod csv;

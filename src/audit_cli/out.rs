@@ -1,5 +1,4 @@
-//! What these commands say on standard output. Where that takes nothing the command ends, and then fails for it: but what is wrong
-//! with a log outweighs that nobody could be told.
+//! Standard output of the audit commands. A failed write fails the command, but an error in the log takes priority.
 #![allow(clippy::print_stdout)]
 
 use std::fmt::Arguments;

@@ -1,4 +1,4 @@
-//! `dta audit prove` and `check-proof`: proofs as files, for somebody who has neither the log nor a reason to trust it.
+//! `dta audit prove` and `check-proof`: proof files, which can be checked without having or trusting the log.
 
 use std::path::{Path, PathBuf};
 

@@ -1,4 +1,4 @@
-//! What the commands have in common that read a log: which entries are signed, what is said of the others, and how an error ends.
+//! Shared by the commands that read a log: finding the signed entries, and reporting unsigned entries and errors.
 
 use std::path::{Path, PathBuf};
 
@@ -150,7 +150,7 @@ pub(super) fn outdated_fields(outdated: &Outdated) -> Value {
     json!({ "covers": outdated.covers, "newer": newer, "size": outdated.size })
 }
 
-/// What is to be known of entries that no checkpoint covers, by whoever is told of the others only.
+/// The notice about entries that no checkpoint covers, for output that leaves them out.
 pub(super) fn said_of_tail(tail: u64) -> String {
     let last = match tail {
         1 => "the last entry".to_owned(),

@@ -1,4 +1,4 @@
-//! `dta audit restore-tiles`: the tiles of a log that has lost them, out of all its shards.
+//! `dta audit restore-tiles`: rebuilds a log's lost tiles from all its shards.
 
 use std::path::PathBuf;
 

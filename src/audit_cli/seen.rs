@@ -1,4 +1,4 @@
-//! What was shown of a log earlier: signed notes, or what a holder's tool remembers of it.
+//! Earlier views of a log: signed notes, or the record that a holder's tool keeps.
 
 use std::path::{Path, PathBuf};
 

@@ -1,7 +1,7 @@
-//! `dta audit show`: entries for a person or, with `--json`, as they stand in the log; those to come, too.
+//! `dta audit show`: prints entries for a person or, with `--json`, as stored. It can also follow new entries.
 //!
-//! With the verifier key nothing is shown that is not signed, and nothing before all of it was compared with what was signed.
-//! Without, the files are shown as they are; that is said on standard error, so that nobody takes them for more.
+//! With the verifier key it shows only signed entries, and only after verifying all of them. Without the key it shows
+//! the files unverified, and warns on standard error.
 
 use std::io::{self, Write};
 use std::path::PathBuf;
@@ -66,7 +66,7 @@ pub(super) fn show(args: ShowArgs) -> CliResult {
             let _ = out.flush();
             Err(refusal(error))
         }
-        // Whoever reads along, `head` for one, has seen enough.
+        // The reader, such as `head`, has seen enough.
         Err(ShowError::Out(error)) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
         Err(ShowError::Out(error)) => Err(out::not_written(&error)),
         Err(ShowError::PutBack(outdated)) => {

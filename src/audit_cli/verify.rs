@@ -1,4 +1,4 @@
-//! `dta audit verify`: whether a log is the one that was signed, and which entry or file is the first that is not.
+//! `dta audit verify`: checks a log against what was signed, and names the first entry or file that differs.
 
 use std::path::{Path, PathBuf};
 

@@ -1,8 +1,9 @@
-//! `dta audit witness`: somebody who is neither the operator nor the auditor keeps the last checkpoint that was seen, and
-//! cosigns only a log that begins with it.
+//! `dta audit witness`: a third party, neither operator nor auditor, keeps the last checkpoint it saw. It cosigns only
+//! a log that extends that checkpoint.
 //!
-//! A witness's directory holds its key, `witness.key` and `witness.vkey`, and for each log the last checkpoint that it cosigned.
-//! That is replaced before the new cosignature is handed out: a killed process can forget to hand out, and never to remember.
+//! The witness's directory holds its key (`witness.key`, `witness.vkey`) and the last cosigned checkpoint of each log.
+//! The checkpoint is stored before the cosignature is released, so a killed process never forgets a cosignature that it
+//! gave out.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};

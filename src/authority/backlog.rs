@@ -1,4 +1,4 @@
-//! Events of what has happened already, until the log has taken them: nothing else is changed before.
+//! Events that have happened but are not logged yet. No further change is made until they are.
 
 use std::collections::VecDeque;
 

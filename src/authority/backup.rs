@@ -1,6 +1,6 @@
-//! `dta backup`: the whole state as one file, handed to whoever asked on the operator socket.
+//! `dta backup`: returns the whole state as one file over the operator socket.
 //!
-//! The authority writes it nowhere. It is logged before it is handed out.
+//! The authority logs the backup before returning it, and never writes the file itself.
 
 use audit::Event;
 use base::Hex;

@@ -1,8 +1,8 @@
-//! Replies in chunks: permits for many, as one document or line by line.
+//! Bulk permits, computed in chunks and sent as one document or line by line.
 //!
-//! Each chunk is computed when the one before it is on its way and its entry is durable, never earlier: a reader that is
-//! slow, or gone, keeps a few chunks in memory here and nothing more is issued for it. Everything is bounded and
-//! shared among customers: chunks computed at once, streams at once, how long a reader may take, and how long a stream.
+//! A chunk is computed only once the previous one is durably logged and being sent. A slow or vanished reader therefore
+//! ties up only a few chunks, and nothing more is issued for it. Concurrent chunks and streams are limited and shared
+//! among customers. Readers and streams have time limits.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -50,8 +50,8 @@ enum Form {
 }
 
 impl Issuer {
-    /// Answers with permits that were decided on. What fails before the first chunk is refused as ever; what fails
-    /// later ends the stream.
+    /// Sends the permits of an approved request. A failure before the first chunk is an ordinary refusal. A later
+    /// failure ends the stream.
     pub(super) async fn give(
         self: &Arc<Self>,
         order: PermitOrder,
@@ -124,8 +124,8 @@ impl Work {
         Ok(head_of_lines(standing.as_ref()).map(|()| Either::Right(body)))
     }
 
-    /// Sends the other lines, each computed when there is room for it. Whoever reads a stream to its end sees from the
-    /// last line whether it was the end.
+    /// Sends the remaining lines, computing each when there is room for it. The last line tells the reader whether the
+    /// stream is complete.
     async fn send_lines(&self, rest: Range<u32>, sender: &Sender<Zeroizing<Vec<u8>>>) {
         for number in rest {
             let Ok(Ok(room)) = timeout(READER_TIMEOUT, sender.reserve()).await else {
@@ -185,8 +185,8 @@ impl Work {
 }
 
 impl Issuer {
-    /// Computes a chunk and hands its entry over. A lock or a suspension waits for that, so the log has nothing issued
-    /// after it.
+    /// Computes a chunk and queues its log entry. A lock or a suspension waits for this, so the log shows nothing
+    /// issued after either.
     fn compute(
         &self,
         order: &PermitOrder,

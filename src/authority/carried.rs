@@ -1,10 +1,11 @@
-//! Revocations that are newer than a backup which was restored, taken over from the audit log.
+//! Recovers from the audit log the revocations that are newer than a restored backup.
 //!
-//! The backup does not have them, so the registry does not, and the log has each: whose it is, from which day on, and the
-//! identity as the tags of its points `A`. Nobody can make the identity out of these. But the authority makes the tags of every
-//! identity that permits are asked for, so it can hold a revocation against them. At the first unlock after such a restore
-//! each is entered into the registry again, with its tags where another one has points, and under the first of them for a name.
-//! It holds there like any other, also when the log is archived, until its customer lifts it.
+//! The restored registry lacks them, but the log has each one's customer, first day, and the tags of the identity's
+//! points `A`. The tags do not reveal the identity. They are enough to enforce the revocation, because the authority
+//! computes the tags of every identity in a permit request.
+//!
+//! The first unlock after the restore puts each revocation back into the registry, with tags instead of points and the
+//! first tag as its name. It stays in force until the customer lifts it, even if the log is archived.
 
 use std::collections::BTreeMap;
 
@@ -25,9 +26,9 @@ pub(super) const NOTED: [&str; 3] = ["identity-revoked", "revocation-lifted", "r
 /// What the log knows of revocations.
 #[derive(Debug, Default)]
 pub(super) struct RevocationBook {
-    /// Those that the registry has, by whose they are and their tags.
+    /// Revocations in the registry, by customer and identity tags.
     kept: BTreeMap<Whose, Logged>,
-    /// Those that it has not, since it was restored from an older backup.
+    /// Revocations that the registry lacks because it was restored from an older backup.
     lost: BTreeMap<Whose, Logged>,
     /// The first entry that was read.
     first: Option<u64>,
@@ -133,11 +134,10 @@ fn whose(request: &SignedRequest, identities: &[IdentityTag]) -> Whose {
 }
 
 impl Desk {
-    /// Enters what a restore lost into the registry, so that it is in force before anything is issued. What was done already is
-    /// not done again.
+    /// Puts revocations lost in a restore back into the registry, before anything is issued. Idempotent.
     ///
     /// # Errors
-    /// When the disk or the log does not take it: then nothing may be unlocked.
+    /// If writing to the disk or the log fails. The authority must not unlock then.
     pub(super) fn take_over_revocations(
         &self,
         desk: &mut DeskState,

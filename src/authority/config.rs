@@ -28,7 +28,7 @@ pub(crate) struct Config {
     /// What this side shows them, PEM: its certificate chain, leaf first, and the private key of the leaf.
     pub(crate) proxy_tls_cert: Option<PathBuf>,
     pub(crate) proxy_tls_key: Option<PathBuf>,
-    /// The CA of the link, PEM: whoever shows a certificate of it is a proxy.
+    /// The CA of the link, PEM. Any peer with a certificate from this CA counts as a proxy.
     pub(crate) proxy_ca: Option<PathBuf>,
     /// A directory on another disk, in which the last checkpoint is kept as well.
     pub(crate) anchor_dir: PathBuf,

@@ -1,9 +1,9 @@
-//! Customers and their signing keys: changed in the state directory, logged, then served.
+//! Changes to customers and their signing keys.
 //!
-//! A change is durable in the state directory before it is logged, and logged before it is answered. What it
-//! grants it grants once it is logged; what it takes away is gone before, so that the log has nothing issued
-//! after a suspension or a revocation. If the log does not take it, no further change is made until it has; a restart in between finds
-//! the difference and logs it as recovered.
+//! A change is first made durable in the state directory, then logged, then answered. A grant takes effect after it is
+//! logged. A restriction takes effect before, so the log shows nothing issued after a suspension or a revocation. If
+//! logging fails, no further change is made until it succeeds. After a restart in between, the authority finds the
+//! unlogged change and logs it as recovered.
 
 use audit::{CustomerChange, Event, Roots};
 use base::Hex;
@@ -239,8 +239,8 @@ impl Desk {
         self.show(desk, &author.customer)
     }
 
-    /// Logs a change that is durable in the state directory. What the log does not take is kept, and no
-    /// further change is made before it has.
+    /// Logs a change that is durable in the state directory. If logging fails, the events are kept and block further
+    /// changes until they are logged.
     pub(super) fn log_change(
         &self,
         desk: &mut DeskState,
@@ -284,8 +284,7 @@ impl Desk {
         self.serve(registry, master)
     }
 
-    /// Lets a change that takes something away take effect, and logs it; logs it also if it has none any more
-    /// because a lock came first.
+    /// Applies a restriction and logs it. It is logged even if a lock came first and left nothing to restrict.
     pub(super) fn restrict(
         &self,
         desk: &mut DeskState,
@@ -341,7 +340,7 @@ impl Desk {
     }
 }
 
-/// Whoever gave the command again would make a second change.
+/// Says that the change was made: repeating the command would make a second one.
 fn made_and_not_logged(problem: &Problem) -> Problem {
     let detail = "the change is made, but the audit log did not take its entry";
     with_remedy(

@@ -1,7 +1,8 @@
-//! One request with a signature or a ticket, decided: credential, nonce, customer, role, policy and rate, in this order.
+//! Decides a request that has a signature or a ticket. Checks credential, nonce, customer, role, policy and rate, in
+//! this order.
 //!
-//! Pure but for what it remembers, the burnt nonces and the rates: the caller brings time and request, and carries out the
-//! [`Decision`]. What was refused before a valid signature, or because of a rate, is counted; everything after is logged
+//! The only state is the used nonces and the rates. The caller supplies the time and the request, and carries out the
+//! [`Decision`]. Refusals without a valid signature, or by a rate limit, are only counted. Everything else is logged
 //! before it is answered.
 
 use std::sync::{Mutex, PoisonError};
@@ -73,13 +74,13 @@ impl Arrived<'_> {
 
 /// What is to be done about a request.
 pub(super) enum Decision {
-    /// Refused before a valid signature, or not known to be more than a copy: counted, not logged, so
-    /// that whoever has no key can neither fill the log nor keep the disk busy.
+    /// Refused without a valid signature, or possibly a replay. Counted, not logged, so that a sender without a key can
+    /// neither fill the log nor keep the disk busy.
     Unproven(Problem),
     /// Refused after one: the event is logged first.
     Refused(Problem, Event),
-    /// Refused after one, by a rate, or so often that the log is spared: signed and counted, not logged. Its nonce is not
-    /// in the log either; whoever sends it once more after a restart has only delayed it.
+    /// Validly signed, but refused by a rate limit or refused too often to log each time. The refusal is signed and
+    /// counted, not logged. The nonce is not logged either: a replay after a restart amounts to a delayed request.
     Limited(Problem),
     /// Failed on this side: nothing is issued, nothing is logged.
     Failed(Problem),
@@ -197,8 +198,8 @@ impl<'a> Case<'a> {
         Ok(Decision::Issue(issued))
     }
 
-    /// What a ticket says of the body. It comes before the ticket is used up: whoever stole it, and has not the device's key, must not
-    /// be able to use it up in the device's place.
+    /// Checks the body against the ticket, before the ticket is spent. A thief without the device's key must not be
+    /// able to spend it.
     fn check_granted(&self) -> Result<(), Problem> {
         let Credential::Ticket(ticket, _) = &self.credential else {
             return Ok(());
@@ -507,8 +508,8 @@ impl Credential {
         }
     }
 
-    /// The one request that a ticket may be used for again, as the log names it: keyed, since a hash would be
-    /// one of the identity in it.
+    /// The log's tag for the one request that may be repeated with this ticket. It is keyed, because a plain hash would
+    /// be a hash of the identity in the request.
     pub(super) fn ticket_tag(&self, keyring: &Keyring) -> Option<Hash> {
         match self {
             Self::Signature(_) => None,
@@ -532,8 +533,7 @@ impl Credential {
         }
     }
 
-    /// Whether a page of the origin that a browser names may use it. Only tickets are for browsers; and
-    /// whoever is no browser names what he likes.
+    /// Checks the origin that a browser sends. Browsers may use only tickets. Other clients can claim any origin.
     ///
     /// # Errors
     /// `not-permitted` for an origin that the customer has not registered.

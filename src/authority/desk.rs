@@ -1,7 +1,7 @@
-//! The operator's desk: one operation after another, the only writer of the state directory.
+//! The desk runs the operator's operations one at a time. It is the only writer of the state directory.
 //!
-//! Every step is logged before it is answered. Here are the dispatch and the way back to sealed; sessions and
-//! shares are in `unlock`, customers in `customers`. Operations wait for disk and HSM and belong on a
+//! Every step is logged before it is answered. This module dispatches operations and seals the authority. Sessions and
+//! shares are in `unlock`, customers in `customers`. Operations wait for the disk and the HSM, so run them on a
 //! blocking thread.
 
 use std::sync::{Arc, Mutex, MutexGuard, TryLockError};
@@ -79,8 +79,7 @@ pub(super) struct DeskState {
     pub(super) unlogged: Backlog,
     /// Whether a change of the revocations failed, and what is on the disk could not be read since.
     pub(super) unread: bool,
-    /// Changes that an earlier process made and of which no signed entry tells; they are logged once their
-    /// MACs are checked.
+    /// Changes by an earlier process that no signed entry records. They are logged once their MACs are checked.
     pub(super) recovered: Option<Unlogged>,
     /// What the log knows of revocations, after a restore: what the registry lacks of it is entered before anything is issued.
     pub(super) revocation_book: RevocationBook,
@@ -160,7 +159,7 @@ impl Desk {
 
     fn perform_now(&self, op: Op, uid: u32) -> Result<Answer, Problem> {
         if matches!(op, Op::Lock {}) {
-            // Whoever locks in haste does not wait for an operation that waits for a slow HSM.
+            // An urgent lock must not wait behind an operation that is stuck on a slow HSM.
             self.equipment.vault.seal();
         }
         // Not at the desk, where a suspension would wait behind it for an HSM that hangs.

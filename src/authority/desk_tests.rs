@@ -1,4 +1,4 @@
-//! The desk beside a log that does not take entries, and at the end of the process.
+//! Tests the desk when the log refuses entries, and at shutdown.
 #![allow(clippy::unwrap_used)]
 
 use wire::ProblemType;

@@ -1,8 +1,8 @@
 //! Drills: M holders prove that their shares and this HSM still open a backup. Nothing goes live and nothing changes.
 //!
-//! A session of its own, with the purpose `drill`, beside whatever the authority is doing: sealed or unlocked. With the M-th
-//! share it derives K in memory, opens everything in the backup, compares every commitment, wipes, and logs what came of it.
-//! The drill of the domain set is held elsewhere; here its signed report is checked and logged.
+//! A drill has its own session, with the purpose `drill`, and runs whether the authority is sealed or unlocked. At the
+//! M-th share it derives K in memory, opens the whole backup, compares every commitment, wipes the secrets and logs the
+//! result. The domain set drills elsewhere; this module checks and logs its signed report.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -386,8 +386,8 @@ fn compare(backup: &Registry, running: &Registry) -> Result<u64, String> {
     Ok(compared)
 }
 
-/// What domain holders proved must not contradict the running registry, nor pass over a key that was served when the backup was
-/// made: nobody can say by a made-up file that the set opens what it does not.
+/// The domain holders' report must agree with the running registry and cover every key served when the backup was made.
+/// Otherwise a forged backup could suggest that the set opens keys that it does not.
 fn check_proven(report: &DrillReport, running: &Registry) -> Result<(), String> {
     let named = |key: &ProvenKey| ((key.customer.clone(), key.key.clone()), key.commitment);
     let proven: BTreeMap<_, _> = report.keys.iter().map(named).collect();

@@ -1,4 +1,4 @@
-//! When each set last proved that it opens a backup, and when it shall again. Pure: the log and the clock are the caller's.
+//! When each set last passed a drill, and when the next is due. Pure: the caller supplies the log and the time.
 
 use std::collections::BTreeMap;
 
@@ -49,8 +49,9 @@ impl DrillBook {
         self.last.get(set_id).copied()
     }
 
-    /// A line for each set in force that opens backups. An unlock set that never had a drill counts from its making. A domain
-    /// set is due at once: only a drill shows its holders that the public key in the manifest is theirs.
+    /// One line for each current set that opens backups. Before its first drill, an unlock set counts from its
+    /// creation. A domain set is due at once: only a drill shows its holders that the public key in the manifest is
+    /// theirs.
     pub(super) fn report(&self, chain: &ManifestChain, now: u64) -> Vec<DrillStatus> {
         let manifest = chain.current();
         let domain = manifest.domain.as_ref().map(|domain| &domain.set);

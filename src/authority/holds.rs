@@ -1,7 +1,7 @@
-//! Identities whose revocation is on its way: it was ordered, and waits for the desk, which may wait for the HSM.
+//! Identities whose revocation is waiting for the desk, which may itself be waiting for the HSM.
 //!
-//! Nobody gets permits of them meanwhile. Nothing of this is written down: what holds for good is the revocation, and whoever
-//! does not get to it was told that it failed.
+//! They get no permits meanwhile. Holds are kept only in memory. Only the revocation is durable, and the caller is told
+//! if it fails.
 
 use std::sync::{Arc, Weak};
 

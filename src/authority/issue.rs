@@ -1,7 +1,6 @@
-//! The three things a D-TA issues: points computed, reply bodies written, audit events filled in.
+//! Computes the points, reply bodies and audit events for the three things a D-TA issues.
 //!
-//! Nothing here decides whether to issue, and nothing leaves from here: the caller logs the event, and
-//! only when that is durable sends the body.
+//! This module neither decides nor sends. The caller logs the event, and sends the body only once the entry is durable.
 
 use audit::{Event, IdentityTag, Request as LoggedRequest};
 use mpin::{Day, IdentityPoint, PermitPoint, Statement};

@@ -1,4 +1,4 @@
-//! What leaves for legacy clients, byte for byte as Apache Milagro's C library makes it (`tests/vectors`).
+//! Replies to legacy clients match Apache Milagro's C library byte for byte (`tests/vectors`).
 #![allow(clippy::unwrap_used)]
 
 use mpin::{Identity, MasterSecret, ServerShare, Suite, TimePermit};

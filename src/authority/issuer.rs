@@ -1,8 +1,8 @@
 //! Answers customers' requests: admission, decision, audit entry, reply, in that order.
 //!
-//! Nothing leaves before its entry is durable. The secrets are borrowed for the computation only, and
-//! until the entry is handed over; while a request waits for the disk it holds none. Everything is bounded: requests at once, bulk work at
-//! once, the wait for the log; and shared among customers, so that one's flood waits behind itself.
+//! No reply is sent before its entry is durable. A request borrows the secrets only until its entry is queued, and
+//! holds none while it waits for the disk. Concurrent requests, concurrent bulk work and the wait for the log are all
+//! limited. Customers share the capacity, so a customer that floods the service delays only itself.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -52,8 +52,7 @@ use crate::service::routes::{Call, Claim};
 const MAX_REQUESTS: u32 = 512;
 /// Time for the body of one request to arrive; a proxy has it whole before it forwards it.
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
-/// Requests for many permits in work or in line, streams included; each takes a core for some tens of milliseconds a
-/// chunk.
+/// Limit on running and queued bulk requests, streams included. Each chunk takes a core for tens of milliseconds.
 const MAX_BULK: u32 = 32;
 /// Changes of the state directory that wait for the desk or are in work there, one after another.
 const MAX_CHANGES: u32 = 32;
@@ -77,15 +76,15 @@ pub(super) struct Setup {
     pub(super) desk: Arc<Desk>,
 }
 
-/// Who shares the authority with whom. A request counts as from the customer whose key it names, before its
-/// signature is checked: a proxy forwards none whose signature does not hold, and a proxy in other hands
-/// can keep anybody out anyway.
+/// The parties that share the authority's capacity. A request is charged to the customer whose key it names, before its
+/// signature is checked. An honest proxy forwards only valid signatures, and a compromised proxy can deny service
+/// anyway.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Party {
     Customer(CustomerId),
     /// All devices with tickets of that customer: however many they are, they wait behind themselves, and its servers do not.
     Tickets(CustomerId),
-    /// Whoever names no key that is known here.
+    /// Any sender that names no known key.
     Stranger,
 }
 
@@ -185,8 +184,8 @@ impl Issuer {
         problem_reply(problem)
     }
 
-    /// Takes over what a proxy refused by itself during one minute. It is logged with this process's own
-    /// counts, so that no proxy decides how many entries there are.
+    /// Adds a proxy's refusal counts for one minute to this process's own. They are logged together, so a proxy cannot
+    /// control the number of entries.
     ///
     /// # Errors
     /// `malformed` for unknown problem types.
@@ -220,8 +219,8 @@ impl Issuer {
         self.refusals.take_all().into_iter().map(refusal_event)
     }
 
-    /// The place comes before the body: a proxy in other hands can keep others out, as it always can, but
-    /// not fill the memory that holds the opened secrets.
+    /// Takes a slot before reading the body. A compromised proxy can always deny service, but it must not exhaust the
+    /// memory of the process that holds the secrets.
     async fn try_answer<B>(
         self: &Arc<Self>,
         call: Call,
@@ -357,7 +356,7 @@ impl Issuer {
 
     fn admit(&self, call: Call, head: &Parts) -> Result<(), Problem> {
         match call {
-            // Whoever shuts a device out does not wait for the HSM or the clock.
+            // Revoking a device must not wait for the HSM or the clock.
             Call::Revoke | Call::Revocations => Ok(()),
             Call::Authority => match self.status().hindrance() {
                 // Nor does the response key that a client needs for that. The crate `client` fetches it without any header field.
@@ -398,8 +397,8 @@ impl Issuer {
         })
     }
 
-    /// Decides a request, and returns what is left to wait for. A reply is signed and its entry handed over while the vault is
-    /// held. A lock or a suspension waits for that, so the log has nothing issued after it.
+    /// Decides a request, and returns what is left to wait for. It holds the vault while it signs the reply and queues
+    /// the entry. A lock or a suspension waits for this, so the log shows nothing issued after either.
     fn begin<'a>(
         self: &'a Arc<Self>,
         arrived: &'a Arrived<'a>,

@@ -1,4 +1,4 @@
-//! Many requests side by side, and requests beside a lock.
+//! Tests concurrent requests, and requests that race with a lock.
 #![allow(clippy::unwrap_used)]
 
 use std::convert::Infallible;
@@ -191,7 +191,7 @@ fn places(fair: &Arc<Fair<Party>>, party: &Party) -> usize {
     held.len()
 }
 
-// Whoever holds the desk is another thread in life; no task waits for it here.
+// In production another thread holds the desk. No task waits for it here.
 #[allow(clippy::await_holding_lock)]
 #[tokio::test]
 async fn an_identity_gets_no_permits_while_its_revocation_waits_for_the_desk() {

@@ -1,9 +1,10 @@
-//! Further signing keys of a customer: registered on the word of the customer, or of approvers, never of an operator alone.
+//! Registers further signing keys for a customer. The customer or the approvers must authorise each; an operator alone
+//! cannot.
 //!
-//! An order (`wire::key_order`) says which key, for which customer of which D-TA, with which roles. One of the customer's keys
-//! signs it, and gives no role that it has not itself; or as many approvers as the plan asks for sign it, who may give any. The
-//! approvers are those of the plan by which this D-TA was last founded, recovered or reshared: the operator brings plan and
-//! transcript, and the audit log says whether they are the right ones.
+//! An order (`wire::key_order`) names the key, the customer, the D-TA and the roles. If one of the customer's keys
+//! signs it, it can grant only that key's roles. If as many approvers sign it as the plan requires, it can grant any
+//! role. The approvers come from the plan of the last founding, recovery or reshare. The operator supplies that plan
+//! and its transcript, and the authority checks them against the audit log.
 
 use audit::Event;
 use base::Hex;

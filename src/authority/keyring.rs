@@ -1,8 +1,7 @@
-//! Everything that is open while the authority is unlocked: master secrets, the registry as it was
-//! verified, the log key and the response key.
+//! What the authority holds while unlocked: master secrets, the verified registry, the log key and the response key.
 //!
-//! A request borrows it for as long as it computes and never across a wait, so that `dta lock` has
-//! nothing to wait for but arithmetic; dropping it wipes every secret.
+//! A request borrows the keyring only while it computes, never across a wait, so `dta lock` waits only for arithmetic.
+//! Dropping the keyring wipes every secret.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -200,8 +199,8 @@ impl<'a> Caller<'a> {
         }
     }
 
-    /// The roles whose keys get permits of a revoked identity all the same: suite MILAGRO keeps client shares and permits
-    /// apart no better, and a ticket gives client shares, too.
+    /// Roles whose keys can still obtain permits for a revoked identity. Suite MILAGRO does not separate client shares
+    /// from permits well enough to prevent it, and a ticket also gives client shares.
     pub(super) fn not_enforced_against(&self) -> Vec<Role> {
         let mut masters = self.masters.values();
         match masters.any(|master| master.suite == mpin::Suite::Milagro) {

@@ -1,6 +1,6 @@
-//! Refusals of requests that were found good, and then could not be carried out: something has changed since.
+//! Refusals of requests that passed the checks but cannot be carried out, because something changed meanwhile.
 //!
-//! Each is an entry of the log before it leaves, as every refusal of a correctly signed request.
+//! Like every refusal of a correctly signed request, each is logged before it is sent.
 
 use std::time::Instant;
 
@@ -58,7 +58,7 @@ impl Issuer {
         self.sign_now(arrived, Draft::refusal(&problem, None))
     }
 
-    /// Logs a refusal, or counts it where this customer had so many that the log is spared.
+    /// Logs a refusal, or only counts it if this customer has had too many.
     ///
     /// # Errors
     /// `audit-unavailable`.

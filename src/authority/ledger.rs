@@ -1,13 +1,14 @@
-//! What was issued lately, as the audit log has it: until which day a device may have permits, and how much each customer
-//! got on each day.
+//! Recent issuance according to the audit log: the last day for which each device may hold a permit, and each
+//! customer's daily counts.
 //!
-//! The log is the durable store: an entry is there before a permit leaves, and at the start the log is read as far
-//! back as counts are kept, through closed shards too. In between, a permit is noted here before its entry is handed over. A log that was begun anew over a lost
-//! one knows nothing of the permits before it; then any device may have permits as far as any policy could reach.
+//! The log is the durable store, since every permit is logged before it is sent. At startup the authority reads the log
+//! as far back as counts are kept, closed shards included. After that, it notes each permit here before queueing the
+//! entry. A log that replaces a lost one has no earlier permits, so any device may then hold permits as far ahead as
+//! any policy allows.
 //!
-//! It has bounds. Of one customer a million devices are known one by one, of all together four million, some 200 MB; and nobody
-//! takes more than is still free. Of the others only the last day is kept for which any of them got a permit: what is
-//! said of them is later than it might be, and never too early.
+//! The ledger tracks up to a million devices per customer and four million in total, about 200 MB. No customer takes
+//! more than is still free. For further devices it keeps only the last day for which any of them got a permit. That day
+//! may be too late for a given device, but never too early.
 
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};
@@ -122,8 +123,8 @@ impl Counts {
 }
 
 impl Ledger {
-    /// Takes note of an entry of the log, at the start. `now` is in Unix seconds. Permits of which only an unsigned entry tells may have
-    /// left, and may be made up to put off a revocation: they count for what is said of it, and not for what is issued.
+    /// Records a log entry at startup. `now` is in Unix seconds. Permits in an unsigned entry may be real, or forged to
+    /// delay a revocation. They affect what is reported about the revocation, but not what is issued.
     pub(super) fn read(&self, entry: &audit::Entry<'_>, weight: Weight, now: u64) {
         const READ: [&str; 6] = [
             "client-share",

@@ -265,8 +265,8 @@ impl Connection {
         self.follower.get_or_init(|| seen.follow());
         let shutdown = self.proxies.shutdown.clone();
         let lines = snapshot_lines(self.proxies.snapshots.clone(), watcher);
-        // The proxy takes the end of the stream for the end of the connection, and opens another; what is in flight on this
-        // one has a while to finish.
+        // When the stream ends, the proxy treats the connection as closed and opens another. Requests in flight get
+        // some time to finish.
         let last_call = self
             .until
             .map(|until| until.checked_sub(DRAIN_TIMEOUT).unwrap_or(until));
@@ -303,8 +303,8 @@ where
     }
 }
 
-/// Answers the requests of a lane side by side. It reads on only while there is room for a reply, and stops at a request that has no
-/// place there.
+/// Answers a lane's requests concurrently. Reads more only while there is room for a reply, and stops at a request that
+/// does not belong on a lane.
 async fn serve_lane(
     issuer: Arc<Issuer>,
     body: Incoming,

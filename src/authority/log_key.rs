@@ -1,7 +1,7 @@
-//! The log key, handed to whoever asked on the operator socket, for an auditor.
+//! Exports the log key over the operator socket, for an auditor.
 //!
-//! It opens nothing; with it identities can be tried against the log. So that it was handed out is logged before it is. It leaves
-//! sealed to a key of the command that asked: no buffer of the socket, here or there, has it in the clear.
+//! The key decrypts nothing, but lets its holder test identities against the log, so the export is logged first. The
+//! key is sealed to the requesting command, so no socket buffer on either side holds it in the clear.
 
 use audit::Event;
 use wire::Problem;

@@ -1,7 +1,7 @@
 //! Which node of the manifest this process is: the one whose key is on the HSM in use.
 //!
-//! A D-TA with one HSM has one node. Where there are several, the HSM says which; if it is away at the start, it is asked again
-//! whenever it is used, and until then the process takes itself for the first.
+//! A D-TA with one HSM has one node. With several, the process asks the HSM. If the HSM is unreachable at startup, the
+//! process assumes it is the first node, and asks again at each use.
 
 use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
@@ -35,10 +35,11 @@ impl ThisNode {
         }
     }
 
-    /// Asks the HSM in use whose key it has, unless that is known.
+    /// Asks the HSM in use which node key it holds, unless that is known.
     ///
     /// # Errors
-    /// When it does not answer. One that has none of the keys is no error here: whoever compares it finds that out.
+    /// If it does not answer. An HSM with none of the keys is not an error here: the comparison with the manifest
+    /// catches that.
     pub(super) fn find_out(&self, client: &HsmClient) -> Result<(), HsmError> {
         if self.known.get().is_some() {
             return Ok(());

@@ -1,7 +1,8 @@
-//! Has the HSM sign the audit log, and keep its last checkpoint.
+//! Has the HSM sign the audit log and store its last checkpoint.
 //!
-//! A start believes only what a checkpoint covered. So an operation that gives or forgives something waits here before it is
-//! answered. One that takes something away waits only while the HSM answers. Everything here blocks.
+//! At startup the authority trusts only entries that a checkpoint covers. So an operation that grants or waives
+//! something waits for a checkpoint before it is answered. One that restricts something waits only while the HSM
+//! responds. All calls block.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};

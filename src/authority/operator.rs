@@ -1,7 +1,7 @@
 //! The operator socket: one JSON object per line from a permitted user, one reply line each.
 //!
-//! This file moves lines; what an operation does is the [`Desk`]'s business. Operations are done one
-//! after another on a blocking thread; a status is given beside them, so that it never waits for a slow HSM.
+//! This module only transports lines. The [`Desk`] runs the operations one at a time on a blocking thread. Status
+//! requests bypass it, so they never wait for a slow HSM.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,8 +1,8 @@
-//! The further HSMs of this D-TA: behind `other_hsm_sockets`, each found by what the manifests say of it.
+//! Finds this D-TA's other HSMs behind `other_hsm_sockets`, and identifies them by the manifests.
 //!
-//! An HSM counts only with the serial number **and** the node key of a manifest: it signs a fresh challenge with that key. A
-//! label says nothing, and a serial number can be copied; whatever else answers on a socket is a stranger and is named as one.
-//! Everything here waits for the HSM and belongs on a blocking thread.
+//! An HSM must have the serial number **and** the node key named in a manifest, and signs a fresh challenge to prove
+//! it. Labels prove nothing, and serial numbers can be copied. Anything else on a socket is reported as a stranger. All
+//! calls wait for the HSM, so run them on a blocking thread.
 
 use std::path::{Path, PathBuf};
 
@@ -70,7 +70,7 @@ impl OtherHsms {
     pub(super) fn find(&self, member: &Member) -> Result<HsmClient, OtherHsmError> {
         let (mut answers, mut stranger) = (Vec::new(), None);
         for socket in &self.sockets {
-            // Asked with little patience first: a dead process costs whoever waits not more than it must.
+            // Try a short timeout first, so that a dead process does not hold up the caller.
             let found = match HsmClient::new(socket, PATIENCE).token_info() {
                 Ok(info) if info.serial == member.key.hsm.as_str() => {
                     let client = HsmClient::new(socket, Timeouts::default());
@@ -96,11 +96,11 @@ impl OtherHsms {
 }
 
 impl OtherHsms {
-    /// Refuses a disk that is older than what any HSM of the manifest has seen which is reached now, beside `in_use`. One that
-    /// is away, or has trouble of its own, says nothing.
+    /// Refuses a disk that is older than the anchor on any HSM of the manifest other than `in_use`. Skips unreachable
+    /// and faulty HSMs.
     ///
     /// # Errors
-    /// [`TokenError::Anchor`], of a manifest that the disk does not know.
+    /// [`TokenError::Anchor`] if an anchor names a manifest that the disk lacks.
     pub(super) fn refuse_older(
         &self,
         chain: &ManifestChain,
@@ -124,11 +124,11 @@ impl OtherHsms {
         Ok(())
     }
 
-    /// What is found on each socket, none of which leads to the HSM `member`.
+    /// Confirms that no socket leads to the HSM `member`, and returns what was found on each.
     ///
     /// # Errors
-    /// [`MayBeThere`] when one does, or when nobody can tell: of a token whose PIN is wrong, or of a process that lets nobody
-    /// in, it is not known that it is away.
+    /// [`MayBeThere`] if a socket does or might lead to it. A wrong PIN or a process that denies access does not prove
+    /// absence.
     pub(super) fn absent(&self, member: &Member) -> Result<Vec<String>, MayBeThere> {
         let found = |socket: &PathBuf| {
             let client = HsmClient::new(socket, PATIENCE);

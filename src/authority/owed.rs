@@ -1,9 +1,9 @@
-//! Which seal keys are owed: left behind by the manifests, and not yet destroyed on their HSM.
+//! Tracks owed seal keys: keys that the manifests have retired but that are not yet destroyed on their HSM.
 //!
-//! Nothing is written down for it. What was left behind stands in the chain, which M holders signed; what was destroyed stands in
-//! the audit log, each `seal-key-destroyed` durable before anybody is told; the difference is owed. So it is there after every
-//! restart and whoever writes the disk forgives nothing. It is the same for an HSM that a reshare found away and for one
-//! that was removed while nobody reached it. Pure: the log and the chain are the caller's.
+//! Nothing extra is stored. The manifest chain, signed by M holders, lists the retired keys. The audit log lists the
+//! destroyed ones: each `seal-key-destroyed` is durable before it is reported. The difference is owed. It survives
+//! restarts, and write access to the disk cannot cancel it. This covers HSMs that were unreachable during a reshare or
+//! at their removal. Pure: the caller supplies the log and the chain.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -77,7 +77,7 @@ impl KeyBook {
         }
     }
 
-    /// Takes note of why nothing could be destroyed on the HSM with this serial number, or that it could; says whether that is
+    /// Records why destruction failed on the HSM with this serial number, or `None` on success. Returns whether that is
     /// news.
     pub(super) fn note_reason(&mut self, hsm: &str, reason: Option<&str>) -> bool {
         let before = match reason {
@@ -87,9 +87,10 @@ impl KeyBook {
         before.as_deref() != reason
     }
 
-    /// A seal key that `manifest` has in force and that was destroyed: then the log knows a later manifest, and whoever put this
-    /// one there has an older disk. `unlogged` is true where the disk is one change ahead of the log, which may be an HSM that was
-    /// removed, cleared, and added again with a key of the same label; the key of an earlier epoch never comes again.
+    /// Finds a seal key that is in force in `manifest` but was destroyed, which means that the disk was rolled back.
+    ///
+    /// `unlogged` is true if the disk is one change ahead of the log. That change may add back a removed and cleared
+    /// HSM, with a key of the same label. A key of an earlier epoch never returns.
     pub(super) fn destroyed_in_force<'m>(
         &self,
         manifest: &'m Manifest,
@@ -102,15 +103,16 @@ impl KeyBook {
         })
     }
 
-    /// The HSMs and the keys that are owed on them, the oldest first. An HSM that a recovery gave up is not among them: it was
-    /// lost, and with it whoever could destroy anything on it. Nor is one that an operator declared gone.
+    /// The HSMs and their owed keys, oldest first. Leaves out HSMs that a recovery gave up as lost or an operator
+    /// declared gone.
     pub(super) fn owed(&self, chain: &ManifestChain) -> Vec<Member> {
         let mut owed = self.left(chain);
         owed.retain(|member| !self.is_given_up(&member.key));
         owed
     }
 
-    /// The same, with those on HSMs that were declared gone: nobody waits for them, and whoever comes across one clears it.
+    /// Like `owed`, but includes HSMs declared gone. Nothing waits for those, but their keys are destroyed if they
+    /// reappear.
     pub(super) fn left(&self, chain: &ManifestChain) -> Vec<Member> {
         let manifests = chain.manifests().iter().map(|signed| &signed.manifest);
         self.left_after(&manifests.collect::<Vec<_>>())

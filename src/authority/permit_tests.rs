@@ -1,4 +1,4 @@
-//! Time permits through the decision, and what may change before the last chunk.
+//! Tests decisions on time permits, including changes before the last chunk.
 
 use super::*;
 

@@ -1,9 +1,8 @@
-//! Time permits that were decided on, to be computed chunk by chunk.
+//! Computes approved time permits chunk by chunk.
 //!
-//! A reply may take seconds, and nobody waits for the open secrets that long: they are borrowed for one chunk at a time.
-//! What may have changed since the decision is looked at again for each: whoever is suspended, whose key is revoked or
-//! whose policy no longer allows it gets no further chunk, and an identity that is revoked meanwhile no permits. Midnight
-//! changes things too.
+//! A reply may take seconds, which is too long to hold the secrets, so each chunk borrows them separately. Each chunk
+//! also repeats the checks, including the date. A suspension, a revoked signing key or a stricter policy stops further
+//! chunks. An identity revoked meanwhile gets no permits.
 
 use std::ops::Range;
 
@@ -135,8 +134,8 @@ impl PermitOrder {
     }
 }
 
-/// Whether a request wants its reply in lines. `Accept` is not signed: whoever changes it on the way changes the form of
-/// the reply and nothing else.
+/// Whether the request asks for a line-by-line reply. `Accept` is not signed, but tampering with it changes only the
+/// format.
 pub(super) fn wants_lines(head: &Parts) -> bool {
     let ranges = head.headers.get_all(ACCEPT).iter();
     ranges

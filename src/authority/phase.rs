@@ -43,10 +43,10 @@ impl Phase {
         }
     }
 
-    /// The permission to open a session.
+    /// Proof that a session may be opened.
     ///
     /// # Errors
-    /// `conflict` when one is open, which nobody may replace, or when it is unlocked already.
+    /// `conflict` if the authority is unlocked or a session is open. An open session is never replaced.
     pub(super) fn sealed(&self) -> Result<&Sealed, Problem> {
         let (detail, remedy) = match self {
             Self::Sealed(sealed) => return Ok(sealed),

@@ -1,4 +1,4 @@
-//! What a customer believes of this D-TA: the lines for its customer.toml.
+//! The values that a customer pins for this D-TA, as lines for its `customer.toml`.
 
 use audit::Origin;
 use quorum::{ManifestChain, NodeKey};

@@ -1,7 +1,7 @@
-//! By which plan this D-TA was last founded, recovered or reshared, as far as the audit log tells.
+//! Finds in the audit log the plan of this D-TA's last founding, recovery or reshare.
 //!
-//! The log names the transcript of each ceremony by its hash, and the transcript names the plan. So the approvers of that
-//! plan are known here without anything being kept about them. A log that was begun anew after a restore names none.
+//! The log has the hash of each ceremony's transcript, and the transcript names the plan. This identifies the approvers
+//! without storing them. A new log started after a restore names no plan.
 
 use std::sync::Mutex;
 

@@ -1,4 +1,4 @@
-//! Asks an HSM how it is, for callers who do not wait long. Callers that come together share one question.
+//! Checks an HSM's health with a short timeout. Concurrent callers share one probe.
 
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::{Duration, Instant};

@@ -1,9 +1,8 @@
-//! How fast each customer may ask, decided here and nowhere else: one token bucket per customer and operation.
+//! All customer rate limits: one token bucket per customer and operation.
 //!
-//! A bucket holds the `burst` of the policy's rate and fills at `per_minute`; a share takes one token, permits take one
-//! each. Time is the monotonic clock's: setting the wall clock forward fills nothing, setting it back blocks nobody. The
-//! buckets live in memory; a start begins with full ones, and every start takes a quorum. One more bucket per
-//! customer bounds how many of its refused requests are logged one by one.
+//! A bucket holds the policy's `burst` and refills at `per_minute`. Each share or permit costs one token. Buckets use
+//! the monotonic clock, so setting the wall clock has no effect. They live in memory and are full after a restart, but
+//! every restart needs a quorum. One more bucket per customer limits how many refusals are logged individually.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -72,10 +71,10 @@ pub(super) struct Standing {
 }
 
 impl Rates {
-    /// Takes `tokens` for an operation of a customer, whose policy says `rate`, or none of them.
+    /// Takes `tokens` from a customer's bucket for an operation, all or none. `rate` comes from the policy.
     ///
     /// # Errors
-    /// `rate-limited` with `Retry-After`, and how the customer stands; `too-large` for more than a full bucket holds.
+    /// `rate-limited` with `Retry-After` and the bucket's state; `too-large` for more than a full bucket holds.
     pub(super) fn take(
         &self,
         customer: &CustomerId,

@@ -1,8 +1,8 @@
-//! Proxies on other hosts: TCP, TLS 1.3, and a certificate of the link's own CA on both sides.
+//! Proxies on other hosts: TCP and mutual TLS 1.3, with certificates from the link's own CA.
 //!
-//! Whoever shows such a certificate is a proxy, and no more: what comes through it is decided again, and a
-//! proxy in other hands can refuse service but not have anything issued. It is one for as long as its certificate is
-//! valid: then its connection ends, and after a day in any case, so that it has to show it again.
+//! A certificate gives a peer only a proxy's rights. The authority checks every request again, so a compromised proxy
+//! can deny service but cannot get anything issued. A connection ends when its certificate expires, and after a day at
+//! most, so the proxy must authenticate again.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -29,7 +29,7 @@ use crate::term::{CliError, Exit};
 
 /// Time for the TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Handshakes at once, and of one address: whoever has not shown a certificate takes no place of a proxy.
+/// Limits on concurrent handshakes, in total and per address. Unauthenticated peers do not take a proxy's slot.
 const HANDSHAKES: Limits = Limits {
     places: 256,
     places_each: 32,

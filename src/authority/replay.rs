@@ -1,14 +1,13 @@
-//! Burnt nonces and ticket ids: a signed request is answered once, a ticket is used for one request.
+//! Burnt (used) nonces and ticket ids: a signed request is answered once, and a ticket serves one request.
 //!
-//! A nonce is unique per signing key and stays burnt until its request would be refused as expired. A ticket is
-//! used up by the first request that comes with it: with any other it is refused. That one, byte for byte, may
-//! come again until the ticket expires, a few times, since a device that lost the reply on its way has no other
-//! means: it gets the same share, sealed to the same key.
+//! A nonce is unique per signing key and stays burnt until its request expires. A ticket is bound to the first request
+//! that uses it. That exact request may be repeated a few times until the ticket expires, so that a device can recover
+//! a lost reply. It gets the same share, sealed to the same key.
 //!
-//! The cache lives in memory; after a restart it is filled again from the audit log, where every
-//! nonce stands beside the entry that it caused.
+//! The cache lives in memory. After a restart it is refilled from the nonces in the audit log.
 //!
-//! A customer may hold no more of it than is still free: one alone gets half, and whoever floods it locks out himself.
+//! A customer may hold no more of the cache than is still free, so at most half. A customer that floods it locks out
+//! only itself.
 
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};
@@ -45,8 +44,8 @@ pub(super) enum Burn {
     Replayed,
     /// Burnt before, and not the first time that it came again.
     ReplayedAgain,
-    /// Its deadline has passed for somebody who looked at the clock later, or before the clock was set
-    /// back: it may have been burnt and forgotten.
+    /// The cache has already seen a time past the deadline, from a later request or before the clock was set back. The
+    /// nonce may have been burnt and forgotten.
     Late,
     /// There is no room, at all or for this customer: nothing may be answered, since a replay would not be noticed.
     Full,
@@ -104,8 +103,8 @@ impl Seen {
     }
 }
 
-/// 128 bits of SHA-256 over key id and nonce. Who finds a collision under his own key id has only
-/// refused himself a request.
+/// 128 bits of SHA-256 over key id and nonce. A customer that finds a collision under its own key id only blocks its
+/// own request.
 type Mark = [u8; 16];
 
 impl ReplayCache {

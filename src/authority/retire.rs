@@ -1,9 +1,9 @@
-//! Seal keys that must not exist any more are destroyed, on every HSM of this D-TA: those of earlier epochs, one that a reshare
-//! made in vain, and those of an HSM that was removed.
+//! Destroys obsolete seal keys on every HSM of this D-TA: those of earlier epochs, of an abandoned reshare, and of
+//! removed HSMs.
 //!
-//! Runs after each token was compared with the disk, so that a disk that was put back destroys nothing. Each step can be
-//! repeated; the token itself keeps what is pending (see [`PendingObject`]), and what the log does not have is owed (see
-//! [`super::owed`]), until the destruction is verified and logged. An HSM that is away is asked again.
+//! Each token is compared with the disk first, so a rolled-back disk destroys nothing. Every step can be repeated. The
+//! token records what is pending (see [`PendingObject`]). A key stays owed (see [`super::owed`]) until its destruction
+//! is verified and logged. Unreachable HSMs are retried.
 
 use std::time::Instant;
 
@@ -76,8 +76,8 @@ impl Desk {
         }
     }
 
-    /// Destroys what is owed on HSMs that are in the manifest no more, on each that one of `hsms` is. The HSM in use must have
-    /// been compared with `chain`.
+    /// Destroys the owed keys on removed HSMs that are reachable through `hsms`. The HSM in use must have been compared
+    /// with `chain`.
     pub(super) fn retire_removed(
         &self,
         hsms: &OtherHsms,
@@ -193,11 +193,12 @@ impl Token {
         }
     }
 
-    /// Destroys every seal key on this token that `chain` has left behind, and the pending one if it is not in force. `owes`
-    /// says of which the log does not know that they are gone; each is logged, and added to `destroyed`.
+    /// Destroys every seal key on this token that `chain` has retired, and the pending key unless it is in force.
+    /// `owes` identifies the keys whose destruction is not logged yet. Each of those is logged and added to
+    /// `destroyed`.
     ///
     /// # Errors
-    /// What the HSM or the log says; what was not destroyed is tried again the next time.
+    /// If the HSM or the log fails. The next run retries the remaining keys.
     fn retire<E: From<TokenError>>(
         &self,
         chain: &ManifestChain,

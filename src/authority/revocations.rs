@@ -1,4 +1,4 @@
-//! What is decided about revoked identities: permits refused, orders to revoke and to lift, lists.
+//! Decisions on revoked identities: refusing permits, revoking, lifting and listing.
 
 use audit::{IdentityTag, LogKey, SignedRequest};
 use mpin::{IdentityPoint, Suite};
@@ -72,7 +72,7 @@ impl Case<'_> {
         Err(Problem::new(ProblemType::Revoked, detail).with("revoked", names))
     }
 
-    /// Whoever may revoke is to do so; at once, unless it is for a later day.
+    /// Decides a request to revoke. The revocation applies at once unless it names a later day.
     pub(super) fn revoke(&mut self) -> Result<Decision, Problem> {
         self.require_role(&[Role::Revoke])?;
         let request = RevokeRequest::parse(self.arrived.body)?;
@@ -86,7 +86,7 @@ impl Case<'_> {
         if known.is_none() && revocations.len() >= Revocations::MOST {
             return Err(problem(state::ChangeError::TooManyRevocations));
         }
-        // Those that wait at the desk at this moment are not counted: 32 at the most.
+        // This does not count revocations still waiting for the desk, at most 32.
         if known.is_none() && !revocations.has_room(customer) {
             return Err(problem(state::ChangeError::TooManyOfCustomer {
                 id: customer.clone(),
@@ -97,7 +97,7 @@ impl Case<'_> {
         Ok(Decision::Change(Box::new(order)))
     }
 
-    /// Whoever may lift a revocation is to do so.
+    /// Decides a request to lift a revocation.
     pub(super) fn lift(&mut self) -> Result<Decision, Problem> {
         self.require_role(&[Role::Lift])?;
         let request = LiftRequest::parse(self.arrived.body)?;
@@ -114,7 +114,7 @@ impl Case<'_> {
         Ok(Decision::Change(Box::new(order)))
     }
 
-    /// The customer's own revocations, to whoever makes or lifts them.
+    /// Lists the customer's revocations, for a key that may make or lift them.
     pub(super) fn revocations(&mut self) -> Result<Decision, Problem> {
         self.require_role(&[Role::Revoke, Role::Lift])?;
         let query = RevocationQuery::parse(self.arrived.head.uri.query())?;

@@ -1,10 +1,12 @@
-//! Revoking identities and lifting that, for a customer's signed request.
+//! Revokes identities and lifts revocations, on a customer's signed request.
 //!
-//! An order waits for the desk, which may wait for the HSM: a reshare in the making has a copy of the state that nothing may be
-//! added to behind its back. It waits for so long that its sender still hears that it came to nothing. From the moment it is given
-//! nobody gets permits of its identity: it is held back. The revocation itself takes effect in memory first, in the one moment in which its day is decided: whoever asks for
-//! a permit after that finds it, and the permits of whoever asked before are in the ledger. Then it is made durable, logged and
-//! answered. A lifted one takes effect last. If the process dies in between, the next one finds the old state or the new one.
+//! An order waits for the desk, because a reshare in progress has a copy of the state that must not go stale. The desk
+//! may itself be waiting for the HSM. The order times out early enough for its sender to hear of the failure. While it
+//! waits, the identity gets no permits.
+//!
+//! A revocation first takes effect in memory, atomically with the choice of its day. Later permit requests see it, and
+//! earlier permits are in the ledger. Then it is made durable, logged and answered. Lifting takes effect last. A crash
+//! leaves either the old state or the new one.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -57,7 +59,7 @@ pub(super) enum What {
 }
 
 impl Desk {
-    /// Holds back the identity that is to be revoked, until what is returned is dropped. Does not wait for the desk.
+    /// Blocks permits for the identity until the returned hold is dropped. Does not wait for the desk.
     ///
     /// # Errors
     /// `sealed`.
@@ -82,12 +84,15 @@ impl Desk {
         from.day_number().max(free)
     }
 
-    /// Carries out an order if the desk is free by then, and says what became of the identity.
+    /// Carries out an order if the desk becomes free in time, and returns the identity's new state.
     ///
     /// # Errors
-    /// `overloaded` when it is not; `sealed`; `expired` when the request's own time is over; `suspended` and `unknown-key` when that came in between; `not-found`
-    /// for a revocation that was lifted in between; `conflict` when there are too many; `audit-unavailable` when it is durable and
-    /// not logged.
+    /// - `overloaded`: the desk stayed busy.
+    /// - `expired`: the request has expired.
+    /// - `sealed`, `suspended`, `unknown-key`: the state changed meanwhile.
+    /// - `not-found`: the revocation was lifted meanwhile.
+    /// - `conflict`: there are too many revocations.
+    /// - `audit-unavailable`: the change is durable but not logged.
     pub(super) fn carry_out(
         &self,
         order: &Order,
@@ -227,8 +232,7 @@ impl Desk {
         }
     }
 
-    /// After a change that failed: a disk may have taken it all the same, so what is there is read and served. Then the change
-    /// is made, or it is not.
+    /// A write that reports failure may still have reached the disk. Rereads the state and serves what is there.
     fn look_again(
         &self,
         desk: &mut DeskState,
@@ -315,7 +319,7 @@ pub(super) fn desk_is_busy() -> Problem {
     Problem::new(ProblemType::Overloaded, detail).with_retry_after(2)
 }
 
-/// Whoever sent it has long given up, and may have changed his mind.
+/// Refuses an expired order: its sender has given up and may no longer want it.
 fn in_time(order: &Order) -> Result<(), Problem> {
     let (expires, now) = (order.request.expires, unix_seconds());
     if now <= expires.saturating_add(SKEW_SECONDS) {

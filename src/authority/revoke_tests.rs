@@ -1,4 +1,4 @@
-//! A disk that says that it failed.
+//! Tests revocation when the disk reports a failure.
 #![allow(clippy::unwrap_used)]
 
 use super::super::testing::{Office, World};

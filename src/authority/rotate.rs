@@ -1,4 +1,4 @@
-//! A customer's master keys: the next one made and served beside the old, and an old one retired.
+//! Rotates a customer's master keys: makes a new one, serves it alongside the old, and retires an old one.
 
 use audit::Event;
 use base::Hex;

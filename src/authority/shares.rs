@@ -1,7 +1,7 @@
-//! A session that collects M shares, be it for an unlock or a drill.
+//! A session that collects M shares for an unlock or a drill.
 //!
-//! Each verdict is logged before it is answered, and a wrong share never spoils the others. What the M-th share sets off is the
-//! caller's business.
+//! Each verdict is logged before it is answered, and a wrong share never spoils the others. The caller acts on the M-th
+//! share.
 
 use std::time::{Duration, Instant};
 

@@ -197,7 +197,7 @@ fn read_revocations(log: &Log, was_unlocked: bool) -> Result<RevocationBook, Sta
     }
 }
 
-/// A long log takes minutes to read. Whoever waits for the start hears of it now and then.
+/// Reports progress at startup, because a long log takes minutes to read.
 struct Patience {
     asked: Instant,
 }
@@ -235,8 +235,8 @@ fn is_compared(outcome: Result<(), TokenError>) -> Result<bool, StartError> {
     }
 }
 
-/// The changes that no signed entry tells of. Nothing is said of them in the log yet: the numbers stand on the disk for anybody to
-/// change, and a log that believed wrong ones would refuse the true state directory for ever.
+/// Finds the changes that no signed entry records, but does not log them yet. The numbers on the disk could be forged,
+/// and logging wrong ones would make the authority refuse the real state directory for good.
 fn compare_registry(
     state: &StateDir,
     recovered: &Recovered,
@@ -286,9 +286,9 @@ fn refuse_older_manifest(chain: &ManifestChain, recovered: &Recovered) -> Result
     }
 }
 
-/// Refuses a manifest whose seal key the log calls destroyed. Between a reshare's transaction and its entry in the log the
-/// generation does not tell the two apart, and an HSM that was away then has not seen the later one; a key that was destroyed on
-/// another HSM since then has.
+/// Refuses a manifest whose seal key is logged as destroyed. Between a reshare's transaction and its log entry, the
+/// generation does not tell the old manifest from the new. Nor does an HSM that was unreachable then. A key since
+/// destroyed on another HSM does.
 fn refuse_destroyed(
     keys: &KeyBook,
     chain: &ManifestChain,

@@ -1,5 +1,5 @@
-//! How the authority is. [`StatusSource::hindrance`] alone decides whether it issues; requests, `dta status`, `/health` and the
-//! metrics all ask there.
+//! The authority's status. [`StatusSource::hindrance`] alone decides whether it issues. Requests, `dta status`,
+//! `/health` and the metrics all use it.
 //!
 //! Nothing here waits for the desk, where an operation may be waiting for a slow HSM.
 

@@ -137,8 +137,8 @@ impl World {
         (keyring, self.names, self.customer_key, self._directory)
     }
 
-    /// An unlocked desk beside an issuer; an HSM only signs the log. Its log waits for a disk that stands still, as one does that a build has
-    /// just filled.
+    /// An unlocked desk and an issuer. The HSM only signs the log. The log tolerates a stalled disk, as happens just
+    /// after a build.
     pub(super) fn into_office(self) -> Office {
         self.into_office_that_waits(Duration::from_secs(60))
     }

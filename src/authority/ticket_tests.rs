@@ -1,4 +1,4 @@
-//! Tickets through the decision, with a real registry and real secrets.
+//! Tests decisions on tickets, with a real registry and real secrets.
 
 use state::WebOrigin;
 use wire::api::RecipientHex;

@@ -17,7 +17,7 @@ use wire::{Problem, ProblemType};
 
 use super::node::ThisNode;
 
-/// Whoever asks for the status does not wait long.
+/// Short timeouts, so that status requests return quickly.
 pub(super) const PATIENCE: Timeouts = Timeouts {
     connect: Duration::from_millis(500),
     request: Duration::from_secs(3),

@@ -1,6 +1,6 @@
-//! Unlocking, share by share: sessions are opened, answers judged, and with the M-th share everything opens.
+//! Unlocking: opens sessions, checks each share, and opens the secrets at the M-th share.
 //!
-//! A failure after the last share keeps them all: whoever submits next makes it try again.
+//! A failure after the last share keeps all shares. The next submission retries.
 
 use audit::{Event, LogKey, Roots};
 use base::Hex;
@@ -42,7 +42,7 @@ impl Desk {
         minutes: Option<u16>,
     ) -> Result<SessionReply, Problem> {
         desk.phase.sealed()?;
-        // Whoever is needed to unlock is not kept by a drill.
+        // Unlocking takes priority: close any open drill.
         self.close_drill(desk, "superseded");
         let purpose: SessionPurpose = purpose
             .parse()
@@ -172,8 +172,8 @@ impl Desk {
         Ok(())
     }
 
-    /// Logs the unlock, with a checkpoint over it: changes that are made from here on are known by its session, also when the process
-    /// dies before their own entries are signed.
+    /// Logs the unlock and covers it with a checkpoint. Its session then identifies later changes, even if the process
+    /// dies before their entries are signed.
     fn log_unlock(&self, desk: &mut DeskState, keyring: &Keyring) -> Result<(), Problem> {
         self.log_rest(desk)?;
         let generation = desk.state.generation().map_err(state_problem)?;
@@ -188,8 +188,8 @@ impl Desk {
     }
 }
 
-/// The entries that an earlier process could not write any more, or that no checkpoint covered: they are written again. Of a reshare,
-/// and of a change of HSMs, its transcript was kept and tells the rest.
+/// Rebuilds the entries that an earlier process failed to write, or that no checkpoint covered. For a reshare or a
+/// change of HSMs, the stored transcript supplies the details.
 fn recovered(state: &StateDir, unlogged: Unlogged) -> Result<Vec<Event>, StateError> {
     let chain = state.chain();
     let roots = Roots {

@@ -1,5 +1,4 @@
-//! What happens by the clock, beside all requests: checkpoints, expiring sessions, counted refusals; and
-//! the last of each at the end.
+//! Periodic work: checkpoints, expiring sessions and logging refusal counts. Each runs once more at shutdown.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -1,7 +1,7 @@
-//! Where the open secrets are while the authority is unlocked.
+//! Holds the secrets while the authority is unlocked.
 //!
-//! Requests read under a shared lock and only while they compute; sealing takes the exclusive one, so
-//! when [`Vault::seal`] returns nobody has a secret any more, and whoever comes later finds it sealed.
+//! Requests take a shared lock, and only while they compute. Sealing takes the exclusive lock. So once [`Vault::seal`]
+//! returns, no request holds a secret, and later ones find the vault sealed.
 
 use std::sync::{PoisonError, RwLock};
 

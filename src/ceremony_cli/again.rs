@@ -1,5 +1,5 @@
-//! What a ceremony that stopped says: what it left, and the command for going on, which is the one that was typed, with other
-//! directories where something is in the way.
+//! After a ceremony stops, reports what it left behind and the command to continue. That is the original command, with
+//! new directories in place of occupied ones.
 
 use std::path::{Path, PathBuf};
 
@@ -9,8 +9,8 @@ use ceremony::room::console;
 /// Short of the 80 columns of a screen: ` \` goes behind it.
 const COLUMNS: usize = 77;
 
-/// Says what is removed, what is left and where, and how to go on; nothing where nothing was begun. `refused` when something was in
-/// the way of the two directories that it would have written to.
+/// Reports what was removed, what is left and how to continue. Prints nothing if nothing was started. `refused` means
+/// that something was in the way of the two output directories.
 pub(super) fn say_aftermath<E>(failure: &Failure<E>, refused: bool, directories: [&Path; 2]) {
     for line in failure.aftermath() {
         console::print_complaint("", line);
@@ -45,8 +45,8 @@ pub(super) fn print(words: &[String]) {
     }
 }
 
-/// The command line of this process, in lines that a shell takes as they stand. In the place of each of these directories comes
-/// one that is free, the same with a number behind it.
+/// This process's command line, ready to paste into a shell. Each directory in `in_the_way` gets a number appended that
+/// makes its name unused.
 fn command(in_the_way: &[&Path]) -> Vec<String> {
     let words = std::env::args_os().skip(1);
     let words = words.map(|word| word.to_string_lossy().into_owned());

@@ -1,4 +1,4 @@
-//! `dta answer`: the one command of a holder who got a request, whatever it is for.
+//! `dta answer`: a holder answers any kind of request with this command.
 
 use std::path::PathBuf;
 

@@ -96,8 +96,8 @@ pub(super) struct ShareHolder<'a> {
 }
 
 impl ShareHolder<'_> {
-    /// Checks a request against all that the holder knows, has the holder `agree`, and seals the share to the session. What was
-    /// asked comes along, for `--json`.
+    /// Checks a request against what the holder knows, asks the holder to `agree`, and seals the share to the session.
+    /// Also returns what was requested, for `--json`.
     pub(super) fn seal_for(
         &self,
         request: &SessionRequest,

@@ -1,4 +1,4 @@
-//! What an authority asks of its holders, fetched over the operator socket; and a share's way back.
+//! Fetches an authority's request to its holders over the operator socket, and submits shares.
 
 use std::io::Write;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Arguments of a ceremony that deals shares where nobody is to be asked: keys, PINs and pages of those who are here.
+//! Arguments for dealing shares without prompts: the keys, PINs and pages of the holders present.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,4 @@
-//! `dta holder duplicate`: a holder makes one more copy of the own share.
+//! `dta holder duplicate`: a holder makes another copy of their share.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,4 @@
-//! The command line of ceremonies, holders and unlocking. Thin: what is decided is decided in `ceremony`.
+//! The commands for ceremonies, holders and unlocking. A thin layer: the crate `ceremony` makes the decisions.
 #![allow(clippy::print_stdout, clippy::print_stderr)]
 
 mod admin;

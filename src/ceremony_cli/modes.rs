@@ -1,5 +1,5 @@
-//! The ways to carry out what holders elsewhere take part in: open it, send it to them, take their answers, see who is missing,
-//! finish it. Common to a reshare and a change of HSMs.
+//! The steps of a reshare or a change of HSMs with remote holders: open it, send the request, take answers, list who is
+//! missing, and finish.
 
 use std::path::PathBuf;
 

@@ -1,5 +1,5 @@
-//! The papers of a change to a D-TA that exists, be it of its holders or of its HSMs: what they are called, that nothing is written
-//! over, and what else follows once the change is done.
+//! The papers (output files) of a change of holders or HSMs: their names, the guard against overwriting, and the
+//! follow-up steps.
 
 use std::fs::DirBuilder;
 use std::io::ErrorKind;
@@ -39,8 +39,8 @@ pub(super) struct PublicFiles<'a> {
 }
 
 impl PaperKind {
-    /// What the papers of the change that makes this manifest, counted from genesis as 1, are called. Each change makes one
-    /// manifest, so those of two changes never have one name.
+    /// File names for the change that makes manifest `number`, where genesis is 1. Each change makes one manifest, so
+    /// names never clash.
     fn names(self, number: usize) -> Vec<String> {
         let mut names = vec![
             format!("manifest-{number}.json"),

@@ -8,8 +8,8 @@ use hsm::{HsmChild, HsmError, LastTry, Officer, TokenId};
 use super::failure::hsm_error;
 use crate::term::CliResult;
 
-/// A private `dta hsm` of this very program. Its log would run across the screen of a ceremony: without `DTA_LOG` it
-/// says only what went wrong, and nothing of the mechanisms that the PKCS#11 binding does not know.
+/// Starts a private `dta hsm` from this binary. Its log would clutter the ceremony's screen, so without `DTA_LOG` it
+/// reports only failures. It also omits mechanisms that the PKCS#11 binding does not know.
 pub(super) fn spawn_hsm(config: &Path) -> CliResult<HsmChild> {
     spawn_hsm_in(&std::env::temp_dir(), config, Vec::new(), LastTry::Spare).map_err(hsm_error)
 }

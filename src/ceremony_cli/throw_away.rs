@@ -1,4 +1,4 @@
-//! The directory of a rehearsal: it goes with the rehearsal, or with the next one when this one was killed.
+//! A rehearsal's temporary directory. It is removed at the end or, after a kill, by the next rehearsal.
 
 use std::fs::File;
 use std::io::{self, ErrorKind};
@@ -40,10 +40,10 @@ impl ThrowAway {
         self.directory.path()
     }
 
-    /// Removes it with everything in it.
+    /// Removes the directory and its contents.
     ///
     /// # Errors
-    /// Those of the file system, which drop does not tell.
+    /// File system errors, which a drop would hide.
     pub(super) fn close(self) -> io::Result<()> {
         self.directory.close()
     }

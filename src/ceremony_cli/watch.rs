@@ -1,7 +1,7 @@
-//! Live progress of an unlock session: a line for every share that comes in, until it unlocks or ends.
+//! Live progress of an unlock session: one line per share, until the session unlocks or ends.
 //!
-//! It only looks, once a second, so whoever stops it stops nothing. Plain lines that scroll: a serial console shows them as
-//! well as a terminal does, and a log file keeps them.
+//! It only polls, once a second, so interrupting it does not affect the session. It prints plain lines, which also suit
+//! a serial console or a log file.
 
 use std::io::{IsTerminal, Write};
 use std::time::Duration;

@@ -7,8 +7,8 @@ use ceremony::files::{self, FileError};
 
 use crate::term::{CliError, CliResult, Exit};
 
-/// Every approval with its path. A directory may hold those of earlier plans too: they are passed over if it has any that
-/// `is_wanted`, and are otherwise left in, so that the refusal names them.
+/// Reads every approval with its path. A directory may also hold approvals of earlier plans. These are skipped if any
+/// approval there matches `is_wanted`. Otherwise they are kept, so that the refusal can name them.
 pub(crate) fn read(
     paths: &[PathBuf],
     is_wanted: impl Fn(&SignedApproval) -> bool,

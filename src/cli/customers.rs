@@ -1,4 +1,4 @@
-//! What operators and customers both read and say of a customer's keys and revocations.
+//! Input and output for a customer's keys and revocations, shared by operator and customer commands.
 
 use std::path::{Path, PathBuf};
 

@@ -1,8 +1,8 @@
-//! A plan that is named on a command line.
+//! Reads a plan named on the command line.
 //!
-//! People sign a plan by the SHA-256 of its file, and an editor changes that hash without changing a word. So a file has two
-//! readings: as it stands, and tidied, which gives back what `dta ceremony plan` wrote. The first counts, unless it is no plan or
-//! a signed paper names the second. The reading that counts is the one that is checked, shown and carried out.
+//! People sign the SHA-256 of the plan file, and an editor can change that hash without changing a word. So the file is
+//! read in two forms: as it is, and tidied back to what `dta ceremony plan` wrote. The first is used unless it is not a
+//! valid plan or a signed paper names the second. The same form is then checked, shown and carried out.
 
 use std::path::{Path, PathBuf};
 

@@ -1,4 +1,4 @@
-//! `dta demo`: runs scripts/demo.sh, which the program carries with it.
+//! `dta demo`: runs `scripts/demo.sh`, which is embedded in the binary.
 
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;

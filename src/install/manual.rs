@@ -1,4 +1,4 @@
-//! `dta manual`: manual pages and shell completions, made of the command line itself.
+//! `dta manual`: manual pages and shell completions, generated from the command definitions.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,5 @@
-//! `dta ping`: whether a process answers at all. A supervisor restarts by this, so a sealed authority counts as alive.
+//! `dta ping`: checks that a process answers. Supervisors use it to decide on restarts, so a sealed authority counts as
+//! alive.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};

@@ -1,4 +1,4 @@
-//! What `dta setup` must know: from flags, or asked on a terminal. Nothing is written before all of it is there.
+//! Collects the inputs of `dta setup` from flags or prompts. Nothing is written until all are known.
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! What comes of a change of the HSMs.
+//! Replies about a change of HSMs.
 
 use ceremony::approval::SignedApproval;
 use ceremony::hsms::SignedHsmTranscript;
@@ -18,7 +18,7 @@ pub(crate) struct HsmGoneReply {
     pub(crate) given_up: Vec<String>,
     /// Each socket that was asked for it, and what was found there.
     pub(crate) tried: Vec<String>,
-    /// Those that were destroyed after all, because the HSM answered.
+    /// Keys that were destroyed after all, because the HSM answered.
     pub(crate) destroyed: Vec<DestroyedKey>,
 }
 

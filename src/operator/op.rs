@@ -116,8 +116,8 @@ pub(crate) enum Op {
         plan: String,
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         approvals: Vec<SignedApproval>,
-        /// The socket of the `dta hsm` in front of the HSM. One that comes needs it; of one that goes the keys are destroyed if
-        /// it is reachable.
+        /// The socket of the HSM's `dta hsm`. Required to add an HSM. On removal, the HSM's keys are destroyed if it is
+        /// reachable.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         socket: Option<String>,
         /// How long it stays open, 1 to 1440 minutes; without it what the configuration says.

@@ -1,4 +1,4 @@
-//! What comes of a reshare, and the manifests that it adds to.
+//! Replies about a reshare and the manifest chain.
 
 use ceremony::approval::SignedApproval;
 use ceremony::reshare::{SignedProposal, SignedReshareTranscript};

@@ -32,8 +32,8 @@ pub(crate) struct StatusReport {
     pub(crate) drills: Vec<DrillStatus>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) drilling: Option<OpenDrill>,
-    /// The seal keys that are left behind and not destroyed yet. While one exists, its HSM, M shares of its epoch and an old
-    /// copy of the state directory open what that holds.
+    /// Retired seal keys that are not destroyed yet. While one exists, its HSM and M shares of its epoch can open an
+    /// old copy of the state directory.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) owed: Vec<OwedKey>,
     /// How many seconds the clock is ahead of those of the customers, where that is more than a signed request allows.

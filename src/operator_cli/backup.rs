@@ -1,4 +1,4 @@
-//! `dta backup`: the whole state of an authority in one file; and what such a file is.
+//! `dta backup`: saves an authority's whole state in one file, or describes such a file.
 
 use std::path::{Path, PathBuf};
 

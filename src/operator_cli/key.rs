@@ -1,6 +1,7 @@
 //! `dta customer key ...`: a customer's signing keys.
 //!
-//! An operator alone adds none. He hands on an order that one of the customer's keys signs, or one that approvers approve.
+//! An operator cannot add a key alone, and only submits an order signed by one of the customer's keys or by the
+//! approvers.
 
 use std::path::{Path, PathBuf};
 

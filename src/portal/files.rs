@@ -1,4 +1,4 @@
-//! The files of the PIN page, which the program carries with it, and the policy that they are served under.
+//! The embedded files of the PIN page, and the policy they are served with.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;

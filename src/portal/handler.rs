@@ -1,4 +1,4 @@
-//! One public request: the right host, within its address's limit, then a file or the verifier's reply.
+//! Handles one public request: checks the host and the address's limit, then returns a file or the verifier's reply.
 
 use std::net::IpAddr;
 use std::sync::Arc;

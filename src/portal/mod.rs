@@ -1,7 +1,7 @@
 //! The process `dta portal`: the public side of the login service.
 //!
-//! It ends TLS, serves the PIN page, limits each address, and forwards the rest to the verifier. Its only secret is its TLS key. It logs
-//! no address of a request and no body, since those carry codes.
+//! It terminates TLS, serves the PIN page, limits each address, and forwards the rest to the verifier. Its only secret
+//! is its TLS key. It logs neither request URLs nor bodies, since they carry codes.
 
 mod config;
 pub(crate) mod files;

@@ -1,4 +1,4 @@
-//! Request ids, and the line that the log has for a request. It names no identity, no query and no address.
+//! Request ids and the access log. Log lines contain no identity, query or address.
 
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Mutex;

@@ -1,6 +1,7 @@
-//! What time it is by the customers' clocks, as their signed requests tell.
+//! Estimates the customers' time from their signed requests.
 //!
-//! A wrong clock here refuses every request, and looks right from within. The result only warns: customers do not set our time.
+//! If the local clock is wrong, every request is refused and nothing local shows why. The estimate only raises a
+//! warning: customers must not set this machine's time.
 
 use std::collections::HashMap;
 use std::sync::Mutex;

@@ -1,9 +1,8 @@
-//! Web pages that redeem tickets: cross-origin requests (WHATWG Fetch, section 3.2) from the origins that
-//! customers have registered, to the calls that take tickets, and to `GET /v1/authority` for the response key.
+//! CORS (WHATWG Fetch, section 3.2) for web pages that redeem tickets. Origins that customers have registered may use
+//! the calls that take tickets, and `GET /v1/authority` for the response key.
 //!
-//! These fields are advice to honest browsers and protect nobody from anybody else: a ticket is no cookie that
-//! a foreign page could borrow. That a ticket is used from an origin of its own customer is seen to by the
-//! authority.
+//! These headers only guide honest browsers and are not a defence. Unlike a cookie, a ticket cannot be borrowed by a
+//! foreign page. The authority checks that a ticket comes from one of its own customer's origins.
 
 use std::collections::HashSet;
 

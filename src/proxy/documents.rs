@@ -1,7 +1,7 @@
-//! What the proxy answers by itself, to everybody, whether the authority is sealed or not: the page behind each
-//! problem type, and the OpenAPI document.
+//! Public documents that the proxy serves even while the authority is sealed: a page for each problem type, and the
+//! OpenAPI document.
 //!
-//! None of it depends on who asks, and none of it is signed: it explains, and proves nothing.
+//! They are the same for every caller. They are informational and not signed.
 
 use bytes::Bytes;
 use http_body_util::Full;

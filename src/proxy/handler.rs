@@ -1,11 +1,11 @@
-//! One request through the proxy: refuse what is plainly wrong, forward the rest whole.
+//! Handles one request: refuses it if it is plainly wrong, and otherwise forwards it whole.
 //!
-//! The checks are those of the authority, by the same code, against the pushed keys. They spare the
-//! authority work; they authorise nothing, since it checks again. The signature is checked before the body
-//! is read: whoever has no key holds nothing here while it waits for one. Bodies are neither logged nor kept.
+//! The proxy runs the authority's own checks against the keys that the authority pushed. This only saves work, since
+//! the authority checks again. The signature is checked before the body is read, so a sender without a key cannot tie
+//! up resources with a slow body. Bodies are neither logged nor kept.
 //!
-//! Strangers share their own part of the memory, by address, and customers another, by customer. What they take
-//! is taken before it is filled, so that load is shed with 503 and memory does not grow.
+//! Unauthenticated senders share one memory budget, by address. Customers share another, by customer. Memory is
+//! reserved before use, so overload leads to 503 instead of growth.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -71,8 +71,8 @@ const STRANGERS_PART: u32 = 4;
 /// Requests of strangers with the authority at once, over all addresses.
 const STRANGERS_FORWARDED: usize = 16;
 
-/// Signed requests with the authority at once, over all customers: what it takes in one batch of its log, so
-/// that those who wait do so here, each customer in its own line.
+/// Limit on signed requests in flight to the authority, across all customers. It equals one batch of the authority's
+/// log, so further requests wait here, in a queue per customer.
 const FORWARDED: usize = 256;
 
 /// Every 401 has one (RFC 9110, section 15.5.2), and Java's client fails without.

@@ -60,8 +60,8 @@ impl Remote {
         let peer = |error: std::io::Error| RemoteError::Peer(PeerError::of(&error));
         let shaken = self.tls.get().connect(self.name.clone(), stream);
         let mut stream = BufReader::new(shaken.await.map_err(peer)?);
-        // In TLS 1.3 the client is done before the server has looked at its certificate. What the server
-        // says first, its settings or an alert, tells what it thinks of ours.
+        // In TLS 1.3 the client finishes before the server has checked the client certificate. The server's first
+        // message, settings or an alert, shows whether it was accepted.
         if stream.fill_buf().await.map_err(peer)?.is_empty() {
             return Err(RemoteError::Closed);
         }

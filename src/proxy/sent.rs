@@ -1,8 +1,7 @@
-//! A reply on its way out: what it takes up stays taken until it has left, and a reader who has stopped
-//! reading is noticed.
+//! An outgoing reply. It keeps its reservation until it is sent, and detects a stalled reader.
 //!
-//! It leaves in small pieces. HTTP takes a piece out of here when it has room for some of it, and keeps the
-//! rest: so what a slow reader holds is a piece and not a reply.
+//! It is sent in small pieces. The HTTP layer buffers a whole piece as soon as it can send part of it, so a slow reader
+//! ties up one piece there instead of the whole reply.
 
 use std::pin::Pin;
 use std::sync::Arc;

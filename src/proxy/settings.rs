@@ -1,4 +1,5 @@
-//! What the proxy makes of its configuration. SIGHUP makes it anew; a connection keeps the settings that it began with.
+//! The proxy's settings, built from its configuration and rebuilt on SIGHUP. A connection keeps the settings it started
+//! with.
 
 use std::sync::Arc;
 

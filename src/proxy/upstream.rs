@@ -1,8 +1,8 @@
-//! The one connection to the authority: HTTP/2, all requests side by side, restored when it breaks; over
-//! a Unix socket, or over mutual TLS to another host.
+//! The single HTTP/2 connection to the authority, over a Unix socket or mutual TLS. It multiplexes all requests and
+//! reconnects when it breaks.
 //!
-//! The same connection brings the stream of [`Snapshot`]s, so what the proxy knows can never outlive
-//! its way to the authority: without a connection every answer is `authority-unavailable`, at once.
+//! It also carries the [`Snapshot`]s, so the proxy's view never outlives the connection. Without a connection, every
+//! request gets `authority-unavailable` at once.
 
 use std::collections::{HashMap, HashSet};
 use std::net::IpAddr;
@@ -38,12 +38,11 @@ const RETRY: Duration = Duration::from_millis(50);
 const RETRY_REMOTE: Duration = Duration::from_secs(1);
 /// A connection on which the other side no longer answers pings is given up after this.
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
-/// What one reply may bring before somebody reads it, in bytes; and all of them together, so many that no
-/// reader who stops holds up the others.
+/// Flow-control windows in bytes, per reply and in total. The total is large enough that a stalled reader does not
+/// block others.
 const REPLY_WINDOW: u32 = 64 * 1024;
 const LINK_WINDOW: u32 = 1 << 30;
-/// The most that a reply may have, in bytes, to be held until all of it is here. Every request has a place for that
-/// much.
+/// Replies up to this many bytes are buffered whole. Every request reserves this much.
 const SHORT_REPLY: u64 = 16 * 1024;
 /// The longest line of the snapshot stream, in bytes: 100,000 keys.
 const MAX_SNAPSHOT: usize = 32 * 1024 * 1024;
@@ -112,12 +111,12 @@ impl Link {
             .is_ok_and(|reply| reply.status().is_success())
     }
 
-    /// Sends a request and returns the authority's reply as it came: a short one once all of it is here, so that
-    /// a connection that breaks in the middle is still a refusal that can be told, a long one from its head on.
+    /// Sends a request and returns the authority's reply unchanged. A short reply is buffered whole, so a broken
+    /// connection still yields a clean refusal. A long reply is streamed.
     ///
     /// # Errors
-    /// `authority-unavailable` if the connection broke or no reply came in time. Issuing is
-    /// deterministic and a nonce is burnt at most once, so the caller may sign and send again.
+    /// `authority-unavailable` if the connection broke or timed out. Issuing is deterministic and a nonce is burnt at
+    /// most once, so the caller may sign and send again.
     pub(crate) async fn send(
         mut self,
         request: Request<Bytes>,

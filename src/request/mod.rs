@@ -1,8 +1,7 @@
-//! `dta request`: ask D-TAs for shares and permits as a customer does.
+//! `dta request`: asks D-TAs for shares and permits as a customer does.
 //!
-//! All of the work is the `client` room's: this one reads the command line, and prints. A share is
-//! printed only because it was asked for; `--out` writes it to a new file that only its owner can
-//! read, and prints nothing secret.
+//! The crate `client` does the work. This module parses the command line and prints. A share is printed only on
+//! request. `--out` writes it to a new file that only its owner can read, and prints nothing secret.
 #![allow(clippy::print_stdout)]
 
 mod authority;

@@ -1,4 +1,4 @@
-//! `dta request sign-key`: a customer's word, with one of its keys, that a further key is its own too. Nothing is sent.
+//! `dta request sign-key`: a customer vouches for a new key by signing with an existing one. Nothing is sent.
 
 use std::path::PathBuf;
 

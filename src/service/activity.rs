@@ -1,4 +1,4 @@
-//! What happens on a connection, so that one on which nothing does can be closed.
+//! Tracks activity on a connection, so that idle ones can be closed.
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};

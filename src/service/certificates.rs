@@ -1,4 +1,4 @@
-//! Keeps what a process made of its certificate files up to date, and says when a certificate needs a person.
+//! Reloads a process's certificate files, and warns when a certificate needs attention.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};

@@ -1,7 +1,7 @@
-//! Reads a role's TOML file: one file per role, unknown keys refused with the nearest known name.
+//! Reads a role's TOML file. Refuses unknown keys and suggests the nearest known one.
 //!
-//! The known names are the fields of the role's own struct, asked of serde itself, so that no second
-//! list can drift away from the code. Secrets never stand in a configuration file; only paths do.
+//! The known keys come from the role's struct through serde, so there is no second list to maintain. A configuration
+//! file holds paths to secrets, never the secrets.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};

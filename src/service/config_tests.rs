@@ -1,4 +1,4 @@
-//! What is read of a configuration, and what is said of a wrong one.
+//! Tests configuration parsing and its error messages.
 #![allow(clippy::unwrap_used)]
 
 use super::*;
@@ -15,8 +15,7 @@ fn read(text: &str) -> Result<Sample, ConfigError> {
     parse(text, Path::new("sample.toml"))
 }
 
-/// Every key of `T` stands in the sample, and the sample is a configuration as it is, also with
-/// the keys that it comments out because they are defaults.
+/// Checks that the sample has every key of `T`, and is valid with and without its commented-out defaults.
 #[track_caller]
 fn documents<T: DeserializeOwned>(sample: &str) {
     parse::<T>(sample, Path::new("sample.toml")).unwrap();

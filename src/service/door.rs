@@ -1,8 +1,7 @@
-//! The public side: accepts TCP, speaks TLS 1.3, then HTTP/1.1 or HTTP/2, within limits and timeouts.
+//! The public listener: TCP, TLS 1.3, then HTTP/1.1 or HTTP/2, with limits and timeouts.
 //!
-//! No peer can hold a place without using it: handshake, first request, headers and body each have
-//! their time, and a connection without a request in work is closed after a while, over HTTP/2 too,
-//! where a peer that answers pings would else keep it for ever. No address can take all places.
+//! A peer cannot hold a slot without using it. The handshake, first request, headers and body each have a timeout. Idle
+//! connections are closed, including HTTP/2 ones that only answer pings. No address can take all slots.
 
 use std::convert::Infallible;
 use std::net::IpAddr;
@@ -235,7 +234,7 @@ impl<H: Host> Connection<H> {
                 .serve_connection(TokioIo::new(stream), service)
                 .into_owned()
         );
-        // Whoever was accepted just before a stop is served: the next process will never see that connection.
+        // Serve a connection accepted just before shutdown: the next process will never see it.
         let stopping = async {
             self.shutdown.requested().await;
             activity.has_spoken().await;
@@ -258,8 +257,8 @@ impl<H: Host> Connection<H> {
     }
 }
 
-/// The key exchange and the signature, which are made the moment the client's first message is there, take a
-/// turn among all addresses.
+/// Addresses take turns for the key exchange and the signature, which are computed once the client's first message
+/// arrives.
 async fn handshake(
     stream: TcpStream,
     tls: Arc<PublicServer>,

@@ -1,11 +1,12 @@
-//! Fairness: places and turns for parties that must not crowd each other out.
+//! Shares memory and cores fairly among parties.
 //!
-//! A **place** is what a party holds for as long as it takes up memory. A party may hold no more than is
-//! still free: one alone gets half of all, two get a third each, and room is left for whoever comes new. A **turn**
-//! is what it needs to take up a core. Each party waits in a line of its own, and only the head of each
-//! line stands in the common one, so turns go round: a flood waits behind itself.
+//! A party holds a **place** while it uses memory. It may hold no more places than are still free. One party alone gets
+//! half and two get a third each, which leaves room for newcomers.
 //!
-//! Nothing is decided here about who a party is or what it may do.
+//! A party needs a **turn** to use a core. Each party has its own queue, and only the head of each joins the common
+//! queue. Turns therefore rotate, and a party that floods the service delays only itself.
+//!
+//! Callers decide who a party is and what it may do.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -127,11 +128,11 @@ impl<P: Clone + Eq + Hash> Fair<P> {
 #[derive(Debug)]
 pub(crate) struct Place<P: Clone + Eq + Hash>(Arc<Taken<P>>);
 
-/// A turn, over when it is dropped. Work that goes on by itself, on a thread that nobody can stop, takes it along: then whoever
-/// asked for it and went away still has the place and the turn that the work takes up.
+/// A turn, which ends on drop. Move it into work that cannot be cancelled, so that the party is still charged the place
+/// and the turn after its request goes away.
 #[derive(Debug)]
 pub(crate) struct Turn<P: Clone + Eq + Hash> {
-    // First: whoever gets the turn next finds the place free.
+    // Dropped first, so that the place is free when the next turn starts.
     place: Arc<Taken<P>>,
     /// The thread's CPU time at the start of a core's turn. Such a turn ends before the next `await`.
     began: Option<Duration>,
@@ -152,7 +153,7 @@ impl<P: Clone + Eq + Hash> Place<P> {
         &self.0.party
     }
 
-    /// Waits for this party's turn. Whoever stops waiting leaves no trace in a line.
+    /// Waits for this party's turn. A cancelled wait leaves nothing in the queues.
     pub(crate) async fn turn(&self) -> Turn<P> {
         const OPEN: &str = "the semaphores of lines and turns are never closed";
         let taken = &self.0;

@@ -28,8 +28,8 @@ pub(crate) type Frames = Pin<Box<dyn Stream<Item = Result<Frame<Bytes>, Infallib
 /// A body in memory, or one that comes in parts.
 pub(crate) type ReplyBody = Either<Full<Bytes>, StreamBody<Frames>>;
 
-/// How much of a body that is too long is still read, in bytes. A caller that writes its whole request
-/// before it reads would else see a reset connection in place of the refusal.
+/// How many bytes of an oversized body are read and discarded. Otherwise a caller that writes its whole request before
+/// reading would see a connection reset instead of the refusal.
 const MOST_DISCARDED: usize = 1 << 20;
 
 /// Reads a whole body of at most `limit` bytes.

@@ -1,7 +1,7 @@
 //! The lane: short requests and their replies, packed into the two bodies of one long HTTP/2 stream.
 //!
-//! A stream of its own costs each request three tasks and the compression of fields that never repeat. Here it costs a copy, and
-//! messages that wait together leave in one write. `docs/formats.md` has the layout.
+//! A separate stream costs each request three tasks and the compression of headers that never repeat. On the lane a
+//! request costs one copy, and queued messages go out in one write. `docs/formats.md` has the layout.
 
 use std::convert::Infallible;
 use std::pin::Pin;

@@ -1,9 +1,8 @@
-//! The protocol between proxy and authority: HTTP/2 with prior knowledge, over a Unix socket or
-//! mutual TLS.
+//! The protocol between proxy and authority: HTTP/2 with prior knowledge, over a Unix socket or mutual TLS.
 //!
-//! Customers' requests travel as they came. Beside them stand internal calls: the authority
-//! streams [`Snapshot`]s, one JSON object per line; the proxy says by which it goes, and reports the [`RefusalReport`] of a minute.
-//! The snapshot lets a proxy refuse early; it authorises nothing, since the authority decides again.
+//! Customers' requests are forwarded unchanged. There are also internal calls. The authority streams [`Snapshot`]s, one
+//! JSON object per line. The proxy reports which snapshot it uses, and each minute's [`RefusalReport`]. A snapshot lets
+//! the proxy refuse early. It authorises nothing, since the authority checks again.
 
 use serde::{Deserialize, Serialize};
 
@@ -33,9 +32,8 @@ pub(crate) struct Snapshot {
     pub(crate) authority_id: String,
     /// `host[:port]` as the authority expects it signed; a proxy configured otherwise says so.
     pub(crate) public_authority: String,
-    /// Absent while sealed: nothing is issued. Else every signing key that has not been revoked, of
-    /// suspended customers too: the authority itself refuses those, with a signed reply and an audit
-    /// entry.
+    /// Every unrevoked signing key, or `None` while sealed. Includes suspended customers, so that the authority itself
+    /// refuses them with a signed reply and an audit entry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) keys: Option<Vec<PublicKeyRow>>,
     /// Grows with each change; the proxy says back which one it goes by.

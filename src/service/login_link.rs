@@ -1,4 +1,4 @@
-//! What `dta portal` and `dta verifier` agree on. Between them goes HTTP/1.1 over a Unix socket, one request a connection.
+//! The protocol between `dta portal` and `dta verifier`: HTTP/1.1 over a Unix socket, one request per connection.
 
 use std::io;
 use std::path::Path;

@@ -111,7 +111,7 @@ fn the_problem_types_are_those_of_the_code_each_with_its_status() {
         .collect();
     assert_eq!(pages, names);
 
-    // Those that the public side can answer, by status: all but two that only operators see.
+    // Public problem types by status: all but the two that only operators see.
     let mut public: BTreeMap<u16, BTreeSet<String>> = BTreeMap::new();
     for kind in ProblemType::ALL {
         if !matches!(

@@ -1,8 +1,8 @@
-//! Pace: how much of the cores one party gets while others are here, too.
+//! Limits one party's CPU use while others are active.
 //!
-//! Turns that go round are not enough: whoever asks now and then would find every core busy with the flood, at each of
-//! the many steps that a request takes through two processes. So a party pauses between its turns while others come,
-//! and mostly there is a free core for them. Whoever is alone never pauses.
+//! Rotating turns is not enough. During a flood, an occasional request would find every core busy at each of its many
+//! steps through two processes. So a party pauses between turns while others are active, which usually leaves them a
+//! free core. A party that is alone never pauses.
 
 use std::time::{Duration, Instant};
 

@@ -1,11 +1,11 @@
-//! Who shares the proxy with whom: addresses until a signature holds, customers from then on.
+//! The parties that share the proxy's capacity: addresses until a signature is verified, customers after that.
 
 use std::net::{IpAddr, Ipv6Addr};
 
 /// Somebody who must not crowd others out.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Party {
-    /// Whoever comes from there.
+    /// Any sender from this network.
     Network(Network),
     /// The customer of this name, proved: all of its keys are one.
     Customer(String),

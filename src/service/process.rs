@@ -93,8 +93,8 @@ pub(crate) fn cores() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }
 
-/// The runtime of a server process: two workers per core. As many as there are [`cores`] may be computing;
-/// the others go on reading, so that whoever comes is in line before the next turn is given.
+/// A server's runtime, with two workers per core. At most [`cores`] workers compute. The others keep reading, so new
+/// requests are queued before the next turn is given.
 pub(crate) fn runtime() -> io::Result<tokio::runtime::Runtime> {
     tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2 * cores())
@@ -138,11 +138,12 @@ fn notify_to(address: &std::ffi::OsStr, state: &str) -> io::Result<()> {
     Ok(())
 }
 
-/// Set to `stdin` in the environment of a server that is to end when its standard input is closed: with whoever started it,
-/// however that one ended.
+/// Set this variable to `stdin` to make a server exit when its standard input closes. It then ends with its parent,
+/// however the parent ends.
 pub(crate) const LIFETIME_VARIABLE: &str = "DTA_LIFETIME";
 
-/// Resolves when whoever started this process is gone, if it is to end then; else to an error, or never.
+/// Resolves when the parent is gone, if this process should end with it. Otherwise it yields an error or never
+/// resolves.
 fn parent_is_gone() -> oneshot::Receiver<()> {
     let (gone, receiver) = oneshot::channel();
     if std::env::var_os(LIFETIME_VARIABLE).is_some_and(|value| value == "stdin") {

@@ -39,8 +39,8 @@ impl RefusalCounter {
         self.take_before(u64::MAX)
     }
 
-    /// Adds what somebody else counted. A minute that is not one of the last five counts as the present
-    /// one: whoever reports cannot make more minutes than there are.
+    /// Adds another process's counts. A minute outside the last five counts as the current one, so a reporter cannot
+    /// invent minutes.
     pub(crate) fn add(&self, report: RefusalReport) {
         let now = unix_minute();
         let recent = now.saturating_sub(MAX_AGE)..=now;

@@ -1,4 +1,4 @@
-//! What strangers can make happen at will is said in the log once in a while, with how often it happened.
+//! Throttles log messages that strangers can trigger at will, and reports how often each occurred.
 
 use std::sync::Mutex;
 use std::time::{Duration, Instant};

@@ -1,5 +1,5 @@
-//! TLS 1.3 and nothing older, with the post-quantum hybrid X25519MLKEM768 preferred: certificates and keys
-//! from files, and what went wrong in a handshake in words.
+//! TLS 1.3 only, preferring the post-quantum hybrid X25519MLKEM768. Loads certificates and keys, and explains handshake
+//! failures.
 
 use std::fs::File;
 use std::os::unix::fs::MetadataExt;
@@ -17,8 +17,8 @@ use thiserror::Error;
 
 use crate::term::{CliError, Exit};
 
-/// What both ends of the link between proxy and authority say they speak (ALPN), so that neither is ever
-/// taken for a public HTTPS server or its client.
+/// The ALPN name of the link between proxy and authority. It keeps either end from being mistaken for a public HTTPS
+/// peer.
 const LINK_PROTOCOL: &[u8] = b"dta-link/1";
 
 /// Why TLS cannot be used. `key` is the name of the configuration key that is to blame.
@@ -123,8 +123,8 @@ impl PublicServer {
         })
     }
 
-    /// How to speak to this client. Left to itself the library takes the group that the client names first;
-    /// whoever knows the hybrid gets it, if need be after one more round trip.
+    /// Chooses the TLS configuration for this client. By default the library takes the client's first group. Here any
+    /// client that supports the hybrid gets it, even if that costs a round trip.
     pub(crate) fn config_for(&self, hello: &ClientHello<'_>) -> Arc<ServerConfig> {
         let groups = hello.named_groups().unwrap_or_default();
         if groups.contains(&NamedGroup::X25519MLKEM768) {

@@ -1,7 +1,7 @@
-//! Unix sockets: who may connect, and how a server takes its place in the file system.
+//! Unix sockets: binding them, and checking who may connect.
 //!
-//! A server never removes anything but a socket that nobody answers on: a second process started by
-//! mistake is refused instead of stealing the first one's place.
+//! A server removes only a socket that nobody listens on. A second process started by mistake fails instead of taking
+//! over the socket.
 
 use std::io;
 use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt};

@@ -1,4 +1,4 @@
-//! `verifier.toml`, and what is made of the files that it names. `docs/samples/verifier.toml` explains each key.
+//! Reads `verifier.toml` and the files it names. `docs/samples/verifier.toml` explains each key.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};

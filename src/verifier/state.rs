@@ -1,4 +1,4 @@
-//! What a running verifier has, how a request gets its turn at `login.db`, and how it is.
+//! A running verifier's state and health, and how requests take turns at `login.db`.
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::DirBuilderExt;

@@ -1,5 +1,5 @@
-//! What the page says of a period, gathered in one pass over the log. Memory grows with days, customers and what people did,
-//! not with what was issued.
+//! Gathers the report's facts in one pass over the log. Memory grows with the number of days, customers and manual
+//! actions, not with the amount issued.
 
 use std::collections::BTreeMap;
 
@@ -295,8 +295,8 @@ impl Facts {
         said
     }
 
-    /// What is not known of whether the authority was there, in words: the entries tell of the time between the first and the last
-    /// of them, and of no other. Nothing where they span the period.
+    /// Describes the parts of the period before the first entry and after the last, for which uptime is unknown. `None`
+    /// if the entries span the period.
     pub(super) fn unknown_time(&self) -> Option<String> {
         let (Some((_, begin)), Some(end)) = (self.begin, self.end) else {
             return Some("Nothing is known of this period: there are no entries.".to_owned());
@@ -315,7 +315,7 @@ impl Facts {
         })
     }
 
-    /// What was issued on each day, whoever the customer is.
+    /// What was issued on each day, summed over all customers.
     pub(super) fn by_day(&self) -> Vec<Issued> {
         let mut sums = vec![Issued::default(); self.unsigned_refusals.len()];
         for days in self.customers.values().chain([&self.other_customers]) {

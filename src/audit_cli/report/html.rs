@@ -1,4 +1,4 @@
-//! Text and tables of the page. Whatever comes out of the log is escaped here, and nowhere else is it put into the page.
+//! Text and tables of the page. All text from the log reaches the page through this module, which escapes it.
 
 use std::fmt::Write;
 

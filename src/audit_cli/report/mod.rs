@@ -1,4 +1,4 @@
-//! `dta audit report`: what happened in a period, as one page that needs nothing else, with the verification at its top.
+//! `dta audit report`: one self-contained page on what happened in a period. The verification result comes first.
 
 mod anomalies;
 mod chart;

@@ -244,7 +244,7 @@ fn anomalies(facts: &Facts) -> String {
             one.index.map(|index| index.to_string()).unwrap_or_default(),
             one.time.clone(),
             one.what.clone(),
-            // For whoever explains it, on paper.
+            // Left blank for a handwritten explanation.
             String::new(),
         ]
     };

@@ -1,4 +1,4 @@
-//! Where on the page an event stands, and what is told of it there.
+//! Where each event appears on the page, and with what text.
 
 use audit::Timestamp;
 use serde_json::{Map, Value};

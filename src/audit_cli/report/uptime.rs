@@ -1,4 +1,4 @@
-//! When the authority was there, by its own entries, and the times between.
+//! The authority's uptime and downtime, derived from its log entries.
 
 use audit::Timestamp;
 

@@ -1,5 +1,5 @@
-//! The end of a change of HSMs: a new HSM proves who it is and wraps the half of the lock, the transcript is closed, the
-//! manifest goes into force; the keys of an HSM that goes are destroyed after that.
+//! Finishes a change of HSMs. A new HSM proves its identity and wraps the HSM half of the lock. Then the transcript is
+//! closed and the manifest takes effect. The keys of a removed HSM are destroyed last.
 
 use std::path::Path;
 
@@ -21,8 +21,8 @@ use crate::authority::token::{k_hsm_problem, with_remedy};
 use crate::operator::{HsmDone, HsmFinished, HsmPapersReply};
 
 impl Desk {
-    /// Goes over to the manifest that M holders have signed. Up to the transaction a failure leaves everything as it was, the
-    /// open change too.
+    /// Switches to the manifest that M holders signed. A failure before the transaction changes nothing, and the change
+    /// stays open.
     pub(super) fn commit_hsms(&self, desk: &mut DeskState) -> Result<HsmDone, Problem> {
         self.settle(desk)?;
         if let Some(missing) = open(desk)?.progress().missing_in_words() {
@@ -89,7 +89,7 @@ impl Desk {
         })
     }
 
-    /// The papers of the last change, for whoever did not get them: the process may have ended before it could answer.
+    /// Returns the papers of the last change again, in case the process ended before it could answer.
     pub(super) fn hsm_papers(&self, desk: &DeskState) -> Result<HsmPapersReply, Problem> {
         let kinds = [CeremonyKind::HsmAdd, CeremonyKind::HsmRemove];
         let kept = desk.last_transcript(&kinds)?.ok_or_else(|| {

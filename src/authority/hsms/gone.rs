@@ -1,9 +1,11 @@
-//! `dta hsm gone`: an HSM that was removed while nobody reached it, and that never comes back.
+//! `dta hsm gone`: gives up an HSM that was unreachable when it was removed and will never return.
 //!
-//! Its seal keys are owed until they are destroyed, and for an HSM that was burnt or crushed nobody ever sees that. An operator
-//! says it instead; the log keeps who did, and where it was looked for, as an event of its own, because a word is no destruction.
-//! A word is taken only where no HSM speaks for itself: it is tried once more before, an HSM that answers is cleared, and one of
-//! which nobody can tell whether it is there is not given up. Should it answer later, it is cleared all the same.
+//! Its seal keys stay owed (due for destruction), and the authority cannot confirm destruction on a burnt or crushed
+//! HSM. An operator declares it instead. A declaration is not a destruction, so it has its own log event, which records
+//! who made it and where the HSM was looked for.
+//!
+//! The authority first tries the HSM once more. If it answers, now or later, its keys are destroyed. If it is unclear
+//! whether the HSM is there, the declaration is refused.
 
 use std::path::Path;
 
@@ -18,11 +20,12 @@ use crate::authority::token::with_remedy;
 use crate::operator::HsmGoneReply;
 
 impl Desk {
-    /// Gives up the seal keys that are owed on the removed HSM with this serial number, or destroys them after all. `socket` is
-    /// one more place to look for it.
+    /// Gives up the seal keys owed on the removed HSM with this serial number, or destroys them if it answers. `socket`
+    /// is one more place to look for it.
     ///
     /// # Errors
-    /// When the HSM belongs to the D-TA, or nothing is owed on it, or it may still be there; what the HSM in use or the log says.
+    /// If the HSM still belongs to the D-TA, has no owed keys, or may still be there. Also if the HSM in use or the log
+    /// fails.
     pub(super) fn give_up_hsm(
         &self,
         desk: &mut DeskState,

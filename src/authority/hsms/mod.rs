@@ -54,7 +54,7 @@ pub(super) struct Changing {
     proposal: SignedProposal,
     node_signature: NodeSignature,
     plan: HsmPlan,
-    /// The text of the plan, for whoever answers from elsewhere.
+    /// The text of the plan, for holders who answer remotely.
     text: String,
     approved: Approved,
     signatures: BTreeMap<ShareIndex, ManifestSignature>,
@@ -350,8 +350,8 @@ fn changed(signed: &SignedHsmTranscript, generation: u64, roots: Roots) -> Event
     }
 }
 
-/// The same from what a process that died left behind: `kept` is the transcript of the change that made this generation.
-/// `None` unless it is one of this very manifest, signed by a node of the manifest before it.
+/// Rebuilds the result of a change after a crash. `kept` is the transcript of the change that made this generation.
+/// `None` unless it matches this manifest and a node of the previous manifest signed it.
 pub(super) fn hsm_changed_before(
     kept: &str,
     chain: &ManifestChain,

@@ -1,5 +1,5 @@
-//! The beginning of a change of HSMs: plan and approvals are checked, keys are made on a token that comes, the manifest is
-//! written and the session opened that asks for it.
+//! Starts a change of HSMs: checks the plan and approvals, makes keys on a new token, writes the manifest, and opens
+//! the session for signing it.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -274,8 +274,8 @@ pub(super) fn nothing_else_is_open(desk: &DeskState) -> Result<(), Problem> {
     ))
 }
 
-/// The plan must be one without mistakes, for this moment of this D-TA, approved by as many as it asks for, and of the HSM
-/// that is behind the socket.
+/// The plan must be valid, match this D-TA's current state, have the approvals it requires, and name the HSM behind the
+/// socket.
 fn check_order(chain: &ManifestChain, order: &Order<'_>) -> Result<Checked, Problem> {
     let plan = check_hsm(order.text)
         .map_err(|mistakes| Problem::new(ProblemType::Malformed, mistakes.to_string()))?;
@@ -313,8 +313,8 @@ fn check_order(chain: &ManifestChain, order: &Order<'_>) -> Result<Checked, Prob
     Ok(checked)
 }
 
-/// An anchor on the new token may be of this D-TA and not newer than the disk: what an earlier attempt or an earlier membership
-/// left. Anything else says that this disk is the old one, or that the token is somebody else's.
+/// An anchor on the new token must belong to this D-TA and be no newer than the disk. An earlier attempt or membership
+/// leaves such an anchor. Any other means that this disk is stale or that the token is somebody else's.
 fn refuse_foreign_anchor(
     client: &HsmClient,
     chain: &ManifestChain,

@@ -64,8 +64,9 @@ impl Desk {
         desk.unlogged = vec![reshared(&session, &successor, &transcript, &change)].into();
         let logged = self.log_rest(desk);
         let vault = &self.equipment.vault;
-        // If a lock has come in between there is nothing left to change, but an old key to destroy.
-        // Under the new key their set hash is another; with the old one every later change of them is refused.
+        // If a lock came in between, there is nothing to update, but the old key must still be destroyed. The
+        // revocations' set hash differs under the new key. With the old hash, every later change to them would be
+        // refused.
         let revocations = match desk.phase.unlocked() {
             Ok(unlocked) => desk.state.revocations(&unlocked.key).ok(),
             Err(_) => None,
@@ -162,8 +163,8 @@ impl Desk {
         if anchored.is_ok() {
             tracing::info!("reshare: the token's anchor is at the new epoch");
         }
-        // The others are brought up to it as they are compared, each before anything is destroyed on it; that one is away keeps
-        // no old key on another.
+        // Each other HSM is compared and brought up to date before anything on it is destroyed. An unreachable HSM does
+        // not hold up the rest.
         let mut retired = self.retire_keys(desk);
         let covered = self.equipment.notary.cover();
         if retired.left.is_empty() {

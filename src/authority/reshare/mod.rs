@@ -52,7 +52,7 @@ pub(super) use self::open::describe;
 pub(super) struct Resharing {
     reshare: Reshare,
     plan: Plan,
-    /// The text of the plan, for whoever answers from elsewhere.
+    /// The text of the plan, for holders who answer remotely.
     text: String,
     approved: Approved,
     /// The new shares, sealed to their holders.
@@ -281,7 +281,7 @@ impl Desk {
         Ok(resharing.progress())
     }
 
-    /// The papers of the last reshare, for whoever did not get them: the process may have ended before it could answer.
+    /// Returns the papers of the last reshare again, in case the process ended before it could answer.
     pub(super) fn reshare_papers(&self, desk: &DeskState) -> Result<ResharePapersReply, Problem> {
         let kept = desk.last_transcript(&[CeremonyKind::Reshare])?;
         let transcript = kept.ok_or_else(|| {
@@ -393,8 +393,8 @@ fn reshared(
     }
 }
 
-/// The same from what a process that died left behind: `kept` is the transcript of the change that made this generation.
-/// `None` unless it is one of this very manifest, signed by a node that the manifest names.
+/// Rebuilds the result of a reshare after a crash. `kept` is the transcript of the change that made this generation.
+/// `None` unless it matches this manifest and one of the manifest's nodes signed it.
 pub(super) fn reshared_before(
     kept: &str,
     chain: &ManifestChain,

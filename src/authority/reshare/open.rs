@@ -75,7 +75,7 @@ impl Desk {
         }
     }
 
-    /// The plan must be one without mistakes, for this moment of this D-TA, and leave nobody with M shares of both the unlock
+    /// The plan must be valid and match this D-TA's current state. Nobody may end up with M shares of both the unlock
     /// and the admin set.
     pub(in crate::authority) fn check_reshare_plan(
         &self,

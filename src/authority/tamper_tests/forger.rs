@@ -1,4 +1,4 @@
-//! What somebody can do who writes the disk of a stopped D-TA, and has every earlier copy of it.
+//! An attacker who can write to a stopped D-TA's disk and has every earlier copy of it.
 
 use std::fs;
 use std::path::{Path, PathBuf};

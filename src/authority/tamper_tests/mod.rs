@@ -1,4 +1,4 @@
-//! Whatever is done to the disk of a stopped D-TA, it refuses, or grants what it granted when it stopped, or less.
+//! After any tampering with its disk, a stopped D-TA either refuses to run or grants no more than before.
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 
 mod forger;

@@ -1,4 +1,4 @@
-//! What a use of the SO PIN opens: the state directory, the log, an officer's process for each HSM.
+//! Opens what is needed to use the SO PIN: the state directory, the log, and an officer's process for each HSM.
 
 use std::path::{Path, PathBuf};
 

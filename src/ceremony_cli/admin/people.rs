@@ -1,4 +1,4 @@
-//! Who comes with an admin share: named on the command line, or called to the terminal.
+//! The admin share holders, named on the command line or called to the terminal.
 
 use std::path::PathBuf;
 

@@ -69,7 +69,7 @@ fn hold(args: &DrillArgs, backup: &Backup) -> CliResult<SignedReport> {
         let judgement = drill.offer(key, share);
         say_judgement(args, &judgement, (path, key));
     }
-    // Whoever passes passphrase files has said that nobody is at the keyboard.
+    // Passphrase files imply an unattended run.
     let somebody_is_here = args.passphrase_files.is_empty() && console::can_ask();
     if somebody_is_here && !drill.is_complete() {
         drill.call_holders(&mut Terminal::begin()?)?;

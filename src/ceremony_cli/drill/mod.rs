@@ -1,7 +1,7 @@
-//! `dta ceremony drill`: proof that a set still opens a backup. Nothing goes live, nothing changes.
+//! `dta ceremony drill`: proves that a set still opens a backup. Nothing goes live and nothing changes.
 //!
-//! For the unlock set a session of the running authority, at its machine or in armour over any channel; for the domain set
-//! offline, with a signed report that the authority records.
+//! The unlock set drills in a session of the running authority, locally or by armoured text over any channel. The
+//! domain set drills offline, and the authority records its signed report.
 
 mod domain;
 

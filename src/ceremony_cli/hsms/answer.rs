@@ -61,8 +61,8 @@ pub(in crate::ceremony_cli) fn run(
     })
 }
 
-/// Everything that a holder's tool checks of what is asked: the chain, what this holder has seen of it, session and purpose,
-/// approvals, and that the proposal is the plan.
+/// The holder's checks on a request: the manifest chain and what this holder has seen of it, the session and its
+/// purpose, the approvals, and that the proposal matches the plan.
 pub(super) fn review<'a>(
     request: &'a ChangeRequest,
     plan: &'a HsmPlan,

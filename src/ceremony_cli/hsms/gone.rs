@@ -1,4 +1,4 @@
-//! `dta hsm gone`: nobody waits any longer for an HSM that was removed and never comes back.
+//! `dta hsm gone`: declares that a removed HSM will never return.
 
 use std::path::PathBuf;
 

@@ -16,8 +16,8 @@ use crate::cli::socket::verify_chain;
 use crate::operator::{DestroyedKey, HsmDone, HsmFinished, Op};
 use crate::term::{CliError, CliResult, Exit, print_json};
 
-/// Has the authority go over, once it is known that the papers can be written, checks what it says of it and writes them.
-/// Every key that was here remembers the new manifest, so that nobody can show the one before again.
+/// Checks that the papers can be written, has the authority commit, verifies its reply, and writes the papers. Records
+/// the new manifest for every holder key present, so that those holders refuse the previous one from now on.
 pub(super) fn commit(args: &ChangeArgs, request: &ChangeRequest, keys: &[&Path]) -> CliResult {
     let out = args.out()?;
     let plan = plan::check_hsm(&request.plan).map_err(|mistakes| {

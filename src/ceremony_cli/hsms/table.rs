@@ -1,7 +1,7 @@
-//! A change of HSMs with people at one terminal: M holders, or those who are not elsewhere.
+//! A change of HSMs with some or all of the M holders at one terminal.
 //!
-//! When nothing is open it is opened, carried out and committed, or ended without effect. When it was opened before, those
-//! who are here add their signatures to the answers that came from elsewhere, and it is committed if nobody is missing.
+//! If no change is open, this opens one and either commits or aborts it. If one is open, the holders present add their
+//! signatures to the remote answers. It is committed once none is missing.
 
 use std::path::{Path, PathBuf};
 

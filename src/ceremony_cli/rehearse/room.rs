@@ -1,4 +1,4 @@
-//! The room in which a D-TA that exists is rehearsed with: the very commands and processes of the day, in a directory that vanishes.
+//! Rehearses changes to an existing D-TA with the real commands and processes, in a temporary directory.
 
 use std::fs::File;
 use std::os::unix::fs::symlink;
@@ -36,7 +36,7 @@ pub(super) struct Room<'a> {
     pub(super) shows: bool,
 }
 
-/// A running authority with its HSM process. Both have ended after the drop, and do not outlive whoever started them.
+/// A running authority and its HSM process. Both end on drop, and neither outlives its parent.
 pub(super) struct Server {
     process: Child,
     _hsm: HsmChild,

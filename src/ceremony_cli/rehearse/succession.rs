@@ -1,5 +1,4 @@
-//! The rehearsal of what happens to a D-TA that exists, a reshare or a recovery: with another one that stands as it does, and with
-//! the commands of the day.
+//! Rehearses a reshare or a recovery with the real commands, on a stand-in D-TA set up like the real one.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -149,7 +148,7 @@ impl Succession<'_> {
         let stand_ins = StandIns::of(self.plan, self.in_force)?;
         let mut files = BTreeMap::new();
         for key in stand_ins.keys() {
-            // Whoever has another key from now on has both here, the new one in a directory of that name.
+            // A holder who changes keys has both here, the new one in a separate directory.
             let mut place = room.to_owned();
             while key_path(&place, key.name()).exists() {
                 place.push("new");
@@ -174,8 +173,8 @@ impl Succession<'_> {
         Ok(authority)
     }
 
-    /// Writes the plan for the D-TA that stands in, approved. Returns what is added to the command of the day: the approvals, and
-    /// where nobody is asked everybody's key and M shares of the `old` set.
+    /// Writes and approves the plan for the stand-in D-TA. Returns the extra command arguments: the approvals and, for
+    /// an unattended run, every key and M shares of the `old` set.
     fn prepare_the_day(&self, twin: &Twin, token: &Token, old: SetKind) -> CliResult<Vec<String>> {
         let stand_ins = &twin.people.stand_ins;
         let text = stand_ins.turned(self.text, &twin.manifest.hash(), &chosen(token)?);
@@ -224,8 +223,8 @@ impl Succession<'_> {
         }
     }
 
-    /// M holders of the new unlock set open what came of it, as after a restart. The last ones come first: a drill that always uses
-    /// the first would never miss the others.
+    /// M holders of the new unlock set open the result, as after a restart. It starts from the last holder: always
+    /// using the first ones would leave the others untested.
     fn drill(&self, twin: &Twin, (token, state, out): (&Token, &str, &str)) -> CliResult {
         let _authority = self.room.serve(token, state)?;
         if self.room.shows {

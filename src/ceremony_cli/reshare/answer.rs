@@ -1,5 +1,6 @@
-//! A holder answers a reshare from elsewhere: an old one consents, a new one takes and confirms the own share, whoever is both
-//! does both. Nothing but the request, the reviewed plan and the holder's own files is needed: no socket, no network.
+//! A holder answers a reshare remotely. An old holder consents, a new holder takes and confirms their share, and a
+//! continuing holder does both. This needs only the request, the reviewed plan and the holder's files: no socket and no
+//! network.
 
 use std::path::PathBuf;
 
@@ -112,7 +113,7 @@ impl<'a> Reply<'a> {
         Ok(Some(answerable))
     }
 
-    /// The same for whoever has no old share. That it is the right D-TA is for the plan to say, which names its manifest.
+    /// The same for a holder without an old share. The plan identifies the D-TA by naming its manifest.
     fn recognise<'q>(&self, seen: &'q Seen) -> CliResult<Recognised<'q>>
     where
         'a: 'q,
@@ -223,7 +224,7 @@ impl<'a> Reply<'a> {
         self.holder.public().sign_key
     }
 
-    /// A person at a terminal says yes; whoever passes a passphrase file has said so.
+    /// Asks for consent at the terminal. Passing a passphrase file counts as consent.
     fn ask(&self) -> CliResult {
         if !self.args.asks() {
             return Ok(());

@@ -1,4 +1,4 @@
-//! Everybody at one terminal, and nobody's files on the command line: the holders are called one after another.
+//! Calls the holders to one terminal in turn, when the command line names none of their files.
 
 use std::collections::VecDeque;
 use std::path::PathBuf;
@@ -29,7 +29,7 @@ pub(super) struct Room<'a> {
 }
 
 impl Room<'_> {
-    /// What the plan changes, for whoever is about to consent. What the authority proposes is compared with the plan.
+    /// Shows the plan's changes before holders consent. The authority's proposal is checked against the plan.
     pub(super) fn say_changes(&self) {
         screens::print_wrapped("", "Whoever brings an old share consents to this:");
         for change in SetChange::planned(self.plan, self.chain.current()) {
@@ -37,8 +37,8 @@ impl Room<'_> {
         }
     }
 
-    /// M holders of the set in force come, each with key and share; then the new ones who have not been here. Each comes once,
-    /// and chooses the PINs for the own new shares then.
+    /// Calls M current holders, each with key and share, then the remaining new holders. Each comes once, and chooses
+    /// the PINs for their new shares in that turn.
     pub(super) fn call_in(&self, copies: &mut NewCopies) -> CliResult<Table> {
         Needed::KEY_FILE.check()?;
         if self.before.is_some() {
@@ -56,10 +56,10 @@ impl Room<'_> {
         Ok(table)
     }
 
-    /// Whoever gets a new share chooses the PINs for it, one after another: these keys were named by the operator.
+    /// When the operator has named the keys, calls each holder of a new share in turn to choose its PINs.
     pub(super) fn call_for_pins(&self, table: &Table, copies: &mut NewCopies) -> CliResult {
         let mut turns = Turns {
-            // Whoever typed the last passphrase.
+            // The holder who typed the last passphrase is still at the terminal.
             taken: table.keys.len() > 1,
         };
         for (_, key) in &table.keys {
@@ -76,7 +76,7 @@ impl Room<'_> {
         Ok(())
     }
 
-    /// The new shares of whoever has this key, but those that were confirmed before.
+    /// The new shares for this key's holder that are not confirmed yet.
     fn new_slots(&self, key: &HolderSecrets) -> Vec<NewSlot> {
         let slots = NewSlot::of(self.plan, &key.public().sign_key).into_iter();
         let confirmed = |slot: &NewSlot| {
@@ -161,7 +161,7 @@ impl Room<'_> {
         Ok(())
     }
 
-    /// The key of whoever is called; nothing when that holder comes later, or answers from elsewhere.
+    /// Asks the called holder for their key. `None` if they come later or answer remotely.
     fn ask_key(
         &self,
         fits: impl Fn(&HolderKey) -> bool,
@@ -210,14 +210,14 @@ pub(super) struct Turns {
 }
 
 impl Turns {
-    /// Calls the next one, when whoever was there has left.
+    /// Calls the next holder once the previous one has left.
     pub(super) fn call(&mut self, turn: &str) -> Result<(), DeskError> {
         self.next()?;
         screens::print_wrapped("", turn);
         Ok(())
     }
 
-    /// An empty screen, when whoever was there has left.
+    /// Clears the screen once the previous holder has left.
     fn next(&mut self) -> Result<(), DeskError> {
         if std::mem::take(&mut self.taken) {
             screens::leave_the_keyboard()?;
@@ -241,8 +241,8 @@ fn ask_key(
     })
 }
 
-/// The share of an old holder, judged as it comes; nothing when it cannot be taken and another holder is to come. What others
-/// have given before stays.
+/// Asks for an old holder's share and checks it at once. `None` if it is unusable and another holder should come.
+/// Earlier shares are kept.
 fn ask_share(
     key: &HolderSecrets,
     collector: &mut Collector,

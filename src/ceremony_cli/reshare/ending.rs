@@ -1,5 +1,4 @@
-//! A reshare at one terminal that came to nothing: it is ended, what was written for it is taken away, and why is said in the
-//! words of those who are here.
+//! Cleans up a failed reshare at one terminal: aborts it, removes its files, and explains why to the people present.
 
 use std::fs;
 use std::path::{Path, PathBuf};

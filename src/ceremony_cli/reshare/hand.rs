@@ -1,5 +1,5 @@
-//! What a reshare at one terminal and one from afar have in common: words handed to the authority, papers written once it is
-//! done.
+//! Shared by local and remote reshares: submitting holders' answers to the authority, and writing the papers at the
+//! end.
 
 use std::path::{Path, PathBuf};
 

@@ -1,4 +1,4 @@
-//! Who has spoken in an open reshare, and who is missing.
+//! Who has answered in an open reshare, and who is missing.
 
 use ceremony::reshare::{ChangeRequest, SetChange, dealt};
 use ceremony::room::{console, screens};

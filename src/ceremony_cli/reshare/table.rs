@@ -1,7 +1,7 @@
-//! A reshare with people at one terminal: all of them, or those who are not elsewhere.
+//! A reshare with some or all of the holders at one terminal.
 //!
-//! When nothing is open it is opened, carried out and committed, or ended without effect. When it was opened before, those
-//! who are here add their words to the answers that came from elsewhere, and it is committed if nobody is missing any more.
+//! If no reshare is open, this opens one and either commits or aborts it. If one is open, the holders present add their
+//! answers to the remote ones. It is committed once none is missing.
 
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
@@ -152,13 +152,13 @@ impl Open {
 }
 
 impl ReshareArgs {
-    /// Whether a person sits there who can be asked: whoever passes passphrase files has said all. Nothing is echoed then but
-    /// the answers to open questions: while a PIN is worked on, the next one may be typed already.
+    /// Whether to prompt. Passphrase files imply an unattended run. When prompting, only non-secret answers are echoed,
+    /// because a holder may type the next PIN while the last is still being processed.
     pub(super) fn asks(&self) -> bool {
         self.people.passphrase_files.is_empty() && console::can_ask()
     }
 
-    /// Whether screens are shown: with `--json` only to whoever is asked, beside the result.
+    /// Whether to show screens. With `--json` they appear only when prompting, separately from the result.
     fn shows(&self) -> bool {
         !self.json || self.asks()
     }
@@ -312,8 +312,8 @@ impl Ceremony<'_> {
         Ok(progress)
     }
 
-    /// One new holder: the share written, read back, opened, verified and confirmed; or waived; or left to answer from
-    /// elsewhere.
+    /// Handles one new holder: writes, reads back, opens, verifies and confirms the share. The holder may instead be
+    /// waived or answer remotely.
     fn hand_over(
         &mut self,
         reviewed: &Reviewed<'_>,

@@ -1,8 +1,8 @@
-//! `dta request time-permit --from-file`: permits for a list of any length, written as they come.
+//! `dta request time-permit --from-file`: fetches permits for a list of any length, and writes them as they arrive.
 //!
-//! While it is not whole the result stands in `OUT.part`, in whole chunks, each durable before the next is asked for. The
-//! same command goes on where the last one stopped, whatever stopped it; `OUT` is there only when it is whole. Nothing
-//! is overwritten without `--replace`, and with it nothing but permits.
+//! Partial results go to `OUT.part`. Each chunk is durable before the next is requested, so repeating the command
+//! resumes after any interruption. `OUT` appears only when complete. Only `--replace` overwrites, and only a file of
+//! permits.
 
 mod identities;
 mod part;

@@ -77,7 +77,7 @@ impl Made {
     }
 }
 
-/// A line about an identity; the share is of no interest to whoever goes on.
+/// A line about an identity. Resuming does not need the share.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Line {
@@ -287,17 +287,17 @@ impl Part {
 }
 
 impl Drop for Part {
-    /// Closing the file would be enough but for a process that is being started at this moment, which has a copy of the
-    /// descriptor until it is. Nothing is lost when it fails.
+    /// Closing the file is not enough: a child process that is just starting holds a copy of the descriptor. Failure
+    /// here is harmless.
     fn drop(&mut self) {
         let _ = rustix::fs::flock(&self.file, FlockOperation::Unlock);
     }
 }
 
-/// What of a file is whole.
+/// Reads the complete part of a file.
 ///
 /// # Errors
-/// If it holds what these permits would not have led to.
+/// If its contents do not match this request.
 fn read(text: &[u8], head: &Head, list: &[IdentityHex]) -> Result<(Option<Made>, Whole), String> {
     let mut lines = text
         .split_inclusive(|byte| *byte == b'\n')
