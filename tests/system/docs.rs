@@ -4,6 +4,7 @@
 //! not: it answers passphrase prompts from a file. The ceremony guide needs no more than that; the others
 //! begin with a D-TA that runs, so theirs names its operator socket and registers keys as well.
 
+use std::collections::BTreeMap;
 use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -14,12 +15,54 @@ use crate::common::pki;
 use crate::common::process::{Ran, dta};
 use crate::common::{Dta, write_private};
 
+const CEREMONY_PAGES: [&str; 5] = [
+    "ceremony.md",
+    "ceremony/holders.md",
+    "ceremony/founding.md",
+    "ceremony/changes.md",
+    "ceremony/emergencies.md",
+];
+
+/// The `##` sections with commands, in the order that `docs/examples/trial.sh` gives its reader.
+const CEREMONY_ORDER: &[&str] = &[
+    "ceremony.md#Try it without an HSM",
+    "ceremony/holders.md#Make a key",
+    "ceremony/founding.md#Plan",
+    "ceremony/founding.md#Approve",
+    "ceremony/founding.md#Rehearse",
+    "ceremony/founding.md#Run",
+    "ceremony/founding.md#Verify",
+    "ceremony/founding.md#Start",
+    "ceremony/holders.md#Unlock",
+    "ceremony/holders.md#Holders elsewhere",
+    "ceremony/holders.md#Keeping a share",
+    "ceremony/founding.md#Backup",
+    "ceremony/holders.md#Drill",
+    "ceremony/founding.md#Drills",
+    "ceremony/emergencies.md#The disk is lost",
+    "ceremony/founding.md#With a domain set",
+    "ceremony/emergencies.md#The HSM is lost",
+    "ceremony/founding.md#With an admin set",
+    "ceremony/emergencies.md#The user PIN is locked or forgotten",
+    "ceremony/changes.md#Renew the admin set",
+    "ceremony/changes.md#Reshare",
+    "ceremony/changes.md#A second HSM",
+    "ceremony/changes.md#Remove an HSM",
+];
+
+fn read_guide(guide: &str) -> String {
+    let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs");
+    std::fs::read_to_string(docs.join(guide)).unwrap()
+}
+
 /// All ```sh blocks of a guide, in order.
 fn commands(guide: &str) -> String {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("docs")
-        .join(guide);
-    let text = std::fs::read_to_string(path).unwrap();
+    let commands = sh_blocks(&read_guide(guide));
+    assert!(!commands.is_empty(), "{guide} has commands");
+    commands
+}
+
+fn sh_blocks(text: &str) -> String {
     let mut inside = false;
     let mut commands = String::new();
     for line in text.lines() {
@@ -34,8 +77,31 @@ fn commands(guide: &str) -> String {
             _ => {}
         }
     }
-    assert!(!commands.is_empty(), "{guide} has commands");
     commands
+}
+
+/// The commands of the ceremony pages in `CEREMONY_ORDER`, which must cover every block once.
+fn ceremony_commands() -> String {
+    let mut sections = BTreeMap::new();
+    for page in CEREMONY_PAGES {
+        let text = read_guide(page);
+        for section in text.split("\n## ") {
+            let heading = section.lines().next().unwrap();
+            let blocks = sh_blocks(section);
+            if !blocks.is_empty() {
+                let earlier = sections.insert(format!("{page}#{heading}"), blocks);
+                assert!(earlier.is_none(), "{page} has {heading} twice");
+            }
+        }
+    }
+    let mut script = String::new();
+    for &name in CEREMONY_ORDER {
+        let blocks = sections.remove(name).unwrap_or_default();
+        assert!(!blocks.is_empty(), "{name} has commands");
+        script.push_str(&blocks);
+    }
+    assert!(sections.is_empty(), "not run: {:?}", sections.keys());
+    script
 }
 
 /// Runs a script in `directory` with the binary under test first on the path.
@@ -57,7 +123,8 @@ fn the_ceremony_guide_can_be_followed_from_the_first_key_to_an_unlocked_d_ta() {
     let empty = tempfile::tempdir().unwrap();
     // It stands in for the holders' keyboards and for nothing else.
     let keyboards = std::fs::read_to_string("tests/system/guides/ceremony.sh").unwrap();
-    let script = format!("{keyboards}\n{}", commands("ceremony.md"));
+    let script = format!("{keyboards}\n{}", ceremony_commands());
+    std::fs::copy("docs/examples/trial.sh", empty.path().join("trial.sh")).unwrap();
     let said = shell(empty.path(), &script).ok();
     assert!(said.contains("no mistakes"), "{said}");
     assert!(
@@ -94,10 +161,7 @@ fn the_ceremony_guide_can_be_followed_from_the_first_key_to_an_unlocked_d_ta() {
 
 /// Lines of a guide that look like a command although no test runs them.
 fn commands_not_run(guide: &str) -> Vec<String> {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("docs")
-        .join(guide);
-    let text = std::fs::read_to_string(path).unwrap();
+    let text = read_guide(guide);
     let mut fence = "";
     let mut found = Vec::new();
     for line in text.lines() {
@@ -116,13 +180,14 @@ fn commands_not_run(guide: &str) -> Vec<String> {
 
 #[test]
 fn no_guide_shows_a_block_of_commands_that_is_not_run() {
-    for guide in [
-        "ceremony.md",
+    let others = [
         "operations.md",
         "api.md",
+        "api-reference.md",
         "login.md",
         "integrate.md",
-    ] {
+    ];
+    for guide in CEREMONY_PAGES.into_iter().chain(others) {
         assert_eq!(commands_not_run(guide), Vec::<String>::new(), "{guide}");
     }
 }
@@ -256,7 +321,9 @@ digest() {{ printf 'sha-256=:%s:' "$(command openssl dgst -sha256 -binary | base
 "#,
         socket = dta.arg("operator.sock"),
     );
-    let filled = commands("api.md")
+    let filled = ["api.md", "api-reference.md"]
+        .map(commands)
+        .concat()
         .replace(
             "https://one.example",
             &format!("https://{}", dta.public_authority()),
@@ -375,7 +442,7 @@ fn every_test_that_a_guide_names_exists() {
             }
         }
     }
-    for guide in ["CONTRIBUTING.md", "docs/rfc9421.md"] {
+    for guide in ["tests/README.md", "docs/rfc9421.md"] {
         let text = std::fs::read_to_string(root.join(guide)).unwrap();
         let is_test = |name: &&str| {
             let plain =

@@ -1,5 +1,5 @@
 # The holders' keyboards: whose key and share are there when the guide's command asks, and the passphrase. Nothing else
-# is done here, so that the commands of docs/ceremony.md, run after this in one shell, work in an empty directory as
+# is done here, so that the commands of the ceremony pages, run after this in one shell, work in an empty directory as
 # they are written.
 
 # shellcheck disable=SC2046  # one word each
