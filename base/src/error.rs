@@ -1,6 +1,6 @@
 //! Errors as text.
 
-/// An error with everything that caused it, on one line, nothing said twice.
+/// An error and its causes on one line, without repetition.
 pub fn causes(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();

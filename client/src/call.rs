@@ -56,9 +56,9 @@ pub struct KeyOf {
 /// One identity's permit for one day.
 #[derive(Debug)]
 pub struct Permit {
-    /// Whose.
+    /// The identity that the permit is for.
     pub identity: IdentityHex,
-    /// For which day, in UTC.
+    /// The permit's day, in UTC.
     pub day: PermitDate,
     /// The permit.
     pub permit: TimePermit,

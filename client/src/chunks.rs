@@ -10,25 +10,25 @@ use crate::call::{Client, DayRange, Issued, Permit, Question, failed};
 use crate::dta::{By, Dta, PermitStream, Verified, VerifiedChunk};
 use crate::error::{ClientError, DtaError};
 
-/// Some of the permits asked for, of identities that stand in a row in the list.
+/// The permits for a run of consecutive identities in the list.
 #[derive(Debug)]
 pub struct Chunk {
     /// How many identities of the list this is about: those that follow on the chunks before.
     pub identities: usize,
     /// Identity by identity, the days of each in a row.
     pub permits: Vec<Permit>,
-    /// Those of the identities for which there are none.
+    /// Identities that get no permits.
     pub revoked: Vec<Revoked>,
 }
 
 /// An identity that a D-TA gives no permits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Revoked {
-    /// Whose.
+    /// The revoked identity.
     pub identity: IdentityHex,
     /// The D-TA's name.
     pub dta: String,
-    /// From which day on.
+    /// The first day without a permit.
     pub from: PermitDate,
 }
 

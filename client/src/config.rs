@@ -66,7 +66,7 @@ pub struct Config {
     pub together: Together,
 }
 
-/// One D-TA, and what is believed of it.
+/// One D-TA and its pinned values.
 #[derive(Debug)]
 pub struct DtaPins {
     /// What messages call it.
@@ -87,7 +87,7 @@ pub struct DtaPins {
     pub keys: BTreeMap<KeyVersion, KeyPin>,
 }
 
-/// What is believed of one master key.
+/// The pinned values of one master key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeyPin {
     /// Its suite.

@@ -57,7 +57,7 @@ pub(crate) struct Connection {
     shared: Mutex<Option<(http2::SendRequest<Full<Bytes>>, Silence)>>,
 }
 
-/// Whether somebody has given up waiting on a connection. A firewall that forgot it sends no reset, so nobody else waits on it.
+/// Set once a caller times out on a connection, so that others avoid it. A firewall that dropped it sends no reset.
 #[derive(Clone, Default)]
 struct Silence(Arc<AtomicBool>);
 

@@ -306,7 +306,7 @@ impl Dta {
     }
 }
 
-/// The suite by the name that both rooms use.
+/// Converts a suite from `wire` to `mpin`.
 fn suite(suite: Suite) -> mpin::Suite {
     match suite {
         Suite::Ro => mpin::Suite::Ro,

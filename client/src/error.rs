@@ -57,7 +57,7 @@ pub enum ClientError {
         /// The D-TA's name.
         dta: String,
     },
-    /// What should be tickets is none.
+    /// The input is not a ticket.
     #[error("line {line} is no ticket: {reason}")]
     NotATicket {
         /// The line, from 1.
@@ -90,11 +90,11 @@ pub enum ClientError {
     /// One of them is given none.
     #[error("identity {identity} is revoked at D-TA {dta} from {from} on")]
     Revoked {
-        /// Whose.
+        /// The revoked identity.
         identity: IdentityHex,
         /// Where.
         dta: String,
-        /// From which day on.
+        /// The first day without a permit.
         from: PermitDate,
     },
     /// TLS cannot be set up.
@@ -184,7 +184,7 @@ pub enum DtaError {
     /// No random bytes.
     #[error("the system gave no random bytes")]
     Random,
-    /// A reply that is not signed as it must be: whatever it says may be anybody's word.
+    /// The reply has no valid signature, so anybody may have written it.
     #[error("{}", unverified(source, claim.as_ref()))]
     Unverified {
         /// What is wrong with the signature.
@@ -274,7 +274,7 @@ pub enum DtaError {
         /// How it ended, if not in good order.
         source: Option<hyper::Error>,
     },
-    /// A reply in chunks ends before its end, with a reason that nobody vouches for.
+    /// A chunked reply ended early, with an unauthenticated reason.
     #[error(
         "its reply was cut short before chunk {chunk}; it says, without proof of being the D-TA, {claim}"
     )]
@@ -284,7 +284,7 @@ pub enum DtaError {
         /// The reason given.
         claim: Box<Problem>,
     },
-    /// A chunk cannot be believed.
+    /// A chunk failed verification.
     #[error("a part of its reply cannot be believed")]
     Chunk(#[from] ChunkError),
     /// Not the permits that were asked for, in that order.

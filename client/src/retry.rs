@@ -40,9 +40,9 @@ impl Default for Retry {
 
 /// The wait before the second attempt; it doubles from there on.
 const FIRST_WAIT: Duration = Duration::from_millis(250);
-/// The longest wait that nobody has asked for.
+/// The longest wait if the D-TA names none.
 const LONGEST_WAIT: Duration = Duration::from_secs(8);
-/// The longest wait that was asked for by nobody knows whom.
+/// The longest wait that an unsigned reply can ask for.
 const LONGEST_UNSIGNED: Duration = Duration::from_secs(10);
 
 /// After which failures a request may be repeated.
@@ -50,7 +50,7 @@ const LONGEST_UNSIGNED: Duration = Duration::from_secs(10);
 pub(crate) enum Repeat {
     /// Any: a second time gives what the first would have given.
     Freely,
-    /// Those after which it has surely not been carried out: a second time is refused, because of the first.
+    /// Retry only if the request certainly had no effect, because a duplicate would be refused.
     IfNotDone,
 }
 
@@ -66,7 +66,7 @@ impl Retry {
         F: Future<Output = Result<T, DtaError>>,
     {
         let begun = Instant::now();
-        // Further away than any clock goes is no deadline.
+        // A deadline that overflows the clock means no deadline.
         let end = begun.checked_add(self.deadline);
         let end = end.unwrap_or_else(|| begun + Duration::from_secs(u32::MAX.into()));
         let mut number = 1;
@@ -107,7 +107,7 @@ fn wait_after(error: &DtaError, repeat: Repeat, number: u32) -> Option<Duration>
         DtaError::Unverified {
             claim: Some(claim), ..
         } => is_temporary(claim.kind()).then(|| own + asked_for(claim).min(LONGEST_UNSIGNED)),
-        // What stands before the D-TA speaks HTTP, but not its language.
+        // An intermediary in front of the D-TA answers with an ordinary HTTP error.
         DtaError::Unverified { status, .. } if *status >= 500 => Some(own),
         _ => None,
     }

@@ -14,9 +14,9 @@ use crate::error::ClientError;
 /// The revocations of one D-TA.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Revocations {
-    /// Those whose identities it knows, in their order.
+    /// The revocations whose identities the D-TA knows, sorted by identity.
     pub named: Vec<RevocationInfo>,
-    /// How many more it enforces: after a restore it has them from its log, which names nobody.
+    /// How many more it enforces. After a restore, these come from its log, which holds no identities.
     pub unnamed: u64,
 }
 

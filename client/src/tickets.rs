@@ -11,7 +11,7 @@ use crate::error::ClientError;
 pub struct TicketOrder {
     /// What the device may fetch.
     pub grant: Grant,
-    /// For whom.
+    /// The identity that the ticket is for.
     pub identity: IdentityHex,
     /// The device's key: nobody else can read what the tickets give.
     pub recipient: RecipientHex,

@@ -25,9 +25,9 @@ pub enum Which<'a> {
     /// The only ones there are.
     #[default]
     Only,
-    /// Those of this version, at every D-TA.
+    /// The keys of this version, at every D-TA.
     Version(KeyVersion),
-    /// Those of a `[together.NAME]` table.
+    /// The keys of a `[together.NAME]` table.
     Together(&'a str),
 }
 

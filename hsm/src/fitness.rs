@@ -55,7 +55,7 @@ impl Fitness {
     pub fn of(client: &HsmClient, info: &TokenInfo, planned: Option<SealWay>) -> Self {
         let mut fitness = Self::default();
         fitness.token(info);
-        // What a trial left that was killed. A token that fails here fails again below, where that is said.
+        // Remove objects left by a killed check. A token that fails here fails again below, where it is reported.
         for left in client.list_keys(THROW_AWAY).unwrap_or_default() {
             let _ = client.destroy_key(left.as_str());
         }

@@ -148,7 +148,7 @@ pub struct TokenId {
 }
 
 impl TokenId {
-    /// TPMs and NSS report zeros, so their serial number tells no two tokens apart.
+    /// TPMs and NSS report zeros, so their serial number does not identify a token.
     pub fn lacks_serial(&self) -> bool {
         self.serial.bytes().all(|digit| digit == b'0')
     }

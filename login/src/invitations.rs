@@ -12,7 +12,7 @@ use crate::users::{Person, User, is_address, shortened};
 use crate::{DAY, Error, HOUR, Login, MINUTE, Refusal, Result, Seconds, Secret};
 
 pub const LONGEST_LIFE: Seconds = 30 * DAY;
-/// Of a code that is typed.
+/// The lifetime of a typed code.
 pub(crate) const SHORT_LIFE: Seconds = 5 * MINUTE;
 /// How often one invitation fetches shares.
 const MOST_ATTEMPTS: u32 = 5;
@@ -202,7 +202,7 @@ impl Login<'_> {
         label: &str,
     ) -> Result<()> {
         let identity = device.identity().to_string();
-        // A second share of a known identity would tell a thief of its token the PIN.
+        // A second share for a known identity would reveal the PIN to a thief of its token.
         if device.user() != open.user.id || self.device(&identity)?.is_some() {
             return Err(Refusal::Malformed.into());
         }
@@ -332,7 +332,7 @@ impl Login<'_> {
         })
     }
 
-    /// The code stands after the `#`, which no browser sends.
+    /// The code follows the `#`, so no browser sends it.
     pub(crate) fn address_of(&self, code: &Secret, user: &User) -> Secret {
         // MIRACL's client reads the user from the address too, after a question mark.
         let named = self.settings.stock.as_ref().map(|_| {

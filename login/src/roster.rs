@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use crate::users::{Person, folded};
 
 pub const MOST_PEOPLE: usize = 100_000;
-/// So many mistakes are named.
+/// The maximum number of mistakes reported.
 const MOST_MISTAKES: usize = 20;
 
 /// # Errors

@@ -69,7 +69,7 @@ impl Login<'_> {
         } else {
             device_key(&device)?;
             self.atomically(|| {
-                // The token is good once. The device claims a successor that nobody knows.
+                // The token is single-use. The device claims a successor that nobody knows.
                 let successor =
                     self.exchange(&open, Secret::long(), Use::Activation, SHORT_LIFE)?;
                 self.claim(

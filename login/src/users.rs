@@ -11,7 +11,7 @@ use crate::{Error, Login, Result, mail, random};
 const LONGEST_TEXT: usize = 254;
 const MOST_GROUPS: usize = 200;
 
-/// What is said about a user. What is `None` stays as it is, and an empty value clears it.
+/// An update to a user. `None` keeps a field, and an empty value clears it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Person {
     pub name: String,

@@ -11,7 +11,7 @@ use crate::{
     Curve, Day, DecodeError, DefaultCurve, Encoding, Identity, IdentityPoint, PermitPoint, Suite,
 };
 
-/// Who claims to log in, and under a permit of which day, if any.
+/// The claimed identity, and the day of its permit, if any.
 pub struct Claim<C: Curve = DefaultCurve> {
     identity: IdentityPoint<C>,
     permit: Option<(Day, PermitPoint<C>)>,
@@ -177,7 +177,7 @@ pub(crate) fn scalar_from_be_bytes<C: Curve>(bytes: &[u8; 32]) -> Result<C::Scal
 pub struct OnePassLogin<C: Curve = DefaultCurve> {
     /// Unix seconds on the device's clock.
     pub time: u32,
-    /// What is signed along; may be empty.
+    /// The message that the login signs; may be empty.
     pub message: Vec<u8>,
     /// `U`, or `UT` under a permit.
     pub u: LoginPoint<C>,

@@ -239,7 +239,7 @@ impl ReplayCache {
             return Err(LoginError::TooEarly { by: time - latest });
         }
         self.seen.retain(|_, until| *until >= now);
-        // `x` is fresh in each honest login, so one `U` is one login, whatever else is said.
+        // Each honest login has a fresh `x`, so `U` alone identifies a login.
         let key = Sha256::new()
             .chain_update(C::g1_to_compressed(base))
             .chain_update(login.u.to_compressed())

@@ -107,9 +107,9 @@ pub fn confirm_admin_share(
 pub struct SignedAdminRecord {
     /// What is signed.
     pub record: AdminRecord,
-    /// Of at least M holders of the set before.
+    /// Signatures of at least M holders of the previous set.
     pub signatures: Vec<AdminSignature>,
-    /// Of every holder of the new set who is not waived.
+    /// Confirmations from every holder of the new set who is not waived.
     pub confirmations: Vec<AdminSignature>,
 }
 
@@ -376,7 +376,7 @@ pub enum AdminFault {
     /// Not the JSON of a signed record.
     #[error("not an admin record: {0}")]
     Json(String),
-    /// Of another D-TA.
+    /// The record belongs to another D-TA.
     #[error("it is of authority {have}")]
     OtherAuthority {
         /// The authority it is of.

@@ -182,7 +182,7 @@ pub enum ChainFault {
     /// Another domain set, or none, within one epoch.
     #[error("it changes the domain set but not the epoch")]
     DomainSetWithinEpoch,
-    /// There was a domain set, and there is none.
+    /// The manifest drops the domain set.
     #[error("it has no domain set, but the manifest before has one")]
     DomainSetDropped,
     /// A domain set of an earlier epoch that is not the one in force.
@@ -337,7 +337,7 @@ fn refuse_used(chain: &ManifestChain, fresh: &SetDescription) -> Result<(), Chai
     }
 }
 
-/// Whose holders sign `next`: the unlock set's of the manifest before, or at a recovery the domain set's.
+/// The set that signs `next`: the previous manifest's unlock set, or its domain set in a recovery.
 fn signers<'c>(current: &'c Manifest, next: &Manifest) -> Result<&'c SetDescription, ChainFault> {
     if next.authorised_by.is_none() {
         return Ok(&current.unlock);

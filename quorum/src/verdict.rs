@@ -21,14 +21,14 @@ pub enum Verdict {
     Accepted {
         /// Its place in the set.
         index: ShareIndex,
-        /// Whose it is.
+        /// The share's holder.
         holder: Name,
     },
     /// A copy of it is already there; it counts once.
     Duplicate {
         /// The place of the one already there.
         of: ShareIndex,
-        /// Whose it is.
+        /// The share's holder.
         holder: Name,
     },
     /// It belongs to another authority, to a set this authority never had, or to its set of another kind.

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use crate::dir::StateDir;
 use crate::error::StateError;
 
-/// What stands on a token: canonical JSON of `authority`, `number` and `v` = 1, in a public data object.
+/// A public data object on the token: canonical JSON of `authority`, `number` and `v` = 1.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AdminNote {

@@ -146,7 +146,7 @@ fn migrate(db: &mut Connection) -> Result<(), StateError> {
     transaction
         .pragma_update(None, "user_version", SCHEMA_VERSION)
         .map_err(failed)?;
-    // Looked at before it is kept: whatever else is missing was not taken away by us.
+    // Check the schema before committing, in case anything else is missing.
     check_schema(&transaction)?;
     transaction.commit().map_err(failed)
 }

@@ -123,7 +123,7 @@ impl StateDir {
         &self.chain
     }
 
-    /// The domain set in force, to which everything is escrowed; none where there is none.
+    /// The current domain set, if any. Everything is escrowed to it.
     pub fn domain(&self) -> Option<&DomainSet> {
         self.chain.current().domain.as_ref()
     }
@@ -140,7 +140,7 @@ impl StateDir {
             .find(|wrap| wrap.key.hsm.as_str() == serial)
     }
 
-    /// The generation on the disk. Before unlock nobody vouches for it: a forged one shows at unlock.
+    /// The generation on disk. It is unauthenticated until unlock, which detects a forgery.
     pub fn generation(&self) -> Result<u64, StateError> {
         mac::read_generation(&self.db)
     }

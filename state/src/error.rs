@@ -137,7 +137,7 @@ impl StateError {
             Self::LogIsBehind { .. } => {
                 "put back the latest copy of the audit log, not an older one"
             }
-            // SQLite says no more of a disk on which its shared memory finds no room.
+            // SQLite gives no more specific error when the disk has no space for its shared memory.
             Self::Io { .. } | Self::Database { .. } => {
                 "check that the disk of the state directory is there, has room, and lets this user write; then repeat the command"
             }

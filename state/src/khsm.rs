@@ -34,7 +34,7 @@ impl KHsm {
         Self(bytes)
     }
 
-    /// What the manifest says of it; tells nothing about `k_hsm`.
+    /// The check value in the manifest. It reveals nothing about `k_hsm`.
     pub fn check_value(&self, set_id: &SetId, epoch: Epoch) -> CheckValue {
         let mac = Hmac::<Sha256>::new_from_slice(&*self.0)
             .expect("HMAC takes a key of any length")

@@ -322,7 +322,7 @@ fn a_rotation_killed_at_any_moment_leaves_the_old_keys_or_the_new_and_all_that_a
 fn a_change_of_hsms_killed_at_any_moment_leaves_the_old_manifest_with_its_wraps_or_the_new() {
     let mut killed = Killed::founded();
     let first = killed.before;
-    // That the wraps are those of the manifest is checked as it is opened.
+    // Opening the directory checks that the wraps match the manifest.
     while let Some(Round {
         state,
         registry,

@@ -73,7 +73,7 @@ impl Rows {
     }
 }
 
-/// The MACs of the tables and the root as they stand in a database.
+/// The table MACs and the root, as stored in a database.
 pub(crate) struct Carried {
     generation: u64,
     pub(crate) root: [u8; 32],
@@ -103,7 +103,7 @@ impl Carried {
     }
 }
 
-/// The protected tables as they stand somewhere, with all their MACs; nothing is checked yet.
+/// The protected tables as stored, with all their MACs, not yet checked.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Stored {
     pub(crate) generation: u64,

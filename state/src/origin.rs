@@ -37,7 +37,7 @@ pub struct Logged {
     pub latest: Option<u64>,
 }
 
-/// How the registry on the disk stands to the audit log.
+/// How the registry on disk compares with the audit log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum GenerationCheck {
     /// Both know the same changes.
@@ -55,7 +55,7 @@ impl StateDir {
         self.session = Some(session);
     }
 
-    /// The registry's root on the disk. Before unlock nobody vouches for it: a forged one shows at unlock.
+    /// The registry's root on disk. It is unauthenticated until unlock, which detects a forgery.
     pub fn root(&self) -> Result<[u8; 32], StateError> {
         Ok(read_root(&self.db)?.1)
     }

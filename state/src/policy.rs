@@ -37,7 +37,7 @@ pub struct Policy {
     /// proxies can enforce this, and a compromised proxy can lie about the caller's address.
     #[serde(deserialize_with = "listed")]
     pub ip_ranges: BTreeSet<IpRange>,
-    /// What is only issued sealed to a key that the request names: server shares by default.
+    /// Operations whose replies must be sealed to a key in the request. By default, server shares.
     pub require_sealed: BTreeSet<Operation>,
     /// The web origins whose pages may redeem tickets, at most [`Policy::MOST_LISTED`]; none by default.
     #[serde(deserialize_with = "listed")]

@@ -39,7 +39,7 @@ impl Registry {
         self.customers.get(id)
     }
 
-    /// The same with another policy of one customer: what is served while a change of it is under way.
+    /// A copy with one customer's policy replaced. It is served while that change is under way.
     #[must_use]
     pub fn with_policy(&self, id: &CustomerId, policy: Policy) -> Self {
         let mut changed = self.clone();

@@ -110,7 +110,7 @@ impl StateDir {
         insert_sealed(&transaction, "backup_key", &sealed)?;
         insert_succession(&transaction, &chain, &wraps, generation, transcript)?;
         let registry = Registry::from_rows(generation, &resealed)?;
-        // A commit that fails may be on the disk all the same: what it wrote is there, only not known to be synced.
+        // A failed commit may still be on disk: its data was written, but perhaps not synced.
         self.in_doubt = true;
         transaction.commit().map_err(failed)?;
 

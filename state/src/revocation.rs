@@ -76,7 +76,7 @@ impl RevocationStep {
 impl Revocations {
     /// The most that a D-TA keeps: with them a backup is still one file.
     pub const MOST: u64 = 150_000;
-    /// The most of one customer, while there is room; see [`Revocations::has_room`].
+    /// The limit per customer, while there is room; see [`Revocations::has_room`].
     pub const MOST_EACH: u64 = 50_000;
 
     /// How many there are, of all customers.

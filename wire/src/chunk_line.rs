@@ -36,7 +36,7 @@ fixed_hex!(
     64
 );
 
-/// Where in a reply a chunk stands.
+/// A chunk's position in a reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Position {
     /// Its number, from 0 on.
@@ -86,7 +86,7 @@ impl ChunkLine {
         Ok(line)
     }
 
-    /// Where the chunk says it stands.
+    /// The position that the chunk claims.
     pub fn position(&self) -> Position {
         Position {
             number: self.chunk,
@@ -152,7 +152,7 @@ pub fn broken_line(problem: &Problem) -> Vec<u8> {
     line
 }
 
-/// A line cannot be believed.
+/// Why a line failed verification.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ChunkError {
     /// Signed by another key than the certified one.

@@ -18,7 +18,7 @@ pub struct Block {
     pub damaged_line: Option<usize>,
 }
 
-/// The blocks of a text. Line breaks count for nothing, so a block may be wrapped again or stand on one line.
+/// The blocks of a text. Line breaks are ignored, so a block may be rewrapped or on one line.
 pub fn blocks(text: &str) -> Vec<Block> {
     let text = tidy(text);
     let mut pieces = text.split("-BEGIN");
@@ -39,7 +39,7 @@ pub fn blocks(text: &str) -> Vec<Block> {
 }
 
 impl Block {
-    /// `piece` follows the word `BEGIN`, which stands on `line`.
+    /// `piece` follows the word `BEGIN`, which is on `line`.
     fn read(piece: &str, line: usize, quoted: usize) -> Option<Self> {
         let (label, rest) = split_label(piece)?;
         let (inside, end) = rest.split_once("-END").unwrap_or((rest, ""));

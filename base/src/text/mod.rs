@@ -108,7 +108,7 @@ pub fn signed_note(text: &str) -> String {
     trimmed(text).replace("\n- ", "\n\u{2014} ")
 }
 
-/// Parses the text as it stands, and tidied only if that fails: a dash in a quoted path is meant as it is.
+/// Parses the text unchanged, and tidies it only if that fails: a dash in a quoted path may be intended.
 pub fn parse<T, E>(text: &str, parser: impl Fn(&str) -> Result<T, E>) -> Result<T, E> {
     parser(text).or_else(|_| parser(&tidy(text)))
 }

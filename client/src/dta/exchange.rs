@@ -24,7 +24,7 @@ use crate::error::DtaError;
 use crate::retry::Repeat;
 use crate::seen::Before;
 
-/// By what something is asked for.
+/// The credential for a request.
 #[derive(Clone, Copy)]
 pub(crate) enum By<'a> {
     /// The customer's signing key.
@@ -311,7 +311,7 @@ fn accept(reply: Reply, content_type: String) -> Result<Zeroizing<Vec<u8>>, DtaE
     }
 }
 
-/// A reply that nobody vouches for; what it claims is shown, and not acted on.
+/// An unauthenticated reply. Its content is shown, but not acted on.
 fn unverified(reply: &Reply, source: ResponseError) -> DtaError {
     DtaError::Unverified {
         source,

@@ -44,7 +44,7 @@ pub enum LogError {
         /// Where the checkpoint of before is kept.
         path: PathBuf,
     },
-    /// The file of a checkpoint is none.
+    /// The file does not hold a valid checkpoint.
     #[error("{} holds no checkpoint of this D-TA", path.display())]
     Damaged {
         /// The file.
@@ -101,7 +101,7 @@ struct Known(Option<TreeHead>);
 pub(crate) struct Before(Option<TreeHead>);
 
 impl SeenLog {
-    /// The log of this D-TA; its file stands in `directory`, which is made when there is something to keep.
+    /// The checkpoint store for this D-TA. `directory` is created on the first write.
     pub(crate) fn new(directory: &Path, pins: &DtaPins) -> Arc<SeenLog> {
         let origin = Origin::of_authority(pins.authority.as_bytes());
         let of = |key: &VerifyingKey| match key {
@@ -165,7 +165,7 @@ impl SeenLog {
             },
             _ => return Ok(()),
         };
-        // The word of who signed both stands in it; that it cannot be kept is no reason to say less.
+        // Save the refused checkpoint as evidence. Report the conflict even if saving fails.
         let refused = self.path.with_extension("refused-checkpoint");
         let _ = file::write_new(&refused, checkpoint.note());
         Err(error)

@@ -30,7 +30,7 @@ pub enum ResponseKeyError {
         /// Where the certificate of that one is kept.
         path: PathBuf,
     },
-    /// The file of a certificate is none.
+    /// The file does not hold a valid certificate.
     #[error("{} holds no certificate of a response key", path.display())]
     Damaged {
         /// The file.
@@ -76,7 +76,7 @@ pub(crate) struct SeenResponseKey {
     /// Where its newest certificate is kept.
     path: PathBuf,
     authority: AuthorityIdHex,
-    /// Who may certify it; the refusal that is told is that of the first.
+    /// The keys that may certify it. If all fail, the first key's error is reported.
     node_keys: Vec<VerifyingKey>,
 }
 
@@ -85,7 +85,7 @@ pub(crate) struct SeenResponseKey {
 pub(crate) struct Newest(Option<u64>);
 
 impl SeenResponseKey {
-    /// That of this D-TA; its file stands in `directory`, which is made when there is something to keep.
+    /// The certificate store for this D-TA. `directory` is created on the first write.
     pub(crate) fn new(directory: &Path, pins: &DtaPins) -> SeenResponseKey {
         SeenResponseKey {
             path: directory.join(format!("dta-{}.response-key", pins.authority)),
@@ -118,7 +118,8 @@ impl SeenResponseKey {
                 path: self.path.clone(),
                 source,
             })?;
-        // Under a node key that is pinned no more it keeps nobody out: nor is anything believed that this key has certified.
+        // Ignore a saved certificate whose node key is no longer pinned. Nothing certified by that key is accepted
+        // anyway.
         let counts = self.certified(&certificate).is_ok();
         Ok(Newest(counts.then_some(certificate.statement.created)))
     }

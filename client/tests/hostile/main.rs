@@ -352,7 +352,7 @@ async fn a_kept_response_key_counts_only_under_a_pinned_node_key_and_a_damaged_o
     let name = format!("seen/dta-{}.response-key", alpha.authority);
     let kept = customer.directory.path().join(name);
     let newest = std::fs::read_to_string(&kept).unwrap();
-    // As after a recovery onto another HSM: what its old node key has certified keeps nobody out.
+    // As after a recovery onto another HSM: a certificate from the old node key blocks nothing.
     let other = newest.replace("\"created\":1", "\"created\":9");
     assert_ne!(other, newest);
     std::fs::write(&kept, other).unwrap();

@@ -25,7 +25,7 @@ pub(crate) fn serve(config: &Config) -> Result<(), HsmError> {
     let mut token = match OfficerToken::load(&config.module) {
         Ok(token) => token,
         Err(error) => {
-            // Who does not wait for the reason does not want it.
+            // Best effort: the peer may have left already.
             let _ = say(&stream, &Reply::Failed { error }, &[]);
             return Ok(());
         }

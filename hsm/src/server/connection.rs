@@ -58,7 +58,7 @@ impl Connections {
             Ok(number) => number,
             Err(error) => {
                 tracing::warn!(%error, "turned a connection away");
-                // It is being turned away: whether it hears why is its own affair.
+                // Best effort: the peer may have left already.
                 let _ = say(&stream, &Reply::Failed { error }, &[]);
                 return;
             }

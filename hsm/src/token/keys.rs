@@ -15,7 +15,7 @@ use crate::types::{KeyLabel, NodeKeyAlg};
 /// Bytes of an AES-256 key.
 const SEAL_KEY_BYTES: u64 = 32;
 
-/// So many labels fit into one frame.
+/// The number of labels that fit into one frame.
 const MOST_LABELS: usize = 500;
 
 /// Keys whose attributes were checked in this session.

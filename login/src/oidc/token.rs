@@ -159,7 +159,7 @@ impl Login<'_> {
         }))
     }
 
-    /// What a code or a token stands for, while it is good and its device counts.
+    /// The grant behind a code or token, if both it and its device are still valid.
     fn granted(&self, sql: &str, hash: &str) -> Result<Option<(Terms, Session, User)>> {
         let content = self.column::<String>(sql, [hash])?.pop();
         let Some((terms, session)) =

@@ -58,7 +58,7 @@ impl Curve for Blst {
     }
 
     fn hash_to_scalar(message: &[u8], dst: &[u8]) -> Scalar {
-        // `None` stands for the scalar zero, which the default is.
+        // `None` means the scalar zero, which is the default.
         Scalar(::blst::blst_scalar::hash_to(message, dst).unwrap_or_default())
     }
 

@@ -24,7 +24,7 @@ pub use self::knowledge::{KeyContext, KnowledgeProof};
 pub use self::shares::{MAX_PROOF_STATEMENTS, ShareProof, Statement};
 use crate::{Curve, MasterSecret, RandomError};
 
-/// Why a proof was not made, not read or not believed.
+/// Why making, parsing or verifying a proof failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ProofError {
     /// Another number of bytes.

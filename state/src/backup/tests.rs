@@ -136,7 +136,7 @@ fn a_backup_is_said_to_be_forged_under_another_backup_key() {
     assert_eq!(format!("{other:?}"), "BackupKey(..)");
 }
 
-/// Who has the HSM's PIN and can write files has the node key sign anything, and everybody can escrow a key of their own.
+/// An attacker with the HSM's PIN and file access can sign anything with the node key, and anybody can escrow a key.
 #[test]
 fn a_forger_with_the_node_key_and_a_backup_key_of_their_own_gets_no_row_in() {
     let world = World::with_domain();

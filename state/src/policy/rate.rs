@@ -13,7 +13,7 @@ pub struct Rate {
 }
 
 impl Rate {
-    /// The most that either number may be: what no machine reaches.
+    /// The upper limit for both numbers. No machine reaches it.
     pub const MOST: u32 = 10_000_000;
 
     /// So many a minute, and so many at once; each 1 to [`Rate::MOST`].

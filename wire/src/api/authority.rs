@@ -19,7 +19,7 @@ pub struct AuthorityInfo {
     pub name: String,
     /// The authority id: the hash of the genesis manifest.
     pub authority: AuthorityIdHex,
-    /// The node key that certifies the response key. A client believes the one it pinned.
+    /// The node key that certifies the response key. A client trusts only the one it pinned.
     pub node_key: NodeKeyInfo,
     /// The response key's certificate; absent while the authority is sealed.
     #[serde(default, skip_serializing_if = "Option::is_none")]

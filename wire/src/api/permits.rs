@@ -105,7 +105,7 @@ impl TimePermitRequest {
         self.first_chunk..self.chunk_count()
     }
 
-    /// Those of them that one document holds, [`MAX_DOCUMENT_CHUNKS`] at the most. For the others one asks again.
+    /// The wanted chunks that fit in one document, at most [`MAX_DOCUMENT_CHUNKS`]. The rest need another request.
     pub fn wanted_in_a_document(&self) -> Range<u32> {
         let Range { start, end } = self.wanted();
         start..end.min(start.saturating_add(MAX_DOCUMENT_CHUNKS))
@@ -146,9 +146,9 @@ impl TimePermitRequest {
 /// One permit of a [`PermitChunk`].
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IssuedPermit {
-    /// Whose.
+    /// The identity that the permit is for.
     pub identity: IdentityHex,
-    /// For which day, in UTC.
+    /// The permit's day, in UTC.
     pub day: PermitDate,
     /// `s * A_T`, `A_T = H1(day, identity)`: G1 in the encoding asked for.
     pub share: ShareHex,
@@ -157,9 +157,9 @@ pub struct IssuedPermit {
 /// An identity that is given none of the days asked for, because it is revoked.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RevokedIdentity {
-    /// Whose.
+    /// The revoked identity.
     pub identity: IdentityHex,
-    /// From which day on it is given none.
+    /// The first day without a permit.
     pub from: PermitDate,
 }
 

@@ -69,7 +69,7 @@ impl LiftRequest {
 /// A revocation: an element of a list, and the body of the reply to [`RevokeRequest`] and [`LiftRequest`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RevocationInfo {
-    /// Whose device.
+    /// The device's identity.
     pub identity: IdentityHex,
     /// No permit is issued for this day or a later one: never before the day after the last permit that may have left.
     pub effective_from: PermitDate,

@@ -61,7 +61,7 @@ pub struct ClientShareReply {
     pub share: ShareHex,
     /// The master key it was made with.
     pub key: KeyVersion,
-    /// That key's commitment. A client compares it with the one it pinned, and believes the pin.
+    /// That key's commitment. A client compares it with its pin, and trusts only the pin.
     pub commitment: CommitmentHex,
     /// The proof, if one was asked for; its context is [`super::share_proof_context`].
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -105,7 +105,7 @@ pub enum CertificateError {
     /// Not signed by the pinned node key.
     #[error("the response key's certificate is not signed by the pinned node key")]
     Signature,
-    /// Of another authority under the same node key.
+    /// The certificate is for another authority with the same node key.
     #[error("the response key's certificate is for authority {found}")]
     Authority {
         /// The authority id it names.

@@ -25,7 +25,7 @@ pub struct Expected<'a> {
     pub now_unix: u64,
 }
 
-/// What is known of a request whose signature holds. The nonce is not burnt yet.
+/// A request with a valid signature. Its nonce is not burnt yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VerifiedRequest {
     /// The key that signed.
@@ -86,7 +86,8 @@ pub fn verify_head(
     Ok(VerifiedHead(claim))
 }
 
-/// Key id and `created` of a request whose signature holds, in time or not. It tells what the signer's clock said, and allows nothing.
+/// Key id and `created` of a validly signed request, even outside its time window. This shows the signer's clock and
+/// grants nothing.
 pub fn signers_time(
     parts: &RequestParts<'_>,
     content: Content,

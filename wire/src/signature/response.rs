@@ -31,7 +31,7 @@ pub struct RequestBinding<'a> {
     pub method: &'a str,
     /// Its path.
     pub path: &'a str,
-    /// By what it was allowed.
+    /// The credential that authorised the request.
     pub credential: Credential<'a>,
 }
 
@@ -62,7 +62,7 @@ pub struct ResponseParts<'a> {
     pub headers: Vec<(&'a str, &'a [u8])>,
 }
 
-/// What is known of a response whose signature holds.
+/// A response with a valid signature.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VerifiedResponse {
     /// When it was signed, by the D-TA's clock: seconds since 1970.
@@ -203,7 +203,7 @@ pub fn verify_response(
     })
 }
 
-/// A response cannot be believed.
+/// Why a response failed verification.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ResponseError {
     /// No signature at all.

@@ -103,7 +103,7 @@ pub struct Ticket {
     /// What it gives.
     #[serde(flatten)]
     pub grant: Grant,
-    /// For whom.
+    /// The identity that the ticket is for.
     #[serde(rename = "sub")]
     pub subject: IdentityHex,
 }
