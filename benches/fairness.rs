@@ -1,9 +1,9 @@
-//! What a flood does to somebody else: the time of one customer's requests while nobody else asks, while another
-//! customer floods, and while strangers do; in turns of one run, with the disk's own time beside it.
+//! Measures how a flood affects another customer's latency. One run alternates between no flood, a customer's flood and
+//! a strangers' flood, and also reports the disk's latency.
 //!
-//! The customer asks once every few milliseconds, over one TLS connection and from an address of its own. The
-//! floods ask as fast as they are answered, over many. They run at the lowest priority, so that on a small machine the D-TA is
-//! measured, and not the flood's own work.
+//! The measured customer sends a request every few milliseconds, over one TLS connection from its own address. The
+//! floods use many connections and send as fast as they are answered. They run at the lowest priority, so that their
+//! own work does not distort the result on a small machine.
 #![allow(clippy::unwrap_used, clippy::print_stdout, unreachable_pub)]
 
 #[path = "../tests/system/common/mod.rs"]

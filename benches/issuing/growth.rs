@@ -1,4 +1,5 @@
-//! Fills a D-TA, killed while unlocked, with customers or log entries, by its own keys. Through its sockets that would take hours.
+//! Writes customers or log entries directly into a D-TA that was killed while unlocked, using its keys. Going through
+//! its sockets would take hours.
 
 use std::time::{Duration, Instant};
 

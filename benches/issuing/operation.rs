@@ -1,4 +1,4 @@
-//! The requests that are measured, and the arithmetic without which each cannot be answered.
+//! The measured requests, and the minimum arithmetic that each needs.
 
 use std::fmt;
 use std::hint::black_box;

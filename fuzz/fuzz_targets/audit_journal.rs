@@ -1,4 +1,4 @@
-//! Journals as files: reading one never panics, and entries come in order, from where they stand.
+//! Journal files: reading never panics, and yields entries in order with their positions.
 #![no_main]
 
 use std::ops::ControlFlow;

@@ -1,5 +1,4 @@
-//! Verifier keys and checkpoints: a key that is read is written back alike, and a checkpoint that
-//! opens says what was signed.
+//! Verifier keys round-trip, and a checkpoint that verifies contains what was signed.
 #![no_main]
 
 use std::sync::LazyLock;

@@ -1,4 +1,4 @@
-//! Proofs: what is read is written back alike, and nothing but the vector's log is ever proved.
+//! Proofs round-trip, and verify only for the test vector's log.
 #![no_main]
 
 use std::sync::LazyLock;

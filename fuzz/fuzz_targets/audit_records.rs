@@ -1,5 +1,5 @@
-//! Entries inside records whose framing and checksums are right: line by line, each is taken in order
-//! or ends the journal, and whatever it holds can be shown.
+//! Arbitrary entries in well-formed records: each is accepted in order or ends the journal, and any content can be
+//! displayed.
 #![no_main]
 
 use std::ops::ControlFlow;

@@ -1,5 +1,4 @@
-//! Witnesses' keys, cosigned checkpoints and the log key's file: what is read is written back alike, and nobody but the witness
-//! of the seed ever cosigned.
+//! Witness keys, cosigned checkpoints and log key files round-trip. Only the seed's witness has a valid cosignature.
 #![no_main]
 
 use std::sync::LazyLock;

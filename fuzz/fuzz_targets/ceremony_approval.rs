@@ -1,4 +1,4 @@
-//! An approval that parses is written again as the same, and words that spell a hash spell it back.
+//! Approvals round-trip, and so do the words that encode a hash.
 #![no_main]
 
 use ceremony::approval::SignedApproval;

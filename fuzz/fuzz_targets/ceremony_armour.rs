@@ -1,5 +1,4 @@
-//! Armoured requests and answers, as mail may bring them: reading survives anything, and what is read is written and
-//! read again as the same document.
+//! Armoured requests and answers, possibly mangled by mail: parsing never panics, and parsed documents round-trip.
 #![no_main]
 
 use ceremony::armour::Armoured;

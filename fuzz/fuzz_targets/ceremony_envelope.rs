@@ -1,5 +1,4 @@
-//! The envelope that an authority is sent: parsing survives anything and loses nothing, and nobody's
-//! signature but the holder's own fits.
+//! Envelopes sent to an authority: parsing never panics and loses nothing. Only the holder's signature verifies.
 #![no_main]
 
 use std::sync::LazyLock;

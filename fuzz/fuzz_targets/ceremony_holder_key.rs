@@ -1,5 +1,4 @@
-//! What stands inside a holder's key file, under a passphrase that fits: a key that is read signs and
-//! publishes itself.
+//! The decrypted contents of a holder's key file: any key that parses can sign and export its public part.
 #![no_main]
 
 use std::sync::LazyLock;

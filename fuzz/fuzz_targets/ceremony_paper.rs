@@ -1,5 +1,5 @@
-//! A page of words or its QR text, typed or scanned: what is read is written again as the same page
-//! both ways, and opens for its holder or says why not. After a `q`: page data whose checksum is right.
+//! Paper shares, as words or QR text: a page round-trips in both forms, and opens for its holder or gives an error.
+//! Input that starts with `q` is page data with a valid checksum.
 #![no_main]
 
 use std::sync::LazyLock;

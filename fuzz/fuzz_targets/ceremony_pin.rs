@@ -1,4 +1,4 @@
-//! The layer under a PIN is parsed without doing its work, and PINs are judged as they are chosen.
+//! Parses the PIN layer without running its key derivation, and checks newly chosen PINs.
 #![no_main]
 
 use ceremony::pin::{PinnedShare, SharePin};

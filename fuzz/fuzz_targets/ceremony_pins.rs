@@ -1,4 +1,5 @@
-//! What customers pinned, as a recovery reads it: refused with a reason, or read, and read again without becoming more.
+//! Customers' pinned values, as a recovery reads them: refused with a reason, or accepted. Reading them twice adds
+//! nothing.
 #![no_main]
 
 use ceremony::recover::Pins;

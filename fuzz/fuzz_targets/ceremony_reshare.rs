@@ -1,5 +1,5 @@
-//! The papers of a reshare, as authority and holders send them to one another: reading survives
-//! anything, and what is read is written as the same. No key of the demo signed any of them.
+//! Reshare messages between authority and holders: parsing never panics, and they round-trip. None verifies under a
+//! demo key.
 #![no_main]
 
 use std::fmt::Debug;

@@ -1,5 +1,5 @@
-//! The signed session document that a holder's tool is sent: parsing survives anything, the hash
-//! stays, and only the document that the node key signed has its signature.
+//! Signed session documents: parsing never panics, the hash is stable, and only the document that the node key signed
+//! verifies.
 #![no_main]
 
 use std::sync::LazyLock;

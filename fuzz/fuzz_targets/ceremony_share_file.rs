@@ -1,4 +1,5 @@
-//! Share files. After an `s`: what stands inside, properly sealed to the holder. Else: the file itself.
+//! Share files. Input that starts with `s` is the content, properly sealed to the holder. Other input is the file
+//! itself.
 #![no_main]
 
 use std::sync::LazyLock;

@@ -1,4 +1,4 @@
-//! A customer.toml is read or refused. One that is read names D-TAs that are not each other.
+//! A `customer.toml` is accepted or refused. An accepted one names distinct D-TAs.
 #![no_main]
 
 use std::sync::Once;

@@ -1,4 +1,4 @@
-//! Whatever stands in `hsm.toml`, it is a configuration or an error that says where.
+//! Any `hsm.toml` yields a configuration or an error with a location.
 #![no_main]
 
 use hsm::Config;

@@ -1,5 +1,4 @@
-//! Frames of the protocol between client and `dta hsm`: no bytes may panic either end, and whatever
-//! one end accepts it writes again as a frame that says the same.
+//! Frames between client and `dta hsm`: neither end panics, and accepted frames round-trip.
 #![no_main]
 
 use hsm::protocol::{Reply, Request, encode, parse};

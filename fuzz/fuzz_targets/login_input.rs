@@ -1,4 +1,4 @@
-//! Whatever a list of users, a form or a device's request holds, nothing panics; and an accepted list has only sound people.
+//! User lists, forms and device requests never cause a panic. An accepted list contains only valid users.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

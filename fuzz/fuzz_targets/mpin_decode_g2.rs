@@ -1,5 +1,5 @@
-//! Any bytes as a point of G2, in every encoding: both backends say the same, and what is taken
-//! is written back byte for byte.
+//! Decodes any bytes as a G2 point, in every encoding. Both backends agree, and accepted points round-trip byte for
+//! byte.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

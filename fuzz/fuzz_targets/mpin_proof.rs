@@ -1,5 +1,4 @@
-//! Any bytes as a proof: what is read is written back byte for byte, and holds for nothing; both
-//! backends say the same.
+//! Decodes any bytes as a proof. It round-trips byte for byte and never verifies. Both backends agree.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

@@ -1,5 +1,5 @@
-//! Shares offered to an authority, one after another, by anybody on the roster: each gets a verdict,
-//! those that are taken are the dealt ones, and the key that comes out is the key.
+//! Arbitrary shares from holders on the roster: each gets a verdict, only dealt shares are accepted, and they yield the
+//! right key.
 #![no_main]
 
 use std::sync::LazyLock;

@@ -1,5 +1,5 @@
-//! Bytes of a share: decoding never panics, and what decodes encodes to the same bytes. The checksum
-//! is no secret, so the same is tried under one that fits.
+//! Shares: decoding never panics, and they round-trip. Anybody can compute the checksum, so each input is also tried
+//! with a valid one.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

@@ -1,4 +1,4 @@
-//! Whatever stands in `authority.toml` or `proxy.toml`, it is a configuration or an error with a remedy.
+//! Any `authority.toml` or `proxy.toml` yields a configuration or an error with a remedy.
 #![no_main]
 #![allow(dead_code, reason = "the files of the binary are used in part")]
 

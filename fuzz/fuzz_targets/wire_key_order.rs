@@ -1,4 +1,4 @@
-//! Key orders, signed or not: what is read is written again byte for byte, and holds under no key that did not sign it.
+//! Key orders, signed or not, round-trip byte for byte and verify only under a key that signed them.
 #![no_main]
 
 use std::sync::OnceLock;

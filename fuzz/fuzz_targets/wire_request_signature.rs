@@ -1,5 +1,4 @@
-//! Whatever stands in the header fields, the verifier answers with a problem, not with a panic; and
-//! what it accepts keeps every promise of the profile.
+//! No request headers make the verifier panic, and accepted requests meet every rule of the profile.
 #![no_main]
 
 use std::sync::LazyLock;

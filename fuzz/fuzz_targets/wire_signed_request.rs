@@ -1,5 +1,5 @@
-//! A request that was signed here verifies exactly if its target is one an origin server reads one
-//! way only; with another body, query or D-TA it never does.
+//! A request signed here verifies if and only if its target is unambiguous. It never verifies with another body, query
+//! or D-TA.
 #![no_main]
 
 use std::sync::LazyLock;

@@ -1,5 +1,5 @@
-//! Whatever ticket comes, the verifier answers with a problem, not with a panic; and what it accepts
-//! keeps every promise, signed again by the fuzzer so that claims are reached.
+//! No ticket makes the verifier panic, and accepted tickets meet every rule. The fuzzer re-signs its input to reach the
+//! claims.
 #![no_main]
 
 use std::sync::LazyLock;

@@ -1,5 +1,5 @@
-//! What the fuzz targets share: a place for files, a holder's key file, errors read aloud, and a
-//! request or response as text.
+//! Shared by the fuzz targets: a scratch directory, a holder's key file, error formatting, and requests and responses
+//! as text.
 
 use std::error::Error;
 use std::fs::{self, OpenOptions};

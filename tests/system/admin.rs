@@ -1,4 +1,4 @@
-//! The admin set as people meet it: `dta ceremony run` with the SO PIN, `dta ceremony admin`, and what is in the way.
+//! The admin set from the command line: `dta ceremony run` with the SO PIN, `dta ceremony admin`, and their refusals.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};

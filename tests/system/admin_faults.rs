@@ -1,5 +1,5 @@
-//! A use of the admin set whose HSM is lost at any call, or whose disk is full at any write: the SO PIN is that of the set before
-//! or of the new one, the tool knows which or what to do, and the D-TA has a user PIN that somebody has.
+//! Interrupts a use of the admin set by losing the HSM at any call, or filling the disk at any write. Afterwards the SO
+//! PIN belongs to the old set or the new one, the tool says which or what to do, and somebody knows the user PIN.
 
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
@@ -121,8 +121,7 @@ impl Office {
         (status["number"].as_u64().unwrap(), settled)
     }
 
-    /// What there is after a use that was broken. What was interrupted is finished; then the set that is in force is used
-    /// once more.
+    /// Checks the state after an interrupted use: finishes it, then uses the set in force once more.
     fn aftermath(&mut self, ran: &Ran, what: &str) -> Became {
         let what = format!("{what}: {ran:?}");
         let said = ran.stderr.split_whitespace().collect::<Vec<_>>().join(" ");

@@ -1,4 +1,4 @@
-//! What an auditor names on the command line and is not what it should be: that file is named, at once, and nothing is said of the log.
+//! If an auditor passes a bad file, the error names that file at once and does not blame the log.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! What an auditor is told who was given an older checkpoint, a full disk to write to, or a path that is no text.
+//! Audit commands given an older checkpoint, a full disk, or a path that is not valid text.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::File;

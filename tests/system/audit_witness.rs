@@ -1,4 +1,4 @@
-//! A witness beside a running D-TA, connected and by files, and an auditor who demands its word.
+//! A witness for a running D-TA, online and by files, and an auditor who requires its cosignature.
 
 use crate::common::customer::{Customer, new_identity};
 use crate::common::process::Ran;

@@ -1,4 +1,4 @@
-//! Backups, and what is made of them when the disk is lost.
+//! Backups, and restoring them after the disk is lost.
 
 use std::os::unix::fs::PermissionsExt;
 use std::process::{Command, Stdio};

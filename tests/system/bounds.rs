@@ -1,4 +1,4 @@
-//! What a peer may take of the proxy: time, connections, bytes of heads and bodies, streams. Over real TLS.
+//! The proxy's limits on time, connections, header and body sizes, and streams. Over real TLS.
 
 use std::io::{Read, Write};
 use std::time::{Duration, Instant};
@@ -219,7 +219,7 @@ fn one_address_gets_its_part_of_the_connections_and_another_is_served() {
         (1..5).contains(&said),
         "it is said, and not each time: {said}"
     );
-    // Whoever goes makes room.
+    // Closing connections frees their places.
     drop(crowd);
     wait_for("room", || opened([127, 0, 0, 2]).is_some());
 }

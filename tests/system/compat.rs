@@ -1,4 +1,4 @@
-//! What earlier releases stored still does its work: the fixtures of `tests/compat`.
+//! Data stored by earlier releases still works: the fixtures in `tests/compat`.
 
 use std::path::Path;
 use std::process::Command;

@@ -1,4 +1,4 @@
-//! A proxy in other hands, between real customers and a real authority: what it cannot do.
+//! What a compromised proxy cannot do between real customers and a real authority.
 
 use bytes::Bytes;
 use hyper::Request;

@@ -1,5 +1,5 @@
-//! Whatever stops a change of HSMs, at whatever moment: the D-TA has the HSMs of before or those of after, each HSM of its
-//! manifest opens it, the same secrets are in it, and the next change works.
+//! Interrupts a change of HSMs at any moment. Afterwards the D-TA has the old HSMs or the new ones, each opens the same
+//! secrets, and the next change works.
 
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};

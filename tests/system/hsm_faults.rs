@@ -1,4 +1,4 @@
-//! The HSM is away, wrong or dies: said plainly, and never a half-open authority.
+//! A missing, wrong or dying HSM gives a clear error and never leaves the authority half unlocked.
 
 use std::time::{Duration, Instant};
 

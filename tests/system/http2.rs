@@ -1,5 +1,4 @@
-//! HTTP/2 as no honest client speaks it: what could make two readers see two requests, and what costs a server more
-//! than its sender. Frame by frame, over real TLS.
+//! Hostile HTTP/2: ambiguous requests, and frames that cost the server more than the sender. Over real TLS.
 
 use std::io::Result;
 

@@ -1,4 +1,4 @@
-//! Further signing keys of a customer: on the customer's own word or on that of approvers, and on nobody else's.
+//! Only the customer or the approvers can authorise a further signing key.
 
 use std::collections::BTreeSet;
 
@@ -148,7 +148,7 @@ fn an_order_that_the_customer_did_not_give_is_refused_and_the_reason_said() {
     );
     refused("dta key order v2\n", "it is no key order");
 
-    // Whoever may sign tickets gets no more than who may ask for shares and permits.
+    // The ticket role gives no more than the roles for shares and permits.
     let ticket = order(&dta, &new_key(), &[Role::Ticket]);
     add(&dta, &customer, &signed(ticket, &customer.key)).ok();
     // A key that only permits gives nothing else; and one that was revoked gives nothing.

@@ -1,4 +1,4 @@
-//! Memory under a flood: what a process takes at the worst, and that others are served meanwhile.
+//! Peak memory under a flood, and that other clients are still served.
 
 use std::convert::Infallible;
 use std::io::Write;

@@ -1,4 +1,4 @@
-//! Suite MILAGRO, which keeps old devices and an old hole.
+//! Suite MILAGRO, which supports legacy devices and keeps their known weakness.
 
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};

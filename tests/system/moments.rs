@@ -1,7 +1,7 @@
-//! An unlock broken at any moment: the process killed, the disk full, the HSM gone. It is sealed then, and its holders open
-//! it; and every documented exit code occurs.
+//! Interrupts an unlock at any moment by a kill, a full disk or a lost HSM. Afterwards the authority is sealed and its
+//! holders can unlock it. Also checks that every documented exit code occurs.
 //!
-//! 50 kills, 1,000 with `DTA_TEST_LONG` set; every write of a disk that fills up in the long mode, some 12 otherwise.
+//! With `DTA_TEST_LONG`: 1,000 kills, and a full disk at every write. Otherwise 50 kills and about 12 writes.
 
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
@@ -226,7 +226,7 @@ fn the_hsm_lost_after_any_share_leaves_it_sealed_and_the_shares_are_kept() {
         assert!(kept >= usize::from(lost_after), "{lost_after}: {status}");
         dta.hsm.start_with(dta_binary()).unwrap();
         for number in 1..=3 {
-            // Those that were kept are duplicates, and the last share of the open session finishes the job.
+            // Shares already accepted count as duplicates, and the last share completes the open session.
             let _ = dta.enter_share(number, &dta.share(number));
         }
         assert_eq!(

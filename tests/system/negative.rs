@@ -1,8 +1,8 @@
 //! The negative suites of the signature profile and of tickets, over TLS against a live D-TA.
 //!
-//! `wire` holds the verifier to the requests in `tests/vectors`. Here the same ones are made for a D-TA that runs: under its own
-//! id, with its clock standing at the time of the vectors, under their host and with their keys registered. The bytes are
-//! written on the socket as they are.
+//! `wire` tests the verifier with the requests in `tests/vectors`. These tests rebuild them for a running D-TA with its
+//! own id. Its clock is frozen at the vectors' time, and it uses their host and keys. The bytes go to the socket
+//! unchanged.
 
 #[allow(dead_code, reason = "some of it only makes the vectors")]
 #[path = "../../wire/tests/negative_requests/suite/mod.rs"]
@@ -77,8 +77,8 @@ const FIRST: [(&str, &str, &str); 9] = [
 fn as_in_the_vectors() -> Dta {
     let mut dta = Dta::before_the_ceremony("negative", 2, 3);
     let clock = Clock::new(&dta.path("clock"), Monotonic::Stays);
-    // It runs until the holders have given their shares: how much work a passphrase is gets measured by the clock. It must not be
-    // set back then, nor five minutes ahead.
+    // The clock must run until the holders have given their shares, because the passphrase work factor is timed. After
+    // that it must not jump back, or five minutes ahead.
     clock.set(i64::try_from(NOW - 280).unwrap() - i64::try_from(now()).unwrap());
     dta.clock = Some(clock);
     for file in ["authority.toml", "proxy.toml"] {

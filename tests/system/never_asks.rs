@@ -1,4 +1,5 @@
-//! `--non-interactive`, for the ceremonies of a D-TA that exists: what is missing is named, nothing is asked, nothing is done.
+//! With `--non-interactive`, ceremonies on an existing D-TA name any missing input, without prompting or changing
+//! anything.
 
 use crate::admin;
 use crate::common::process::Ran;

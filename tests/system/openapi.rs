@@ -1,5 +1,5 @@
-//! `docs/openapi.json` held to a live D-TA: schemathesis makes requests of it, right and wrong ones, signs them, and
-//! compares status, fields and body of every answer with what the document says.
+//! Checks `docs/openapi.json` against a live D-TA. Schemathesis generates and signs valid and invalid requests, and
+//! compares each reply's status, headers and body with the document.
 
 use std::fs::File;
 use std::io::Write;

@@ -113,7 +113,7 @@ fn the_scripts_of_the_example_page_get_the_shares_that_the_customer_would_get() 
     );
     assert!(!site.server.log().contains(shares[0].as_str().unwrap()));
 
-    // Whoever answers as the D-TA without being what is pinned is not believed.
+    // A D-TA that does not match the pinned values is rejected.
     let pins = std::fs::read_to_string(room.customer.path("customer.toml")).unwrap();
     let table: toml::Table = toml::from_str(&pins).unwrap();
     let pinned = |dta: usize, name: &str| table["dta"][dta][name].as_str().unwrap().to_owned();

@@ -1,4 +1,4 @@
-//! The papers of changes of holders and HSMs: names that never collide, and refused before anybody is asked for anything.
+//! The papers of changes of holders and HSMs have unique names. Any refusal comes before the first prompt.
 
 use crate::common::{Dta, write_private};
 use crate::reshare_room::Reshare;

@@ -1,4 +1,4 @@
-//! Rehearsals of a reshare and of a recovery: the commands of the day, on a D-TA that stands in for the one that exists.
+//! Rehearsals of a reshare and a recovery: the real commands on a stand-in D-TA.
 
 use rustix::process::Signal;
 

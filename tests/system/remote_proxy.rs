@@ -298,7 +298,7 @@ fn both_sides_say_why_they_do_not_accept_each_other() {
         "its certificate is for another purpose",
         "it says that our certificate is for another purpose",
     );
-    // Whoever shows no certificate at all; no proxy of ours would.
+    // A client without any certificate. The real proxy always sends one.
     let mut openssl = Command::new("openssl");
     openssl.args([
         "s_client",

@@ -1,4 +1,4 @@
-//! A reshare from anywhere: its request and answers by text, its approvals, its papers, and whoever must not take part.
+//! Remote reshares: requests and answers as text, approvals, papers, and refusing people who may not take part.
 
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::net::UnixStream;
@@ -37,7 +37,7 @@ impl Reshare<'_> {
         out
     }
 
-    /// The answer to `request` of whoever has `key`, on a machine that has nothing else; into `NAME.txt`.
+    /// Answers `request` with `key`, on a machine that has nothing else. Writes `NAME.txt`.
     fn answer(&self, request: &str, key: &Path, name: &str, more: &[&str]) -> Ran {
         let (plan, key) = (self.dta.arg("reshare.toml"), key.display().to_string());
         let answer = self.dta.arg(&format!("{name}.txt"));
@@ -140,7 +140,7 @@ fn holders_far_apart_reshare_by_text_that_anybody_may_carry() {
 
     plan.submit("old-1").ok();
     let entries = dta.audit_entries().len();
-    // Whoever carries it may bring it again: it counts once, and is worth no entry.
+    // An answer submitted twice counts once and adds no log entry.
     plan.submit("old-1").ok();
     assert_eq!(dta.audit_entries().len(), entries);
     let shown = plan.at_the_desk(&["--show"]).ok();
@@ -335,7 +335,7 @@ fn a_plan_that_names_approvers_is_refused_by_command_authority_and_holders_until
         said.contains("the plan needs 2 approvals of exactly this file and has 0"),
         "{said}"
     );
-    // Whoever goes round the command meets the authority.
+    // The authority also refuses a caller that bypasses the command.
     let problem = ask(
         &dta,
         &json!({"v": 1, "id": 1, "op": "reshare-open", "plan": text}),

@@ -1,5 +1,5 @@
-//! Unlocking from anywhere: requests and answers in armour, sessions that operators open and close, live progress,
-//! clocks that are set, and whoever must not take part.
+//! Remote unlocking: armoured requests and answers, opening and closing sessions, live progress, clock changes, and
+//! refusing people who may not take part.
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! New holders for a D-TA that exists: the same secrets, nothing of the old protection, and no moment in between.
+//! A reshare keeps the secrets, removes the old protection, and is atomic.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -269,7 +269,7 @@ fn killed_at_any_step_a_reshare_is_not_done_or_done_and_leaves_one_seal_key() {
     for (at, step) in STEPS.iter().enumerate() {
         let (epoch, said) = kill_at(&format!("kill{at}"), step);
         epochs[epoch - 1] += 1;
-        // Whoever holds the new shares is never told that nothing was done when it was.
+        // If the reshare took effect, the command must never report that nothing was done.
         if let (2, Some(said)) = (epoch, said) {
             let said = said.split_whitespace().collect::<Vec<_>>().join(" ");
             for wanted in [
@@ -288,8 +288,8 @@ fn killed_at_any_step_a_reshare_is_not_done_or_done_and_leaves_one_seal_key() {
     assert!(unanswered > 0, "every commit was answered");
 }
 
-/// Kills the authority when it has logged `step`, starts it again, and checks what is there; the epoch it is in, and what the
-/// command said if it failed.
+/// Kills the authority once it has logged `step`, restarts it and checks its state. Returns the epoch and, if the
+/// command failed, its message.
 fn kill_at(name: &str, step: &str) -> (usize, Option<String>) {
     let mut dta = Dta::unlocked(name);
     let customer = Customer::of(&[&dta], "acme");

@@ -1,6 +1,5 @@
-//! Whatever stops a reshare, at whatever moment, as often as it likes: the state directory opens with the old set or with the
-//! new one, the same secrets are in it, and one seal key is left on the token; where there are two HSMs, on each. Where the
-//! reshare deals a domain set as well, the one that belongs to the state directory opens a backup of it.
+//! Interrupts a reshare at any moment, repeatedly. Afterwards the old set or the new one opens the same secrets, and
+//! each token has one seal key left. If the reshare also deals a domain set, the domain set in force opens a backup.
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};

@@ -1,5 +1,5 @@
-//! A restore whose HSM is lost at any call, or whose disk is full at any write: there is no D-TA then, or a whole one; what it
-//! was made from is as before, and it can be done again.
+//! Interrupts a restore by losing the HSM at any call, or filling the disk at any write. It leaves a complete D-TA or
+//! none. Its inputs are unchanged, and it can be repeated.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -1,7 +1,7 @@
-//! A disk that fills up at any write of a rotation, or of the retirement that ends it: the customer has the master keys of
-//! before or those of after, every one that is served issues as ever, and the command can be given again.
+//! Fills the disk at any write of a rotation or retirement. Afterwards the customer has the old master keys or the new
+//! ones, every served key still issues, and the command can be repeated.
 //!
-//! Every write in the long mode; the first and 11 others otherwise, by a seed that is printed.
+//! The long mode tries every write. Otherwise it tries the first and 11 others, chosen by a printed seed.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -96,8 +96,8 @@ impl Cramped {
         served.map(|key| key.0).collect()
     }
 
-    /// The customer pins what is served now. Under each key a client share is issued that its proof and its commitment bear
-    /// out; k1 gives the share that it gave at first.
+    /// Pins the keys now served. Each must issue a client share whose proof verifies against its commitment, and k1
+    /// must give the same share as before.
     fn check(&self, what: &str) {
         let customer = &self.solo.customer;
         customer.pin_again(&[&self.solo.dta], "");

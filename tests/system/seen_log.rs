@@ -1,4 +1,4 @@
-//! Whoever was shown the log notices when it is cut, however well the cut was made.
+//! Anybody who has seen the log detects a later truncation, however careful.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;

@@ -207,7 +207,7 @@ fn a_second_hsm_opens_the_same_d_ta_and_then_the_first_can_go() {
             && entry["reason"] == "removed"),
         "{entries:?}"
     );
-    // Whoever has the HSM that went cannot sign a log of his own.
+    // The removed HSM cannot be used to sign a forged log.
     let lines = |vkey: &str| std::fs::read_to_string(dta.path(vkey)).unwrap();
     assert_eq!(lines("hsm2/authority.vkey").lines().count(), 2);
     assert_eq!(lines("without/authority.vkey").lines().count(), 1);

@@ -1,5 +1,5 @@
-//! Who shares the proxy's memory with whom: a customer's keys with one another, its users' devices among
-//! themselves, strangers by address; and nobody with anybody else. Over real TLS.
+//! How the proxy divides its memory. A customer's keys share one budget and its users' devices another. Strangers get
+//! one per address. Over real TLS.
 
 use std::io::Write;
 
@@ -13,8 +13,8 @@ use crate::common::process::wait_for;
 use crate::requests::{day, refused};
 use crate::tickets::Room;
 
-/// 6 MiB for those who proved who they are. Half of them is full with eleven requests of 250 KiB, or with ten and a few
-/// small ones, since each takes 32 KiB besides its body.
+/// 6 MiB for authenticated senders. Each request takes 32 KiB besides its body, so eleven of 250 KiB fill half of that,
+/// as do ten and a few small ones.
 const MEMORY: &str = "request_memory_mib = 8\nbody_seconds = 60\n";
 const LONG: usize = 250 * 1024;
 const FILLING: [(usize, usize); 2] = [(11, LONG), (10, 1024)];
@@ -85,7 +85,7 @@ fn devices_with_tickets_crowd_out_neither_their_own_customers_servers_nor_other_
         assert_eq!(customer.client_share(dta, &new_identity()).status, 200);
     }
     overloaded(&device());
-    // Whoever goes makes room.
+    // Dropping the requests frees their memory.
     drop(held);
     wait_for("room", || device().status == 200);
 }

@@ -1,5 +1,4 @@
-//! What is on a token that nobody has to himself: a D-TA destroys nothing there that is not its own, and believes no note of a
-//! stranger.
+//! On a shared token, a D-TA destroys only its own objects and does not trust notes written by others.
 
 use std::sync::atomic::Ordering;
 
@@ -82,7 +81,7 @@ fn an_hsm_that_still_owes_a_key_does_not_come_back_and_stays_known_by_its_node_k
         dta.hsms()[0]["key"].as_str().unwrap().to_owned(),
         second.client().token_info().unwrap().serial,
     );
-    // It hangs up on whoever would destroy the seal key of the first epoch.
+    // The gate drops any connection that tries to destroy the first epoch's seal key.
     let shut = gate(&socket, second.socket(), &["destroy-key", &first]);
     shut.store(false, Ordering::Relaxed);
     dta.add_hsm(&socket, "both", &[1, 3]).ok();

@@ -1,4 +1,4 @@
-//! An HSM that will not do is refused before anything is dealt, with all its lacks.
+//! An unsuitable HSM is refused before any share is dealt, with a list of everything it lacks.
 
 use super::rig::{ADMIN, ADMIN_SET, CHECK, FOUND, HOLDERS, OFFICER, PLAN, Rig, says};
 use crate::common::faulty_hsm::objects;

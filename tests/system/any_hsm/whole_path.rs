@@ -1,4 +1,4 @@
-//! A D-TA's life on each HSM that will do.
+//! A D-TA's life cycle on each suitable HSM.
 
 use std::fs;
 

@@ -89,7 +89,7 @@ impl Clock {
 }
 
 impl Dta {
-    /// Has its authority, its proxy and whoever works at it go by a clock of their own from now on.
+    /// Gives the authority, the proxy and the commands of this D-TA a fake clock from now on.
     pub fn set_clock(&mut self, seconds: i64) {
         let file = self.path("clock");
         let clock = self

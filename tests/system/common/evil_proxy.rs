@@ -1,6 +1,6 @@
-//! A proxy in other hands: it has the certificate and the way to the authority, and does with requests and replies what it likes.
+//! A compromised proxy. It has the certificate and access to the authority, and can alter any request or reply.
 //!
-//! It ends TLS on the D-TA's public port and speaks the real link to a real authority.
+//! It terminates TLS on the D-TA's public port and speaks the real link protocol to a real authority.
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
@@ -77,8 +77,8 @@ impl EvilProxy {
         *self.state.mischief.lock().expect("nobody panics") = mischief;
     }
 
-    /// What it has seen since it was asked last: requests as they came, replies of the authority. Only what is
-    /// signed or has a ticket.
+    /// The original requests and the authority's replies since the last call. Covers only requests with a signature or
+    /// a ticket.
     pub fn seen(&self) -> Vec<(Whole, Reply)> {
         std::mem::take(&mut *self.state.seen.lock().expect("nobody panics"))
     }

@@ -1,7 +1,7 @@
-//! When to kill what must survive it: at random moments, of which some come before it is done and some after, however fast the
-//! machine is. Shared by the kill tests of all rooms.
+//! Picks random moments to kill a process, some before its work is done and some after, on a machine of any speed.
+//! Shared by the kill tests of all crates.
 //!
-//! 50 kills, 1,000 with `DTA_TEST_LONG` set, and more until both sides were hit. The seed is printed.
+//! 50 kills, or 1,000 with `DTA_TEST_LONG`, and more until both cases have occurred. The seed is printed.
 
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 

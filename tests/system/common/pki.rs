@@ -72,8 +72,8 @@ pub fn certificates() -> (String, String, String) {
     let ca_key = KeyPair::generate().expect("a key pair");
     let mut ca = CertificateParams::new(Vec::new()).expect("valid parameters");
     ca.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    // Each has a name of its own: openssl takes a certificate that is called like its issuer for self-signed, and of two CAs of
-    // one name it tries the first.
+    // Each CA needs a unique name. OpenSSL treats a certificate named like its issuer as self-signed, and tries the
+    // first of two CAs with the same name.
     let name = format!("test CA {}", hex::encode(&ca_key.public_key_raw()[1..9]));
     ca.distinguished_name.push(DnType::CommonName, name);
     let ca_pem = ca.self_signed(&ca_key).expect("a certificate").pem();

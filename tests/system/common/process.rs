@@ -20,7 +20,7 @@ pub fn chromium() -> &'static str {
     found.expect("no Chromium here; scripts/prerequisites.sh tests installs it")
 }
 
-/// The library that sets the clock of whoever preloads it.
+/// The library that fakes the clock of a process that preloads it.
 pub fn faketime_library() -> String {
     let library = Command::new("faketime")
         .args(["-m", "-f", "+0", "printenv", "LD_PRELOAD"])
@@ -237,8 +237,8 @@ pub fn wait_for(what: &str, mut come: impl FnMut() -> bool) {
     }
 }
 
-/// A port that nothing listens on, below those that the kernel hands out by itself: there, another
-/// test's connection could take it before its owner is back.
+/// An unused port below the kernel's ephemeral range. Within that range, another test's connection could take it during
+/// a restart.
 pub fn free_port() -> u16 {
     use std::sync::atomic::{AtomicU32, Ordering};
     static NEXT: AtomicU32 = AtomicU32::new(0);

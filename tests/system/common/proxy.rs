@@ -1,7 +1,7 @@
-//! What a proxy learns by itself and a little later: that its authority is back, that it is open, who may ask.
+//! Waits for a proxy to learn that its authority is back, that it is unlocked, or which keys are registered.
 //!
-//! Until then it refuses, with `Retry-After` where it is not the caller's fault. A test that means to see
-//! something else waits here, as long as a slow machine needs.
+//! Until then the proxy refuses requests, with `Retry-After` if the caller is not at fault. The waits allow for a slow
+//! machine.
 
 use std::time::{Duration, Instant};
 

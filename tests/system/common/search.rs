@@ -1,4 +1,4 @@
-//! Looking for secrets in everything that a D-TA and its processes leave behind, however it is written there.
+//! Searches everything that a D-TA leaves behind for secrets, in any encoding.
 
 use std::path::{Path, PathBuf};
 
@@ -57,10 +57,10 @@ impl Search {
     }
 }
 
-/// Bytes as programs write them by accident or on purpose.
+/// The encodings in which a program might write these bytes.
 ///
-/// Base64 looks otherwise when something stands before the bytes, and ends otherwise when something stands behind: so there are
-/// three forms of either alphabet, without the characters that depend on neighbours.
+/// Base64 depends on the surrounding bytes. So each alphabet has three alignments, without the characters that depend
+/// on neighbours.
 pub fn forms(bytes: &[u8]) -> Vec<(&'static str, Vec<u8>)> {
     let numbers = format!("{bytes:?}");
     let mut forms = vec![

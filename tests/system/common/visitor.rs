@@ -1,4 +1,4 @@
-//! Whoever calls a portal over TLS, with cookies: a browser step by step, or an application's server.
+//! A portal client with TLS and cookies. It plays a browser or an application's server.
 #![allow(clippy::unwrap_used)]
 
 use std::collections::BTreeMap;

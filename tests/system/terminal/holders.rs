@@ -1,4 +1,5 @@
-//! Holders of a further set who come one after another: a recovery, a drill, a use of the SO PIN. Whoever fails is passed over.
+//! Holders of the domain or admin set take turns in a recovery, a drill or a use of the SO PIN. A holder who fails is
+//! skipped.
 
 use super::*;
 use crate::admin;

@@ -1,4 +1,4 @@
-//! What a slip costs at a question: nothing; and what a signal leaves behind: nothing.
+//! A typing mistake at a prompt loses nothing, and a signal leaves nothing behind.
 
 use rustix::process::Signal;
 

@@ -1,5 +1,4 @@
-//! People and a D-TA with names as long as they may be: every screen of a ceremony and of an unlock has 80 columns all the same,
-//! and no name is cut.
+//! With names of maximum length, every ceremony and unlock screen still fits 80 columns, and no name is cut.
 
 use ceremony::holder::HolderSecrets;
 use ceremony::passphrase::Passphrase;

@@ -10,7 +10,7 @@ fn a_reshare_at_the_terminal_calls_the_holders_of_a_new_domain_set_too() {
     let plan = Reshare::new(&dta, 1, 1).with_domain(2, &["dave", "gina"]);
     plan.write();
     let mut terminal = dta.on_terminal("vt100", &arguments(&dta));
-    // Whoever consents has read who comes and who goes, of each set.
+    // Before consenting, each holder sees who joins and leaves each set.
     for number in [1, 2] {
         terminal.expect("unlock set: 1 of 1 instead of 2 of 3; comes: nobody; goes:");
         terminal.expect("domain set: 2 of 2, and there was none; comes: dave, gina;");

@@ -1,4 +1,4 @@
-//! What people do wrong at the terminal of a reshare, and what it costs: no secret, and nobody else's answers.
+//! Mistakes at the terminal during a reshare cost neither a secret nor other holders' answers.
 
 use super::paper::{lines_of_words, page_in};
 use super::reshare::{arguments, near, old_holder};
