@@ -329,7 +329,7 @@ impl Approved {
             .join(", "))
     }
 
-    /// Those that do not count, although there are enough without them.
+    /// The approvals that do not count. There are enough without them.
     #[must_use]
     pub fn bad(&self) -> &[Bad] {
         &self.bad

@@ -1,8 +1,7 @@
-//! What a holder of a further set signs: that the own share was read back and opened.
+//! An admin or domain holder's signed confirmation that their share was read back and opened.
 //!
-//! The unlock set's holders sign the manifest itself. Those of the admin and of the domain set sign the line
-//! `dta set confirmation v1\n` and the canonical JSON of `index`, `manifest`, `set` and `v` = 1; their confirmations stand in the
-//! transcript.
+//! Unlock holders sign the manifest itself. Admin and domain holders sign the line `dta set confirmation v1\n` and the
+//! canonical JSON of `index`, `manifest`, `set` and `v` = 1. Their confirmations go into the transcript.
 
 use base::json;
 use quorum::{
@@ -44,10 +43,10 @@ impl SetConfirmation {
         })
     }
 
-    /// Whether the holder at its place in `set` signed it.
+    /// Checks that the holder with this index in `set` signed the confirmation.
     ///
     /// # Errors
-    /// When not.
+    /// When that holder did not sign it.
     pub fn check(
         &self,
         manifest: ManifestHash,

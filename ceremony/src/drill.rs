@@ -1,9 +1,10 @@
-//! `drill` of the domain set: proof, offline, that M of its holders open a backup, with everything in it.
+//! `drill` for the domain set: proves offline that M holders can open everything in a backup.
 //!
-//! Each share is judged as it comes: one that is refused is named and forgotten, and those accepted stay. Nothing goes live and
-//! nothing is kept: the domain key and every secret are wiped when [`DomainDrill::finish`] returns. What remains is a report,
-//! signed by the holders who took part, which the authority checks against its own manifests and logs.
-//! (The drill of the unlock set needs the HSM and is a session of the authority, with the purpose `drill`.)
+//! Each share is checked as it arrives. A refused share is reported and discarded; accepted shares stay. Nothing goes
+//! live, and the domain key and all secrets are wiped when [`DomainDrill::finish`] returns. The only result is a
+//! report, signed by the holders who took part. The authority checks it against its own manifests and logs it.
+//!
+//! A drill of the unlock set needs the HSM, so it is an authority session with the purpose `drill`.
 
 use std::fmt::Display;
 
@@ -157,10 +158,10 @@ impl<'a> DomainDrill<'a> {
         judgement
     }
 
-    /// Opens everything in the backup with the shares that were accepted, and has their holders sign what came of it.
+    /// Opens everything in the backup with the accepted shares, and has their holders sign the result.
     ///
     /// # Errors
-    /// When there are too few, or something in the backup does not open.
+    /// When there are too few shares, or something in the backup does not open.
     pub fn finish(self, time: Timestamp) -> Result<SignedReport, DrillError> {
         let (backup, set) = (self.backup, self.collector.set());
         let secret = self.collector.combine()?;
@@ -209,10 +210,10 @@ impl SignedReport {
         bytes
     }
 
-    /// Checks that M holders of the domain set in force signed it; gives them.
+    /// Checks that M holders of the current domain set signed the report, and returns them.
     ///
     /// # Errors
-    /// The first thing that does not fit.
+    /// The first check that fails.
     pub fn check(&self, chain: &ManifestChain) -> Result<Vec<Holder>, DrillError> {
         let report = &self.report;
         if report.authority != chain.authority_id() {

@@ -1,4 +1,4 @@
-//! A ceremony that stopped: why, and what became of what it had made.
+//! A failed ceremony: the cause, and what happened to the things it had created.
 
 use std::error::Error;
 use std::fmt;

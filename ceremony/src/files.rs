@@ -1,8 +1,8 @@
-//! Files that a ceremony leaves behind: written whole or not at all, never over another file.
+//! Writes a ceremony's files atomically, and never over another file.
 //!
-//! A new file is written beside its place under a temporary name, synced, and linked to its name only if that name
-//! is still free; then the directory is synced. A crash leaves either nothing or the whole file. This module does
-//! not know what it writes and never follows a name that exists.
+//! A new file is written under a temporary name in the same directory and synced. It is linked to its final name only
+//! if that name is still free. Then the directory is synced. A crash leaves the whole file or none. This module does
+//! not interpret the contents, and never writes through an existing name.
 
 use std::fs::{DirBuilder, File, Permissions};
 use std::io::{self, Read, Write};
@@ -111,8 +111,8 @@ pub fn try_out(path: &Path, length: usize) -> Result<(), FileError> {
     stage(path, &vec![0; length], Privacy::Secret).map(drop)
 }
 
-/// Makes the directory `path`, and those above it that are missing, for the owner alone. Its name is durable when this returns,
-/// also when it was there before, so that a power cut does not take it away with what [`create`] wrote into it.
+/// Creates the directory `path` and any missing parents, for the owner only. Its name is durable on return, even if it
+/// already existed. Otherwise a power cut could lose it, along with what [`create`] wrote there.
 pub fn make_directories(path: &Path) -> Result<(), FileError> {
     if !path.is_dir() {
         let above = directory(path);
@@ -177,7 +177,7 @@ pub fn decode(path: &Path, bytes: &[u8]) -> Result<Text, FileError> {
     })
 }
 
-/// [`read`] for a file that a person made and that holds a secret: one that everybody may read is refused.
+/// Like [`read`], for a secret file that a person made. Refuses a world-readable file.
 ///
 /// # Errors
 /// As [`read`], and [`FileError::Exposed`].
@@ -193,8 +193,7 @@ pub fn read_secret(path: &Path, limit: u64) -> Result<Zeroizing<Vec<u8>>, FileEr
     read_from(&file, path, limit)
 }
 
-/// Makes the next reading of `path` come from its medium, as far as the system complies: what was synced is dropped from
-/// the page cache.
+/// Asks the system to drop the synced pages of `path` from the page cache, so the next read comes from the medium.
 pub fn forget_cached(path: &Path) {
     if let Ok(file) = File::open(path) {
         // Advice: a file system that cannot follow it (tmpfs) has no other medium to read from.

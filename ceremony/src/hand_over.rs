@@ -61,8 +61,8 @@ pub enum HandOverError<E> {
 }
 
 impl NewCopy<'_> {
-    /// Makes the copy, and returns the share as it was read back. `read_page` gets a page back from its print. Each file is
-    /// added to `written` as soon as it exists, so that the caller can take it back.
+    /// Makes the copy, and returns the share as read back. `read_page` reads a page back from its printout. Each file
+    /// is added to `written` as soon as it exists, so the caller can remove it.
     pub fn hand_over<E>(
         &self,
         written: &mut Vec<PathBuf>,

@@ -1,11 +1,11 @@
-//! Another HSM for a D-TA, or one less: a manifest of the same epoch that M holders sign.
+//! Adds or removes an HSM, through a manifest of the same epoch that M holders sign.
 //!
-//! Nobody shows a share for it: the sets, k_hsm and everything that is sealed stay. The running authority opens a session of
-//! this purpose and proposes the manifest, both signed by its node key; a holder's tool signs it only if it changes nothing but
-//! one HSM and its node, the one that the reviewed and approved [`HsmPlan`] names ([`examine`]).
+//! Nobody presents a share: the sets, k_hsm and all sealed data stay the same. The running authority opens a session
+//! for the change and proposes the manifest. Its node key signs both. A holder's tool signs the manifest only if the
+//! sole change is the HSM named in the approved [`HsmPlan`], with its node ([`examine`]).
 //!
-//! Holders who cannot reach the authority get a request as in a reshare ([`ChangeRequest::from_hsm_armour`]) and send an
-//! [`HsmAnswer`] back. What was done is signed by the node key as an [`HsmTranscript`].
+//! Holders who cannot reach the authority get a request as in a reshare ([`ChangeRequest::from_hsm_armour`]) and send
+//! back an [`HsmAnswer`]. The node key signs an [`HsmTranscript`] of the change.
 //!
 //! [`ChangeRequest::from_hsm_armour`]: crate::reshare::ChangeRequest::from_hsm_armour
 
@@ -29,8 +29,8 @@ use crate::plan::{HsmPlan, PlanHash, PlannedChange, TokenChoice};
 use crate::reshare::{HOLDER_APPROVES_REMEDY, SignedProposal};
 use crate::session::SignedSession;
 
-/// The name of the node whose key is on an HSM that was added; also the label of that key. Several D-TAs may share the token,
-/// so it says whose it is.
+/// The name of the node on an added HSM, which is also the label of its key. The name identifies the D-TA, because
+/// several may share the token.
 #[must_use]
 pub fn node_name(authority: &AuthorityId, serial: &Name) -> Option<Name> {
     let authority = &authority.to_string()[..AUTHORITY_DIGITS];
@@ -48,8 +48,7 @@ pub(crate) fn node_labels(authority: &AuthorityId, serial: &Name) -> Vec<String>
         .collect()
 }
 
-/// Whether that is the name of a node on the HSM with this serial number, of whichever D-TA. Manifests from before two D-TAs
-/// could share a token leave the D-TA out.
+/// Whether `node` names any D-TA's node on the HSM with this serial number. Names in older manifests omit the D-TA.
 fn is_named_for(node: &Name, serial: &Name) -> bool {
     let named = node.as_str().strip_prefix("dta-node-");
     let named = named.and_then(|rest| rest.strip_suffix(serial.as_str()));
@@ -62,8 +61,8 @@ fn is_named_for(node: &Name, serial: &Name) -> bool {
     })
 }
 
-/// The node whose key is on the HSM with this serial number: the one that bears its name, or the one that the founding or a
-/// recovery made, which bears the name of a set.
+/// The node whose key is on the HSM with this serial number. A node is named after its HSM, or after a set if the
+/// founding or a recovery created it.
 #[must_use]
 pub fn node_on<'m>(manifest: &'m Manifest, serial: &Name) -> Option<&'m NodeKey> {
     let mut nodes = manifest.node_keys.iter();
@@ -233,10 +232,11 @@ pub fn examine(candidate: Candidate<'_>) -> Result<ReviewedChange<'_>, HsmChange
     }
 }
 
-/// Checks that a plan is for this moment of this D-TA, and that nobody in it is holder and approver against its word.
+/// Checks that a plan is for this D-TA in its current state. A holder may be an approver only if the plan allows it.
 ///
 /// # Errors
-/// [`HsmChangeError::NotThePlan`] for another D-TA, [`HsmChangeError::OtherMoment`], [`HsmChangeError::HolderApproves`].
+/// [`HsmChangeError::NotThePlan`] for another D-TA, [`HsmChangeError::OtherMoment`],
+/// [`HsmChangeError::HolderApproves`].
 pub fn check_plan(plan: &HsmPlan, current: &Manifest) -> Result<(), HsmChangeError> {
     if plan.authority != current.authority {
         return Err(HsmChangeError::NotThePlan("authority"));

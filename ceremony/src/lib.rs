@@ -1,34 +1,34 @@
-//! Ceremonies: how a D-TA comes into being, and how its holders open it.
+//! Ceremonies: how a D-TA is founded, and how its holders open it.
 //!
 //! | module | what |
 //! |---|---|
 //! | [`holder`] | holders' key files and public files |
-//! | [`plan`] | the reviewed TOML plan, and every mistake in it |
+//! | [`plan`] | the reviewed TOML plan and its checks |
 //! | [`approval`] | approvers' signatures on a plan |
 //! | [`armour`] | documents as text that survives mail |
 //! | [`init`] | the ceremony that founds a D-TA |
-//! | [`recover`] | a D-TA that has lost its HSM goes on with another |
-//! | [`reshare`] | new holders for a D-TA that exists |
-//! | [`confirmation`] | what a holder of a further set signs |
+//! | [`recover`] | moves a D-TA that has lost its HSM to another |
+//! | [`reshare`] | new holders for an existing D-TA |
+//! | [`confirmation`] | what an admin or domain holder signs |
 //! | [`drill`] | proof that the domain set opens a backup |
-//! | [`restore`] | a state directory out of a backup, when the disk is lost |
-//! | [`rehearse`] | the same on a throw-away token, with a drill |
-//! | [`stand_ins`] | who and what takes the place of a D-TA that exists, for that |
+//! | [`restore`] | rebuilds a lost state directory from a backup |
+//! | [`rehearse`] | a founding on a throw-away token, with a drill |
+//! | [`stand_ins`] | a substitute for an existing D-TA and its people, for rehearsals |
 //! | [`verify`] | whether transcript, manifest and plan belong together |
-//! | [`script`] | the ceremony on paper |
+//! | [`script`] | the printed script of a ceremony |
 //! | [`sharefile`] | one share, sealed to its holder |
 //! | [`paper`] | one share, sealed, on a page of words |
-//! | [`pin`] | the PIN or passphrase over one copy of a share |
+//! | [`pin`] | the PIN or passphrase that protects one copy of a share |
 //! | [`words`] | hashes as words, to be read out |
 //! | [`failure`] | a ceremony that stopped, and what it leaves behind |
-//! | [`room`] | people at a terminal, and the desk through which a ceremony meets them |
+//! | [`room`] | how a ceremony talks to people at a terminal |
 //! | [`hand_over`] | one copy of a share: sealed, written, read back |
 //! | [`logbook`] | holders, sets and node keys as the audit log names them |
 //! | [`session`] | what an authority asks, what a holder answers |
 //!
-//! State machines and formats take their clock and randomness from the caller and do no I/O; the shells around them are
-//! thin. This room refuses to overwrite anything, to trust a share that was not read back, and to answer a session that
-//! the holder's own share does not vouch for.
+//! State machines and formats do no I/O, and take their clock and randomness from the caller. The shells around them
+//! are thin. This crate refuses to overwrite anything, to trust a share that was not read back, or to answer a session
+//! that the holder's own share does not vouch for.
 #![forbid(unsafe_code)]
 
 pub mod admin;

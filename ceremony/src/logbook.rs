@@ -25,8 +25,8 @@ pub fn participant(holder: &Holder) -> Participant {
     }
 }
 
-/// The key of `node`, which signs the log from here on, and those of the other nodes in force. One that was removed is not
-/// among them: whoever has that HSM now could sign a log of his own.
+/// The key of `node`, which signs the log from now on, and the keys of the other current nodes. Removed nodes are left
+/// out, because the new owner of a removed HSM could sign a forged log.
 pub fn verifier_of_all(chain: &ManifestChain, node: &NodeKey) -> VerifierKey {
     let nodes = chain.current().node_keys.iter();
     let id = chain.authority_id();

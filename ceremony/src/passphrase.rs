@@ -1,4 +1,4 @@
-//! The passphrase over a holder's key file. It refuses to print itself, and to be weak when it is chosen.
+//! The passphrase that protects a holder's key file. It is never printed, and a weak new passphrase is refused.
 
 use std::fmt;
 use std::path::Path;

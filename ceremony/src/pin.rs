@@ -1,8 +1,9 @@
-//! The PIN or passphrase over one copy of a share, as on a PED key: another layer inside the sealed file.
+//! The PIN or passphrase that protects one copy of a share, as on a PED key. It is a second layer inside the sealed
+//! file.
 //!
-//! Digits (4 to 48) are a confirmation: they keep a share from being entered by mistake or by who found it lying about. They
-//! protect nothing once file and holder key are both stolen, for all short PINs can be tried; a passphrase does. Both go
-//! through Argon2id. The layer, version 1 (integers big endian):
+//! A PIN of 4 to 48 digits is only a confirmation. It stops a share from being entered by mistake, or by somebody who
+//! finds it. A thief with both the file and the holder's key can try all short PINs; only a passphrase protects against
+//! that. Both go through Argon2id. The layer, version 1 (integers big endian):
 //!
 //! | offset | bytes | what |
 //! |---|---|---|
@@ -15,8 +16,7 @@
 //! | 38 | 65 + L | the share's header in the clear ([`quorum::ShareHeader`]) |
 //! | 103 + L | 56 | AES-256-GCM of the rest of the share (value, checksum), with its tag |
 //!
-//! The AAD is `dta share pin v1\n` and everything before the ciphertext. This module does not ask for PINs and counts no
-//! tries: whoever asks does.
+//! The AAD is `dta share pin v1\n` and everything before the ciphertext. The caller asks for PINs and counts attempts.
 
 use std::fmt;
 use std::path::Path;
@@ -180,10 +180,10 @@ impl PinCost {
     }
 }
 
-/// Puts the encoding of a share under a PIN.
+/// Encrypts an encoded share under a PIN.
 ///
 /// # Errors
-/// [`PinError::Header`] when `encoded` is no share; [`PinError::System`].
+/// [`PinError::Header`] when `encoded` is not a share; [`PinError::System`].
 pub fn seal(encoded: &[u8], pin: &SharePin, cost: PinCost) -> Result<Vec<u8>, PinError> {
     let (_, secret) = ShareHeader::decode_prefix(encoded)?;
     let mut fresh = [0; SALT_BYTES + NONCE_LEN];
@@ -216,10 +216,10 @@ pub struct PinnedShare {
 pub struct WrongPin;
 
 impl PinnedShare {
-    /// Reads a layer; its share stays closed.
+    /// Parses a layer without decrypting its share.
     ///
     /// # Errors
-    /// What is wrong with it, before any work is done.
+    /// When the layer is invalid. No key derivation has run by then.
     pub fn parse(layer: &[u8]) -> Result<Self, PinError> {
         let length = PinError::Length(layer.len());
         let Some((prefix, rest)) = layer.split_first_chunk::<PREFIX_BYTES>() else {
@@ -253,10 +253,10 @@ impl PinnedShare {
         &self.header
     }
 
-    /// The encoding of the share, with the PIN.
+    /// Decrypts the encoded share with the PIN.
     ///
     /// # Errors
-    /// [`PinError::System`]; inside, [`WrongPin`].
+    /// The outer error is [`PinError::System`], the inner one [`WrongPin`].
     pub fn open(&self, pin: &SharePin) -> Result<Result<Zeroizing<Vec<u8>>, WrongPin>, PinError> {
         let (public, ciphertext) = self.layer.split_at(self.layer.len() - CIPHERTEXT_BYTES);
         let fresh = &public[10..PREFIX_BYTES];

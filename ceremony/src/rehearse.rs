@@ -1,8 +1,8 @@
-//! A rehearsal: the founding ceremony for a plan on a throw-away token, and a drill with what came of it.
+//! A rehearsal: runs a plan's founding on a throw-away token, then a drill on the result.
 //!
-//! The caller brings the token and a directory that vanishes; this module brings throw-away keys for the holders whose keys are
-//! not at hand. Holders who are there practise at the terminal ([`Practice`]). The transcript says that it was a rehearsal, so it
-//! proves nothing afterwards.
+//! The caller supplies the token and a temporary directory. This module supplies throw-away keys for holders whose keys
+//! are not available. Holders who are present practise at the terminal ([`Practice`]). The transcript is marked as a
+//! rehearsal, so it proves nothing.
 
 use std::path::{Path, PathBuf};
 
@@ -138,8 +138,8 @@ fn is_of(key: &HolderSecrets, holder: &PlannedHolder) -> bool {
     key.public().sign_key == holder.sign_key
 }
 
-/// M holders open the state directory as after a restart, and M of each further set open what theirs is for: the admin holders log
-/// in with the SO PIN.
+/// M holders unlock the state directory as after a restart. M holders of each other set open what that set protects:
+/// for example, the admin holders log in with the SO PIN.
 fn drill(plan: &Plan, desk: &mut RehearsalDesk<'_>, made: &Made<'_>) -> Result<(), InitError> {
     let (state_dir, shares) = (made.state_dir, made.shares);
     let state = StateDir::open(state_dir)?;

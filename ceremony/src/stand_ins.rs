@@ -1,7 +1,8 @@
-//! Stand-ins: a rehearsal of what happens to a D-TA that exists needs another one that stands as it does.
+//! Stand-ins: to rehearse a ceremony on an existing D-TA, the tool needs a throw-away D-TA with the same setup.
 //!
-//! Everybody who is named, in the manifest in force or in the plan, has a throw-away key under the own name here. With these keys
-//! a plan is written that founds the other D-TA, and the plan that is rehearsed is turned to it: nothing else of it changes.
+//! Everybody in the current manifest or the plan gets a throw-away key under their own name. This module writes a plan
+//! that founds the stand-in D-TA with these keys. It then points the rehearsed plan at that D-TA, and changes nothing
+//! else in it.
 
 use std::collections::HashSet;
 
@@ -43,10 +44,10 @@ impl StandIns {
         self.0.iter().map(|(_, key)| key)
     }
 
-    /// The plan that founds a D-TA on `token` which stands as the one with this manifest does: the same names, the same M of N.
+    /// The plan that founds a stand-in D-TA on `token`, with the same names and the same M of N as this manifest.
     ///
     /// # Errors
-    /// [`TemplateError`], which a manifest that is in force does not cause.
+    /// [`TemplateError`], which a manifest in force never causes.
     pub fn founding(
         &self,
         in_force: &Manifest,
@@ -75,8 +76,7 @@ impl StandIns {
         })
     }
 
-    /// The plan with this text, which has no mistakes, for the D-TA that was founded: it succeeds that one's manifest, and the
-    /// people and the token are its own.
+    /// Rewrites the valid plan `text` to use the stand-in D-TA's manifest, people and token.
     #[must_use]
     pub fn turned(&self, text: &str, succeeds: &ManifestHash, token: &TokenChoice) -> String {
         const CHECKED: &str = "the plan was checked";

@@ -1,4 +1,4 @@
-//! What the tests of this room share: dealt sets, holders, a node that signs.
+//! Shared test helpers: dealt sets, holders, and a node that signs.
 #![allow(clippy::unwrap_used)]
 
 use std::path::{Path, PathBuf};

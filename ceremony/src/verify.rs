@@ -1,8 +1,8 @@
-//! Whether a transcript, a manifest and a plan belong together: checked offline, from the public files alone.
+//! Checks that a transcript, a manifest and a plan belong together. It works offline, from the public files alone.
 //!
-//! One order of checks; the first thing that does not fit is named. What is proven is that the holders whom the plan names have
-//! signed the manifest, and that the node key of that manifest has signed this account of the ceremony. That the account is true
-//! rests on the tool and the witnesses.
+//! The checks run in a fixed order and report the first mismatch. Success proves that the plan's holders signed the
+//! manifest, and that the manifest's node key signed the transcript. Whether the transcript is true depends on the tool
+//! and the witnesses.
 
 mod checks;
 mod held_by;
@@ -86,8 +86,8 @@ pub fn verify(papers: FoundingPapers<'_>) -> Result<Proven, Misfit> {
     Ok(Proven(proven))
 }
 
-/// Manifest, plan and attendance name the same people with the same keys, in every set; and those of the further sets have
-/// signed for their shares.
+/// Checks that manifest, plan and attendance list the same people and keys in every set, and that admin and domain
+/// holders signed for their shares.
 fn check_holders(
     transcript: &Transcript,
     chain: &ManifestChain,

@@ -1,8 +1,8 @@
-//! The founding ceremony broken at any moment: killed, out of disk, without its HSM. There is no D-TA then, or a whole one
-//! that its holders open.
+//! Breaks the founding at any moment: by a kill, a full disk or a lost HSM. The result must be no D-TA, or a complete
+//! one that its holders can open.
 //!
-//! 50 kills, 1,000 with `DTA_TEST_LONG` set, some before the D-TA is founded and some after; every write of a disk that fills up
-//! in the long mode, some 25 otherwise.
+//! There are 50 kills, some before the D-TA is founded and some after. The disk fills up at about 25 of the writes.
+//! With `DTA_TEST_LONG` set, there are 1,000 kills and every write is tried.
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 
 #[path = "../../tests/system/common/kills.rs"]

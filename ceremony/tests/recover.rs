@@ -1,4 +1,4 @@
-//! A D-TA onto another HSM, from its backup and its domain set, on two SoftHSM2 tokens.
+//! Recovers a D-TA onto another HSM from its backup and domain set, using two SoftHSM2 tokens.
 #![allow(clippy::unwrap_used)]
 
 mod lost;

@@ -1,5 +1,7 @@
-//! Nobody may hold M of the unlock set and M of the admin set: whoever unlocks and is security officer too can take the HSM's keys
-//! and use them. A plan that founds a D-TA is checked by itself; here are the changes of either set afterwards.
+//! Keeps the unlock set and the admin set apart when either changes. The founding plan has its own check.
+//!
+//! Nobody may hold M shares of both. A person who can unlock and is also the security officer can take the HSM's keys
+//! and use them.
 
 use quorum::{AdminChain, SetDescription, SetKind};
 use state::backup::Backup;
@@ -9,21 +11,25 @@ use super::deal::same_again;
 use super::error::AdminError;
 use crate::plan::{ApprovalPlan, Plan, SetPlan, who_open_both};
 
-/// Refuses a plan of a reshare after which somebody would hold shares of the unlock set and of an admin set that holds the SO PIN
-/// of an HSM, unless it says that some may; after which a few could open both; or that such a holder approves.
+/// Checks a reshare plan against each admin set that holds an HSM's SO PIN. Refuses the plan if:
+///
+/// - somebody would hold shares of both sets, unless the plan allows it;
+/// - the same few people could open both sets;
+/// - an admin holder is an approver, unless the plan allows it.
 ///
 /// # Errors
-/// [`AdminError::HoldsTwo`], [`AdminError::OpenBothAfterwards`], [`AdminError::OfficerApproves`]; what reading `state` fails with.
+/// [`AdminError::HoldsTwo`], [`AdminError::OpenBothAfterwards`], [`AdminError::OfficerApproves`], or an error reading
+/// `state`.
 pub fn keep_people_apart(plan: &Plan, state: &StateDir) -> Result<(), AdminError> {
     keep_from_admin(&plan.unlock, state)?;
     hold_one_each(plan, &in_force(state)?)?;
     keep_from_approvers(plan.approval.as_ref(), state)
 }
 
-/// Refuses an unlock set to be, if its holders could open an admin set that holds the SO PIN of an HSM, or may hold it.
+/// Refuses a planned unlock set whose holders could open an admin set that holds, or may hold, an HSM's SO PIN.
 ///
 /// # Errors
-/// [`AdminError::OpenBothAfterwards`]; what reading `state` fails with.
+/// [`AdminError::OpenBothAfterwards`], or an error reading `state`.
 pub fn keep_from_admin(unlock: &SetPlan, state: &StateDir) -> Result<(), AdminError> {
     check(unlock, &in_force(state)?)
 }
@@ -61,8 +67,8 @@ fn check(unlock: &SetPlan, sets: &[SetDescription]) -> Result<(), AdminError> {
     Ok(())
 }
 
-/// Refuses an admin set to be, if its holders could open the unlock set in force; and if the plan that names them gives somebody
-/// shares of two sets without saying so.
+/// Refuses a planned admin set whose holders could open the current unlock set. Also refuses to give anybody shares of
+/// two sets, unless the plan allows it.
 pub(super) fn keep_from_others(
     admin: &SetPlan,
     plan: Option<&Plan>,
@@ -86,11 +92,11 @@ pub(super) fn keep_from_others(
     Ok(())
 }
 
-/// Refuses a plan that one approves who holds a share of an admin set that holds the SO PIN of an HSM, or may hold it, unless the
-/// plan says so. Manifests know the admin set of genesis alone.
+/// Refuses an approver who is in an admin set that holds, or may hold, an HSM's SO PIN, unless the plan allows it. The
+/// manifests are not enough for this check: they list only the founding admin set.
 ///
 /// # Errors
-/// [`AdminError::OfficerApproves`]; what reading `state` fails with.
+/// [`AdminError::OfficerApproves`], or an error reading `state`.
 pub fn keep_from_approvers(
     approval: Option<&ApprovalPlan>,
     state: &StateDir,

@@ -1,4 +1,4 @@
-//! M shares of one admin set, each judged as it comes, and the secret they give.
+//! Collects M shares of an admin set, checks each as it arrives, and combines them.
 
 use audit::Participant;
 use quorum::{AdminChain, QuorumSecret};

@@ -1,4 +1,4 @@
-//! Why a use of the admin set stops.
+//! Errors from using the admin set.
 
 use audit::AppendError;
 use hsm::HsmError;

@@ -1,9 +1,10 @@
-//! The end of what was interrupted: an HSM that does not follow the newest admin set, or of which that is not known.
+//! Finishes an interrupted SO PIN change, on each HSM that is not known to use the newest admin set's PIN.
 //!
-//! M shares of the newest set are always needed. Where its PIN may be in force it is tried first; refused, or known not to be
-//! in force, the PIN of the set before is, and M of its shares make the change. So each PIN that may be in force is tried at
-//! most once, and a right one resets the HSM's count of wrong ones. What stands on the HSM anybody can change who reaches it:
-//! that alone never decides that the newest PIN is not tried.
+//! This always needs M shares of the newest set. The tool tries that set's PIN first if it may be in force. If it is
+//! not, M shares of the previous set give the old PIN, and the tool makes the change. So each candidate PIN is tried at
+//! most once, and the right one resets the HSM's failure count.
+//!
+//! Anybody with access to the HSM can change the notes on it. So they alone never rule out the newest PIN.
 
 use audit::{Event, Log};
 use hsm::{HsmError, LastTry, Pin};
@@ -33,10 +34,10 @@ pub struct Finish<'a> {
     pub last_try: LastTry,
 }
 
-/// Has every HSM follow the newest set. Says the serial numbers of those of which that was not known.
+/// Moves every HSM to the newest set's PIN. Returns the serial numbers of those that were not known to use it.
 ///
 /// # Errors
-/// [`AdminError`]; what is in force is then as before, and it can be tried again.
+/// [`AdminError`]. The PIN in force is then unchanged, and the caller can retry.
 pub fn finish(order: Finish<'_>, desk: &mut dyn Desk) -> Result<Vec<String>, AdminError> {
     let (chain, standings) = standing(order.state, order.hsms)?;
     // What only an HSM knew, after an older disk was put back.
@@ -108,8 +109,8 @@ impl Running<'_> {
         Ok(serial)
     }
 
-    /// Whether the newest set's PIN is worth a try. Where neither side knows of any set, the PIN from before decides: who gives
-    /// it says that the HSM never followed one.
+    /// Whether the newest set's PIN is worth a try. If neither disk nor HSM records a set, `first_pin` decides: by
+    /// giving it, the operator says that no set ever held this HSM's PIN.
     fn may_be_in_force(&self, standing: &Standing) -> bool {
         standing.may_follow_newest() || (standing.is_unknown() && self.order.first_pin.is_none())
     }
@@ -130,8 +131,8 @@ impl Running<'_> {
         so_pin(secret, self.chain.current(), serial)
     }
 
-    /// The PIN of the set before. That from before any set comes from a file; where there is none, disk and HSM may both have
-    /// lost what they knew.
+    /// The previous set's PIN. The original PIN, from before any set, comes from a file. If no file is given, disk and
+    /// HSM may both have lost their records.
     fn pin_before(&mut self, known: u32, serial: &str) -> Result<Pin, AdminError> {
         let number = match (known, &self.order.first_pin) {
             (0, None) => self.chain.number() - 1,

@@ -1,12 +1,17 @@
-//! The admin set in use: the HSM's SO PIN, put together by M holders, used once, and replaced.
+//! Using the admin set: M holders reconstruct the HSM's SO PIN, which is used once and then replaced.
 //!
-//! Offline, under the exclusive lock of the state directory. [`perform`] collects M shares, each judged as it is entered;
-//! checks their secret against the set's commitment before an HSM sees anything; deals a new set, whose shares are written,
-//! sealed, read back and confirmed; has the record of it signed by those M; and only then, in one login per HSM, does what was
-//! asked for and changes the SO PIN. [`finish()`] ends what was interrupted: it tries each PIN that may be in force at most once.
+//! This runs offline, under the state directory's exclusive lock. [`perform`] does the following:
 //!
-//! At any instant the SO PIN of an HSM is that of the set before or of the new one, and both have their shares: the record is
-//! on the disk and on the token before the PIN is changed, a note that it is in force follows.
+//! 1. Collects M shares, checking each as it is entered.
+//! 2. Checks their secret against the set's commitment, before any HSM sees anything.
+//! 3. Deals a new set. Its shares are sealed, written, read back and confirmed.
+//! 4. Has the M holders sign the record of the new set.
+//! 5. Logs in once per HSM, does the requested work and changes the SO PIN.
+//!
+//! [`finish()`] completes an interrupted run. It tries each candidate PIN at most once.
+//!
+//! An HSM's SO PIN always belongs to the old set or the new one, and the shares of both exist. The record is on disk
+//! and on the token before the PIN changes. A note that the new set is in force follows the change.
 
 mod apart;
 mod collect;

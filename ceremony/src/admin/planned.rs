@@ -1,4 +1,4 @@
-//! The plan of a next admin set, as every other ceremony has one: reviewed, approved, and good for one moment of one D-TA.
+//! The plan for the next admin set. Like any plan, it is reviewed, approved, and valid for only one state of one D-TA.
 
 use quorum::SetDescription;
 use state::StateDir;
@@ -18,8 +18,7 @@ pub struct PlannedSet<'a> {
 }
 
 impl<'a> PlannedSet<'a> {
-    /// The next set. `current` is the one in force, which the plan must name: what was approved once deals one set, not another
-    /// one every time.
+    /// The next set. The plan must name `current`, the set in force, so that one approval can deal only one set.
     pub(super) fn next(
         &self,
         current: &SetDescription,

@@ -87,9 +87,13 @@ pub struct AdminReport {
 /// Uses the SO PIN once and renews the set.
 ///
 /// # Errors
-/// [`AdminError`]. Until the record is kept nothing has changed, and share files that were written are removed again (once the PIN
-/// was put together, [`AdminError::NotRenewed`] says so); after that [`AdminError::Interrupted`] says so, and [`super::finish()`] goes on. Where keeping it fails it may have been kept all the
-/// same, so [`AdminError::RecordUnsure`] leaves them: without them nobody could finish.
+/// [`AdminError`]. What remains depends on when it fails:
+///
+/// - Before the record is stored: nothing has changed, and the new share files are removed. The error is
+///   [`AdminError::NotRenewed`] if the PIN was already reconstructed.
+/// - While storing it: [`AdminError::RecordUnsure`]. The record may have been stored, so the share files stay. Nobody
+///   could finish without them.
+/// - Afterwards: [`AdminError::Interrupted`]. Continue with [`super::finish()`].
 pub fn perform(order: Order<'_>, desk: &mut dyn Desk) -> Result<AdminReport, AdminError> {
     let mut written = Vec::new();
     let done = Run {

@@ -38,8 +38,8 @@ impl Standing {
         self.token.is_none() && self.disk.is_none()
     }
 
-    /// The set before whose PIN may be in force instead of the newest one's; 0 for the PIN from before any set, as an HSM
-    /// has it that no set was ever known to hold.
+    /// The number of the earlier set whose PIN may still be in force. 0 means the original PIN: no set is known to have
+    /// held this HSM's PIN.
     #[must_use]
     pub fn before(&self) -> u32 {
         let older = |number: &u32| *number < self.newest;
@@ -49,10 +49,10 @@ impl Standing {
     }
 }
 
-/// The chain of the disk, with the records that only an HSM has; and how each HSM stands.
+/// Returns the chain on disk, extended by records that only an HSM has, and the state of each HSM.
 ///
 /// # Errors
-/// When there is no admin set, or disk or HSM cannot be read.
+/// When there is no admin set, or the disk or an HSM cannot be read.
 pub fn standing(
     state: &StateDir,
     hsms: &mut [AdminHsm],

@@ -1,4 +1,4 @@
-//! The steps of a use of the SO PIN, as the screen shows them: one definition for the command and for the printed script.
+//! The on-screen steps for using the SO PIN. The command and the printed script share this definition.
 
 use std::fmt::{self, Display};
 

@@ -1,4 +1,5 @@
-//! One HSM as the admin set sees it: its officer's process, the notes on it, the one session in which its SO PIN changes.
+//! Admin access to one HSM: the security officer's process, the notes on the token, and the session that changes the SO
+//! PIN.
 
 use hsm::{HsmError, LastTry, Officer, OfficerInfo, Pin};
 use quorum::{AdminChain, AuthorityId, QuorumSecret, SetDescription, SignedAdminRecord};
@@ -55,8 +56,8 @@ impl AdminHsm {
         Ok(note.map(|note| note.number))
     }
 
-    /// Adds to `chain` the records that the token has and the disk lacks. Anybody can write there: what does not follow is
-    /// no record.
+    /// Adds to `chain` the records that the token has and the disk lacks. Anybody can write to the token, so a record
+    /// counts only if it continues the chain.
     pub(super) fn extend(&mut self, chain: &mut AdminChain) -> Result<(), HsmError> {
         let authority = chain.authority();
         while let Some(number) = chain.number().checked_add(1) {
@@ -102,8 +103,8 @@ impl AdminHsm {
         self.officer.check_user_pin(pin)
     }
 
-    /// Logs in with the PIN in force, notes what is to come, does it, notes that it is done. `user_pin_set` is called when
-    /// the user PIN was set.
+    /// Logs in with the current PIN, notes the intended change, makes it, and notes that it is done. Calls
+    /// `user_pin_set` once the user PIN is set.
     pub(super) fn change<E: From<HsmError>>(
         &mut self,
         change: &Change<'_>,

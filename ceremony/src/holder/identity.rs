@@ -22,7 +22,7 @@ impl PluginIdentity {
     /// Pairs an identity with its recipient.
     ///
     /// # Errors
-    /// Says which of both is wrong.
+    /// Says which of the two is wrong.
     pub fn new(identity: &str, recipient: ShareRecipient) -> Result<Self, &'static str> {
         let identity: age::plugin::Identity = identity
             .parse()

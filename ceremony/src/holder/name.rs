@@ -1,4 +1,4 @@
-//! What holders and approvers are called.
+//! The names of holders and approvers.
 
 use std::fmt;
 use std::str::FromStr;

@@ -1,4 +1,4 @@
-//! Where a share is sealed to: an age X25519 key, or a key of an age plugin such as a YubiKey.
+//! The public key that a share is sealed to: an age X25519 key, or an age plugin's key, such as one on a YubiKey.
 
 use std::fmt;
 use std::io::Write;

@@ -1,4 +1,4 @@
-//! The steps of a change of HSMs, each with the line that stands in the transcript.
+//! The steps of an HSM change, each with its line in the transcript.
 
 use std::fmt::Display;
 

@@ -12,8 +12,8 @@ use super::error::InitError;
 use super::leftovers::Leftovers;
 use crate::logbook::{AUDIT_DIR, audit_set, participant};
 
-/// What may be there of a state directory whose making failed. They are taken back from the last to the first: without its
-/// `state.db` nothing is a D-TA.
+/// The files that a half-created state directory may contain. Cleanup removes them in reverse order: once `state.db` is
+/// gone, the rest is not a D-TA.
 pub(crate) const STATE_FILES: [&str; 7] = [
     "state.lock",
     "state.db.new-journal",

@@ -1,10 +1,11 @@
-//! The making of a D-TA's first manifest, without I/O: deal, confirm share by share, finish.
+//! Builds a D-TA's first manifest without I/O: deal, confirm each share, finish.
 //!
-//! [`Dealing`] splits a fresh secret for each set of the plan and forgets it at once. [`ManifestDraft`] holds the shares until each
-//! holder has confirmed the own one: what was read back from the holder's file must be what was dealt, and the holder signs: the
-//! manifest as a holder of the unlock set, a [`SetConfirmation`] as one of a further set. [`ManifestDraft::finish`] then opens every
-//! set from the shares that were read back, so a D-TA comes into being only if its holders can open it. No state in between is
-//! worth anything: dropped, it is gone.
+//! [`Dealing`] splits a fresh secret for each set in the plan and forgets the secret at once. [`ManifestDraft`] keeps
+//! the shares until every holder has confirmed theirs. The share read back from the holder's file must match the one
+//! dealt. An unlock holder then signs the manifest, and any other holder signs a [`SetConfirmation`].
+//!
+//! [`ManifestDraft::finish`] opens every set from the shares that were read back. So a D-TA is created only if its
+//! holders can open it. An unfinished draft has no value, and dropping it leaves nothing.
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use quorum::{
@@ -88,15 +89,15 @@ enum Signed {
 /// A D-TA that its holders have been seen to open.
 #[derive(Debug)]
 pub struct Founded {
-    /// The chain up to the manifest that was signed by all N holders of the unlock set, or at a recovery by M domain
-    /// holders, and by the node.
+    /// The chain up to the new manifest. Its signers are the node and all N unlock holders, or in a recovery the node
+    /// and M domain holders.
     pub chain: ManifestChain,
     /// The unlock secret, from the shares that were read back.
     pub secret: QuorumSecret,
     /// The secret of the admin set, where there is one, from the shares that were read back.
     pub admin: Option<QuorumSecret>,
-    /// What the holders of the further sets have signed, and at a recovery those of the unlock set, in the order of the sets
-    /// and their rosters.
+    /// The confirmations of the admin and domain holders, and in a recovery also of the unlock holders. Ordered by set,
+    /// then by roster.
     pub confirmations: Vec<(SetKind, SetConfirmation)>,
 }
 

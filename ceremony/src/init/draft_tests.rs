@@ -1,4 +1,4 @@
-//! A genesis and everything that must not become one.
+//! Drafts that become a genesis manifest, and drafts that must be refused.
 #![allow(clippy::unwrap_used)]
 
 use super::*;

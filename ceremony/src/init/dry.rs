@@ -1,8 +1,8 @@
-//! The dry pass: everything that the ceremony will do, with a throw-away secret, before any real one exists.
+//! The dry run: tries every step with a throw-away secret, before a real one exists.
 //!
-//! The keys are made on the token, the shares are sealed to the holders' recipients and written to the medium, and the two
-//! locks are opened once. What nobody but a holder can open is sealed a second time, to a throw-away key, and opened with
-//! that. Nothing of it is left: the keys on the token are destroyed, the files removed.
+//! It creates the keys on the token, seals the shares to the holders, writes them to the medium, and opens both locks
+//! once. Anything that only a holder could open is also sealed to a throw-away key and opened with that. Afterwards it
+//! destroys the keys on the token and removes the files.
 
 use std::path::Path;
 

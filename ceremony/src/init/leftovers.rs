@@ -1,4 +1,4 @@
-//! What a ceremony has made so far, so that a failed one can take it back.
+//! Tracks what a ceremony has created, so it can clean up after a failure.
 
 use std::fs;
 use std::os::unix::fs::DirBuilderExt;

@@ -1,7 +1,7 @@
 //! `init`: the ceremony that founds a D-TA.
 //!
-//! [`run()`] is the I/O shell: token, files, holders, in one order of steps. What has to be right without any I/O is in
-//! [`Dealing`] and [`ManifestDraft`]. Who sits at the table is behind [`Desk`](crate::room::Desk).
+//! [`run()`] does the I/O with token, files and holders, in a fixed order. The logic without I/O is in [`Dealing`] and
+//! [`ManifestDraft`]. The ceremony talks to people through [`Desk`](crate::room::Desk).
 
 mod commit;
 mod draft;

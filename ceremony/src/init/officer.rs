@@ -1,7 +1,8 @@
-//! The SO PIN at a founding: checked before anything is dealt, given to the admin set when the D-TA exists.
+//! The SO PIN at a founding. It is checked before anything is dealt, and passes to the admin set once the D-TA exists.
 //!
-//! Between the two nothing is lost whatever happens. Until the last step the token has the SO PIN that it had; a note on it says
-//! before the change what it is about, and after it that it was made. `dta ceremony admin finish` ends what is interrupted.
+//! A failure in between loses nothing, because the token keeps its old SO PIN until the last step. A note on the token
+//! announces the change beforehand and confirms it afterwards. `dta ceremony admin finish` completes an interrupted
+//! change.
 
 use std::cell::RefCell;
 

@@ -1,4 +1,5 @@
-//! The first steps of the founding ceremony: room for its files, the token of the plan, the two keys on it.
+//! The first steps of the founding: prepare a place for its files, find the plan's token, and create the two keys on
+//! it.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;

@@ -1,8 +1,8 @@
 //! The ceremony `init`: the I/O shell around [`Dealing`] and [`ManifestDraft`].
 //!
-//! One order of steps, from the plan to the state directory. Until the last step nothing that an authority would start from
-//! exists: `state.db` is made last, in one transaction. A run that fails removes what it made and says what it could not
-//! remove; a run that is killed leaves leftovers, over which no later run writes.
+//! The steps run in a fixed order, from the plan to the state directory. `state.db` is created last, in one
+//! transaction, so no authority can start from an unfinished run. A failed run removes what it created and reports what
+//! it could not remove. A killed run leaves things behind, and no later run overwrites them.
 
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};

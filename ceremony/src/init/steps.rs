@@ -1,8 +1,8 @@
-//! The steps of a founding ceremony, each with the line that is shown for it: one definition for the ceremony itself, for its
-//! transcript, for the printed script and for whoever verifies the transcript later.
+//! The steps of a founding, each with the line shown for it. The ceremony, its transcript, the printed script and the
+//! verifier share this definition.
 //!
-//! [`sequence`] is the order for a plan, with blanks where the facts will stand. The ceremony refuses to report any other step
-//! than the next one of it, so a script cannot contain a step that does not happen, nor miss one that does.
+//! [`sequence`] lists the steps for a plan, with blanks for facts not yet known. The ceremony can report only the next
+//! step in that list. So a script has exactly the steps that happen.
 
 use std::fmt::Display;
 

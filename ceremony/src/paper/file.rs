@@ -1,4 +1,4 @@
-//! A page on its way to the printer: the same page as text and as HTML, in files of one name.
+//! The files for printing a page: one text and one HTML, with the same base name.
 
 use std::fs;
 use std::path::{Path, PathBuf};

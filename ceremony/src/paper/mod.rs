@@ -268,7 +268,7 @@ impl Page {
         hex::encode(&self.data[self.data.len() - CHECKSUM_BYTES..])
     }
 
-    /// Opens it as far as that goes without a PIN. A page under a passphrase alone needs no key.
+    /// Opens the page, except for any PIN layer. A page protected only by a passphrase needs no key.
     ///
     /// # Errors
     /// [`PaperError::NotForThisHolder`], or what is wrong with the share.

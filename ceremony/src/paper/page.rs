@@ -1,4 +1,4 @@
-//! What is printed: the page as text, and as HTML that needs nothing else.
+//! Renders a page as text and as self-contained HTML.
 
 use std::fmt::Write as _;
 

@@ -48,7 +48,7 @@ pub fn check(text: &str) -> Result<Plan, Mistakes> {
     })
 }
 
-/// Reads a plan of either kind: one with `change` is of a change of HSMs.
+/// Reads a plan of either kind. A plan with `change` adds or removes an HSM.
 ///
 /// # Errors
 /// Every mistake in it.

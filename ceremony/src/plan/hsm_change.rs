@@ -1,8 +1,8 @@
-//! The plan of a change of HSMs: one more for a D-TA, or one less.
+//! The plan for adding or removing an HSM.
 //!
-//! A short file beside the great plan, for the same reason: what is reviewed, approved and carried out is one text. It names
-//! the manifest that it succeeds, so it is good once, and the token by label and serial number. Its node key is made when it
-//! is carried out; holders see it in the manifest that they sign.
+//! It is shorter than a full plan and has the same purpose: people review, approve and carry out one text. It names the
+//! manifest that it succeeds, so it can be used only once. It names the token by label and serial number. The node key
+//! is created when the plan is carried out, and holders see it in the manifest that they sign.
 
 use std::fmt::{self, Write as _};
 
@@ -40,7 +40,6 @@ pub struct HsmPlan {
     pub token: TokenChoice,
     /// Who must have signed this plan before it is carried out; `None` when nobody need.
     pub approval: Option<ApprovalPlan>,
-    /// Whether it says that holders may approve it, too.
     /// SHA-256 of the file.
     pub hash: PlanHash,
 }

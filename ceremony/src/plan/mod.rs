@@ -1,8 +1,8 @@
-//! The plan of a ceremony: one reviewed TOML file that says everything but secrets.
+//! The plan of a ceremony: one reviewed TOML file with everything except secrets.
 //!
-//! [`check()`] reads it and names every mistake at once, by line and field; only its success makes a [`Plan`], so whoever
-//! holds a `Plan` holds a sound one. [`template()`] writes a commented plan from holders' public files. PKCS#11 slot, module
-//! path and PIN have no place here: they belong to the machine, not to what people review.
+//! [`check()`] reads it and reports all mistakes at once, by line and field. That is the only way to get a [`Plan`], so
+//! every `Plan` is valid. [`template()`] writes a commented plan from holders' public files. A plan has no PKCS#11
+//! slot, module path or PIN: those belong to the machine, not to what people review.
 
 mod approvers;
 mod check;
@@ -269,11 +269,11 @@ impl Plan {
         }
     }
 
-    /// Checks that no holder of its set `kind` has a share of `in_force` too, which is a set of kind `other`, unless it says that
-    /// some may. Its own sets are compared when it is read.
+    /// Checks that no holder in the plan's set `kind` is also in `in_force`, a set of kind `other`, unless the plan
+    /// allows it. The plan's own sets are compared with each other when it is read.
     ///
     /// # Errors
-    /// The first who would hold shares of both.
+    /// Names the first person who would hold shares of both.
     pub fn check_apart(
         &self,
         kind: SetKind,

@@ -66,8 +66,8 @@ impl<'t> Reader<'t> {
         before.iter().filter(|byte| **byte == b'\n').count() + 1
     }
 
-    /// All mistakes, in the order of their lines.
-    /// In the order of the lines. Where a line is not TOML, what its fields seem to say is no mistake of its author.
+    /// All mistakes, in line order. A line that is not valid TOML gets only its syntax error, because its fields may be
+    /// misread.
     pub(super) fn into_mistakes(mut self) -> Vec<Mistake> {
         let is_not_toml = |mistake: &&Mistake| mistake.field.is_empty();
         let broken = self.mistakes.iter().filter(is_not_toml);

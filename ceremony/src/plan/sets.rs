@@ -18,7 +18,7 @@ pub(super) struct Sets {
 }
 
 impl Sets {
-    /// Those that could be read.
+    /// The sets that could be read.
     pub(super) fn iter(&self) -> impl Iterator<Item = (SetKind, &SetPlan)> {
         let admin = self.admin.as_ref().and_then(Option::as_ref);
         let domain = self.domain.as_ref().and_then(Option::as_ref);
@@ -142,8 +142,8 @@ fn read_optional(
     read_set(reader, &section).map(Some)
 }
 
-/// A person in two sets is a mistake unless the plan says word by word that it is none; who alone could open both the unlock
-/// and the admin set is one whatever it says.
+/// A person may be in two sets only if the plan explicitly allows it. No plan can allow one person to open both the
+/// unlock set and the admin set.
 fn check_people(
     reader: &mut Reader<'_>,
     root: &Section<'_>,
@@ -195,7 +195,7 @@ fn check_people(
     }
 }
 
-/// Whoever unlocks and is security officer too can take the HSM's keys and use them.
+/// A person who can unlock and is also the security officer can take the HSM's keys and use them.
 fn refuse_both(reader: &mut Reader<'_>, root: &Section<'_>, unlock: &SetPlan, admin: &SetPlan) {
     if let Some(overlap) = who_open_both(unlock, admin) {
         let (m_unlock, m_admin) = (unlock.threshold.m(), admin.threshold.m());

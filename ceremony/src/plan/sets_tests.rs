@@ -1,4 +1,4 @@
-//! Plans with further sets: what is right, and who may not be in two.
+//! Plans with admin and domain sets: valid ones, and who may not be in two sets.
 #![allow(clippy::unwrap_used)]
 
 use super::super::{

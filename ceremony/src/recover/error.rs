@@ -1,4 +1,4 @@
-//! Why nothing was recovered.
+//! Why a recovery fails.
 
 use std::path::PathBuf;
 

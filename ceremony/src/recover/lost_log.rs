@@ -1,7 +1,7 @@
-//! What is known of the log that was lost: the last checkpoint of it that anybody here has, and how far it was compared.
+//! What is known about the lost log: its latest available checkpoint, and how far that was checked.
 //!
-//! Two checkpoints of different sizes say nothing of each other by themselves: that the later one is of the same log takes
-//! the entries in between. Whoever has a copy of the log has them.
+//! Two checkpoints of different sizes cannot be compared directly. Showing that the later extends the earlier takes the
+//! entries in between, from a copy of the log.
 
 use std::path::{Path, PathBuf};
 

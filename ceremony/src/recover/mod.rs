@@ -1,10 +1,12 @@
-//! `recover`: a D-TA that has lost its HSM goes on with another, from a backup and the domain set alone.
+//! `recover`: moves a D-TA that has lost its HSM to another, using only a backup and the domain set.
 //!
-//! Offline, and in one order of steps like the founding, whose parts it uses: the token, the dry pass, the handing out of
-//! shares. The domain key is there only from the moment M holders gave their shares until everything in the backup was opened
-//! and compared. Until the last step nothing that an authority would start from exists: `state.db` is made last, in one
-//! transaction. A run that fails removes what it made; one that is killed leaves leftovers, over which no later run writes.
-//! Nothing is changed in the backup, on the old token or in the old log, which are lost or out of reach anyway.
+//! It runs offline, in a fixed order. It reuses parts of the founding: preparing the token, the dry run, and handing
+//! out shares. The domain key exists only from when M holders have given their shares until everything in the backup is
+//! opened and checked.
+//!
+//! `state.db` is created last, in one transaction, so no authority can start from an unfinished run. A failed run
+//! removes what it created. A killed run leaves things behind, and no later run overwrites them. Recovery never changes
+//! the backup, the old token or the old log.
 
 mod error;
 mod lost_log;
@@ -249,9 +251,9 @@ impl Run<'_> {
         })
     }
 
-    /// A token on which the D-TA lives, by a change that the backup does not know, is none to recover onto: its anchor would be
-    /// written over, and the true disk be taken for an older one. A recovery that was cut short leaves an anchor too, of an
-    /// epoch of its own, and no node of an HSM that was added.
+    /// Refuses a token that the D-TA started to use after the backup. Recovery would overwrite its anchor, and the real
+    /// disk would then look rolled back. An interrupted recovery also leaves an anchor, but with its own epoch and
+    /// without the node of an added HSM.
     fn refuse_living_token(&self, serial: &str) -> Result<(), RecoverError> {
         let (hsm, chain) = (self.recover.hsm, self.recover.backup.chain());
         let authority = chain.authority_id();
@@ -334,8 +336,8 @@ impl Run<'_> {
         if let Some(pin) = pins.iter().find(|pin| !has(pin, false)) {
             return Err(RecoverError::UnknownPin(pin.clone()));
         }
-        // A commitment is public: anybody can write the row of a retired key. One key whose secret was opened vouches for the
-        // whole file, whose MAC takes that secret.
+        // Commitments are public, so anybody can forge the row of a retired key. One key whose secret was opened
+        // vouches for the whole file, because the file's MAC depends on that secret.
         if !pins.is_empty() && !pins.iter().any(|pin| has(pin, true)) {
             return Err(RecoverError::RetiredPins);
         }
@@ -417,10 +419,11 @@ impl Run<'_> {
     }
 }
 
-/// Checks that a plan recovers the D-TA with this manifest, on another token than its own; its domain set, which recovers it.
+/// Checks that a plan recovers the D-TA with this manifest onto a different token. Returns the domain set that recovers
+/// it.
 ///
 /// # Errors
-/// The first thing that does not fit.
+/// The first check that fails.
 pub fn check_plan<'a>(
     plan: &Plan,
     current: &'a Manifest,

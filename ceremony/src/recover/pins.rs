@@ -1,7 +1,7 @@
-//! What customers believe of a D-TA: the commitments in their `customer.toml`.
+//! The commitments that customers pin for a D-TA in their `customer.toml`.
 //!
-//! Only `authority` and `keys` of each `[[dta]]` are looked at: the file's other content, and the signing key that it names, are
-//! the customer's.
+//! This reads only `authority` and `keys` of each `[[dta]]`. The rest of the file, and the signing key it names, belong
+//! to the customer.
 
 use quorum::AuthorityId;
 use state::{KeyVersion, MasterKey};

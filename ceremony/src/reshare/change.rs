@@ -1,7 +1,7 @@
-//! What a reshare changes of a set of holders: M of N, who comes and who goes.
+//! How a reshare changes a set: M of N, who joins and who leaves.
 //!
-//! One definition for whoever is asked to consent, at the terminal and elsewhere, for the printed script and for the transcript.
-//! Whoever verifies a transcript works it out anew from the manifests.
+//! Local and remote consent prompts, the printed script and the transcript share this definition. The verifier of a
+//! transcript recomputes the change from the manifests.
 
 use std::fmt;
 
@@ -23,7 +23,8 @@ pub struct SetChange {
     pub after: Size,
     /// Who is in the new roster only, in its order.
     pub joining: Vec<Name>,
-    /// Who is in the old roster only, in its order. Whoever has another key under the same name is in both.
+    /// The holders who are only in the old roster, in its order. A holder with the same name but a new key both leaves
+    /// and joins.
     pub leaving: Vec<Name>,
 }
 
@@ -111,7 +112,7 @@ impl fmt::Display for SetChange {
     }
 }
 
-/// Names for a screen; whoever is in both lists is there with two keys.
+/// Formats names for the screen. A name in both lists is a holder with an old and a new key.
 fn names(these: &[Name], those: &[Name], key: &str) -> String {
     let name = |name: &Name| match those.contains(name) {
         true => format!("{name} ({key} key)"),

@@ -1,8 +1,9 @@
-//! The order in which a reshare touches disk and tokens, model-checked for one HSM and for two: a crash, a lost HSM or an older
-//! disk put back between any two steps, again and again, started with either HSM.
+//! Model-checks the order in which a reshare writes to disk and tokens, with one HSM and with two. Between any two
+//! steps the process can crash, an HSM can be lost, or the disk can be rolled back. These faults can repeat, and a
+//! restart can use either HSM.
 //!
-//! This is the order of `src/authority/reshare` and `src/authority/retire.rs`, step by step, without the bytes: what the disk
-//! says, what lies on the token, what the log has. The system tests kill the real process at the same steps.
+//! The model follows `src/authority/reshare` and `src/authority/retire.rs` step by step. It tracks the state of disk,
+//! token and log, but not their bytes. The system tests kill the real process at the same steps.
 #![allow(clippy::unwrap_used)]
 
 use stateright::{Checker, Model, Property};
@@ -142,8 +143,11 @@ impl Order {
         &state.durable.tokens[..self.hsms]
     }
 
-    /// Whether the HSMs open the epoch of this key: each of them, unless somebody put a disk back before the log had the entry
-    /// `reshared` or that an old key was destroyed, and started from it with an HSM that had not seen the reshare either. Then one has each epoch, and none is lost.
+    /// Whether the HSMs can open this key's epoch. Normally all of them must.
+    ///
+    /// One is enough in a single case. Somebody rolls the disk back before the log records `reshared` or an old key's
+    /// destruction, then starts with an HSM that has not seen the reshare either. Each HSM then has one epoch, and
+    /// neither epoch is lost.
     fn opens(&self, state: &State, key: Key) -> bool {
         let mut tokens = self.tokens(state).iter();
         let has = |token: &Token| token.keys >> key & 1 == 1;

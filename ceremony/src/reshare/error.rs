@@ -1,4 +1,4 @@
-//! Why a reshare does not take something, and what it is still waiting for.
+//! Why a reshare refuses an input, and what it is still waiting for.
 
 use std::fmt;
 

@@ -128,7 +128,7 @@ pub fn examine(candidate: Candidate<'_>) -> Result<Reviewed<'_>, ExamineError> {
 pub(crate) const HOLDER_APPROVES_REMEDY: &str =
     "name somebody else, or say in [approval] that a holder may approve (`holders_approve`)";
 
-/// Checks that a plan is for this moment of this D-TA, and that nobody in force approves it against its word.
+/// Checks that a plan is for this D-TA in its current state. Current holders may approve it only if the plan says so.
 ///
 /// # Errors
 /// [`ExamineError::NotThePlan`] for another D-TA, [`ExamineError::AdminSet`], [`ExamineError::OtherPredecessor`],

@@ -1,8 +1,11 @@
-//! The authority's side of a reshare: a state machine that is told the time and given what holders signed.
+//! The authority's side of a reshare: a state machine whose inputs are the time and the holders' signed messages.
 //!
-//! It holds the new shares until it is committed or dropped; dropped, they are wiped. A message that does not fit changes
-//! nothing. [`Reshare::finish`] gives a [`Successor`] only when M old holders consented **and** proved to have their shares,
-//! and every new holder confirmed or was waived by M old holders, M of the new set confirming at the least.
+//! It keeps the new shares until it is committed or dropped. Dropping it wipes them. An invalid message changes
+//! nothing. [`Reshare::finish`] returns a [`Successor`] only when:
+//!
+//! - M old holders have consented **and** proved that they have their shares;
+//! - every new holder has confirmed, or was waived by M old holders;
+//! - at least M holders of the new set have confirmed.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -58,7 +61,8 @@ pub(super) struct Slot {
 pub struct Taken {
     /// Who signed it.
     pub holder: Holder,
-    /// Whether it is new. Whoever carries words can bring one again; it changes nothing and is not worth an entry in a log.
+    /// Whether the message is new. Anyone who relays messages can replay one. A replay changes nothing and needs no log
+    /// entry.
     pub first: bool,
 }
 
@@ -176,8 +180,8 @@ impl Reshare {
         Ok(Taken { holder, first })
     }
 
-    /// Takes the confirmation of a holder of the new domain set. Nobody waives those: a domain set that cannot be opened is
-    /// found out only when everything else is lost.
+    /// Takes a new domain holder's confirmation. These cannot be waived: an unusable domain set would go unnoticed
+    /// until everything else is lost.
     pub fn confirm_domain(&mut self, word: &SetConfirmation) -> Result<Taken, ReshareError> {
         let set = self.new_domain().ok_or(ReshareError::NoDomainSet)?;
         let holder = named(set, word.index, &word.name)?.clone();
@@ -266,11 +270,11 @@ impl Reshare {
         (!complete).then_some(missing)
     }
 
-    /// The successor, signed, and what opens it.
+    /// Returns the signed successor and what opens it.
     ///
     /// # Errors
-    /// [`ReshareError::Refused`] when its time is over, [`ReshareError::Incomplete`]; otherwise this machine miscalculates,
-    /// and nothing may be committed.
+    /// [`ReshareError::Refused`] when the reshare has expired, or [`ReshareError::Incomplete`]. Any other error means a
+    /// faulty computation, and nothing may be committed.
     pub fn finish(&mut self, now: Instant) -> Result<Successor, ReshareError> {
         if self.expire(now) {
             return Err(Refused::Expired.into());

@@ -1,18 +1,21 @@
-//! Reshare: new holders for a D-TA that exists. The customers' secrets stay; everything that protects them is fresh.
+//! Reshare: gives an existing D-TA new holders. The customers' secrets stay, and everything that protects them is
+//! replaced.
 //!
-//! The running, unlocked authority deals a new set and asks: a [`SignedProposal`] that its node key signed, bound to an
-//! unlock session with the purpose `reshare`. M old holders examine it ([`examine`]), prove that they still have their
-//! shares by sealing them to the session, and sign the successor manifest. Each new holder opens the new share, checks it
-//! against the manifest's commitments and signs a [`Confirmation`]; for one who cannot come M old holders sign a
-//! [`Waiver`]. [`Reshare`] keeps count and gives a [`Successor`] when everything is there, and not before.
+//! 1. The running, unlocked authority deals a new set. Its node key signs a [`SignedProposal`], bound to an unlock
+//!    session with the purpose `reshare`.
+//! 2. M old holders [`examine`] the proposal and sign the successor manifest. They prove that they still have their
+//!    shares by sealing them to the session.
+//! 3. Each new holder opens their share, checks it against the manifest's commitments and signs a [`Confirmation`]. For
+//!    one who cannot come, M old holders sign a [`Waiver`].
+//! 4. [`Reshare`] returns a [`Successor`] once it has all of these.
 //!
-//! A plan with `[domain]` deals a new domain set too, all of whose holders confirm, and every escrow is made anew for it;
-//! without it the domain set stays.
+//! A plan with `[domain]` also deals a new domain set. All its holders must confirm, and every escrow is recreated for
+//! it. Otherwise the domain set stays.
 //!
-//! Holders who cannot reach the authority get all that as a [`ChangeRequest`] in armour and send a [`ReshareAnswer`] back.
-//! What was done, and who was there, is kept in [`Minutes`] and signed by the node key as a [`ReshareTranscript`].
+//! Holders who cannot reach the authority get an armoured [`ChangeRequest`] and send back a [`ReshareAnswer`].
+//! [`Minutes`] record the steps and who took part. The node key signs them as a [`ReshareTranscript`].
 //!
-//! Nothing here does I/O. What is committed, and in which order keys are made and destroyed, is the authority's business.
+//! This module does no I/O. The authority decides what to commit, and in which order to create and destroy keys.
 
 mod change;
 mod dealing;

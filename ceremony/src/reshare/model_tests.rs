@@ -1,8 +1,9 @@
-//! The open reshare, model-checked: every state that any order of words, strangers' words and time can reach, for small M and N.
+//! Model-checks an open reshare for small M and N: every order of holders' messages, strangers' messages and passing
+//! time.
 //!
-//! Each transition plays the words that lead to a state to a real [`Reshare`], with real keys, shares, envelopes and
-//! signatures, and adds one. A word that must change nothing is held to that at once, and leads nowhere new. The state is
-//! everything a reshare shows; the words that led there are not part of it, so the search ends.
+//! Each transition replays a state's messages to a real [`Reshare`] and adds one. Keys, shares, envelopes and
+//! signatures are real. A message that must change nothing is checked at once and yields no new state. A state is all
+//! that the reshare exposes, without the messages that led there, so the search ends.
 #![allow(clippy::unwrap_used)]
 
 use std::hash::{Hash, Hasher};

@@ -113,8 +113,8 @@ pub(super) fn slot_of(manifest: &ManifestHash, index: ShareIndex) -> Vec<u8> {
     [manifest.as_bytes().as_slice(), &[index.get()]].concat()
 }
 
-/// The sets that `next` has new: the unlock set after a reshare, the domain set unless it is the one of the manifest before;
-/// none when an HSM comes or goes.
+/// The sets that are new in `next`: the unlock set after a reshare, and the domain set if it differs from `before`. An
+/// HSM change deals none.
 pub fn dealt<'m>(next: &'m Manifest, before: &Manifest) -> Vec<(SetKind, &'m SetDescription)> {
     let kept = |kind: &SetKind| match kind {
         SetKind::Unlock => next.unlock == before.unlock,

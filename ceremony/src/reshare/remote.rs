@@ -25,8 +25,8 @@ use crate::session::{Envelope, SessionId, SignedSession};
 /// An answer is never longer, in bytes of JSON.
 pub const LONGEST_RESHARE_ANSWER: usize = 64 * 1024;
 
-/// What an authority asks old and new holders, with what proves that it may. When an HSM comes or goes it asks the same way,
-/// and there are no new shares.
+/// The authority's request to old and new holders, with proof that it is authorized. An HSM change uses the same
+/// request, without new shares.
 #[derive(Clone, Debug)]
 pub struct ChangeRequest {
     /// The session that asks the old holders.
@@ -189,7 +189,8 @@ impl ChangeRequest {
     }
 }
 
-/// What one holder says: an old one consents, a new one confirms, an old one waives; whoever is both does both.
+/// One holder's answer. An old holder consents or waives, and a new holder confirms. A person in both sets answers in
+/// both roles.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ReshareAnswer {

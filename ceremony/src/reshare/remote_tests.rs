@@ -1,4 +1,4 @@
-//! A reshare by mail: what arrives is what was sent, and everything that must not be answered.
+//! A reshare by mail: messages round-trip, and bad requests are refused.
 #![allow(clippy::unwrap_used)]
 
 use proptest::prelude::*;

@@ -1,7 +1,7 @@
-//! A new share on its way from the authority to its holder: already the share file that the holder keeps.
+//! A new share as the authority sends it. It is already the share file that the holder keeps.
 //!
-//! The authority seals to age X25519 recipients only. A plugin's recipient would mean to run the plugin inside the process
-//! that holds every secret of the D-TA.
+//! The authority seals only to age X25519 recipients. For a plugin's recipient, the process that holds all the D-TA's
+//! secrets would have to run the plugin.
 
 use zeroize::Zeroizing;
 

@@ -1,7 +1,7 @@
-//! The steps of a reshare, each with the line that stands in the transcript, and the minutes that collect them.
+//! The steps of a reshare, each with its line in the transcript, and the minutes that collect them.
 //!
-//! What the authority does before it asks has one order ([`ReshareStep::prepared`]); holders then speak in any order; the
-//! last step before the transcript is closed is that the new shares open the new set.
+//! The authority prepares in a fixed order ([`ReshareStep::prepared`]). Holders then answer in any order. The
+//! transcript's last step checks that the new shares open the new set.
 
 use std::fmt::Display;
 

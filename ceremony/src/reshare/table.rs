@@ -1,5 +1,5 @@
-//! The steps of a reshare with everybody at one terminal, as the screen shows them: one definition for the command and for the
-//! printed script. What stands in the transcript is the authority's own account, [`super::ReshareStep`].
+//! The on-screen steps of a reshare with everybody at one terminal. The command and the printed script share this
+//! definition. The transcript has the authority's own steps instead: [`super::ReshareStep`].
 
 use std::fmt::Display;
 

@@ -1,4 +1,4 @@
-//! Why nothing was restored.
+//! Why a restore fails.
 
 use std::path::PathBuf;
 

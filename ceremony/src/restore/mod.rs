@@ -1,9 +1,9 @@
-//! `restore`: the disk is lost; HSM, unlock set and a backup remain.
+//! `restore`: rebuilds the state directory when the disk is lost but the HSM, the unlock set and a backup remain.
 //!
-//! The state directory is made anew as it was backed up, beside the surviving audit log or, if that is lost too, a new one whose
-//! first entry says so. An entry `restored` says which generation is right from here on, and the node key signs a checkpoint
-//! over it. `state.db` is made last, in one step: until then nothing that an authority would start from exists. Nothing is
-//! changed on the token, in the original log or in the anchor directory.
+//! It continues the surviving audit log. If that is lost too, it starts a new log whose first entry says so. A
+//! `restored` entry records which generation is valid from now on, and the node key signs a checkpoint over it.
+//! `state.db` is created last, in one step, so no authority can start from an unfinished run. The token, the original
+//! log and the anchor directory are not changed.
 
 mod error;
 mod steps;
@@ -72,10 +72,10 @@ pub struct Restored {
     pub before: Option<TreeHead>,
 }
 
-/// Restores. `report` is called after each of the [`RestoreStep::COUNT`] steps with its number and what came of it.
+/// Runs the restore. After each of the [`RestoreStep::COUNT`] steps, calls `report` with its number and result.
 ///
 /// # Errors
-/// [`RestoreFailure`]: why, and what became of what had been made.
+/// [`RestoreFailure`]: the cause, and what is left behind.
 pub fn run(
     restore: Restore<'_>,
     report: &mut dyn FnMut(u32, &str),

@@ -29,10 +29,10 @@ pub struct AdminTerminal {
 }
 
 impl AdminTerminal {
-    /// From now on the terminal belongs to the ceremony.
+    /// Takes over the terminal for the ceremony.
     ///
     /// # Errors
-    /// When there is none, or nobody may be asked.
+    /// When there is no terminal, or prompts are not allowed.
     pub fn begin(papers: OnPaper) -> Result<Self, DeskError> {
         Needed::ADMIN_SHARE.check()?;
         Ok(Self {
@@ -43,7 +43,7 @@ impl AdminTerminal {
         })
     }
 
-    /// This holder is called; whoever else is there leaves first.
+    /// Calls this holder to the terminal. Anyone else there leaves first.
     fn seat(&mut self, name: &HolderName) -> Result<(), DeskError> {
         if self.there.as_ref().is_some_and(|there| there != name) {
             screens::leave_the_keyboard()?;

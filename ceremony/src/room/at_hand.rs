@@ -70,11 +70,10 @@ impl<C: Fn() -> Timestamp> KeysAtHand<C> {
         Self { judged, ..self }
     }
 
-    /// One more old share, a share file or a page, opened with whichever key it is sealed to; its PIN, if it has one, is in
-    /// `pin_file`.
+    /// Adds an old share from a share file or a page, using whichever key opens it. `pin_file` holds its PIN, if any.
     ///
     /// # Errors
-    /// When none of the keys opens it, or the PIN does not.
+    /// When no key opens it, or the PIN does not.
     pub fn add_share(&mut self, path: &Path, pin_file: Option<&Path>) -> Result<(), AskError> {
         let brought = prompts::open_with_any(path, pin_file, &self.keys)?;
         self.shares.push_back(brought);

@@ -1,4 +1,4 @@
-//! Old shares that are brought to a ceremony: what is asked for, what comes, what became of it.
+//! Asking holders for their existing shares: the request, the answer and the outcome.
 
 use std::fmt;
 

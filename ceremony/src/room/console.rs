@@ -1,9 +1,9 @@
-//! The terminal that a person types at, be it a window or a serial line: questions, echo, and what is cleared.
+//! Prompts, echo and screen clearing on a terminal window or a serial line.
 //!
-//! The kernel edits the line, so the erase key is the one that `stty` knows. While anything is asked, and between the
-//! questions of a ceremony, nothing is echoed that was not asked for openly, and the interrupt key raises no signal: it ends
-//! the line, and whoever asked takes back what was begun. A signal from elsewhere that would end the process does the same.
-//! The end-of-file key ends nothing. Nothing is read ahead of the question that it answers.
+//! The kernel edits the line, so `stty` sets the erase key. During a prompt, and between a ceremony's prompts, only
+//! non-secret answers are echoed. The interrupt key then raises no signal: it ends the line, and the caller cleans up.
+//! A terminating signal from elsewhere does the same. The end-of-file key ends nothing. Input is never read before its
+//! prompt.
 
 mod signals;
 
@@ -119,7 +119,7 @@ pub(super) fn is_ended_on_purpose() -> Result<bool, DeskError> {
     if !OTHERS_HAVE_FINISHED.load(Ordering::Relaxed) {
         return Ok(true);
     }
-    // Without echo: whoever mistyped a passphrase may go on typing it.
+    // No echo: a person who mistyped a passphrase may still be typing it.
     let _modes = Modes::set(Echo::Off);
     note("\nThat would end the ceremony for everybody, and undo what others have finished.\n");
     note("Press Enter to go on. To end it, the operator types end: ");
@@ -132,7 +132,7 @@ pub(super) fn is_ended_on_purpose() -> Result<bool, DeskError> {
     }
 }
 
-/// Asks, and reads a line that is never shown. The text is for a type that wipes it.
+/// Prompts and reads a line without echo. The caller must put the text in a type that wipes it.
 ///
 /// # Errors
 /// As [`ask()`].
@@ -158,8 +158,8 @@ fn ask_until_text(prompt: &str, after: &str) -> Result<String, DeskError> {
     }
 }
 
-/// Keeps the terminal quiet for as long as it lives: while a passphrase is tried, which takes a second by design, the next
-/// one may be typed already. Nothing where there is no terminal.
+/// Keeps echo off until dropped. Trying a passphrase takes a second by design, and the person may already be typing the
+/// next one. Does nothing without a terminal.
 #[derive(Debug)]
 pub struct Quiet {
     _modes: Option<Modes>,
@@ -330,8 +330,8 @@ impl Drop for Modes {
     }
 }
 
-/// The interrupt key while something else than an answer is waited for. A line that is typed before it is asked for is
-/// forgotten. Where the key raises its signal there is nothing to do.
+/// Checks for the interrupt key while waiting for something other than an answer. Discards any line typed ahead. Does
+/// nothing if the key raises its signal as usual.
 pub(crate) fn heed_interrupt() -> Result<(), DeskError> {
     let stdin = io::stdin();
     let raises = |modes: Termios| modes.local_modes.contains(LocalModes::ISIG);
@@ -349,8 +349,7 @@ pub(crate) fn heed_interrupt() -> Result<(), DeskError> {
     }
 }
 
-/// A terminal that hangs up ends the line that is read from it; the signal would end the process before it has taken back
-/// what was begun.
+/// A hang-up already ends the line being read. Its signal must not kill the process before it has cleaned up.
 fn survive_hang_up() {
     static NOTED: AtomicBool = AtomicBool::new(false);
     if !NOTED.swap(true, Ordering::Relaxed) {

@@ -1,4 +1,4 @@
-//! Who sits at the ceremony, as the ceremony sees them: a clock, a place to report to, holders who come one after another.
+//! A ceremony's interface to the people present: a clock, progress reports, and holders who take turns.
 
 use std::path::PathBuf;
 
@@ -21,7 +21,7 @@ pub trait Desk {
     /// A step is done; `total` is how many there will be.
     fn report(&mut self, step: &StepRecord, total: u32);
 
-    /// It is the turn of this holder, who opens the own key.
+    /// Calls this holder to open their key.
     ///
     /// # Errors
     /// When the holder does not, and the ceremony cannot go on.
@@ -45,18 +45,18 @@ pub trait Desk {
         &[]
     }
 
-    /// The PIN that the holder wants over copy number `copy`; none unless the room can ask.
+    /// The PIN that the holder chooses for copy number `copy`. `None` if this desk cannot ask.
     ///
     /// # Errors
-    /// When the holder does not come to one, and the ceremony cannot go on.
+    /// When the holder does not decide, and the ceremony cannot go on.
     fn pin(&mut self, _seat: Seat<'_>, _copy: u8) -> Result<Option<SharePin>, DeskError> {
         Ok(None)
     }
 
-    /// What the holder wants copy number `copy` to be made of; a file unless the room can ask.
+    /// The medium that the holder chooses for copy number `copy`. A file if this desk cannot ask.
     ///
     /// # Errors
-    /// When the holder does not say, and the ceremony cannot go on.
+    /// When the holder does not decide, and the ceremony cannot go on.
     fn medium(&mut self, _seat: Seat<'_>, _copy: u8) -> Result<Medium, DeskError> {
         Ok(Medium::File)
     }
@@ -72,10 +72,10 @@ pub trait Desk {
     /// The holder's share is written into these files, read back and confirmed.
     fn thank(&mut self, seat: Seat<'_>, files: &[PathBuf]);
 
-    /// The next holder of an old set with key and share; `None` when nobody comes any more.
+    /// The next holder of an existing set, with key and share. `None` when no more holders come.
     ///
     /// # Errors
-    /// When it ends the ceremony. What can be tried again is tried again here.
+    /// Only failures that end the ceremony. The desk retries the others itself.
     fn bring(&mut self, _asked: Asked<'_>) -> Result<Option<Brought>, AskError> {
         Ok(None)
     }
@@ -84,11 +84,11 @@ pub trait Desk {
     fn judged(&mut self, _judgement: &Judgement, _holder: &HolderName) {}
 }
 
-/// Calls holders until `collector` is complete or nobody comes any more. A wrong share is named and forgotten; the others stay.
-/// Returns the keys of those whose shares were accepted.
+/// Calls holders until `collector` is complete or no more come. A wrong share is reported and discarded; the others
+/// stay. Returns the keys of the holders whose shares were accepted.
 ///
 /// # Errors
-/// When nobody can be asked any more.
+/// When the desk can no longer prompt.
 pub fn collect(
     desk: &mut dyn Desk,
     collector: &mut Collector,

@@ -1,7 +1,7 @@
-//! The order to end that a signal gives, for work that takes back what it made before it ends.
+//! Turns a signal into a request to stop, for work that must clean up first.
 //!
-//! The first SIGINT, SIGTERM, SIGQUIT or SIGHUP is noted and looked at between two steps; a second of the first three ends the process
-//! at once, as it always did, for the case that a step does not come to its end.
+//! The first SIGINT, SIGTERM, SIGQUIT or SIGHUP sets a flag, which the work checks between steps. A second signal,
+//! other than SIGHUP, ends the process at once, in case a step hangs.
 
 use std::io;
 use std::sync::Arc;

@@ -1,7 +1,7 @@
-//! The holders of a set at the terminal: one after another comes, each with share and key.
+//! Calls the holders of a set to the terminal in turn, each with share and key.
 //!
-//! Whoever fails is not the end of it. There are more holders than are needed, and what was accepted stays, so only the
-//! operator or a dead terminal ends it.
+//! One holder's failure does not end the collection: there are spare holders, and accepted shares stay. Only the
+//! operator or a dead terminal aborts it.
 
 use std::fmt::Display;
 
@@ -19,11 +19,11 @@ pub struct NextHolder {
 }
 
 impl NextHolder {
-    /// The next holder with key and share; `None` when nobody comes any more. Before another one is called the screen is
-    /// cleared. `set` is the set as the screen names it.
+    /// The next holder with key and share, or `None` when no more come. Clears the screen between holders. `set` is the
+    /// set's display name.
     ///
     /// # Errors
-    /// Only when nobody can be asked any more.
+    /// Only when prompting is no longer possible.
     pub fn bring(&mut self, set: &str, asked: Asked<'_>) -> Result<Option<Brought>, AskError> {
         if asked.have > self.have {
             screens::leave_the_keyboard()?;

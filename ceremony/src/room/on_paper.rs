@@ -1,4 +1,4 @@
-//! Copies that are made on paper, and how each comes back from its print.
+//! Paper copies, and how each is read back from its printout.
 
 use std::path::{Path, PathBuf};
 use std::thread;
@@ -45,10 +45,10 @@ impl OnPaper {
         self.copies.iter().filter(|copy| self.scan(copy).is_none())
     }
 
-    /// What comes back from the print of a page: from its scan, which is waited for, or from the terminal.
+    /// Reads a printed page back, by waiting for its scan or by asking at the terminal.
     ///
     /// # Errors
-    /// When nothing comes, or nothing that is a page.
+    /// When there is no input, or it is not a page.
     pub fn read_back(&self, copy: &CopyName, printed: Printed<'_>) -> Result<Page, AskError> {
         if let Some(scan) = self.scan(copy) {
             wait_for_scan(scan)?;
@@ -83,10 +83,11 @@ pub fn wait_for_scan(scan: &Path) -> Result<(), DeskError> {
     Ok(())
 }
 
-/// Asks until this very page comes back from its print: from a scanner's file, or from the keyboard.
+/// Asks until exactly this page is read back from its printout, through a scanner's file or the keyboard.
 ///
 /// # Errors
-/// When nobody answers; [`DeskError::Later`] where the holder `may_step_back`, for instance because no printer works.
+/// When nobody answers. [`DeskError::Later`] if the holder `may_step_back` and does, for instance because no printer
+/// works.
 pub(super) fn read_back(page: &Page, may_step_back: bool) -> Result<Page, DeskError> {
     loop {
         let read =

@@ -1,4 +1,4 @@
-//! Paths as people type them where no shell helps: quoted, dragged in from a file manager, with `~/` or `*`.
+//! Parses paths typed without a shell: quoted, dragged in from a file manager, or with `~/` or `*`.
 
 use std::path::Path;
 

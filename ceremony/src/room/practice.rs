@@ -1,8 +1,7 @@
-//! Holders who rehearse at the terminal: they are asked what the ceremony and the first unlock will ask them, and for nothing that
-//! is theirs.
+//! Lets holders rehearse the prompts of the ceremony and the first unlock, without their real secrets.
 //!
-//! A throw-away key takes the place of the own one. Whatever is typed where a key file is asked for, no file is opened, and the
-//! passphrase is one that the screen says. PIN, paper and share are asked for by the very questions of the day.
+//! A throw-away key replaces the holder's own. The key file prompt opens no file, whatever is typed, and the screen
+//! shows the passphrase to use. The prompts for PIN, paper and share are the real ones.
 
 use std::path::{Path, PathBuf};
 
@@ -38,10 +37,10 @@ pub(crate) enum KeyKind {
 }
 
 impl Practice {
-    /// From now on the terminal belongs to the rehearsal.
+    /// Takes over the terminal for the rehearsal.
     ///
     /// # Errors
-    /// When there is none, or nobody may be asked.
+    /// When there is no terminal, or prompts are not allowed.
     pub fn begin() -> Result<Self, DeskError> {
         Ok(Self {
             terminal: Terminal::begin()?,

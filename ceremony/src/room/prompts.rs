@@ -1,5 +1,5 @@
-//! Questions about one share at the terminal: its PIN, and the words of a page. No echo for PINs, and a mistyped
-//! line of words is asked for again, alone.
+//! Prompts for a share's PIN and for the words of a page. PINs are not echoed. After a typo, only that line of words is
+//! asked for again.
 
 use std::io::{self, BufRead, IsTerminal};
 use std::path::Path;
@@ -14,7 +14,7 @@ use crate::paper::{self, Entry, Page, PaperError};
 use crate::pin::SharePin;
 use crate::sharefile::{self, OpenedShare, ShareFileError, Unsealed};
 
-/// What is typed in the place of a file's name by whoever has the share on paper.
+/// What a holder with a paper share types instead of a file name.
 pub const ON_PAPER: &str = "paper";
 
 /// The plugin of a hardware key talks over the terminal.
@@ -24,10 +24,10 @@ pub const PLUGIN_DIALOGUE: PluginDialogue = PluginDialogue {
     ask_secret: |prompt| console::ask_secret(prompt, Needed::PLUGIN).ok(),
 };
 
-/// The share, with its PIN, if it has one, from `pin_file` or from the terminal, where Enter alone gives up.
+/// Opens the share. Its PIN, if any, comes from `pin_file` or the terminal. At the terminal an empty line gives up.
 ///
 /// # Errors
-/// [`AskError`]; the share is as it was.
+/// [`AskError`]. The share is unchanged.
 pub fn open_share(unsealed: Unsealed, pin_file: Option<&Path>) -> Result<OpenedShare, AskError> {
     let closed = match unsealed {
         Unsealed::Plain(opened) => return Ok(opened),
@@ -81,8 +81,8 @@ pub fn choose_pin(copy: u8, holder: &str) -> Result<Option<SharePin>, DeskError>
     }
 }
 
-/// The share at `path`, opened with its holder's key as far as that goes without a PIN: a share file, or a file with the
-/// words of a page or what a scanner read from its QR code.
+/// Opens the share at `path` with its holder's key, except for any PIN layer. The file is a share file, a page's words,
+/// or a page's scanned QR code.
 pub fn unseal(path: &Path, key: &HolderSecrets) -> Result<Unsealed, AskError> {
     match sharefile::unseal(path, key) {
         Err(ShareFileError::NotAShareFile(named)) => match paper::read(path) {
@@ -93,7 +93,7 @@ pub fn unseal(path: &Path, key: &HolderSecrets) -> Result<Unsealed, AskError> {
     }
 }
 
-/// As [`unseal`], for what was typed where a share is asked for: [`ON_PAPER`] has the words of a page asked for.
+/// As [`unseal`], for the answer to a share prompt. If the answer is [`ON_PAPER`], asks for the words of a page.
 ///
 /// # Errors
 /// As [`unseal`] and [`type_page`].

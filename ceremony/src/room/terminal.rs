@@ -1,7 +1,7 @@
-//! A ceremony at the terminal: one holder after another comes, names a key file and enters its passphrase.
+//! A ceremony at the terminal: holders take turns to name a key file and enter its passphrase.
 //!
-//! One question at a time, asked until it is answered; between two holders the screen is cleared. For as long as the ceremony
-//! goes on nothing is echoed but what is asked for openly.
+//! Each question is repeated until it is answered. The screen is cleared between holders. Throughout the ceremony, only
+//! non-secret answers are echoed.
 
 use std::path::PathBuf;
 
@@ -35,10 +35,10 @@ pub struct Terminal {
 }
 
 impl Terminal {
-    /// From now on the terminal belongs to the ceremony.
+    /// Takes over the terminal for the ceremony.
     ///
     /// # Errors
-    /// When there is none, or nobody may be asked.
+    /// When there is no terminal, or prompts are not allowed.
     pub fn begin() -> Result<Self, DeskError> {
         Needed::KEY_FILE.check()?;
         Ok(Self {
@@ -48,7 +48,7 @@ impl Terminal {
         })
     }
 
-    /// Before a holder is called: whoever sat here leaves, and the screen is cleared.
+    /// Has the previous holder leave and clears the screen, before the next is called.
     pub(crate) fn free_the_keyboard(&mut self) -> Result<(), DeskError> {
         if std::mem::replace(&mut self.used, true) {
             screens::leave_the_keyboard()?;

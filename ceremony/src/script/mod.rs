@@ -1,7 +1,7 @@
-//! The printed script of a ceremony: who, with what, and every step with a box for initials.
+//! The printed script of a ceremony: who attends, what they need, and every step with a box for initials.
 //!
-//! The steps and the lines that the screen will show come from the definitions that the ceremonies themselves follow, so a
-//! script can contain no step that does not happen. What only the ceremony will know is dotted.
+//! The steps and screen lines come from the definitions that the ceremonies follow, so a script has no step that does
+//! not happen. Dots stand for values that are known only during the ceremony.
 
 mod admin;
 mod drill;
@@ -66,39 +66,39 @@ impl NoScript {
 }
 
 impl Script {
-    /// The script of the founding that `plan` plans.
+    /// The script for the founding in `plan`.
     ///
     /// # Errors
-    /// When its founding could not be carried out.
+    /// When that founding could not be carried out.
     pub fn of_founding(plan: &Plan) -> Result<Self, InitError> {
         check_founding(plan)?;
         Ok(Self::new("Ceremony script", plan, founding::sections(plan)))
     }
 
-    /// The script of the reshare that `plan` plans, with everybody at one terminal, for the D-TA with this manifest in force.
+    /// The script for the reshare in `plan`, with everybody at one terminal. `in_force` is the D-TA's current manifest.
     ///
     /// # Errors
-    /// [`ExamineError`] when the plan is not of a successor of this manifest.
+    /// [`ExamineError`] when the plan does not describe a successor of this manifest.
     pub fn of_reshare(plan: &Plan, in_force: &Manifest) -> Result<Self, ExamineError> {
         reshare::check_plan(plan, in_force)?;
         let sections = successor::sections(plan, in_force);
         Ok(Self::new("Reshare script", plan, sections))
     }
 
-    /// The script of the recovery that `plan` plans, for the D-TA whose backup has this manifest.
+    /// The script for the recovery in `plan`. `in_backup` is the manifest in the D-TA's backup.
     ///
     /// # Errors
-    /// [`RecoverError`] when no recovery of that D-TA can be carried out by this plan.
+    /// [`RecoverError`] when this plan cannot recover that D-TA.
     pub fn of_recovery(plan: &Plan, in_backup: &Manifest) -> Result<Self, RecoverError> {
         let domain = recover::check_plan(plan, in_backup)?;
         let sections = recovery::sections(plan, domain);
         Ok(Self::new("Recovery script", plan, sections))
     }
 
-    /// The script of the change of HSMs that `plan` plans, for the D-TA with this manifest in force.
+    /// The script for the HSM change in `plan`. `in_force` is the D-TA's current manifest.
     ///
     /// # Errors
-    /// [`HsmChangeError`] when the plan is not of a change of this D-TA at this moment.
+    /// [`HsmChangeError`] when the plan is not for this D-TA in its current state.
     pub fn of_hsm_change(plan: &HsmPlan, in_force: &Manifest) -> Result<Self, HsmChangeError> {
         hsms::check_plan(plan, in_force)?;
         let title = match plan.change {
@@ -114,8 +114,8 @@ impl Script {
         ))
     }
 
-    /// The script of a use of the SO PIN of the D-TA with this manifest in force: the next set goes to the holders of the plan's
-    /// `[admin]`.
+    /// The script for using the SO PIN. `in_force` is the D-TA's current manifest. The next set goes to the holders in
+    /// the plan's `[admin]`.
     pub fn of_admin(what: OfficerUse, plan: &Plan, in_force: &Manifest) -> Result<Self, NoScript> {
         if plan.authority != in_force.authority {
             return Err(NoScript::OtherAuthority);

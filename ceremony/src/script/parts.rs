@@ -1,5 +1,4 @@
-//! What the scripts have in common: the people around the table, what is checked first, numbered screens, the sheets for what
-//! may go wrong in every ceremony.
+//! The parts that all scripts share: the attendees, the first checks, numbered screens, and troubleshooting sheets.
 
 use quorum::{SetDescription, SetKind};
 
@@ -30,7 +29,7 @@ pub(super) fn people(head: &str, set: &SetPlan) -> Vec<Entry> {
     numbered.map(line).collect()
 }
 
-/// The holders of a set that exists: whoever comes of them.
+/// Lists the holders of an existing set, any of whom may attend.
 pub(super) fn whoever_comes(head: &str, set: &SetDescription) -> Vec<Entry> {
     let line = |holder: &quorum::Holder| {
         tick(

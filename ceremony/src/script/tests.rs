@@ -222,7 +222,7 @@ fn the_script_of_the_admin_set_has_the_lines_of_the_command_and_every_new_holder
     ] {
         let script = Script::of_admin(what, &plan, &in_force).unwrap();
         let next = plan.admin.as_ref().unwrap();
-        // Whoever is locked out is let in again without approvers.
+        // Resetting the PIN after a lockout needs no approvers.
         let approval = plan.approval.as_ref().filter(|_| what == OfficerUse::Renew);
         let steps = AdminStep::sequence((next, approval), &in_force, user_pin);
         let lines: Vec<_> = steps.iter().map(AdminStep::line).collect();

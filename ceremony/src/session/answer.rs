@@ -1,8 +1,8 @@
-//! The holder's side of an unlock session: examine what is asked, then answer.
+//! The holder's side of an unlock session: examine the request, then answer.
 //!
-//! [`examine`] refuses every session that this holder has no reason to trust; only its success gives an [`Answerable`], and only
-//! that can seal a share. The share itself says which genesis to trust: whoever shows another D-TA, or an older state of this
-//! one, is refused here, before anything leaves the holder's machine.
+//! [`examine`] refuses any session that the holder has no reason to trust. It is the only way to get an [`Answerable`],
+//! and only that can seal a share. The share itself names the genesis to trust. So another D-TA, or an older state of
+//! this one, is refused before anything leaves the holder's machine.
 
 use std::time::Duration;
 
@@ -57,8 +57,8 @@ pub struct Question<'a> {
     pub share: &'a OpenedShare,
 }
 
-/// A session of an authority that proved to be the one in its manifests, and no older than what was seen of it. Which genesis
-/// is the right one is for whoever has a share, or a plan that names the manifest in force.
+/// A session whose authority matches its manifests and shows no older state than was seen before. The caller must still
+/// check the genesis, against a share or a plan that names the current manifest.
 #[derive(Clone, Copy, Debug)]
 pub struct Recognised<'a> {
     asked: Asked<'a>,
@@ -147,8 +147,8 @@ pub fn examine(question: Question<'_>) -> Result<Answerable<'_>, AnswerError> {
     }
 }
 
-/// Checks what can be checked of a session without a share: signature, purpose, clock, and that no older manifest and no
-/// shorter log is shown than was seen before.
+/// Runs the checks that need no share: signature, purpose and clock. Also refuses an older manifest or a shorter log
+/// than was seen before.
 ///
 /// # Errors
 /// The first reason not to go on.
@@ -327,8 +327,8 @@ impl<'a> Recognised<'a> {
         before.filter(|before| *before != self.self_report())
     }
 
-    /// How far the own clock is from the time in which the session is open, in seconds: negative when it is before its
-    /// beginning, positive when it is after its end. Such a session is answered within [`CLOCK_TOLERANCE`].
+    /// How many seconds the local clock is outside the session's lifetime: negative before its start, positive after
+    /// its end. The tool still answers within [`CLOCK_TOLERANCE`].
     #[must_use]
     pub fn clock_skew(&self) -> Option<i64> {
         let (session, now) = (self.session(), self.asked.now.unix_seconds());
@@ -346,8 +346,7 @@ impl<'a> Recognised<'a> {
         skew.ok()
     }
 
-    /// What is to be remembered before an answer leaves: the manifest answered to, the log shown, and what the node says of
-    /// itself.
+    /// What the tool must store before it sends an answer: the manifest, the log shown, and the node's self-report.
     #[must_use]
     pub fn remember(&self) -> Seen {
         let mut seen = self.asked.seen.clone();

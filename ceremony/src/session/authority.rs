@@ -1,7 +1,7 @@
-//! The authority's side of an unlock session: a state machine that is told the time and given envelopes.
+//! The authority's side of an unlock session: a state machine whose inputs are the time and envelopes.
 //!
-//! It holds at most one share per holder of the roster and nothing else from outside: whoever is not on the roster, or did not sign,
-//! changes nothing. When the session expires or is dropped, what was pending is wiped.
+//! It keeps at most one share per holder and no other outside data. An envelope changes nothing unless a holder on the
+//! roster signed it. Pending shares are wiped when the session expires or is dropped.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -250,8 +250,8 @@ impl QuorumSession {
         Ok(pending.collector.offer(signer.index, &share))
     }
 
-    /// Whether this very answer was judged before. Whoever carries answers can send one again; it gets its verdict again, but
-    /// costs its holder nothing and is not worth another entry in a log.
+    /// Whether this exact answer was judged before. Anyone who relays answers can replay one. A replay gets its verdict
+    /// again, does not count against the holder, and needs no log entry.
     #[must_use]
     pub fn has_judged(&self, envelope: &Envelope) -> bool {
         let judged = |pending: &Pending| {

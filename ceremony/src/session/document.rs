@@ -146,7 +146,7 @@ pub struct SessionDocument {
     /// The audit log, once it has a checkpoint.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub checkpoint: Option<Checkpoint>,
-    /// The log's signed note that says the same (c2sp.org/tlog-checkpoint), for whoever keeps it as evidence.
+    /// The same checkpoint as a signed note (c2sp.org/tlog-checkpoint), which can be kept as evidence.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub note: Option<String>,
     /// SHA-256 of the running program, as it reports itself.

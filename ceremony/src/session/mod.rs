@@ -1,10 +1,15 @@
-//! Unlock sessions: how shares reach an authority that nobody on the way can read or poison.
+//! Unlock sessions: how shares reach the authority so that nobody in between can read or tamper with them.
 //!
-//! The authority opens an [`QuorumSession`]: it makes an ephemeral HPKE key and signs a [`SessionDocument`] with its node key. A
-//! holder's tool examines that document against the manifest chain that begins with the genesis its share carries ([`examine`]),
-//! shows what is asked, and answers with an [`Envelope`]: the share sealed to the session, signed by the holder. The authority
-//! checks that signature before it opens anything. Holders who cannot reach the authority get the session as a [`SessionRequest`] in
-//! [armour](crate::armour) and send the envelope back in the same manner. Nothing here does I/O but [`Seen`], the holder's memory of epochs and logs.
+//! 1. The authority opens a [`QuorumSession`]. It makes an ephemeral HPKE key and signs a [`SessionDocument`] with its
+//!    node key.
+//! 2. The holder's tool checks the document against the manifest chain, which must start at the genesis named in the
+//!    share ([`examine`]).
+//! 3. The tool shows the request and answers with an [`Envelope`]: the share, sealed to the session and signed by the
+//!    holder.
+//! 4. The authority checks that signature before it opens anything.
+//!
+//! Holders who cannot reach the authority get a [`SessionRequest`] in [armour](crate::armour) and return the envelope
+//! the same way. Only [`Seen`], the holder's record of epochs and logs, does I/O.
 
 mod answer;
 mod authority;

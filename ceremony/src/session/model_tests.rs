@@ -1,9 +1,10 @@
-//! The unlock session, model-checked: every state that any order of answers, strangers and time can reach, for small M and N.
+//! Model-checks the unlock session for small M and N: every order of answers, strangers' messages and passing time.
 //!
-//! The states of the model are what the real [`QuorumSession`] shows after the messages that lead there; each transition plays
-//! those messages to a real session, with real keys, shares and envelopes, and adds one. Which messages led to a state is not
-//! part of it, so the search ends. What is left out is how many answers each holder has sent: it can only refuse more, and
-//! `a_holder_may_err_often_but_not_without_end` holds it to that.
+//! Each transition replays a state's messages to a real [`QuorumSession`] and adds one. Keys, shares and envelopes are
+//! real. A state is what the session exposes, without the messages that led there, so the search ends.
+//!
+//! The model omits how many answers each holder has sent. That count can only cause more refusals, which
+//! `a_holder_may_err_often_but_not_without_end` tests.
 #![allow(clippy::unwrap_used)]
 
 use std::hash::{Hash, Hasher};

@@ -38,7 +38,8 @@ struct SeenManifest {
     nodes: BTreeMap<String, SelfReport>,
 }
 
-/// What a node says of itself. Nothing proves it: whoever has changed the program has it say what it said before.
+/// What a node reports about itself. This is unproven: an attacker who changes the program can make it report the old
+/// values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SelfReport {

@@ -1,7 +1,7 @@
-//! The audit log that an authority shows, against the one that the same holder was shown before.
+//! Compares the audit log that an authority shows with the one this holder saw before.
 //!
-//! A log only grows. A shorter one, or another of the same length, was cut or changed, or an old state was put back. That a
-//! longer one begins with all of the shorter is for `dta audit verify --seen`, which reads it.
+//! A log only grows. A shorter log, or a different one of the same length, was truncated, altered or rolled back. To
+//! check that a longer log extends the earlier one, use `dta audit verify --seen`, which reads the entries.
 
 use base::Hex;
 use quorum::{ManifestChain, ManifestHash};

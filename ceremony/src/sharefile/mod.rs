@@ -191,10 +191,10 @@ impl UnderPin {
         }
     }
 
-    /// The share.
+    /// Opens the share with its PIN.
     ///
     /// # Errors
-    /// [`ShareFileError::WrongPin`]; also when the machine has no room for the work behind the PIN.
+    /// [`ShareFileError::WrongPin`]. Also fails if the machine lacks the memory to derive the key.
     pub fn open(&self, pin: &SharePin) -> Result<OpenedShare, ShareFileError> {
         match self.pinned.open(pin) {
             Ok(Ok(encoded)) => OpenedShare::decode(encoded, &self.path),
@@ -263,7 +263,7 @@ pub(crate) fn plaintext(
     Ok(plaintext)
 }
 
-/// Opens the share file at `path`, over whose share there is no PIN, with a holder's key.
+/// Opens the share file at `path` with a holder's key. The share must have no PIN.
 ///
 /// # Errors
 /// Says whether the file, its kind, its holder or its contents are wrong; [`ShareFileError::PinNeeded`].
@@ -271,7 +271,7 @@ pub fn open(path: &Path, holder: &HolderSecrets) -> Result<OpenedShare, ShareFil
     unseal(path, holder)?.without_pin()
 }
 
-/// Opens the share file at `path` with a holder's key, as far as that goes without a PIN.
+/// Opens the share file at `path` with a holder's key, except for any PIN layer.
 ///
 /// # Errors
 /// Says whether the file, its kind, its holder or its contents are wrong.
@@ -300,10 +300,10 @@ pub struct Outside {
     pub name: Option<ShareFileName>,
 }
 
-/// Reads a share file from outside.
+/// Inspects a share file without decrypting it.
 ///
 /// # Errors
-/// When it is no share file.
+/// When it is not a share file.
 pub fn look_at(path: &Path) -> Result<Outside, ShareFileError> {
     let sealed = files::read_age(path, LONGEST_FILE)?;
     decryptor(path, &sealed)?;

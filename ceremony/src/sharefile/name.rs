@@ -1,4 +1,4 @@
-//! What a share file is called.
+//! The names of share files.
 
 use std::fmt;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! What is checked of the papers of several ceremonies.
+//! Checks that the verifiers of several ceremonies share.
 
 use audit::VerifierKey;
 use quorum::{
@@ -51,7 +51,7 @@ pub(super) fn check_manifest(
     )
 }
 
-/// A ceremony on one machine makes one seal key and one node key; whoever has another key in the manifest was not in the plan.
+/// A ceremony on one machine makes one seal key and one node key. Any other key in the manifest was not planned.
 pub(super) fn check_machine(manifest: &Manifest) -> Result<(), Misfit> {
     let the = "the manifest";
     same("number of tokens", &1, the, &manifest.hsm_keys.len())?;

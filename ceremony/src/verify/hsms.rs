@@ -1,7 +1,7 @@
-//! The papers of a change of HSMs: transcript, the chain of manifests, plan.
+//! Verifies the transcript, manifest chain and plan of an HSM change.
 //!
-//! What is proven is that M holders have signed a manifest that has exactly the one HSM more or less that this plan names, and
-//! that a node of the manifest before it has signed this account.
+//! Success proves that M holders signed a manifest that adds or removes exactly the plan's HSM. It also proves that a
+//! node of the previous manifest signed the transcript.
 
 use audit::VerifierKey;
 use quorum::{Holder, ManifestChain, NodeKey};

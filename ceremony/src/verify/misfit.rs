@@ -1,4 +1,4 @@
-//! The first thing about the papers of a ceremony that does not fit.
+//! The first mismatch found in a ceremony's documents.
 
 use quorum::{ChainError, SetKind};
 

@@ -1,7 +1,8 @@
-//! The papers of a reshare: transcript, the chain of manifests, plan.
+//! Verifies the transcript, manifest chain and plan of a reshare. Success proves that:
 //!
-//! What is proven is that M holders of the set that ended have signed the new manifest for exactly this plan, that every new
-//! holder has confirmed the new share or was waived by M of the old ones, and that the node key has signed this account.
+//! - M old holders signed the new manifest for exactly this plan;
+//! - every new holder confirmed their share, or was waived by M old holders;
+//! - the node key signed the transcript.
 
 use audit::VerifierKey;
 use quorum::{Holder, ManifestChain, NodeKey, SetDescription, SetKind};

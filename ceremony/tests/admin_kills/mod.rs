@@ -1,8 +1,10 @@
-//! A renewal killed at any moment: the SO PIN is that of the old set or of the new one, the tool knows what to do, and finishes.
+//! Kills a renewal at random moments. The SO PIN must belong to the old set or the new one, and the tool must be able
+//! to finish.
 //!
-//! The renewal runs in this test binary, started again with only the test [`renewal`]; SIGKILL hits it after a random delay. The
-//! officer's process then ends by itself, after the call in hand: it is built for that, and SoftHSM2 writes the file with its PINs
-//! in place, so that a kill within `C_SetPIN` destroys its token, as no HSM would. 50 rounds, 1,000 with `DTA_TEST_LONG` set.
+//! This test binary starts itself again with only the test [`renewal`], and sends it SIGKILL after a random delay. The
+//! officer's process is not killed: by design it exits after its current call. SoftHSM2 rewrites its PIN file in place,
+//! so a kill during `C_SetPIN` would destroy the token, unlike on a real HSM. 50 rounds, or 1,000 with `DTA_TEST_LONG`
+//! set.
 
 use std::io::{BufRead, BufReader, Lines, Write};
 use std::path::{Path, PathBuf};
@@ -126,7 +128,7 @@ fn renewal() {
 struct Renewal {
     child: Child,
     officer: Pid,
-    /// Kept open: whoever writes to it would fail.
+    /// Kept open so that the child's writes do not fail.
     _said: Lines<BufReader<ChildStdout>>,
 }
 

@@ -1,7 +1,7 @@
-//! A recovery killed at any moment, or whose disk is full at any write, is not done or done.
+//! A recovery is all or nothing, even if it is killed at any moment or the disk fills up at any write.
 //!
-//! It runs in this test binary, started again with only the test [`recovery`]; SIGKILL hits it after a random delay, before it is
-//! done and after it, at least once each. The token's process lives on, as an HSM does.
+//! This test binary starts itself again with only the test [`recovery`], and sends it SIGKILL after a random delay. At
+//! least one kill comes before completion and one after. The token's process survives, as an HSM would.
 
 #[path = "../../../tests/system/common/kills.rs"]
 mod kills;

@@ -1,5 +1,5 @@
-//! Signals that would end the process while its terminal is quiet. They end the question instead, so that whoever asked takes
-//! back what was begun and the terminal is left as it was found. At any other time they do what they always did.
+//! Catches terminating signals while echo is off. They end the prompt instead of the process, so the caller can clean
+//! up and the terminal is restored. At other times they have their usual effect.
 
 use std::io;
 use std::os::unix::net::UnixStream;
