@@ -155,7 +155,7 @@ fn sync_copy(place: &Path) -> io::Result<()> {
     files::sync_parent(place)
 }
 
-/// What stands where a shard's copy goes.
+/// What is already at the destination of a shard's copy.
 enum Found {
     Copy,
     /// The shard's own files, by another name: no copy at all.
@@ -207,7 +207,7 @@ fn remove(directory: &Path, shard: &Shard, end: u64) -> io::Result<()> {
     File::open(directory.join(SHARDS))?.sync_all()
 }
 
-/// An entry of a shard, wherever that lies; none when it has no such entry.
+/// Reads an entry from the shard in `directory`, if the shard has it.
 pub(crate) fn entry_of_shard(directory: &Path, index: u64) -> Result<Option<Vec<u8>>, PathError> {
     let shard = Shard::open(directory)?;
     if index < shard.first {

@@ -98,7 +98,7 @@ fn cut_shard(directory: &Path, elsewhere: &[PathBuf], gap: ShardGap) -> Option<V
     })
 }
 
-/// The journal that an entry stands in, and where its record starts there.
+/// The journal that holds an entry, and the offset of its record.
 pub(crate) fn place_of(
     index: u64,
     directory: &Path,
@@ -120,7 +120,7 @@ pub(crate) fn time_of(index: u64, directory: &Path, elsewhere: &[PathBuf]) -> Op
     }
 }
 
-/// Reads from this entry on, in the journal that it stands in.
+/// A reader that starts at this entry, in the journal that holds it.
 fn reader_at(index: u64, mut shards: Vec<Shard>) -> Result<LogReader, PathError> {
     shards.truncate(shards.partition_point(|shard| shard.first <= index));
     let mut journal = LogReader::of(shards.split_off(shards.len().saturating_sub(1)))?;

@@ -41,7 +41,7 @@ pub fn copy_log(from: &Path, to: &Path) -> Result<(), OpenError> {
         made.extend([copy, to.join(SHARDS)]);
     }
     copy_shard(from, to)?;
-    // Of shards that were archived, they alone know.
+    // Only the tiles have the hashes of archived shards.
     let tiles = from.join(TILES);
     if tiles.is_dir() {
         copy_tiles(&tiles, &to.join(TILES))?;

@@ -158,7 +158,7 @@ impl SignedEntries {
         })
     }
 
-    /// The first entry that is here; those before it lie in shards that were moved away.
+    /// The first available entry. Earlier ones are in shards that were moved away.
     pub fn begin(&self) -> u64 {
         self.begin
     }
@@ -168,7 +168,7 @@ impl SignedEntries {
         &self.signed.1
     }
 
-    /// What is newer than the file `checkpoint`, as that is now: a log that is written goes on meanwhile.
+    /// Anything newer than the file `checkpoint` as it is now. A live log may have grown meanwhile.
     pub fn outdated(&self) -> Option<Outdated> {
         let now = Checkpoint::read(&self.directory.join(CHECKPOINT), &self.key).ok()?;
         let (covers, size) = (now.head().size, self.checkpoint().head().size);
@@ -179,7 +179,7 @@ impl SignedEntries {
         })
     }
 
-    /// How many entries come after those that were read. Nothing more is said of them: they can be damaged, or anybody's.
+    /// How many entries follow those that were read. They may be damaged or forged.
     pub fn unsigned_tail(&self) -> Result<u64, VerifyError> {
         let read = self.entries.reader.journal();
         let (first, index, offset) = (read.before().size(), read.index(), read.offset());
@@ -301,7 +301,7 @@ impl VerifiedEntries {
         SignedEntries::open(directory, key, elsewhere)?.verified(progress)
     }
 
-    /// The first entry that is here; those before it lie in shards that were moved away.
+    /// The first available entry. Earlier ones are in shards that were moved away.
     pub fn begin(&self) -> u64 {
         self.behind.begin()
     }

@@ -15,7 +15,7 @@ pub const MAX_ENTRY_BYTES: usize = 65_535;
 /// The version of the entry schema, field `v`.
 const VERSION: u64 = 1;
 
-/// An entry as it stands in the journal, its framing and canonical form checked.
+/// An entry as stored in the journal, with its framing and canonical form checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Entry<'a> {
     /// Its position in the log, from 0.
@@ -99,7 +99,7 @@ pub(crate) fn event(bytes: &[u8]) -> Result<Event, serde_json::Error> {
 #[derive(Debug)]
 pub(crate) struct Draft {
     text: Vec<u8>,
-    /// Where the index is to stand, and behind it the time.
+    /// Where the index goes. The time comes after it.
     index: Range<usize>,
     time: Range<usize>,
     /// Whether `wall` can be appended as the last member. Events about the clock have their own.

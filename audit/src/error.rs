@@ -155,7 +155,7 @@ pub enum OpenError {
     },
     #[error("the audit log was changed or damaged: {0}")]
     BadEntry(#[source] BadEntry),
-    /// An entry after the last checkpoint stands where no authority writes it.
+    /// An entry after the last checkpoint is in a position where no authority writes it.
     #[error("somebody wrote into the audit log after its last checkpoint")]
     OutOfPlace(#[source] BadEntry),
     #[error("the checkpoint {} is refused", path.display())]

@@ -313,7 +313,7 @@ pub enum Event {
         generation: u64,
         #[serde(default, skip_serializing_if = "Option::is_none")]
         registry: Option<Hash>,
-        /// How many entries this log had when the backup was made: what was revoked since stands behind them.
+        /// The size of this log when the backup was made. Later revocations come after that many entries.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         since: Option<u64>,
         /// The generation that the log knew, when it is a later one: the changes in between are lost.
@@ -488,7 +488,7 @@ pub enum Event {
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         waived: Vec<Participant>,
     },
-    /// The security officer set the user PIN of an HSM anew.
+    /// The security officer reset the user PIN of an HSM.
     UserPinReset {
         /// The serial number of the HSM.
         hsm: String,

@@ -69,7 +69,7 @@ pub(crate) fn sync_parent(path: &Path) -> io::Result<()> {
     }
 }
 
-/// A path whose last parts others chose: on a terminal some characters would rewrite what is said of the file.
+/// Makes an untrusted path safe to print. On a terminal, some characters could rewrite the message.
 pub(crate) fn shown(path: &Path) -> String {
     let is_plain = |c: char| {
         !c.is_control() && !matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')

@@ -129,7 +129,7 @@ impl LastChange {
         }
     }
 
-    /// That of a new customer whose further entries are still to come.
+    /// The generation of a new customer whose remaining entries are still to come.
     pub(crate) fn begun(&self) -> Option<u64> {
         self.signed.begun
     }

@@ -84,7 +84,7 @@ impl Latch {
             let Some(text) = files::read_if_there(path).map_err(OpenError::io(path))? else {
                 continue;
             };
-            // Whatever stands in it: that it is there is what counts.
+            // The file's existence sets the latch, whatever it contains.
             let latch = serde_json::from_str(&text).unwrap_or_else(|_| Self {
                 operation: "writing".to_owned(),
                 entry: 0,

@@ -126,7 +126,7 @@ pub enum LogState {
     DiskFull,
     /// The journal was removed, moved or cut: nothing is written until it is back.
     Displaced,
-    /// A write or a sync failed: nothing is written until the log is opened anew.
+    /// A write or a sync failed. Nothing is written until the log is reopened.
     Failed,
     /// The disk has not answered for half as long as an append waits, or longer.
     Stalled,
@@ -670,7 +670,7 @@ impl Closing {
             weights: outline.weights(u64::MAX),
             carried: Carried::default(),
         };
-        // What is being written just now is read once the writer stands still.
+        // Entries being written right now are read once the writer has paused.
         closing
             .go_on()
             .map_err(|error| RotateError::Read(error.to_string()))?;

@@ -23,7 +23,7 @@ pub struct LogKeyFile {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Fields<'a> {
-    /// Not copied: it is wiped where it stands.
+    /// Borrowed, not copied, so it is wiped in place.
     key: &'a str,
     log: &'a str,
     v: u64,
@@ -69,7 +69,7 @@ impl LogKeyFile {
     }
 }
 
-/// The file is none of a log key. Nothing of it is repeated.
+/// The file is not a log key file. The error quotes none of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogKeyFileError;
 

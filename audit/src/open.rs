@@ -39,7 +39,7 @@ use crate::{
 pub struct Recovered {
     /// How many entries there were.
     pub size: u64,
-    /// What the log says of the registry: another one on the disk was put there.
+    /// The registry as the log records it. A different one on the disk was swapped in.
     pub registry: LoggedRegistry,
     /// The first entry that no checkpoint covered: it and those after it may be made up.
     pub unsigned: Option<u64>,

@@ -34,7 +34,7 @@ pub enum Fault {
     NotContinued,
     #[error("it is `shard-opened`, which only begins a shard")]
     ShardWithin,
-    /// An entry that only a running authority writes stands after its end.
+    /// An entry that only a running authority writes comes after `stop`.
     #[error("it stands after `stop`, and only a running authority writes such an entry")]
     AfterStop,
 }
@@ -207,7 +207,7 @@ impl JournalReader {
         Ok(self)
     }
 
-    /// Takes the file's length anew, to read on in a journal that has grown.
+    /// Refreshes the file's length, to read on in a journal that has grown.
     pub(crate) fn look_again(&mut self) -> Result<(), io::Error> {
         self.length = self.file.seek(SeekFrom::End(0))?;
         self.file.seek(SeekFrom::Start(self.offset))?;

@@ -179,7 +179,7 @@ pub(crate) fn total_bytes(shards: &[Shard]) -> Result<u64, PathError> {
 pub(crate) struct LogReader {
     current: JournalReader,
     path: PathBuf,
-    /// Those still to come, the next one last.
+    /// The remaining shards, in reverse order.
     rest: Vec<Shard>,
     /// Bytes of the journals that were read to their end.
     before: u64,

@@ -5,7 +5,7 @@
 
 use crate::Fault;
 
-/// Where an event may stand.
+/// Where an event may appear.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Place {
     /// Only while an authority runs.
@@ -21,7 +21,7 @@ pub(crate) enum Place {
 }
 
 impl Place {
-    /// The place of the event with this name. An unknown event may stand anywhere: nothing acts on it.
+    /// Where the event with this name may appear. An unknown event may appear anywhere: nothing acts on it.
     pub(crate) fn of(event: &str) -> Self {
         match event {
             // Nearly all entries of a log.

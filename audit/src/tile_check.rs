@@ -27,7 +27,7 @@ pub(crate) struct TileCheck {
     tiles: Tiles,
 }
 
-/// What is said of a log's tiles, none of which is wrong.
+/// The report on a log's tiles when none is wrong.
 #[derive(Debug, Default)]
 pub(crate) struct Tiles {
     /// How many files were compared with the entries.

@@ -102,7 +102,7 @@ impl TileReader {
         self.node(0, index)
     }
 
-    /// Where the leaf hash of an entry stands.
+    /// The file that holds an entry's leaf hash.
     pub(crate) fn leaf_path(&self, index: u64) -> Result<PathBuf, TileError> {
         let tile = self.tile(Content::Hashes(0), index / WIDTH);
         self.file(tile).map(|file| file.path)
@@ -168,7 +168,7 @@ impl TileReader {
         }
     }
 
-    /// The hashes of a tile, and no more where a wider one stands for it.
+    /// A tile's hashes, cut to its width if they come from a wider tile.
     fn hashes(&mut self, tile: Tile) -> Result<&[[u8; 32]], TileError> {
         if !self.known.contains_key(&tile) {
             let File { width, path, bytes } = self.file(tile)?;

@@ -94,7 +94,7 @@ pub(crate) fn leaf_hash(entry: &[u8]) -> [u8; 32] {
     bytes_of(hash.finish())
 }
 
-/// The same of an entry behind one byte that may be overwritten: all that is hashed stands together then, which is quicker.
+/// The leaf hash of an entry preceded by one spare byte, which it overwrites. Contiguous input hashes faster.
 pub(crate) fn leaf_hash_behind(spare_byte_and_entry: &mut [u8]) -> [u8; 32] {
     spare_byte_and_entry[0] = 0;
     sha256(spare_byte_and_entry)

@@ -149,7 +149,7 @@ pub fn verify(
     contradiction.map_or(Ok(report), Err)
 }
 
-/// The journals, and what is wrong with those that were given, as against the log: then they are not among them.
+/// The journals, and any fault in the supplied shards rather than the log. Those shards are then left out.
 fn find(
     directory: &Path,
     elsewhere: &[PathBuf],
@@ -334,7 +334,7 @@ impl Reading<'_> {
         }
     }
 
-    /// What is newer than the file `checkpoint`, as that is now: a log that is written goes on meanwhile.
+    /// Anything newer than the file `checkpoint` as it is now. A live log may have grown meanwhile.
     fn outdated(&self, largest_tile: Option<(PathBuf, u64)>) -> Option<Outdated> {
         let now = Checkpoint::read(&self.checkpoints[0].0, self.key).ok()?;
         let covers = now.head().size;
@@ -365,7 +365,7 @@ fn read_checkpoint(path: PathBuf, key: &VerifierKey) -> Result<(PathBuf, Checkpo
     }
 }
 
-/// What lies beside the log's own files, outside `tile`.
+/// Stray files in the log's directory, outside `tile`.
 fn strays(directory: &Path) -> Vec<PathBuf> {
     let list = |folder: &Path| {
         std::fs::read_dir(folder)

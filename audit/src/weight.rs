@@ -33,7 +33,7 @@ impl Weight {
 /// A first look at a journal.
 #[derive(Debug, Default)]
 pub(crate) struct Outline {
-    /// Where the entries stand that name unsigned ones before them, each with the first that it names.
+    /// The position of each entry that reports unsigned entries, with the first one it reports.
     starts: Vec<(u64, u64)>,
     /// The last checkpoint of a log that was lost before this one was begun, as the first entry says.
     pub(crate) lost: Option<TreeHead>,

@@ -258,7 +258,7 @@ fn fields(line: &str) -> Result<(Origin, &str, Zeroizing<[u8; 32]>), VerifierKey
 pub enum CosignatureError {
     #[error("it has no cosignature of the witness {witness}")]
     None { witness: String },
-    /// Something stands there under its name and key id, and is not its signature.
+    /// A signature carries the witness's name and key id, but is invalid.
     #[error("the cosignature of the witness is wrong")]
     Wrong,
     #[error(transparent)]

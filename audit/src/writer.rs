@@ -62,7 +62,7 @@ pub(crate) enum Inspection {
     DiskFull,
 }
 
-/// How long the writer stands still at most, while it waits for the HSM and the disk.
+/// The longest that the writer pauses for the HSM and the disk.
 pub(crate) const PAUSE: Duration = Duration::from_secs(1);
 
 /// How long a busy log waits for more entries, so that they share one sync and one wake-up.
@@ -70,7 +70,7 @@ const GATHER: Duration = Duration::from_millis(2);
 /// So many entries share a sync well enough.
 const FULL_BATCH: usize = 64;
 
-/// The writer is asked to stand still between two batches.
+/// Asks the writer to pause between two batches.
 #[derive(Debug)]
 pub(crate) struct Pause {
     /// The writer reports here that it has paused, with the tree and the time that a new entry would get. It sends
@@ -89,7 +89,7 @@ pub(crate) struct NextShard {
     pub(crate) time: Timestamp,
 }
 
-/// Who is first: the writer that has waited long enough, or the caller that has everything ready.
+/// Decides the race between the writer timing out and the caller being ready.
 #[derive(Debug, Default)]
 pub(crate) struct Gate(AtomicBool);
 
@@ -203,7 +203,7 @@ impl Shared {
         Ok(())
     }
 
-    /// Asks the writer to stand still.
+    /// Asks the writer to pause.
     pub(crate) fn pause(&self, pause: Pause) {
         let mut queue = lock(&self.queue);
         if !queue.closed {
@@ -290,7 +290,7 @@ pub(crate) struct Writer {
     pub(crate) reserve: PathBuf,
     pub(crate) reserve_bytes: u64,
     pub(crate) trouble: Trouble,
-    /// Who derives the tiles.
+    /// Orders for the thread that derives the tiles.
     pub(crate) tiles: Arc<Orders>,
     /// Where the latch is kept.
     pub(crate) latches: Vec<PathBuf>,

@@ -76,7 +76,7 @@ pub enum BadApproval {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Fault {
-    /// Of another plan, or of an earlier version of this one.
+    /// It approves another plan, or an earlier version of this one.
     #[error("{name} approved another plan, {plan}")]
     OtherPlan {
         name: Name,

@@ -17,7 +17,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use sha2::{Digest, Sha256};
 
-/// Armoured text is never longer, in bytes, with what stands around it.
+/// The maximum size of armoured text in bytes, including any text around it.
 pub const LONGEST_ARMOUR: usize = 2 * 1024 * 1024;
 
 const COLUMNS: usize = 64;

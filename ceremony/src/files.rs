@@ -234,7 +234,7 @@ fn stage(
     write().map_err(failed)
 }
 
-/// Makes the name `path` durable: syncs the directory that it stands in.
+/// Makes the name `path` durable by syncing its parent directory.
 pub(crate) fn sync_directory(path: &Path) -> Result<(), FileError> {
     let directory = directory(path);
     File::open(directory)

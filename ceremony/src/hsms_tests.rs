@@ -286,7 +286,7 @@ fn without_the_approvals_that_the_plan_asks_for_nobody_signs() {
     assert!(room.refusal().to_string().contains("has approved already"));
     room.approvals = approvals;
     examine(room.candidate()).unwrap();
-    // Who holds a share approves only if the plan says so.
+    // A holder may approve only if the plan says so.
     let dealt = &room.dealt;
     let people = [&dealt.holders[0], &approvers[0]].map(|key| key.public().clone());
     let text = plan_text(dealt, &people);

@@ -4,7 +4,7 @@ use audit::{Origin, Participant, VerifierKey};
 use base::Hex;
 use quorum::{AuthorityId, Holder, ManifestChain, NodeAlgorithm, NodeKey, SetDescription};
 
-/// Where the audit log stands in the state directory.
+/// The audit log's directory within the state directory.
 pub const AUDIT_DIR: &str = "audit";
 
 /// A set as the audit log names it.

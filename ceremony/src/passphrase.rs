@@ -10,9 +10,9 @@ use zeroize::Zeroizing;
 
 use crate::files::{self, FileError};
 
-/// Fewest characters of a passphrase that is chosen anew.
+/// The minimum number of characters in a new passphrase.
 pub const SHORTEST: usize = 12;
-/// Fewest different characters of a passphrase that is chosen anew.
+/// The minimum number of distinct characters in a new passphrase.
 pub const FEWEST_DIFFERENT: usize = 6;
 const LONGEST_FILE: u64 = 4096;
 

@@ -41,7 +41,7 @@ pub struct Rehearsal<'a> {
     /// Where the holders practise, if they are there.
     pub practice: Option<Practice>,
     pub tool: &'a str,
-    /// Who may end it before its time.
+    /// Lets a signal end the rehearsal early.
     pub interrupt: &'a Interrupt,
     /// What the screen does.
     pub screen: Screen,

@@ -117,7 +117,7 @@ impl StandIns {
         people.find_map(|(key, stand_in)| (key == of).then_some(stand_in))
     }
 
-    /// Puts the throw-away keys where a person's own stand; nothing when it is nobody who was named.
+    /// Replaces a person's keys with throw-away keys. `None` if the person is unknown.
     fn take_place(&self, person: &mut Table) -> Option<()> {
         let own: HolderKey = person.get("sign_key")?.as_str()?.parse().ok()?;
         let stand_in = self.stand_in(&own)?.public();

@@ -90,7 +90,7 @@ pub struct TranscriptSet {
     pub n: u8,
     /// Who took part, in the order of the roster.
     pub present: Vec<Attendance>,
-    /// That each of them could open the own share.
+    /// Each holder's confirmation that they opened their share.
     pub confirmations: Vec<SetConfirmation>,
 }
 
@@ -114,7 +114,7 @@ pub struct RecoveryRecord {
     pub domain_set: SetId,
     /// Whose shares opened the domain key, and who signed the manifest.
     pub authorised: Vec<Authorisation>,
-    /// That each holder of the new unlock set could open the own share.
+    /// Each new unlock holder's confirmation that they opened their share.
     pub confirmations: Vec<SetConfirmation>,
 }
 
@@ -172,7 +172,7 @@ pub struct Transcript {
     /// The sets beside the unlock set; absent where there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub sets: Vec<TranscriptSet>,
-    /// Of a recovery only.
+    /// Present only for a recovery.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recovery: Option<RecoveryRecord>,
     /// Every step, in order.

@@ -10,7 +10,7 @@ pub(crate) const BLANK: &str = "................";
 
 /// How many words a hash has.
 pub const WORDS: usize = 24;
-/// How many of them stand on one line of a screen; together 80 columns are never passed.
+/// Words per screen line, chosen to fit 80 columns.
 const WORDS_A_LINE: usize = 6;
 
 /// Why a text is not a hash in words.

@@ -120,7 +120,7 @@ fn in_force(state: &StateDir) -> Result<Vec<SetDescription>, StateError> {
     let numbers = state.admin_numbers()?;
     let keys = state.chain().current().hsm_keys.iter();
     let newest = chain.number();
-    // Of an HSM of which it is not known, as after a restore, it may be any; a number that no record has is nobody's word.
+    // If an HSM's set is unknown, as after a restore, it may be any. A set number without a record is not trusted.
     let known = keys.map(|key| {
         let number = numbers.get(key.hsm.as_str()).copied();
         number.filter(|number| *number <= newest).unwrap_or(1)

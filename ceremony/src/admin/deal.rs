@@ -236,7 +236,7 @@ pub(super) fn same_again(set: &SetDescription, copies: u8) -> Result<SetPlan, Ad
     })
 }
 
-/// Nobody should think that a PIN lies over a share, or that a page is made, where the set has no such copy.
+/// Refuses a PIN or page for a copy that the set does not have, so nobody believes it took effect.
 pub(super) fn refuse_stray_copies(desk: &dyn Desk, plan: &SetPlan) -> Result<(), AdminError> {
     let stray = |copies: &[CopyName]| {
         let is_planned = |copy: &CopyName| {

@@ -66,9 +66,9 @@ struct Running<'a> {
     stage: Stage<'a>,
     order: Finish<'a>,
     chain: &'a AdminChain,
-    /// Those who hold the newest set, once they have come.
+    /// The holders of the newest set, once they have come.
     newest: Option<Quorum>,
-    /// Those who hold an earlier one, by its number.
+    /// The holders of earlier sets, by set number.
     before: Vec<(u32, Quorum)>,
 }
 

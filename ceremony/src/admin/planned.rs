@@ -39,7 +39,7 @@ impl<'a> PlannedSet<'a> {
         Ok(next)
     }
 
-    /// Who approved it; nothing where nobody need.
+    /// Who approved the plan. `None` if it needs no approval.
     pub(super) fn approved_by(&self) -> Result<Option<String>, AdminError> {
         match self.plan.approval {
             None => Ok(None),

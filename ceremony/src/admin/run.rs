@@ -144,7 +144,7 @@ impl Run<'_> {
                 info.check_length(pin.length(), "user")?;
             }
         }
-        // Who the next set is for is said before anybody gives a share for it.
+        // Show who gets the next set before anybody gives a share.
         self.stage.note(&AdminStep::Standing {
             set: SetInForce::of(&chain),
             next: &to_be(&plan, chain.current()),
@@ -219,7 +219,7 @@ impl Run<'_> {
         }
     }
 
-    /// Of the HSMs that are changed.
+    /// The serial numbers of the HSMs being changed.
     fn serials(&self) -> Vec<String> {
         let hsms = self.order.hsms.iter();
         hsms.map(|hsm| hsm.serial().to_owned()).collect()

@@ -6,7 +6,7 @@ use state::StateDir;
 use super::error::AdminError;
 use super::token::AdminHsm;
 
-/// How an HSM stands to the newest admin set.
+/// The state of an HSM relative to the newest admin set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Standing {
     /// The newest set's number.

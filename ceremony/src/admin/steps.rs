@@ -24,14 +24,14 @@ pub enum AdminStep<'a> {
     /// M holders gave their shares, and the log says so.
     Shares {
         names: &'a dyn Display,
-        /// Of which set.
+        /// The number of the set.
         number: &'a dyn Display,
     },
     /// An HSM has the SO PIN of the set.
     Check {
         /// Its serial number.
         hsm: &'a dyn Display,
-        /// Of which set.
+        /// The number of the set.
         number: &'a dyn Display,
     },
     /// The next set is dealt.

@@ -43,7 +43,7 @@ impl HolderName {
             .all(|byte| byte.is_ascii_alphanumeric() || b"._-@".contains(&byte))
     }
 
-    /// What a reader sees of it: names that look alike give the same.
+    /// The name's visual form, which is the same for look-alike names.
     pub(crate) fn looks(&self) -> String {
         skeleton(&self.0).flat_map(char::to_lowercase).collect()
     }

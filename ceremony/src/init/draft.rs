@@ -47,7 +47,7 @@ pub struct DraftFacts {
     /// The seal key of this epoch.
     pub hsm_key: HsmKey,
     pub node_key: NodeKey,
-    /// Of the `k_hsm` that was made for this set.
+    /// The check value of this set's `k_hsm`.
     pub check_value: CheckValue,
     /// The suites that customers' keys may have.
     pub suites: Vec<Name>,
@@ -62,7 +62,7 @@ pub struct ManifestDraft {
     slots: Vec<Slot>,
     /// The chain that it goes on with, at a recovery.
     before: Option<ManifestChain>,
-    /// Of the domain holders who authorise a recovery.
+    /// The signatures of the domain holders who authorise a recovery.
     authorised: Vec<ManifestSignature>,
 }
 

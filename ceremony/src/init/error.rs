@@ -41,7 +41,7 @@ pub enum InitError {
     PlanOfAnAdminSet,
     #[error("the plan names token {:?} (serial {}), but hsm.toml leads to {found}", wanted.label, wanted.serial)]
     OtherToken { wanted: TokenChoice, found: TokenId },
-    /// The token's label or serial number cannot stand in a manifest.
+    /// The token's label or serial number is not valid in a manifest.
     #[error("the token's {what} cannot be written into a manifest")]
     TokenName {
         /// `label` or `serial number`.

@@ -43,7 +43,7 @@ impl Leftovers {
             .retain(|made| !matches!(made, Made::Key(key) if key == label));
     }
 
-    /// From here on a D-TA stands on all of it.
+    /// Keeps everything, because a D-TA now depends on it.
     pub(super) fn keep_all(&mut self) {
         self.made.clear();
     }

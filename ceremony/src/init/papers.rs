@@ -82,7 +82,7 @@ impl Ceremony<'_> {
         transcript: &SignedTranscript,
         verifier: &str,
     ) -> Result<[PathBuf; 3], InitError> {
-        // A genesis stands alone; what comes later only proves itself with the chain before it.
+        // A genesis manifest verifies alone. A later one needs the chain before it.
         let mut manifest = match founded.chain.manifests() {
             [genesis] => genesis.to_json(),
             _ => founded.chain.to_json(),

@@ -195,7 +195,7 @@ impl<'a> Ceremony<'a> {
         };
         let make_state = |path: &Path| StateDir::create(path, genesis);
         commit.perform(&mut self.leftovers, make_state)?;
-        // From here on a D-TA stands on what was made.
+        // From here on, a D-TA depends on what was created.
         self.leftovers.keep_all();
         self.done(Step::Commit {
             state: &self.shown(self.init.state_dir),

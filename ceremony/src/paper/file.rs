@@ -62,7 +62,7 @@ impl PageFiles {
         match html(header, page).and_then(|page| Ok(create(&files.html, page)?)) {
             Ok(()) => Ok(files),
             Err(error) => {
-                // Half a page is none; the error is what matters.
+                // Write both files or neither. Report the original error, even if this removal fails.
                 let _ = fs::remove_file(&files.text);
                 Err(error)
             }

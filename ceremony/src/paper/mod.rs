@@ -148,7 +148,7 @@ impl Page {
         let lines: Vec<&str> = text.lines().map(base::text::unquoted).collect();
         let with_numbers: Vec<_> = lines.iter().copied().filter_map(numbered).collect();
         if with_numbers.len() > 1 {
-            // Where the lines were wrapped anew, the words are still in order.
+            // If the lines were rewrapped, the words are still in order.
             Self::read_numbered(with_numbers)
                 .or_else(|error| Self::read_in_order(&lines).or(Err(error)))
         } else if let Some((_, code)) = text.split_once(QR_PREFIX) {

@@ -33,7 +33,7 @@ pub(super) fn read(
     if let Some(approvers) = &approvers {
         refuse_twins(reader, approvers);
         if sets.unlock.is_some() {
-            // The holders in force stand in the manifest that such a plan succeeds, not here.
+            // The current holders are in the manifest that such a plan succeeds, not here.
             let later = ["succeeds", "follows"];
             let succeeds = later.iter().any(|key| reader.present(root, key).is_some());
             check_rosters(reader, &section, (approvers, sets), (said, succeeds));
@@ -103,7 +103,7 @@ fn refuse_twins(reader: &mut Reader<'_>, approvers: &[(Option<Approver>, Section
     }
 }
 
-/// A person in both rosters is a mistake unless the plan says word by word that it is none.
+/// A person may be in both rosters only if the plan explicitly allows it.
 fn check_rosters(
     reader: &mut Reader<'_>,
     section: &Section<'_>,

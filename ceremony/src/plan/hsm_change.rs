@@ -38,7 +38,7 @@ pub struct HsmPlan {
     pub change: PlannedChange,
     /// The HSM, by what does not change.
     pub token: TokenChoice,
-    /// Who must have signed this plan before it is carried out; `None` when nobody need.
+    /// Who must sign this plan before it is carried out. `None` if it needs no approval.
     pub approval: Option<ApprovalPlan>,
     /// SHA-256 of the file.
     pub hash: PlanHash,
@@ -132,7 +132,7 @@ fn read(reader: &mut Reader<'_>, root: &Section<'_>, text: &str) -> Option<HsmPl
     let token = reader
         .table(root, "hsm")
         .and_then(|section| read_token(reader, &section));
-    // The holders stand in the manifest, not here; whether one of them approves is for who has that to say.
+    // The holders are in the manifest, not here. The caller that has it checks whether one is an approver.
     let no_sets = Sets {
         unlock: None,
         admin: Some(None),
@@ -172,7 +172,7 @@ pub struct HsmTemplate<'a> {
     /// Whether the HSM comes or goes.
     pub change: PlannedChange,
     pub token: &'a TokenChoice,
-    /// Who approves the plan, two of them at least; empty when nobody need.
+    /// The plan's approvers: at least two, or empty if it needs no approval.
     pub approvers: &'a [HolderPublic],
 }
 

@@ -53,7 +53,7 @@ pub struct Plan {
     pub domain: Option<SetPlan>,
     /// Whether it says word by word that a person may hold shares of two sets.
     pub some_hold_two: bool,
-    /// Who must have signed this plan before it is carried out; `None` when nobody need.
+    /// Who must sign this plan before it is carried out. `None` if it needs no approval.
     pub approval: Option<ApprovalPlan>,
     /// The token that it lives on.
     pub token: TokenChoice,
@@ -68,9 +68,9 @@ pub struct Plan {
 /// A plan of either kind.
 #[derive(Clone, Debug)]
 pub enum AnyPlan {
-    /// Of a founding, a recovery or a reshare.
+    /// The plan of a founding, a recovery or a reshare.
     Ceremony(Box<Plan>),
-    /// Of a change of HSMs.
+    /// The plan of an HSM change.
     Hsm(HsmPlan),
 }
 
@@ -81,7 +81,7 @@ pub trait Approvable {
 
     fn authority(&self) -> &Name;
 
-    /// Who must have signed it before it is carried out; `None` when nobody need.
+    /// Who must sign the plan before it is carried out. `None` if it needs no approval.
     fn approval(&self) -> Option<&ApprovalPlan>;
 }
 
@@ -162,7 +162,7 @@ pub struct ApprovalPlan {
     pub m: u8,
     /// Who may approve.
     pub approvers: Vec<Approver>,
-    /// Whether the plan says word by word that a holder may approve it.
+    /// Whether the plan explicitly allows a holder to approve it.
     pub holders_approve: bool,
 }
 

@@ -28,7 +28,7 @@ pub(super) struct Section<'d> {
     table: &'d DeTable<'d>,
 }
 
-/// A value and the line it stands on.
+/// A value and its line.
 #[derive(Clone, Copy)]
 pub(super) struct At<T> {
     pub(super) value: T,
@@ -218,7 +218,7 @@ impl<'t> Reader<'t> {
         }
     }
 
-    /// The line on which `key` stands, if it does.
+    /// The line of `key`, if it is present.
     pub(super) fn present(&self, section: &Section<'_>, key: &str) -> Option<usize> {
         self.find(section, key).map(|found| found.line)
     }

@@ -20,7 +20,7 @@ pub struct TemplateInput<'a> {
     pub admin: Option<TemplateSet<'a>>,
     /// Who recovers without the HSM; none when nobody is to.
     pub domain: Option<TemplateSet<'a>>,
-    /// Who approves the plan, two of them at least; empty when nobody need.
+    /// The plan's approvers: at least two, or empty if it needs no approval.
     pub approvers: &'a [HolderPublic],
     /// The token that is to be used.
     pub token: &'a TokenChoice,

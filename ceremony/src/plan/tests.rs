@@ -217,7 +217,7 @@ fn what_is_not_toml_is_named_by_line() {
             .any(|m| m == "line 2: invalid basic string, expected `\"`"),
         "{found:#?}"
     );
-    // What stands on such a line is not judged besides: nobody asked for M = 0.
+    // Such a line gets only the syntax error: nobody asked for M = 0.
     let doubled = written(2, 3).replacen("m = 2", "m = = 2", 1);
     let found = mistakes(&doubled);
     assert!(found[0].contains("extra `=`"), "{found:#?}");

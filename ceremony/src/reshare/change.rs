@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::papers::dealt;
 use crate::plan::{Plan, PlannedHolder, SetPlan};
 
-/// A set that is dealt anew, against the one in force.
+/// How a newly dealt set differs from the current one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SetChange {

@@ -343,7 +343,7 @@ impl Model for Order {
                     let durable = &state.durable;
                     let at_rest = state.process == Process::Up && !model.is_left(durable);
                     let one = |token: &Token| {
-                        // Whether an attempt came as far as a key is not known; that the old one was there is.
+                        // It is unknown whether an attempt created a key, but the old key certainly existed.
                         let old_gone = token.keys & 1 == 0;
                         token.keys == 1 << durable.disk && (!old_gone || token.logged & 1 == 1)
                     };

@@ -41,7 +41,7 @@ struct Split<'a> {
 pub struct Facts {
     /// The new seal key on each HSM.
     pub hsm_keys: Vec<HsmKey>,
-    /// Of the new `k_hsm`.
+    /// The check value of the new `k_hsm`.
     pub check_value: CheckValue,
     /// Now.
     pub created: Timestamp,

@@ -341,7 +341,7 @@ impl<'a> Reviewed<'a> {
         }
     }
 
-    /// An old holder's word that the new holder `absent` need not confirm.
+    /// An old holder's waiver: the new holder `absent` need not confirm.
     pub fn waive(&self, holder: &HolderSecrets, absent: &Holder) -> Result<Waiver, ExamineError> {
         let signers = &self.candidate.chain.current().unlock;
         let signer = signers

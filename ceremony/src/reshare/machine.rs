@@ -56,7 +56,7 @@ pub(super) struct Slot {
     pub(super) recipient: ShareRecipient,
 }
 
-/// Whose word was taken.
+/// An accepted message and its signer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Taken {
     /// Who signed it.

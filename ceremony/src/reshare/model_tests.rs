@@ -23,7 +23,7 @@ use crate::testing::{node_key, node_sign};
 /// What can happen to an open reshare.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Action {
-    /// An old holder shows the own share and signs.
+    /// An old holder presents their share and signs.
     Consent(u8),
     /// A new holder confirms.
     Confirm(u8),
@@ -37,7 +37,7 @@ enum Action {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Intrusion {
-    /// An old holder signs, and shows a share that is none.
+    /// An old holder signs, but presents an invalid share.
     WithoutShare,
     /// An old holder shows the share, and the signature is of a key that is nowhere in the roster.
     WithoutSignature,
@@ -47,7 +47,7 @@ enum Intrusion {
     ConfirmationOfAnother,
     /// This new holder's confirmation of another proposal.
     OtherProposal,
-    /// A waiver for this new holder by the very person, who is no old holder.
+    /// A new holder, who is not an old holder, signs their own waiver.
     OwnWaiver,
     /// A waiver for this new holder by one old holder in the name of all.
     ManyNames,
@@ -146,7 +146,7 @@ impl World {
 
     fn play(&self, reshare: &mut Reshare, action: Action) {
         let at = |number: u8| usize::from(number) - 1;
-        // What it answers is for other tests; here counts what it does.
+        // Other tests check the reply. Only the effect matters here.
         match action {
             Action::Expire => {
                 reshare.expire(reshare.deadline());

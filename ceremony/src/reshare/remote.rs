@@ -202,7 +202,7 @@ pub struct ReshareAnswer {
     /// A new holder's word.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub confirmation: Option<Confirmation>,
-    /// The word of a holder of the new domain set.
+    /// The confirmation of a holder of the new domain set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub domain_confirmation: Option<SetConfirmation>,
     /// An old holder's word that others need not confirm.

@@ -41,7 +41,7 @@ fn holders_elsewhere_get_all_they_need_and_their_answers_finish_it() {
         approvals: &request.approvals,
     })
     .unwrap();
-    // A new holder opens the own share out of the request, and nobody else's.
+    // A new holder can open their own share in the request, and nobody else's.
     let shares: Vec<_> = request.sealed().collect();
     let mine = sharefile::open_text(shares[0].2, "new share", &room.new[0]).unwrap();
     reviewed.confirm(&room.new[0], &mine).unwrap();

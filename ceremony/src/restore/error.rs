@@ -118,7 +118,7 @@ impl RestoreError {
             Self::BackupCheckpoint(_) => {
                 "do not use this file; take another copy, or an earlier backup"
             }
-            // Whatever was made is taken back, so that what the log says to an authority's operator is of no use here.
+            // Everything created is removed, so the log's advice for an authority's operator does not apply.
             Self::Log(OpenError::FirstCheckpoint(CheckpointError::Signer(_)))
             | Self::Checkpoint(CheckpointError::Signer(_)) => "see to the HSM, and run it again",
             Self::Log(OpenError::Append(AppendError::Blocked { .. }))

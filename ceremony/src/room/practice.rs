@@ -27,7 +27,7 @@ pub struct Practice {
     terminal: Terminal,
 }
 
-/// Whose key stands at a seat.
+/// Whose key a seat uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum KeyKind {
     /// The holder's own, which was opened at the beginning.

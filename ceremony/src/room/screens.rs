@@ -185,7 +185,7 @@ pub fn print_judgement(judgement: &Judgement) {
     }
 }
 
-/// The same where several came at once: whose share was refused is said, too.
+/// The same for several shares at once. Also names the holder of a refused share.
 pub fn print_judgement_of(judgement: &Judgement, holder: &HolderName) {
     match judgement {
         Judgement::Verdict(verdict) if !verdict.is_accepted() => {
@@ -223,7 +223,7 @@ pub fn print_rehearsed_page(_: &PageFiles) {
     console::say("REHEARSAL: on the day, the page is printed here, and read back from the print.");
 }
 
-/// Where a page stands that is to be printed and read back.
+/// Shows the files of a page to print and read back.
 pub fn print_page(files: &PageFiles) {
     console::say("Print one of these, then read it back from the print:");
     for path in files.paths() {

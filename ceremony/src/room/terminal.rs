@@ -84,7 +84,7 @@ impl Desk for Terminal {
 
     fn medium(&mut self, seat: Seat<'_>, copy: u8) -> Result<Medium, DeskError> {
         if seat.holder.recipient.is_hardware() {
-            // What only a hardware key opens cannot stand on paper.
+            // A share that only a hardware key opens cannot go on paper.
             return Ok(Medium::File);
         }
 

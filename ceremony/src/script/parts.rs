@@ -151,7 +151,7 @@ pub(super) const TRANSCRIPT: [Entry; 2] = [
     Entry::Line("transcript, last 6 words"),
 ];
 
-/// Each holder has the own share; `which` stands before it, such as `new `.
+/// Each holder has their share. `which` is a prefix for the word, such as `new `.
 pub(super) fn taken<'a>(
     which: &str,
     sets: impl IntoIterator<Item = (SetKind, &'a SetPlan)>,

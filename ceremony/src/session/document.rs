@@ -96,7 +96,7 @@ impl fmt::Display for SessionPurpose {
     }
 }
 
-/// A word that is no purpose.
+/// An unknown purpose.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{0:?} is not a purpose of a session; there are `unlock`, `reshare`, `drill`, `hsm-add` and `hsm-remove`"

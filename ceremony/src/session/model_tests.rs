@@ -19,9 +19,9 @@ use super::*;
 /// What can happen to a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Action {
-    /// A holder sends the own share.
+    /// A holder sends their own share.
     Give(usize),
-    /// A holder sends what is no share of the own.
+    /// A holder sends something other than their own share.
     Err(usize, Mistake),
     /// Somebody without a holder's key, or in the wrong holder's name.
     Intrude(usize, Intrusion),
@@ -127,7 +127,7 @@ impl Unlock {
             Action::Err(holder, mistake) => self.mistaken(holder, mistake, session),
             Action::Intrude(holder, how) => self.intruding(holder, how, session),
         };
-        // What it says of the answer is for other tests; here counts what it does with it.
+        // Other tests check the verdict. Only the effect matters here.
         let _ = session.accept(&envelope, self.room.later(1));
     }
 

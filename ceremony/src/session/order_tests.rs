@@ -99,7 +99,7 @@ impl Entry {
             Sent::Own if self.there.contains(&holder) => "duplicate",
             Sent::Own => "accepted",
             Sent::Damaged => "damaged",
-            // Of one holder there is no colleague.
+            // A sole holder has no colleague.
             Sent::Colleagues if self.n == 1 && self.there.contains(&holder) => "duplicate",
             Sent::Colleagues if self.n == 1 => "accepted",
             Sent::Colleagues => "wrong-holder",

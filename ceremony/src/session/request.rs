@@ -27,7 +27,7 @@ struct RequestFields {
     chain: Vec<SignedManifest>,
 }
 
-/// Why a text is no request.
+/// Why a text is not a valid request.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RequestError {
@@ -75,7 +75,7 @@ impl SessionRequest {
     }
 }
 
-/// Why a text is no answer.
+/// Why a text is not a valid answer.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum AnswerTextError {

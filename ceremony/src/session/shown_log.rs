@@ -70,7 +70,7 @@ pub(super) fn signed_note(session: &SessionDocument, chain: &ManifestChain) -> O
     same.then(|| note.to_owned())
 }
 
-/// Whether M domain holders have had the D-TA recovered since this manifest, which begins its log anew.
+/// Whether M domain holders have recovered the D-TA since this manifest. A recovery starts a new log.
 pub(super) fn recovered_since(chain: &ManifestChain, seen: ManifestHash) -> bool {
     let later = chain
         .manifests()

@@ -30,7 +30,7 @@ const ARMOR_BEGINS: &[u8] = b"-----BEGIN AGE ENCRYPTED FILE-----";
 pub(crate) const LONGEST_FILE: u64 = 256 * 1024;
 const LONGEST_PLAINTEXT: usize = 1024;
 
-/// Which copy of a share is written, and what lies over it.
+/// Which copy of a share is written, and what protects it.
 #[derive(Clone, Copy, Debug)]
 pub struct ShareCopy<'a> {
     number: u8,
@@ -121,7 +121,7 @@ impl OpenedShare {
 /// A share file that its holder's key has opened, and whose share may still be under a PIN.
 #[derive(Debug)]
 pub enum Unsealed {
-    /// No PIN lies over the share.
+    /// The share has no PIN.
     Plain(OpenedShare),
     /// The share is under a PIN.
     UnderPin(UnderPin),

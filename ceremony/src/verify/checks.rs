@@ -117,7 +117,7 @@ pub(super) fn signed_by(node: &NodeKey) -> String {
     )
 }
 
-/// What is proven of it: what it is of.
+/// States which ceremony the transcript is proven to record.
 pub(super) fn of_this_plan(transcript: &Transcript) -> String {
     format!(
         "it is of this plan, {} of {}, on token {}, serial {}, firmware {}",
@@ -212,7 +212,7 @@ pub(super) fn signed_by_node<'c, T: Account>(
     }
 }
 
-/// Whether every holder of the set has signed to have opened the own share.
+/// Whether every holder of the set has confirmed opening their share.
 pub(super) fn confirmed(
     manifest: ManifestHash,
     (kind, set): (SetKind, &SetDescription),

@@ -13,7 +13,7 @@ pub enum Misfit {
     Manifest(#[from] ChainError),
     #[error("the transcript is of a rehearsal: no D-TA came of it")]
     Rehearsal,
-    /// No transcript of a recovery, or a manifest that is none.
+    /// The transcript or the manifest is not from a recovery.
     #[error("transcript or manifest are not those of a recovery")]
     NotARecovery,
     #[error("the transcript is signed by node {0}, which the manifest does not name")]
@@ -71,12 +71,12 @@ pub enum Misfit {
         /// The manifest that is missing.
         wanted: String,
     },
-    /// Somebody's word in the transcript is not signed by that holder, or is for something else.
+    /// A holder's statement in the transcript is not signed by that holder, or is for something else.
     #[error("the {what} of {name} does not verify")]
     Word {
         /// `confirmation` or `waiver`.
         what: &'static str,
-        /// Whose it should be.
+        /// The holder who should have signed it.
         name: String,
     },
     /// Somebody neither confirmed nor was waived by enough old holders.

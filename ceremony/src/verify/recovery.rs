@@ -118,7 +118,7 @@ fn find<'c>(
     }
 }
 
-/// Those who authorised it are those who signed, and they are of the domain set before.
+/// Checks that the authorising holders are the signers, and belong to the previous domain set.
 fn check_authority<'c>(
     record: &RecoveryRecord,
     before: &'c Manifest,

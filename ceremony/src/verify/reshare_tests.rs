@@ -19,7 +19,7 @@ fn room() -> Room {
     room
 }
 
-/// What is said of a transcript with a change that the node signed.
+/// The refusal for a transcript that was changed and then signed by the node.
 fn refusal(room: &mut Room, change: impl FnOnce(&mut ReshareTranscript)) -> String {
     let (mut signed, successor) = room.transcript();
     change(&mut signed.transcript);
