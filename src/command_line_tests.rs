@@ -20,7 +20,7 @@ const WITHOUT_JSON: [&str; 10] = [
     "dta ceremony plan",
     "dta ceremony script",
 ];
-/// Whole families of them: what customers and their test devices run prints what they asked for.
+/// Command families without JSON: customer and test device commands print what was requested.
 const FAMILIES_WITHOUT_JSON: [&str; 2] = ["dta request ", "dta device "];
 
 /// Every command that does something, with its full name.
@@ -111,7 +111,7 @@ fn every_example_of_every_help_can_be_pasted_into_a_shell_and_is_a_command() {
             let said = match words_of(&example) {
                 Err(said) => said,
                 Ok(words) => match Cli::try_parse_from(words) {
-                    // A hash that stands for another is cut short.
+                    // Placeholder hashes are abbreviated.
                     Err(error)
                         if error.kind() != ErrorKind::ValueValidation
                             || !example.contains("...") =>

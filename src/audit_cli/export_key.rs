@@ -45,7 +45,7 @@ pub(super) fn export_key(args: ExportKeyArgs) -> CliResult {
     let chain = chain(reply)?;
     let name = chain.current().authority.to_string();
     confirm(&args, &name)?;
-    // What was handed out is logged, also if nobody could keep it.
+    // Test the output file first: an export is logged even if the key cannot be saved.
     files::try_out(&args.out, MAX_LOG_KEY_FILE)?;
     let file = LogKeyFile {
         origin: Origin::of_authority(chain.authority_id().as_bytes()),

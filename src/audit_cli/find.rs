@@ -159,7 +159,7 @@ struct Found {
 
 impl Found {
     fn look_at(&mut self, entry: &Entry<'_>, tags: &[IdentityTag]) {
-        // Only these have tags; taking each entry apart would cost more than all else.
+        // Only these events have tags. Parsing every entry would dominate the run time.
         let has_tags = matches!(
             entry.event,
             "client-share" | "time-permits" | "refused" | "identity-revoked" | "revocation-lifted"
@@ -176,7 +176,7 @@ impl Found {
             Some(Value::Array(many)) => many.iter().any(is_tag),
             one => one.is_some_and(is_tag),
         };
-        // Of several identities permits were asked for, and this one got none.
+        // The request named several identities, and this one got no permits.
         let left_out = is_in("revoked");
         if !left_out && !is_in("identities") && !is_in("identity") {
             return;
@@ -211,7 +211,8 @@ impl Found {
             1 => format!("yes: 1 client share was issued for this identity{place}"),
             more => format!("yes: {more} client shares were issued for this identity{place}"),
         };
-        // Of a refused request no more is looked at than led to the refusal: only one for a revoked identity names it.
+        // A refused request is read only up to the reason for refusal. So only a refusal for a revoked identity names
+        // the identity.
         let permits = counted(
             of("time-permits"),
             "entry with time permits",

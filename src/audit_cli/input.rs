@@ -100,7 +100,7 @@ pub(super) fn log_and_shards(directory: &Path, shards: &[PathBuf]) -> CliResult 
     log(directory)?;
     for shard in shards {
         log(shard)?;
-        // A journal that cannot be read is told of once it is read.
+        // An unreadable journal is reported later, when it is read.
         if let (Ok(own), Ok(other)) = (audit::origin_of(directory), audit::origin_of(shard))
             && own != other
         {
@@ -116,7 +116,7 @@ pub(super) fn log_and_shards(directory: &Path, shards: &[PathBuf]) -> CliResult 
     Ok(())
 }
 
-/// A checkpoint that somebody kept, to compare with: if it is none of this log, nothing is said of the log.
+/// Reads a saved checkpoint for comparison. If it is not from this log, the error does not blame the log.
 pub(super) fn kept_checkpoint(path: &Path, key: &VerifierKey) -> CliResult<Checkpoint> {
     let saved_anew = || {
         let text = text::decode(&audit::read_regular(path, PROOF.limit).ok()?).ok()?;

@@ -13,7 +13,7 @@ use crate::term::{CliError, CliResult, Exit};
 /// The first thing that went wrong with standard output.
 static FAILED: OnceLock<io::Error> = OnceLock::new();
 
-/// Prints a line as `println` does, without a panic where it cannot be written: [`finish`] says so.
+/// Like `println`, but does not panic on a failed write: [`finish`] reports it.
 macro_rules! say {
     ($($text:tt)*) => {
         $crate::audit_cli::out::line(format_args!($($text)*))
@@ -36,11 +36,11 @@ pub(super) fn print_json(value: &impl Serialize) -> CliResult {
     Ok(())
 }
 
-/// What a command ends with, once it has said everything.
+/// A command's final result, after all its output.
 pub(super) fn finish(outcome: CliResult) -> CliResult {
     match (outcome, FAILED.get()) {
         (Ok(()), Some(error)) if error.kind() == io::ErrorKind::BrokenPipe => {
-            // Its panic ends the tool without a word, as any other whose reader has gone.
+            // This panic ends the tool silently, as for any tool whose reader has gone.
             println!();
             Ok(())
         }
@@ -56,7 +56,7 @@ pub(super) fn not_written(error: &io::Error) -> CliError {
     CliError::new(Exit::Failed, what).with_remedy(Some(remedy))
 }
 
-/// A path as JSON can have it: what is no text in it is replaced.
+/// A path for JSON, with invalid text replaced.
 pub(super) fn as_text(path: &Path) -> PathBuf {
     path.display().to_string().into()
 }

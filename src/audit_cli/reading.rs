@@ -17,7 +17,7 @@ use crate::term::{CliError, CliResult, Exit};
 /// Journals above this many bytes take long enough for a progress bar.
 const PROGRESS_FROM_BYTES: u64 = 64 << 20;
 
-/// What is missing where a log begins with a shard that is too young for that, and what to do about it.
+/// Describes what is missing if the log's earlier shards are absent, and the remedy.
 pub(super) fn missing(report: &audit::VerifyReport) -> [String; 2] {
     let young = format!("earlier shards, closed less than {SHARD_STAYS_DAYS} days before the end");
     [
@@ -29,7 +29,7 @@ pub(super) fn missing(report: &audit::VerifyReport) -> [String; 2] {
     ]
 }
 
-/// What to think of a file `checkpoint` that is not the latest.
+/// Explains a `checkpoint` file that is not the latest.
 pub(super) const OUTDATED: &str =
     "the copy was taken while the log was written, or somebody put an older one there";
 
@@ -42,12 +42,12 @@ pub(super) fn said_of(outdated: &Outdated) -> String {
     )
 }
 
-/// Whether what is wrong is wrong with the log, and not with the shards that were given beside it: one of those is missing.
+/// Whether the error is in the log itself, as opposed to a gap in the shards given with it.
 pub(super) fn is_of_the_log(error: &VerifyError, given: &[PathBuf]) -> bool {
     error.is_verdict() && (given.is_empty() || !matches!(error, VerifyError::Gap { .. }))
 }
 
-/// What came of a log that was read with these shards.
+/// Maps an error from reading a log with these shards.
 pub(super) fn refusal_with(given: &[PathBuf]) -> impl Fn(VerifyError) -> CliError {
     |error| {
         let exit = match is_of_the_log(&error, given) {
@@ -95,9 +95,9 @@ pub(super) fn next<'a>(
     entries.next_entry()
 }
 
-/// What was read to its end, and what was not.
+/// How much of the log was read.
 pub(super) struct Read {
-    /// The first entry; from there on those were read that a checkpoint covers.
+    /// The first entry read. Reading covers the signed entries from here on.
     pub(super) begin: u64,
     pub(super) checkpoint: Checkpoint,
     pub(super) outdated: Option<Outdated>,
@@ -185,7 +185,7 @@ impl Bar {
     }
 }
 
-/// Fails for a log that tells an impossible history.
+/// Fails if the log records an impossible history.
 pub(super) fn refuse_impossible(count: u64) -> CliResult {
     if count == 0 {
         return Ok(());

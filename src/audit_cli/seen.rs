@@ -27,12 +27,12 @@ pub(super) fn read_one(path: &Path, key: &VerifierKey) -> CliResult<Checkpoint> 
     }
 }
 
-/// A note begins with its origin, a memory with a brace. What cannot be read is said later.
+/// A note starts with its origin, a holder's record with a brace. Read errors are reported later.
 fn is_memory(path: &Path) -> bool {
     audit::read_regular(path, LONGEST_MEMORY).is_ok_and(|bytes| bytes.starts_with(b"{"))
 }
 
-/// What stands in a file `NAME.holder.seen`, which its holder wrote and believes.
+/// Reads a `NAME.holder.seen` file, which its holder wrote and trusts.
 fn remembered(path: &Path, key: &VerifierKey) -> CliResult<Checkpoint> {
     let failed = |why: String| {
         let remedy = "nothing was said of the log: give the file of a holder who has answered this authority";

@@ -62,7 +62,7 @@ pub(super) fn show(args: ShowArgs) -> CliResult {
     match print(&args, &filter, &mut source, &mut out) {
         Ok(()) => Ok(()),
         Err(ShowError::Log(error)) => {
-            // What is good before a damaged entry has been read, and is shown.
+            // Show the good entries that precede a damaged one.
             let _ = out.flush();
             Err(refusal(error))
         }
@@ -169,7 +169,7 @@ fn print(
     out: &mut impl Write,
 ) -> Result<(), ShowError> {
     let (mut read, mut shown) = (0_u64, 0_u64);
-    // One that was there from the start was told of then.
+    // A checkpoint that was outdated from the start has already been reported.
     let was_outdated = source.outdated().is_some();
     loop {
         let mut is_over = false;

@@ -194,7 +194,7 @@ fn witnessed(witness: &WitnessKey, seen: &[(PathBuf, Checkpoint)]) -> CliResult<
             .with_remedy(Some(REMEDY))
     };
     let (mut best, mut none): (Option<Witnessed>, _) = (None, None);
-    // What a holder's tool remembers is no note that anybody signed.
+    // A holder's record is not a signed note.
     let notes = seen.iter().filter(|(_, seen)| !seen.note().is_empty());
     for (path, checkpoint) in notes {
         match witness.cosigned(checkpoint) {

@@ -205,7 +205,7 @@ fn bring(
     let log = args.source.log.as_ref().expect("clap asks for one of two");
     let new = input::judged_checkpoint(&log.join("checkpoint"), key)?;
     let proof = match last {
-        // What is smaller or of the same size is judged without a proof.
+        // A tree that has not grown is checked without a proof.
         Some(last) if last.head().size < new.head().size => {
             Some(ConsistencyProof::make(log, last, &new).map_err(cannot)?)
         }

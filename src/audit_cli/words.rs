@@ -11,7 +11,7 @@ pub(super) fn entries(number: u64) -> String {
     counted(number, "entry", "entries")
 }
 
-/// That these are the entries that were signed, as far as they are: beyond the first `signed` of `size`, nothing is said.
+/// States that the first `signed` of `size` entries match what was signed. Claims nothing about the rest.
 pub(super) fn which_are_signed(signed: u64, size: u64) -> String {
     match signed == size {
         true => "the entries are the signed ones".to_owned(),

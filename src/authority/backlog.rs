@@ -36,7 +36,7 @@ impl From<Vec<Event>> for Backlog {
 }
 
 impl Desk {
-    /// Logs all of them; what the log does not take stays.
+    /// Logs all events, and keeps any that fail.
     pub(super) fn log_all(&self, backlog: &mut Backlog) -> Result<(), Problem> {
         while let Some(event) = backlog.events.front() {
             let handed = match backlog.handed.take() {

@@ -15,7 +15,7 @@ use crate::operator::BackupReply;
 const TOOL: &str = concat!("dta ", env!("CARGO_PKG_VERSION"));
 
 impl Desk {
-    /// Makes a backup for the user `uid`. Only while unlocked: what nobody could check is not backed up.
+    /// Makes a backup for the user `uid`. Only while unlocked, so that unverified state is never backed up.
     pub(super) fn backup(&self, desk: &mut DeskState, uid: u32) -> Result<BackupReply, Problem> {
         desk.phase.unlocked()?;
         self.settle(desk)?;

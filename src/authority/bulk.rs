@@ -83,7 +83,7 @@ impl Issuer {
 struct Work {
     issuer: Arc<Issuer>,
     order: Arc<PermitOrder>,
-    /// Held until all is made, or nobody wants it any more.
+    /// Held until the reply is complete or abandoned.
     place: Place<Party>,
 }
 
@@ -167,7 +167,7 @@ impl Work {
             computed?
         } else {
             let (issuer, order) = (Arc::clone(&self.issuer), Arc::clone(&self.order));
-            // It is not stopped when nobody wants it any more, and keeps its turn and its place until it is done.
+            // This work cannot be cancelled, so it keeps its turn and place until it is done.
             let work = tokio::task::spawn_blocking(move || {
                 let computed = issuer.compute(&order, number, form);
                 drop(turn);

@@ -65,7 +65,7 @@ impl RevocationBook {
         }
     }
 
-    /// The first entry that is needed and was not there, if there is one: what was revoked after a backup may stand in it.
+    /// The first needed entry that is missing, if any. It may hold a revocation newer than the backup.
     pub(super) fn lacks(&self) -> Option<u64> {
         self.since
             .filter(|since| self.first.is_some_and(|first| first > *since))
@@ -172,7 +172,7 @@ impl Desk {
         keyring: &mut Keyring,
         logged: &Logged,
     ) -> Result<(), Problem> {
-        // A customer that is newer than the backup, too, is not there: nobody can ask for its permits.
+        // A customer newer than the backup is missing too, so nobody can ask for its permits.
         let customer = logged.request.customer.parse::<CustomerId>().ok();
         let Some(customer) = customer.filter(|id| keyring.registry().customer(id).is_some()) else {
             return Ok(());

@@ -25,7 +25,7 @@ pub(crate) struct Config {
     pub(crate) proxy_socket: PathBuf,
     /// Address and port where proxies on other hosts connect; without it there are none.
     pub(crate) proxy_listen: Option<std::net::SocketAddr>,
-    /// What this side shows them, PEM: its certificate chain, leaf first, and the private key of the leaf.
+    /// The authority's certificate chain, leaf first, and the leaf's private key. Both PEM.
     pub(crate) proxy_tls_cert: Option<PathBuf>,
     pub(crate) proxy_tls_key: Option<PathBuf>,
     /// The CA of the link, PEM. Any peer with a certificate from this CA counts as a proxy.
@@ -34,7 +34,7 @@ pub(crate) struct Config {
     pub(crate) anchor_dir: PathBuf,
     /// `host[:port]` as customers sign it in `@authority`.
     pub(crate) public_authority: PublicAuthority,
-    /// Users besides root and the own one that may use the operator socket.
+    /// Users that may use the operator socket, besides root and this process's user.
     #[serde(default)]
     pub(crate) operator_users: Vec<hsm::User>,
     /// Users that may ask for the status, and for nothing else.
@@ -42,7 +42,7 @@ pub(crate) struct Config {
     pub(crate) monitor_users: Vec<hsm::User>,
     /// Where `/health` and `/metrics` are served, unless systemd hands a listener over.
     pub(crate) monitor_listen: Option<Loopback>,
-    /// Users besides root and the own one that may be the proxy.
+    /// Users that may act as the proxy, besides root and this process's user.
     #[serde(default)]
     pub(crate) proxy_users: Vec<hsm::User>,
     /// How long an unlock session stays open.
@@ -54,10 +54,10 @@ pub(crate) struct Config {
     /// How often each set shall prove that it opens a backup, in days; 0 is never.
     #[serde(default = "default_drill_days")]
     pub(crate) drill_days: u16,
-    /// How often the audit log goes on in a new shard.
+    /// How often the audit log starts a new shard.
     #[serde(default)]
     pub(crate) audit_shard: ShardPeriod,
-    /// At how many MiB the audit log goes on in a new shard.
+    /// The size in MiB at which the audit log starts a new shard.
     #[serde(default)]
     pub(crate) audit_shard_mib: ShardMib,
 }
@@ -68,7 +68,7 @@ impl Config {
         self.session_minutes.duration()
     }
 
-    /// When the audit log goes on in a new shard.
+    /// When the audit log starts a new shard.
     pub(super) fn shards(&self) -> ShardPolicy {
         let period = match self.audit_shard {
             ShardPeriod::Day => Period::Day,

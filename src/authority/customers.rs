@@ -402,7 +402,7 @@ pub(super) fn master_created(
     }
 }
 
-/// The roles of a key that is given none by name: not those that undo a revocation or speak for devices.
+/// A key's default roles. They exclude lifting revocations and signing tickets.
 const USUAL_ROLES: [Role; 4] = [Role::Enrol, Role::Permit, Role::ServerShare, Role::Revoke];
 
 /// A signing key as an operator brings it; without roles it gets the usual ones.
@@ -434,7 +434,7 @@ pub(super) fn new_key(key: &VerifyingKey, roles: &[Role]) -> Result<NewSigningKe
     })
 }
 
-/// What the holders signed decides which suites there may be.
+/// The signed manifest decides which suites are allowed.
 pub(super) fn allowed(manifest: &Manifest, suite: Suite) -> Result<(), Problem> {
     if manifest.allows_suite(suite.as_str()) {
         return Ok(());

@@ -53,7 +53,7 @@ pub(super) struct Arrived<'a> {
 }
 
 impl Arrived<'_> {
-    /// By what it claims to be allowed, to be repeated in the reply's signature.
+    /// The credential that the request claims. The reply's signature repeats it.
     pub(super) fn claim(&self) -> wire::signature::Credential<'_> {
         let signature = self.head.headers.get("signature");
         match self.call.claim(&request_parts(self.head)) {
@@ -105,7 +105,7 @@ pub(super) struct Memory {
     pub(super) rates: Rates,
 }
 
-/// A decision, and how the customer stands to the rate that was asked of.
+/// A decision, and the state of the rate limit that applied.
 pub(super) struct Decided {
     pub(super) decision: Decision,
     pub(super) standing: Option<Standing>,
@@ -156,7 +156,7 @@ pub(super) fn decide(
     }
 }
 
-/// A request whose signature or ticket holds.
+/// A request with a valid signature or ticket.
 pub(super) struct Case<'a> {
     pub(super) arrived: &'a Arrived<'a>,
     names: &'a Names,
@@ -221,7 +221,7 @@ impl<'a> Case<'a> {
         }
     }
 
-    /// Nothing when the nonce is fresh, else how the request ends.
+    /// `None` if the nonce is fresh, otherwise the decision that ends the request.
     fn burn_nonce(&self) -> Result<Option<Decision>, Problem> {
         let (nonce, expires) = (self.credential.nonce(), self.credential.expires());
         let tag = self.credential.ticket_tag(self.keyring);
@@ -291,7 +291,7 @@ impl<'a> Case<'a> {
         Err(Problem::new(ProblemType::NotPermitted, detail))
     }
 
-    /// Takes so many tokens from what the customer's rate allows.
+    /// Charges `tokens` against the customer's rate limit.
     pub(super) fn charge(&mut self, meter: Meter, tokens: usize) -> Result<(), Problem> {
         let customer = &self.caller.customer;
         let rate = (meter, meter.rate(&customer.policy));
@@ -352,7 +352,7 @@ impl<'a> Case<'a> {
         };
         let permits = request.permits_in(&chunks);
         self.charge(Meter::Operation(Operation::TimePermit), permits)?;
-        // Of many, those that are revoked are named in the reply, and the others get their permits.
+        // In a bulk request, the reply names the revoked identities and the others get their permits.
         let only = match request.identities[..] {
             [identity] => Some(self.refuse_revoked(identity, &request, master.suite)?),
             _ => None,
@@ -446,12 +446,12 @@ impl<'a> Case<'a> {
 pub(super) enum Credential {
     /// The request itself is signed.
     Signature(Box<VerifiedRequest>),
-    /// It comes with a ticket, and is the request of this digest.
+    /// A ticket, and the digest of the request that uses it.
     Ticket(Box<VerifiedTicket>, TicketDigest),
 }
 
 impl Credential {
-    /// Verifies whichever a request comes with.
+    /// Verifies the request's signature or ticket.
     pub(super) fn verify(
         arrived: &Arrived<'_>,
         names: &Names,

@@ -77,11 +77,11 @@ pub(super) struct DeskState {
     /// Events of a change that is durable in the state directory and could not be logged yet. At most
     /// one change: the next one is not made before they are.
     pub(super) unlogged: Backlog,
-    /// Whether a change of the revocations failed, and what is on the disk could not be read since.
+    /// Whether a change to the revocations failed and the disk has been unreadable since.
     pub(super) unread: bool,
     /// Changes by an earlier process that no signed entry records. They are logged once their MACs are checked.
     pub(super) recovered: Option<Unlogged>,
-    /// What the log knows of revocations, after a restore: what the registry lacks of it is entered before anything is issued.
+    /// The log's revocations after a restore. Any that the registry lacks are added before anything is issued.
     pub(super) revocation_book: RevocationBook,
     /// A reshare that waits for its holders; only while unlocked.
     pub(super) resharing: Option<Box<Resharing>>,
@@ -168,7 +168,7 @@ impl Desk {
         }
         let mut desk = self.occupy();
         self.expire(&mut desk);
-        // A backup is what saves a database that was removed.
+        // A backup can still rescue a database whose file was deleted.
         if !matches!(
             op,
             Op::Lock {} | Op::Backup {} | Op::ManifestChain {} | Op::ClockConfirm {}
@@ -254,7 +254,7 @@ impl Desk {
         })
     }
 
-    /// Ends a session whose time is over, and destroys what a reshare left to be destroyed.
+    /// Ends an expired session, and destroys keys left over from a reshare.
     pub(super) fn tick(&self) {
         let mut desk = self.occupy();
         // After its end nothing more is logged.
@@ -262,7 +262,7 @@ impl Desk {
             return;
         }
         self.expire(&mut desk);
-        // A change that met a blocked log is logged and served once the log goes on.
+        // A change held up by a blocked log is logged and served once the log works again.
         if self.equipment.status.hindrance().is_none()
             && let Err(problem) = self.settle(&mut desk)
         {
@@ -270,7 +270,7 @@ impl Desk {
         }
         self.look_after_drills(&mut desk);
         let due = |time: &Instant| *time <= Instant::now();
-        // An HSM that was removed while nobody reached it.
+        // An HSM that was removed while unreachable.
         if desk.retire_again.is_none() && !self.equipment.status.owed_keys().is_empty() {
             desk.retire_again = Some(Instant::now() + RETIRE_PAUSE);
         }
@@ -366,7 +366,7 @@ impl Desk {
         self.equipment.plans.note(event);
     }
 
-    /// Writes down where the authority stands, for the status.
+    /// Records the current phase for the status.
     pub(super) fn note(&self, phase: &Phase) {
         self.equipment.status.note(phase);
     }
@@ -398,7 +398,7 @@ impl Desk {
         lock(&self.state)
     }
 
-    /// The same, for who has somebody waiting who will not wait for the HSM; nothing if the desk is not free by then.
+    /// The same with a deadline, for callers that cannot wait for the HSM. `None` if the desk is still busy then.
     pub(super) fn occupy_by(&self, deadline: Instant) -> Option<MutexGuard<'_, DeskState>> {
         loop {
             match self.state.try_lock() {

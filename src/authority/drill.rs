@@ -29,12 +29,12 @@ use crate::operator::{
     StatusReport,
 };
 
-/// What was given and not used is forgotten after this.
+/// Unused input is dropped after this time.
 const KEPT: Duration = Duration::from_secs(600);
 /// How far the clock of a machine where a drill was held may be ahead, in seconds.
 const CLOCK_TOLERANCE: u64 = 120;
 
-/// What a desk has of drills.
+/// The desk's drill state.
 #[derive(Default)]
 pub(super) struct Drills {
     loaded: Option<Loaded>,
@@ -90,7 +90,7 @@ impl Desk {
         }
     }
 
-    /// Ends a drill whose time is over, and says which are overdue.
+    /// Ends an expired drill, and reports overdue ones.
     pub(super) fn look_after_drills(&self, desk: &mut DeskState) {
         let drills = &mut desk.drills;
         drills
@@ -199,7 +199,7 @@ impl Desk {
         Ok(progress)
     }
 
-    /// Opens everything, logs what came of it, and forgets all of it.
+    /// Opens everything, logs the result, and wipes the secrets.
     fn finish_drill(&self, desk: &mut DeskState) -> Result<DrillOutcome, Problem> {
         let drilling = desk.drills.open.take();
         let drilling = drilling.expect("a share was just given to it");

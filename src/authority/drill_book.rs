@@ -37,7 +37,7 @@ impl DrillBook {
                 let last = self.last.entry(set.set.to_string()).or_default();
                 *last = held.unwrap_or(time).max(*last);
             }
-            // What the closed shards say.
+            // Carried over from the closed shards.
             Event::ShardOpened { drills, .. } => self.last.clone_from(drills),
             Event::DrillOverdue { .. } => self.warned = self.warned.max(time),
             _ => {}
@@ -81,7 +81,7 @@ impl DrillBook {
         known.map(|(kind, set)| line(kind, set)).collect()
     }
 
-    /// What the log shall say now: every set that is overdue, once a day at most.
+    /// The warnings to log now: one per overdue set, at most once a day.
     pub(super) fn warnings(&self, chain: &ManifestChain, now: u64) -> Vec<Event> {
         if now < self.warned.saturating_add(DAY) {
             return Vec::new();

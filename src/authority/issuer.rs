@@ -48,7 +48,7 @@ use crate::service::process::cores;
 use crate::service::refusals::RefusalCounter;
 use crate::service::routes::{Call, Claim};
 
-/// Requests in work at once: what the log takes in one batch.
+/// Limit on concurrent requests: one batch of the log.
 const MAX_REQUESTS: u32 = 512;
 /// Time for the body of one request to arrive; a proxy has it whole before it forwards it.
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -154,7 +154,8 @@ impl Issuer {
         reply
     }
 
-    /// After the clock went back, fresh requests look as old as nonces that were forgotten. Reads those from the log again. Blocks.
+    /// Reloads forgotten nonces from the log after the clock was set back, since fresh requests now look just as old.
+    /// Blocks.
     pub(super) fn follow_clock(&self) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
         let (now, horizon) = (unix_seconds(), lock(&self.memory.replay).horizon());
         if horizon <= now + SKEW_SECONDS || self.log().state() == LogState::ClockFault {
@@ -204,7 +205,7 @@ impl Issuer {
         for report in self.refusals.take_finished() {
             let event = refusal_event(report.clone());
             match self.log().append(event).await {
-                // One that timed out still waits for the disk, and is written when that goes on.
+                // An entry that timed out is still queued, and is written when the disk recovers.
                 Ok(_) | Err(AppendError::TimedOut { .. }) => {}
                 Err(error) => {
                     tracing::warn!(%error, "the counters of a minute are not logged yet");
@@ -214,7 +215,7 @@ impl Issuer {
         }
     }
 
-    /// What is still counted, for the end of the process.
+    /// The remaining refusal counts, to log at shutdown.
     pub(super) fn last_refusals(&self) -> impl Iterator<Item = Event> {
         self.refusals.take_all().into_iter().map(refusal_event)
     }
@@ -259,7 +260,7 @@ impl Issuer {
         rest?.await
     }
 
-    /// Has a change made at the desk, and signs what came of it.
+    /// Has the desk make a change, and signs the result.
     async fn change(
         self: &Arc<Self>,
         arrived: &Arrived<'_>,
@@ -283,7 +284,7 @@ impl Issuer {
         }
         let turn = tokio::time::timeout_at(deadline.into(), place.turn());
         let turn = turn.await.map_err(|_| desk_is_busy())?;
-        // It is not stopped when nobody waits for it any more, and keeps its turn and its place until it is done.
+        // This work cannot be cancelled, so it keeps its turn and place until it is done.
         let work = tokio::task::spawn_blocking(move || {
             let outcome = desk.carry_out(&order, deadline);
             drop((held, turn));
@@ -316,7 +317,7 @@ impl Issuer {
         self.bulk.enter(party.clone(), 1).map_err(overloaded)
     }
 
-    /// In whose line a request waits.
+    /// The party in whose queue a request waits.
     fn party(&self, call: Call, head: &Parts) -> Party {
         let customer = |keyid: String| {
             let find = |keyring: &Keyring| {
@@ -380,7 +381,7 @@ impl Issuer {
         }
     }
 
-    /// Hands an entry over at once. What it says was issued is counted once it is durable.
+    /// Queues an entry at once. Its issuance is counted once it is durable.
     pub(super) fn record(&self, event: Event) -> impl Future<Output = Appended> + Send + use<> {
         let count = match &event {
             Event::TimePermits {
@@ -500,10 +501,10 @@ fn arrived<'a>(call: Call, head: &'a Parts, body: &'a [u8]) -> Arrived<'a> {
     }
 }
 
-/// What became of an entry.
+/// The result of appending an entry.
 pub(super) type Appended = Result<Receipt, AppendError>;
 
-/// The lines in which a request stands.
+/// A request's places in the queues.
 struct Places {
     party: Party,
     place: Place<Party>,
@@ -522,7 +523,7 @@ fn holding<'a, T>(
     work.inspect(move |_| drop(place)).boxed()
 }
 
-/// A reply in one part, among those that come in several.
+/// Converts a complete reply to the body type that streams also use.
 fn whole(reply: Result<Reply, Problem>) -> Result<Response<ReplyBody>, Problem> {
     reply.map(|reply| reply.map(Either::Left))
 }

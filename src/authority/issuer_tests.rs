@@ -47,7 +47,7 @@ async fn what_was_issued_before_a_lock_stands_before_it_in_the_log() {
     assert_eq!(office.logged(), ["client-share", "locked"]);
 }
 
-/// A body of which nothing ever comes.
+/// A body that never yields data.
 fn endless() -> impl Body<Data = Bytes, Error = Infallible> + Unpin {
     StreamBody::new(futures_util::stream::pending::<
         Result<Frame<Bytes>, Infallible>,
@@ -141,7 +141,7 @@ async fn a_revocation_counts_from_the_day_after_a_permit_that_is_still_on_its_wa
     assert_eq!(office.logged(), ["time-permits", "identity-revoked"]);
 }
 
-// The lock that is held keeps the log's own thread from writing, and no task.
+// The held lock blocks only the log's writer thread, not a task.
 #[allow(clippy::await_holding_lock)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_revocation_takes_effect_before_the_log_has_it_and_a_lifted_one_after() {

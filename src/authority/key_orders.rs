@@ -23,11 +23,11 @@ use super::problems::problem;
 use super::token::with_remedy;
 use crate::operator::{Answer, OrderApproval, malformed};
 
-/// What to do when there is no such word.
+/// The remedy for an order that nobody authorised.
 const HOW: &str = "the customer signs an order with `dta request sign-key` for --signed-by; or `dta customer key order` \
                    writes one, approvers run `dta ceremony approve` on it, and each gives an --approval";
 
-/// On whose word a key is registered.
+/// Who authorised a key.
 struct Word {
     order: KeyOrder,
     signed_by: Option<String>,
@@ -213,7 +213,8 @@ fn check_place(here: &[u8; 32], author: &Author, order: &KeyOrder) -> Result<(),
     Ok(())
 }
 
-/// Nobody gives what he has not got. A ticket is worth no more than the share and the permits that its signer could ask for.
+/// A key cannot grant roles that it lacks. A ticket gives no more than the share and permits that its signer could ask
+/// for.
 fn check_roles(order: &KeyOrder, signer: &SigningKey) -> Result<(), Problem> {
     let has = |role: &Role| signer.roles.contains(role);
     let may_give = |role: &Role| match role {

@@ -23,7 +23,7 @@ use super::holds::Holds;
 use super::rates::Meter;
 use crate::operator::{MasterKeyReport, MasterKeyState};
 
-/// What is open.
+/// The unlocked secrets and the verified registry.
 pub(super) struct Keyring {
     registry: Registry,
     /// By key id: the keys that have not been revoked, ready to verify.
@@ -43,7 +43,7 @@ pub(super) struct Master {
     pub(super) secret: MasterSecret,
 }
 
-/// The key that signs replies, made at unlock, with the node key's word for it.
+/// The key that signs replies. It is made at unlock and certified by the node key.
 pub(super) struct ResponseKey {
     pub(super) key: SigningKey,
     pub(super) certificate: ResponseCertificate,
@@ -93,7 +93,7 @@ impl Keyring {
         self.verifying = verifying_keys(&registry)?;
         self.registry = registry;
         let registry = &self.registry;
-        // What is retired is wiped here as it is on the disk.
+        // Wipe retired keys from memory, as on the disk.
         for (customer, masters) in &mut self.masters {
             let served = |version: &KeyVersion| {
                 let mut served = registry.served_keys_of(customer);
@@ -254,7 +254,7 @@ pub(super) fn describe_suite(suite: mpin::Suite) -> Suite {
     }
 }
 
-/// A master key as operators are told of it.
+/// A master key as reported to operators.
 pub(super) fn report_master(key: &MasterKey) -> MasterKeyReport {
     MasterKeyReport {
         info: describe_master(key),

@@ -85,7 +85,7 @@ impl Issuer {
         logged.map(|_| ()).map_err(audit_unavailable)
     }
 
-    /// Signs a reply whose entry is durable. The request may have waited; the reply is of now.
+    /// Signs a reply whose entry is durable. Uses the current time, since the request may have waited.
     pub(super) fn sign_now(&self, arrived: &Arrived<'_>, draft: Draft) -> Result<Reply, Problem> {
         let arrived = Arrived {
             now: unix_seconds(),

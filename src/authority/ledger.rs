@@ -91,7 +91,7 @@ pub(super) struct Counts {
 }
 
 impl Counts {
-    /// What one event adds, and to whose.
+    /// The customer that an event concerns, and the counts it adds.
     fn of(event: &Event) -> Option<(&str, Self)> {
         let mut counts = Self::default();
         let customer = match event {
@@ -138,7 +138,7 @@ impl Ledger {
             Weight::Signed => entry.wall().unix_seconds(),
             Weight::Unsigned => entry.time.unix_seconds().min(now),
         };
-        // What was issued so long ago counts no more, and neither do permits of then.
+        // Entries this old no longer matter for counts or permits.
         let old = written + u64::from(KEPT_DAYS) * DAY < now;
         if old || !READ.contains(&entry.event) {
             return;
@@ -251,7 +251,7 @@ impl Ledger {
 }
 
 impl Book {
-    /// Takes note of permits of which only an unsigned entry tells.
+    /// Records permits that appear only in an unsigned entry.
     fn rumour(&mut self, promise: &Promise<'_>) {
         let devices = self.rumours.entry(promise.customer.to_owned()).or_default();
         for tag in promise.identities {
@@ -260,7 +260,7 @@ impl Book {
         }
     }
 
-    /// Drops what is over, once a day.
+    /// Drops expired records, once a day.
     fn clear(&mut self, today: u32) {
         if self.cleared >= today {
             return;

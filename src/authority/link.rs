@@ -49,7 +49,7 @@ const MAX_CONNECTIONS: usize = 64;
 /// The most streams of snapshots on one connection; a proxy reads one.
 const MAX_SNAPSHOT_STREAMS: usize = 2;
 const MAX_STREAMS: u32 = 1_024;
-/// What one body, and all bodies of a connection, may bring before somebody reads them, in bytes.
+/// Flow-control windows in bytes, per body and per connection.
 const BODY_WINDOW: u32 = 256 * 1024;
 const LINK_WINDOW: u32 = 1024 * 1024;
 const MAX_HEADER_BYTES: u32 = 32 * 1024;

@@ -11,7 +11,7 @@ use wire::sealed::{ReplyContext, SealedReply};
 use super::desk::{Desk, DeskState};
 
 impl Desk {
-    /// Hands out the log key to the user `uid`. Only while unlocked: sealed, nobody has it.
+    /// Exports the log key to the user `uid`. The key is available only while unlocked.
     pub(super) fn export_log_key(
         &self,
         desk: &mut DeskState,

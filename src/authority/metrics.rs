@@ -24,7 +24,7 @@ use crate::service::process::free_bytes;
 pub(crate) const NEEDED_FILES: u64 = 1_024;
 /// Sealing keys in locked memory: the one in force, the next one, and that of a backup in a drill.
 const NEEDED_KEYS: usize = 3;
-/// A disk that takes longer to say how full it is has no figure.
+/// If the disk takes longer to report its usage, the metric is omitted.
 const DISK_PATIENCE: Duration = Duration::from_secs(1);
 
 pub(super) struct Metrics {

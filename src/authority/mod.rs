@@ -152,7 +152,7 @@ async fn serve(
     inherited: Inherited,
 ) -> CliResult {
     let shutdown = Shutdown::on_signals().map_err(|error| CliError::new(Exit::Failed, error))?;
-    // A monitoring user is not in the authority's group. The kernel says who calls in either case.
+    // A monitoring user is not in the authority's group. The kernel identifies the caller in either case.
     let mode = if config.monitor_users.is_empty() {
         0o660
     } else {

@@ -23,7 +23,7 @@ use crate::service::unix::{AllowedUsers, BoundSocket};
 
 /// The most connections of one user at once. One more ends that user's oldest idle one.
 const MAX_CONNECTIONS: usize = 64;
-/// A connection on which nothing is said is closed after this.
+/// An idle connection is closed after this time.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
 /// Time for the caller to take a reply.
@@ -140,7 +140,7 @@ impl OperatorSocket {
     }
 }
 
-/// A place among those of one user; none while all of them are working.
+/// Takes one of a user's seats. `None` while all are busy.
 fn take_seat(seats: &mut Vec<Weak<Seat>>) -> Option<Arc<Seat>> {
     seats.retain(|seat| seat.strong_count() > 0);
     if seats.len() >= MAX_CONNECTIONS {

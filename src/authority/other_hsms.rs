@@ -18,7 +18,7 @@ use super::token::{PATIENCE, Token, TokenError, with_remedy};
 /// What the node key of an HSM signs to prove that it is there; the message is 32 random bytes, never used again.
 const CHALLENGE: Purpose = Purpose::new("dta hsm challenge v1");
 
-/// An HSM by what a manifest says of it.
+/// An HSM as a manifest describes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Member {
     /// Serial number, token label, and the label of its seal key.
@@ -143,7 +143,7 @@ impl OtherHsms {
     }
 }
 
-/// What is behind `client`, if it is not `member`; else what says that it is, or may be.
+/// Describes what is behind `client`. Fails if it is, or may be, `member`.
 fn what_is_there(client: &HsmClient, member: &Member) -> Result<String, String> {
     match client.token_info() {
         Ok(info) if info.serial != member.key.hsm.as_str() => {
@@ -164,7 +164,7 @@ fn what_is_there(client: &HsmClient, member: &Member) -> Result<String, String> 
     }
 }
 
-/// An HSM that is said to be gone answers, or may.
+/// An HSM being declared gone still answers, or might.
 #[derive(Debug, Error)]
 #[error("HSM {hsm} may well be behind {}: {found}", socket.display())]
 pub(super) struct MayBeThere {
@@ -174,7 +174,7 @@ pub(super) struct MayBeThere {
 }
 
 impl MayBeThere {
-    /// As the operator socket says it.
+    /// The error as a problem for the operator socket.
     pub(super) fn problem(&self) -> Problem {
         let problem = Problem::new(ProblemType::Conflict, self.to_string());
         let remedy = "see to the `dta hsm` there; once the HSM answers, `dta hsm remove --finish` destroys what is owed on it";
@@ -259,7 +259,7 @@ impl OtherHsmError {
         }
     }
 
-    /// As the operator socket says it.
+    /// The error as a problem for the operator socket.
     pub(super) fn problem(&self) -> Problem {
         let problem = Problem::new(ProblemType::HsmUnavailable, self.to_string());
         with_remedy(problem, Some(self.remedy()))

@@ -25,9 +25,9 @@ pub(super) const SUPERSEDED: &str = "superseded";
 pub(super) struct KeyBook {
     /// Each with the reason that the log gives.
     destroyed: BTreeMap<KeyOn, String>,
-    /// Those on an HSM that was declared gone: nobody waits for them, and nobody saw them destroyed.
+    /// Keys on an HSM that was declared gone. They are no longer owed, but their destruction is unconfirmed.
     given_up: BTreeSet<KeyOn>,
-    /// Those of which only unsigned entries say that they were destroyed: they are owed, and yet no manifest may have them in force.
+    /// Keys whose destruction appears only in unsigned entries. They stay owed, but no manifest may have them in force.
     said: BTreeMap<KeyOn, String>,
     /// Why nothing could be destroyed on an HSM the last time, by serial number; not in the log.
     reasons: BTreeMap<String, String>,
@@ -54,7 +54,7 @@ impl KeyBook {
             }
             // The key in force opened then, or the backup says which it is.
             Event::Unlocked { .. } | Event::Restored { .. } => self.said.clear(),
-            // What the closed shards say.
+            // Carried over from the closed shards.
             Event::ShardOpened {
                 destroyed, gone, ..
             } => {
@@ -144,7 +144,7 @@ impl KeyBook {
                     node: node.clone(),
                 };
                 match left.iter_mut().find(|known| key_on(&known.key) == on) {
-                    // An HSM that came again has the node key of the later manifest.
+                    // An HSM that was added back has the node key of the later manifest.
                     Some(known) => *known = member,
                     None => left.push(member),
                 }
@@ -153,7 +153,7 @@ impl KeyBook {
         left
     }
 
-    /// What is owed, as `dta status` says it.
+    /// The owed keys, for `dta status`.
     pub(super) fn report(&self, chain: &ManifestChain) -> Vec<OwedKey> {
         let report = |member: &Member| OwedKey {
             hsm: member.key.hsm.to_string(),
@@ -285,7 +285,7 @@ mod tests {
             "it is cleared where it answers"
         );
         assert!(book.destroyed.is_empty());
-        // What it leaves behind later, having come again, is owed again.
+        // Once the HSM is added back, keys that it retires later are owed again.
         let later = manifest(&["a two"]);
         let again = manifest(&["a one", "b other"]);
         assert_eq!(

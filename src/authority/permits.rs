@@ -107,7 +107,7 @@ impl PermitOrder {
         issuance.time_permits(&self.request, number, &tags, revoked)
     }
 
-    /// What the policy says of each permit; how many there may be was looked at, and paid, before the first.
+    /// Checks the policy's rules for each permit. The total was checked and charged before the first.
     fn check_policy(&self, policy: &Policy, now: u64) -> Result<(), Problem> {
         let operation = Operation::TimePermit;
         if !policy.allows(operation) {

@@ -16,7 +16,7 @@ use super::token::with_remedy;
 use super::vault::sealed;
 use crate::operator::AuthorityState;
 
-/// Where the authority stands.
+/// The authority's current state.
 pub(super) enum Phase {
     Sealed(Sealed),
     Unlocking(Collecting),
@@ -28,7 +28,7 @@ pub(super) enum Phase {
 /// Nothing is there that anybody could steal.
 pub(super) struct Sealed;
 
-/// The vault is open; this is what the registry is changed with.
+/// The vault is open. Changing the registry requires this value.
 pub(super) struct Unlocked {
     pub(super) key: SealingKey,
 }

@@ -10,7 +10,7 @@ pub(super) struct ThisDta<'a> {
     pub(super) chain: &'a ManifestChain,
     pub(super) node: &'a NodeKey,
     pub(super) public_authority: &'a str,
-    /// Whose lines they are.
+    /// The customer that the lines are for.
     pub(super) customer: &'a str,
 }
 

@@ -13,7 +13,7 @@ use super::problems::problem;
 use crate::operator::Answer;
 
 impl Desk {
-    /// Gives a customer another policy. What it takes away is gone before it is logged, what it grants comes after.
+    /// Replaces a customer's policy. Restrictions take effect before the change is logged, grants after.
     pub(super) fn set_policy(
         &self,
         desk: &mut DeskState,

@@ -8,7 +8,7 @@ use super::token::with_remedy;
 use crate::operator::Hindrance;
 use crate::service::fair::NoPlace;
 
-/// What could not be logged does not happen.
+/// An operation that cannot be logged is refused.
 pub(super) fn audit_unavailable(error: AppendError) -> Problem {
     // Upkeep says once why the log is blocked.
     if matches!(

@@ -13,7 +13,7 @@ use base::sync::lock;
 use state::{CustomerId, Operation, Policy, Rate};
 use wire::{Problem, ProblemType};
 
-/// How many refusals of one customer are logged one by one; what goes beyond is counted.
+/// How many of a customer's refusals are logged individually. The rest are counted.
 const REFUSALS: (u64, u64) = (600, 600);
 /// Shares of a token that a bucket counts in: a rate of so many a minute adds that many each millisecond.
 const TOKEN: u64 = 60_000;
@@ -59,7 +59,7 @@ impl fmt::Display for Meter {
 #[derive(Debug, Default)]
 pub(super) struct Rates(Mutex<HashMap<CustomerId, HashMap<Meter, Bucket>>>);
 
-/// How a customer stands to a rate, as its reply says.
+/// The state of a customer's rate limit, as reported in the reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Standing {
     meter: Meter,
@@ -174,7 +174,7 @@ struct Bucket {
 }
 
 impl Bucket {
-    /// Adds what has flowed in since, whole milliseconds of it; a policy that changed meanwhile is the one that counts.
+    /// Refills for the whole milliseconds since the last fill, at the current policy's rate.
     fn fill(&mut self, per_minute: u64, burst: u64, now: Instant) {
         let since = now.saturating_duration_since(self.at).as_millis();
         let since = u64::try_from(since).unwrap_or(u64::MAX);

@@ -17,7 +17,7 @@ use sha2::{Digest, Sha256};
 /// The most nonces kept: over two minutes of 15,000 requests a second, 150 MB at the worst.
 const CAPACITY: usize = 2_000_000;
 
-/// The most times that one request with a ticket is answered. It bounds what a copy can write into the log.
+/// How often one ticket request may be answered. This limits how much a replay can add to the log.
 const MAX_USES: u8 = 8;
 
 /// What is to be burnt.
@@ -29,20 +29,20 @@ pub(super) struct Once<'a> {
     pub(super) nonce: &'a str,
     /// The one request that a ticket is for from now on.
     pub(super) ticket: Option<&'a [u8; 32]>,
-    /// Whose room it takes; nobody's for what was burnt before the start, when the registry is sealed.
+    /// The customer whose quota it uses. `None` for nonces reloaded at startup, while the registry is sealed.
     pub(super) customer: Option<&'a str>,
 }
 
-/// What became of an attempt to burn a nonce.
+/// The result of trying to burn a nonce.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Burn {
     /// Seen for the first time, and burnt by this call.
     Fresh,
     /// A ticket that was burnt by this very request: it may be answered again.
     Repeated,
-    /// Burnt before; this is the first time that it came again.
+    /// The first replay.
     Replayed,
-    /// Burnt before, and not the first time that it came again.
+    /// A further replay.
     ReplayedAgain,
     /// The cache has already seen a time past the deadline, from a later request or before the clock was set back. The
     /// nonce may have been burnt and forgotten.
@@ -57,11 +57,11 @@ pub(super) struct ReplayCache {
     capacity: usize,
     burnt: HashMap<Mark, Seen>,
     by_deadline: BTreeMap<u64, Vec<Mark>>,
-    /// Each customer's number from 1 on; 0 is nobody's.
+    /// Customers are numbered from 1. Zero means no customer.
     numbers: HashMap<String, u32>,
     /// How many each holds, by number.
     held: Vec<usize>,
-    /// What had an earlier deadline is forgotten. Unix seconds; never runs backwards.
+    /// Nonces with an earlier deadline are forgotten. Unix seconds; never decreases.
     forgotten_before: u64,
 }
 
@@ -78,10 +78,10 @@ impl Default for ReplayCache {
     }
 }
 
-/// What is remembered of one.
+/// The record of one nonce or ticket.
 #[derive(Clone, Copy, Debug)]
 struct Seen {
-    /// Whose room it takes.
+    /// The customer whose quota it uses.
     number: u32,
     /// The request that a ticket is for.
     ticket: Option<[u8; 32]>,
@@ -118,7 +118,7 @@ impl ReplayCache {
         let number = self.number(once.customer);
         let held = &mut self.held[number as usize];
         let free = self.capacity.saturating_sub(self.burnt.len());
-        // What was burnt before the start is taken back as far as there is any room.
+        // Nonces reloaded at startup may use all free space.
         let full = free == 0 || (number > 0 && *held >= free);
         match self.burnt.entry(mark) {
             Entry::Occupied(mut seen) => seen.get_mut().again(once.ticket),

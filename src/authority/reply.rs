@@ -67,7 +67,7 @@ impl Draft {
         }
     }
 
-    /// The answer to a request that issues nothing; what was to be logged is.
+    /// The answer to a request that issues nothing and has nothing left to log.
     pub(super) fn answer(body: Vec<u8>) -> Self {
         Self {
             status: 200,
@@ -91,7 +91,7 @@ impl Draft {
         }
     }
 
-    /// The same, saying how the customer stands to its rate.
+    /// Adds the state of the customer's rate limit.
     pub(super) fn with_standing(self, standing: Option<Standing>) -> Self {
         Self { standing, ..self }
     }

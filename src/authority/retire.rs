@@ -20,7 +20,7 @@ use super::owed::SUPERSEDED;
 use super::token::{Token, TokenError, with_remedy};
 use crate::operator::DestroyedKey;
 
-/// What became of the keys that must not exist.
+/// The result of destroying obsolete keys.
 #[derive(Default)]
 pub(super) struct Retired {
     /// Each verified to be gone, and logged.
@@ -32,7 +32,7 @@ pub(super) struct Retired {
 }
 
 impl Desk {
-    /// Destroys what must not exist any more, on every HSM that is reached. What must wait is tried again by the clock.
+    /// Destroys obsolete keys on every reachable HSM. The rest are retried periodically.
     pub(super) fn retire_keys(&self, desk: &mut DeskState) -> Retired {
         let mut retired = Retired::default();
         desk.retire_again = None;
@@ -70,7 +70,7 @@ impl Desk {
             self.note_reached(member, &done);
             retired.left.extend(done.err());
         }
-        // Whether the disk is an older one is said by the HSM in use.
+        // The HSM in use decides whether the disk was rolled back.
         if in_use_agrees {
             self.retire_removed(&self.equipment.other_hsms, chain, retired);
         }
@@ -102,7 +102,7 @@ impl Desk {
         }
     }
 
-    /// Keeps for the status why an HSM still has what it must not have; says it in the process's log when it is news.
+    /// Records for the status why an HSM still has obsolete keys. A new reason also goes to the process log.
     fn note_reached(&self, member: &Member, done: &Result<(), Problem>) {
         let (hsm, status) = (&member.key.hsm, &self.equipment.status);
         let reason = done.as_ref().err().map(Problem::detail);
@@ -154,7 +154,7 @@ impl Desk {
             hsm: member.key.hsm.to_string(),
             key: label.to_string(),
         });
-        // Nobody heeds its signatures any more; it goes last, because by it the HSM proves who it is.
+        // The node key is no longer trusted. Destroy it last, because the HSM proves its identity with it.
         let others = self.equipment.status.left_keys();
         if others.iter().all(|other| other.node != member.node) {
             let node = token.client().destroy_key(member.node.node.as_str());

@@ -77,7 +77,7 @@ impl Desk {
         self.equipment.vault.change(hold).map(Some)
     }
 
-    /// The first day from which on a revocation can hold: what left before cannot be called back.
+    /// The first day on which a revocation can take effect. Permits already issued cannot be recalled.
     fn first_day(&self, order: &Order, from: PermitDate, now: u64) -> u32 {
         let ledger = &self.equipment.ledger;
         let free = ledger.free_from(order.customer.as_str(), &order.tags, now);
@@ -197,14 +197,14 @@ impl Desk {
         // It has its name again, if it was taken over from the log without one.
         let carried = carried::name_for(order);
         self.remove(desk, order, carried, |made| event(Some(made)))?;
-        // The customer may be told a later day than the one that is enforced: an unsigned entry may tell of a permit that has left.
+        // The reported day may be later than the enforced one, because an unsigned entry may record a real permit.
         let ledger = &self.equipment.ledger;
         let rumoured = ledger.rumoured_until(order.customer.as_str(), &order.tags);
         info.effective_from = date(rumoured.map_or(now.from, |last| now.from.max(last + 1)))?;
         Ok(info)
     }
 
-    /// Writes a change; what is in effect already is taken back if it cannot be written.
+    /// Writes a change. If that fails, undoes its effect in memory.
     fn make_durable(&self, desk: &mut DeskState, step: &RevocationStep) -> Result<Made, Problem> {
         let key = &desk.phase.unlocked()?.key;
         let before = desk.state.root().ok();
@@ -245,7 +245,7 @@ impl Desk {
         let root = desk.state.root().map_err(state_problem)?;
         let made = step.is_made_in(&found);
         if made && step.lifts() {
-            // What it means for permits waits for the log.
+            // The effect on permits waits until the change is logged.
             found.undo(step);
         }
         self.serve_revocations(desk, found);
@@ -282,7 +282,7 @@ impl Desk {
         info(order, &before.ok_or_else(not_revoked)?)
     }
 
-    /// Takes a revocation away that is kept under this name, if there is one; it is what is returned.
+    /// Removes and returns the revocation with this name, if any.
     fn remove(
         &self,
         desk: &mut DeskState,
@@ -313,7 +313,7 @@ fn read(desk: &DeskState) -> Result<Revocations, Problem> {
     desk.state.revocations(key).map_err(state_problem)
 }
 
-/// Nothing came of an order, because its turn did not come.
+/// The order timed out while waiting for the desk.
 pub(super) fn desk_is_busy() -> Problem {
     let detail = "other changes are being made, which may wait for the HSM; nothing was changed, and nothing is held back any more";
     Problem::new(ProblemType::Overloaded, detail).with_retry_after(2)

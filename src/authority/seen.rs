@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use base::sync::lock;
 
-/// For each proxy that follows the snapshots, the number of the last that it goes by.
+/// The number of the snapshot that each connected proxy uses.
 #[derive(Debug, Default)]
 pub(super) struct Seen {
     book: Mutex<Book>,
@@ -32,7 +32,7 @@ impl Seen {
         }
     }
 
-    /// Waits until every proxy that follows goes by this snapshot or a later one; whether they do.
+    /// Waits until every connected proxy uses this snapshot or a later one. Returns false on timeout.
     pub(super) fn wait(&self, number: u64, at_most: Duration) -> bool {
         let end = Instant::now() + at_most;
         let mut book = lock(&self.book);
@@ -58,7 +58,7 @@ pub(super) struct Follower {
 }
 
 impl Follower {
-    /// It goes by this snapshot now.
+    /// Records that the proxy now uses this snapshot.
     pub(super) fn note(&self, number: u64) {
         let mut book = lock(&self.seen.book);
         if let Some(seen) = book.by_proxy.get_mut(&self.id) {

@@ -37,7 +37,7 @@ impl Collecting {
         }
     }
 
-    /// Says that an answer was refused: the first, the second, the fourth, the eighth, so that nobody fills a log with junk.
+    /// Warns of the 1st, 2nd, 4th, 8th refused answer and so on, so that junk cannot fill the log.
     fn warn_of(&mut self, refused: &Refused, holder: &str) {
         self.refused += 1;
         if self.refused.is_power_of_two() {
@@ -81,7 +81,7 @@ impl Desk {
         }
         let (holder, again) = (envelope.holder.as_str(), open.session.has_judged(envelope));
         let outcome = open.session.accept(envelope, Instant::now());
-        // Only what a holder signed is worth an entry; strangers could fill the disk.
+        // Log only answers that a holder signed. Otherwise strangers could fill the disk.
         let verdict = match &outcome {
             Ok(verdict) => Some(verdict.as_str()),
             Err(refused @ Refused::DoesNotOpen(_)) => Some(refused.as_str()),

@@ -31,12 +31,12 @@ use super::token::{Token, TokenError};
 use crate::service::process;
 use crate::term::{CliError, Exit};
 
-/// What was found and agrees.
+/// The state that passed the startup checks.
 pub(super) struct Found {
     pub(super) state: StateDir,
     pub(super) log: Arc<Log>,
     pub(super) recovered: Recovered,
-    /// Changes that no signed entry tells of.
+    /// Changes that no signed entry records.
     pub(super) unlogged: Option<Unlogged>,
     /// Whether the HSM was there, and agrees.
     pub(super) compared: bool,
@@ -56,7 +56,7 @@ pub(super) struct Found {
     pub(super) last_backup: Option<u64>,
 }
 
-/// Changes of the registry that were committed, and that no signed entry of the log tells of: their generations.
+/// The generations of committed registry changes that no signed entry records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Unlogged {
     pub(super) first: u64,

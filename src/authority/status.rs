@@ -131,7 +131,7 @@ impl StatusSource {
         lock(&self.keys).note(event);
     }
 
-    /// Takes note of why nothing can be destroyed on an HSM, or that it can; says whether that is news.
+    /// Records why destruction failed on an HSM, or `None` on success. Returns whether that is news.
     pub(super) fn note_reason(&self, hsm: &str, reason: Option<&str>) -> bool {
         lock(&self.keys).note_reason(hsm, reason)
     }
@@ -163,13 +163,13 @@ impl StatusSource {
         lock(&self.drills).last(set_id)
     }
 
-    /// What the log shall say of drills that are overdue.
+    /// The events to log for overdue drills.
     pub(super) fn overdue_drills(&self, now: u64) -> Vec<Event> {
         let chain = lock(&self.chain).clone();
         lock(&self.drills).warnings(&chain, now)
     }
 
-    /// Why nothing is issued right now. What an unlock would not mend comes first.
+    /// Why nothing is issued right now. Reasons that an unlock would not fix come first.
     pub(super) fn hindrance(&self) -> Option<Hindrance> {
         Some(match self.log.state() {
             LogState::Failed => Hindrance::Failed,
@@ -268,7 +268,7 @@ impl StatusSource {
         }
     }
 
-    /// Writes down where the authority stands now.
+    /// Records the current phase.
     pub(super) fn note(&self, phase: &Phase) {
         let session = match phase {
             Phase::Unlocking(unlocking) => Some(Session::of(&unlocking.session)),

@@ -82,7 +82,7 @@ impl Token {
         Ok(key)
     }
 
-    /// Refuses a disk that is older than what this token has seen. By that disk, the token holds `key`.
+    /// Refuses a disk that is older than this token's anchor. `key` is the token's key according to the disk.
     pub(super) fn refuse_older(
         &self,
         chain: &ManifestChain,
@@ -135,7 +135,7 @@ pub(super) enum TokenError {
     NotListed(TokenId),
     #[error("the token's key {0} is not the node key of the manifest")]
     OtherNodeKey(Name),
-    /// Its note of a seal key in the making names something else.
+    /// The token's note of a pending seal key names something that is not one.
     #[error("the token says that a seal key {0} is in the making, and that is no seal key's label")]
     NoSealKey(Name),
     #[error("seal key {0} was destroyed, and the token still has it")]
@@ -163,7 +163,7 @@ impl TokenError {
         }
     }
 
-    /// As the operator socket says it.
+    /// The error as a problem for the operator socket.
     pub(super) fn problem(&self) -> Problem {
         let kind = match self {
             Self::Anchor(_) | Self::Log(_) => ProblemType::Conflict,

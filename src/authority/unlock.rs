@@ -93,7 +93,7 @@ impl Desk {
         Ok(reply)
     }
 
-    /// Ends the open session on an operator's word. Nothing else replaces a session that holders have answered.
+    /// Closes the open session at an operator's request. Nothing else replaces a session that holders have answered.
     pub(super) fn close_session(&self, desk: &mut DeskState) -> Result<StatusReport, Problem> {
         desk.phase.unlocking()?;
         self.seal(desk, "closed", None);
@@ -159,7 +159,7 @@ impl Desk {
             .and_then(|()| self.take_over_revocations(desk, &key, &mut keyring))
             .and_then(|()| self.equipment.notary.cover());
         if let Err(problem) = logged {
-            // On a slow disk `unlocked` is still written: the next entry says that nothing came of it.
+            // A slow disk may still write `unlocked`, so the next entry records that the unlock failed.
             let reason = problem.detail().to_owned();
             let _ = self.log(Event::UnlockFailed { session, reason });
             return Err(problem);
@@ -327,7 +327,7 @@ enum UnlockError {
     /// A registered key cannot be used, or the response key was not made.
     #[error("a signing key cannot be used")]
     Key(#[from] KeyError),
-    /// The node key's word for the response key does not hold.
+    /// The response key's certificate does not verify under the node key.
     #[error("the node key did not certify the response key")]
     Certificate(#[from] CertificateError),
 }
@@ -339,7 +339,7 @@ impl From<hsm::HsmError> for UnlockError {
 }
 
 impl UnlockError {
-    /// As the operator socket says it.
+    /// The error as a problem for the operator socket.
     pub(super) fn problem(&self) -> Problem {
         let (kind, remedy) = match self {
             Self::Token(error) => return error.problem(),

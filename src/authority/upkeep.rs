@@ -115,7 +115,7 @@ impl Upkeep {
         }
     }
 
-    /// Notices trouble while nobody asks, and says once when issuing stops and when it goes on.
+    /// Detects trouble even without requests. Reports once when issuing stops and once when it resumes.
     async fn look_out(&self) {
         let mut last: Option<(Hindrance, Reading)> = None;
         loop {

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use ceremony::failure::Failure;
 use ceremony::room::console;
 
-/// Short of the 80 columns of a screen: ` \` goes behind it.
+/// Leaves room for ` \` within 80 columns.
 const COLUMNS: usize = 77;
 
 /// Reports what was removed, what is left and how to continue. Prints nothing if nothing was started. `refused` means

@@ -153,7 +153,7 @@ impl AnswerArgs {
             chain.current().authority,
             purpose.meaning()
         ))?;
-        // What was typed is not repeated: it may be a passphrase, out of habit.
+        // Never repeat the input: the holder may have typed a passphrase out of habit.
         let typed = console::ask("If that is what you were told, type the word: ", PURPOSE)?;
         match typed.eq_ignore_ascii_case(purpose.as_str()) {
             true => Ok(()),

@@ -125,7 +125,7 @@ impl ShareHolder<'_> {
     }
 }
 
-/// What is asked, who asks, and the roster in force with the own place in it.
+/// Describes the request, its sender, and the current roster with this holder's place in it.
 pub(super) fn describe(recognised: &Recognised<'_>, own: Option<&Holder>) -> Vec<String> {
     let session = recognised.session();
     let asks = format!("{} asks for: {}", recognised.authority(), session.purpose);

@@ -113,7 +113,7 @@ pub(super) fn write_request_file(
     Ok(())
 }
 
-/// A person at a terminal says yes to what stands on the screen.
+/// Asks the person at the terminal to confirm what is on the screen.
 pub(super) fn agree() -> CliResult {
     if console::ask_yes("Go on?")? {
         return Ok(());

@@ -34,7 +34,7 @@ pub(super) struct PublicFiles<'a> {
     /// The manifest that the transcript is of.
     pub(super) manifest: ManifestHash,
     pub(super) transcript: Vec<u8>,
-    /// What is in `authority.vkey`, where the log has other keys now.
+    /// The contents of `authority.vkey`, if the log's keys have changed.
     pub(super) verifier_key: Option<&'a str>,
 }
 
@@ -107,7 +107,7 @@ pub(super) fn make_directory(path: &Path) -> CliResult {
     }
 }
 
-/// Every key that was here remembers the new manifest, so that nobody can show the one before again.
+/// Records the new manifest for every holder key present, so that those holders refuse the previous one.
 pub(super) fn remember<'a>(
     keys: impl Iterator<Item = &'a Path>,
     chain: &ManifestChain,

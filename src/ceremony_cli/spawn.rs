@@ -33,7 +33,7 @@ pub(super) fn spawn_officer(
     mut environment: Vec<(OsString, OsString)>,
 ) -> Result<Officer, HsmError> {
     if std::env::var_os("DTA_LOG").is_none() {
-        // What it refuses is told at the ceremony itself.
+        // The ceremony itself reports the HSM's refusals.
         environment.push(("DTA_LOG".into(), "error,cryptoki=off".into()));
     }
     Officer::spawn(&this_program()?, config, token, &environment)

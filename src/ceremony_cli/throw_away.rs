@@ -59,7 +59,7 @@ pub(super) fn remove_forgotten() -> Vec<(PathBuf, io::Result<()>)> {
         .collect()
 }
 
-/// Others may write where temporary files are: what is a link, or not ours, is left alone.
+/// Others can write to the temporary directory, so skip links and anything owned by another user.
 fn is_of_a_rehearsal(path: &Path) -> bool {
     let name = path.file_name().and_then(|name| name.to_str());
     name.is_some_and(|name| name.starts_with(PREFIX))

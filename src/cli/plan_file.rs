@@ -28,7 +28,7 @@ impl<'a> PlanFile<'a> {
         let trimmed = text::trimmed(&decoded);
         let mut readings = str::from_utf8(&bytes).into_iter().chain([trimmed.as_str()]);
         let good = readings.find(|text| plan::check_any(text).is_ok());
-        // Mistakes are told by the line numbers of the file.
+        // Errors use the file's line numbers.
         let text = good.map_or_else(|| text::tidy(&decoded).to_string(), str::to_owned);
         Ok(Self { path, text })
     }
@@ -44,7 +44,7 @@ impl<'a> PlanFile<'a> {
         }))
     }
 
-    /// The reading whose hash stands in this transcript.
+    /// Selects the form whose hash is in this transcript.
     pub(crate) fn named_in(self, transcript: &str) -> Self {
         self.most_named(|hash| transcript.matches(&hash.to_string()).count())
     }
@@ -67,7 +67,7 @@ impl<'a> PlanFile<'a> {
         }
     }
 
-    /// What people who compare hashes should know of a file that an editor has saved anew.
+    /// A notice for people who compare hashes, if an editor has re-saved the file.
     pub(crate) fn notice(&self) -> Option<String> {
         let tidied = self.tidied();
         (tidied.text != self.text).then(|| format!(

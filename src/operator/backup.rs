@@ -37,7 +37,7 @@ pub(crate) struct DrillProgress {
     pub(crate) have: u8,
     /// How many it takes.
     pub(crate) m: u8,
-    /// What came of it, with the M-th share.
+    /// The result, once the M-th share is in.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) outcome: Option<DrillOutcome>,
 }

@@ -14,9 +14,9 @@ use super::{AcceptedShare, DestroyedKey, SessionReport};
 pub(crate) struct HsmGoneReply {
     /// The serial number of the HSM.
     pub(crate) hsm: String,
-    /// The labels of the seal keys that nobody waits for any longer.
+    /// The labels of the seal keys that were given up.
     pub(crate) given_up: Vec<String>,
-    /// Each socket that was asked for it, and what was found there.
+    /// Each socket that was tried, and what was found there.
     pub(crate) tried: Vec<String>,
     /// Keys that were destroyed after all, because the HSM answered.
     pub(crate) destroyed: Vec<DestroyedKey>,

@@ -27,7 +27,7 @@ pub(crate) enum Op {
     SessionGet {},
     /// Moves the end of the open session: [`SessionReply`](super::SessionReply).
     SessionExtend {
-        /// By how much; by what the configuration gives a session if absent.
+        /// The extension; by default the configured session lifetime.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         minutes: Option<u16>,
     },
@@ -187,7 +187,7 @@ pub(crate) enum Op {
     PolicySet {
         /// The customer's name.
         name: String,
-        /// The whole policy; what is absent is as by default.
+        /// The whole policy. Absent fields take their defaults.
         policy: Policy,
     },
     /// Makes a customer's next master key beside the one in use: [`CustomerReport`](super::CustomerReport).
@@ -221,13 +221,13 @@ pub(crate) enum Op {
     },
 }
 
-/// What approves a key order that no key of the customer's signs.
+/// The approvals for a key order that the customer has not signed.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct OrderApproval {
     /// The text of the plan by which the D-TA was last founded, recovered or reshared; it names the approvers.
     pub(crate) plan: String,
-    /// The transcript of that ceremony, which stands in the audit log by its hash and names the plan by its.
+    /// That ceremony's transcript. The audit log has its hash, and it has the plan's hash.
     pub(crate) transcript: String,
     pub(crate) approvals: Vec<SignedApproval>,
 }

@@ -19,7 +19,7 @@ pub(crate) struct ReshareReply {
     pub(crate) shares: Vec<String>,
     pub(crate) plan: String,
     pub(crate) approvals: Vec<SignedApproval>,
-    /// Who has spoken, and what is missing.
+    /// Who has answered, and what is missing.
     pub(crate) progress: ReshareProgress,
 }
 
@@ -36,7 +36,7 @@ pub(crate) struct ReshareProgress {
     /// The holders of a new domain set who have confirmed their shares.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) domain_confirmed: Vec<AcceptedShare>,
-    /// What old holders signed so that somebody need not confirm.
+    /// Waivers, by which old holders excuse a new holder from confirming.
     pub(crate) waivers: Vec<WaiverReport>,
     /// When it ends, and in how many seconds.
     pub(crate) session: SessionReport,

@@ -47,7 +47,7 @@ pub(crate) struct StatusReport {
 }
 
 impl StatusReport {
-    /// What the authority found in the way of issuing.
+    /// Why the authority does not issue.
     pub(crate) fn hindrance(&self) -> Option<Hindrance> {
         match self.audit.state {
             AuditState::Blocked => Some(

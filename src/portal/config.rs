@@ -64,7 +64,7 @@ impl Config {
 }
 
 impl Behind {
-    /// The last address that is not a proxy's. What stands before it, the caller wrote itself.
+    /// The last address that is not a proxy's. Earlier ones come from the caller and cannot be trusted.
     pub(super) fn caller(&self, peer: IpAddr, headers: &HeaderMap) -> IpAddr {
         let named = headers
             .get_all(&self.header)

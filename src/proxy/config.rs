@@ -47,7 +47,7 @@ pub(crate) struct Config {
     /// The time for the body of one request.
     #[serde(default = "body_seconds")]
     pub(crate) body_seconds: UpTo<3_600>,
-    /// How long a connection stays on which nothing goes on.
+    /// How long an idle connection stays open.
     #[serde(default = "idle_seconds")]
     pub(crate) idle_seconds: UpTo<3_600>,
 }

@@ -18,9 +18,9 @@ use wire::{Problem, ProblemType};
 
 use crate::service::routes::Call;
 
-/// What a page may send besides what every page may: the ticket, and the type of its body.
+/// Headers that a page may send beyond the defaults: the ticket and the content type.
 const REQUEST_FIELDS: &str = "authorization, content-type";
-/// What a page may read of a reply: all that it needs to believe it.
+/// Reply headers that a page may read: all it needs to verify the reply.
 const REPLY_FIELDS: &str = "content-digest, dta-checkpoint, dta-ticket-digest, ratelimit, ratelimit-policy, \
                             retry-after, signature, signature-input, x-request-id";
 /// For how long a browser remembers a preflight, in seconds.

@@ -81,7 +81,7 @@ impl Document {
         };
         set(CACHE_CONTROL, MAX_AGE);
         set(VARY, "accept");
-        // Any page may read what anybody may.
+        // These documents are public, so any origin may read them.
         set(ACCESS_CONTROL_ALLOW_ORIGIN, "*");
         set(X_CONTENT_TYPE_OPTIONS, "nosniff");
         set(CONTENT_SECURITY_POLICY, "default-src 'none'");
@@ -98,7 +98,7 @@ impl Document {
     }
 }
 
-/// Whether somebody who looks at pages asks: browsers name `text/html`, programs seldom do.
+/// Whether the caller is probably a browser: browsers accept `text/html`, programs seldom do.
 fn accepts_html(fields: &HeaderMap) -> bool {
     listed(fields, &ACCEPT).any(|range| {
         let mut parts = range.split(';').map(str::trim);

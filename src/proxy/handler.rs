@@ -273,7 +273,7 @@ impl Proxy {
         Ok(verified)
     }
 
-    /// Whose ticket it is, and from which page, the authority sees.
+    /// The authority checks the ticket's customer against the page's origin.
     fn verify_ticket(&self, head: &Parts, registry: &Registry) -> Result<Admitted, Problem> {
         let ticket = verify_ticket(&request_parts(head), &self.expected(registry), |id, _| {
             registry.key(id).cloned()
@@ -330,13 +330,13 @@ impl Proxy {
     }
 }
 
-/// By what a request may go on.
+/// The credential that admitted a request.
 enum Admitted {
-    /// A signature over it, with whose digest the body is still to be compared.
+    /// A valid signature. The body must still be compared with its digest.
     Signature(Box<VerifiedHead>),
     /// A ticket, signed by this key.
     Ticket { keyid: String },
-    /// Nothing: it asks for what everybody is told.
+    /// None: the request is for public information.
     Stranger,
 }
 
@@ -364,7 +364,7 @@ fn preflight(
     cors::preflight(path, fields, registry.origins())
 }
 
-/// The customer's own wish, and no more than that: who has the proxy has no use for it.
+/// Applies the customer's address ranges. They do not protect against a compromised proxy.
 fn admit_from(registry: &Registry, signed: &VerifiedHead, from: IpAddr) -> Result<(), Problem> {
     if registry.admits(&signed.keyid(), from) {
         return Ok(());
@@ -377,7 +377,7 @@ fn overloaded(error: NoPlace) -> Problem {
     Problem::new(ProblemType::Overloaded, error.to_string()).with_retry_after(1)
 }
 
-/// What a body will take up, in KiB: what it says, or else the most that is read of it.
+/// The memory for a body, in KiB: its declared length, or else the read limit.
 fn body_kib(body: &Incoming, limit: usize) -> u32 {
     let limit = limit as u64;
     let bytes = body

@@ -212,7 +212,7 @@ async fn report_clocks(tallies: Arc<Tallies>, views: watch::Receiver<Arc<View>>)
         let Some(ahead) = tallies.clocks.difference(now) else {
             continue;
         };
-        // Two thresholds, so that a clock at the edge is not said every second.
+        // Two thresholds, so that a clock near the limit is not reported every second.
         if !is_off && ahead.unsigned_abs() > SKEW_SECONDS {
             is_off = true;
             tracing::error!("the clock is {}", clock_warning(ahead));

@@ -87,7 +87,7 @@ fn required<'a>(key: &'static str, path: &'a Option<PathBuf>) -> Result<Pem<'a>,
     Ok(Pem { key, path })
 }
 
-/// Why no connection to an authority on another host comes about.
+/// Why connecting to a remote authority failed.
 #[derive(Debug, Error)]
 pub(super) enum RemoteError {
     #[error("cannot connect to the authority")]

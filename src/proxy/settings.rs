@@ -55,7 +55,7 @@ impl Settings {
         }
     }
 
-    /// A limit that stays the same goes on counting what is open.
+    /// An unchanged limit keeps its current count.
     pub(super) fn after(mut self, old: &Self) -> Self {
         let (new, before) = (&self.config, &old.config);
         if (new.max_connections, new.max_connections_per_address)

@@ -66,7 +66,7 @@ pub(crate) struct Registry {
     keys: HashMap<String, VerifyingKey>,
     /// By key id: the customer's name.
     customers: HashMap<String, String>,
-    /// By key id: from where requests may come, of keys whose customer's policy says so.
+    /// Allowed source addresses by key id, for customers whose policy restricts them.
     ranges: HashMap<String, Vec<IpRange>>,
     /// The origins that any customer has registered.
     origins: HashSet<String>,

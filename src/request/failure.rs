@@ -27,7 +27,7 @@ pub(crate) fn client(error: ClientError) -> CliError {
     .with_remedy(remedy)
 }
 
-/// Whether the same call would be refused again, for what is asked and not for when.
+/// Whether a retry would also be refused, because the cause is the request and not its timing.
 pub(crate) fn is_final(error: &ClientError) -> bool {
     let kind = error.problem().map(|problem| problem.kind());
     kind.is_some_and(|kind| !kind.is_failure() && kind != ProblemType::RateLimited)

@@ -52,7 +52,7 @@ pub(super) fn run(args: &SignKeyArgs) -> CliResult {
             let remedy = error.remedy();
             CliError::new(Exit::Failed, error).with_remedy(remedy)
         })?;
-        // What `dta` writes it must be able to read: a bad name is found here, and not by the operators.
+        // Parse the order back, so that a bad name is caught here and not by the operators.
         SignedKeyOrder::parse(signed.to_text().as_bytes()).map_err(|error| {
             CliError::new(Exit::Usage, error).with_remedy(Some("check --customer"))
         })?;

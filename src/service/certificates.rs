@@ -20,7 +20,7 @@ const DAY: i64 = 86_400;
 const WARNING_DAYS: i64 = 14;
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// What matters of a certificate file.
+/// The relevant facts about a certificate file.
 #[derive(Clone, Debug)]
 pub(crate) struct Certificate {
     /// The configuration key that names it.
@@ -32,7 +32,7 @@ pub(crate) struct Certificate {
 }
 
 impl Certificate {
-    /// Of a chain the leaf counts. Of a CA file, whose key ends in `_ca`, the one that lasts longest.
+    /// Reads the leaf of a chain. For a CA file, whose setting ends in `_ca`, reads the certificate that expires last.
     pub(crate) fn read(pem: Pem<'_>, host: Option<&str>) -> Option<Self> {
         let mut all = CertificateDer::pem_file_iter(pem.path)
             .ok()?

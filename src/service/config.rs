@@ -228,7 +228,7 @@ fn parse<T: DeserializeOwned>(text: &str, path: &Path) -> Result<T, ConfigError>
     })
 }
 
-/// A key or a name further down that serde does not know, and those that it expected there: it says both in words.
+/// Extracts an unknown nested key or name, and the expected ones, from serde's error message.
 fn unknown_within(message: &str) -> Option<(String, Vec<&str>)> {
     let rest = message
         .strip_prefix("unknown field `")

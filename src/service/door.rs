@@ -44,7 +44,7 @@ const MAX_STREAMS: u32 = 100;
 const WINDOW: u32 = 64 * 1024;
 /// HTTP/2 streams that a peer opened and reset before anybody looked at them; one more ends the connection.
 const MAX_RESETS_UNSEEN: usize = 20;
-/// HTTP/2 streams that had to be reset for what the peer did on them; one more ends the connection.
+/// Limit on HTTP/2 streams reset through the peer's fault. One more ends the connection.
 const MAX_RESETS_EARNED: usize = 100;
 
 /// Bytes of the head of one request.
@@ -67,7 +67,7 @@ pub(crate) trait Host: Send + Sync + 'static {
 #[derive(Debug)]
 pub(crate) struct Visitor {
     pub(crate) from: IpAddr,
-    /// The place of the connection; its turns are for what costs time before anything is proved.
+    /// The connection's place. Its turns cover the work done before authentication.
     pub(crate) place: Place<Party>,
     pub(crate) activity: Arc<Activity>,
 }

@@ -50,7 +50,7 @@ pub(crate) struct NoPlace;
 struct Book<P> {
     taken: u32,
     lately: Lately<P>,
-    /// Those who hold something.
+    /// The parties that hold places.
     parties: HashMap<P, Party>,
 }
 
@@ -92,7 +92,7 @@ impl<P: Clone + Eq + Hash> Fair<P> {
         let held = book.parties.get(&party).map_or(0, |party| party.held);
         let free = self.limits.places.saturating_sub(book.taken);
         let wanted = held.saturating_add(size);
-        // What is free once it has the place; a party that comes new may take the last one.
+        // Free places after this one is taken. A new party may take the last.
         let left = if held == 0 {
             free
         } else {

@@ -14,14 +14,14 @@ pub(crate) const LANE_PATH: &str = "/internal/v1/lane";
 /// `POST`: the counters of refusals of one minute.
 pub(crate) const REFUSALS_PATH: &str = "/internal/v1/refusals";
 
-/// `POST`: by which snapshot the proxy goes from now on.
+/// `POST`: the snapshot that the proxy now uses.
 pub(crate) const SEEN_PATH: &str = "/internal/v1/seen";
 
 /// `GET`: the authority's [`Health`]. An earlier release answers 404.
 pub(crate) const HEALTH_PATH: &str = "/internal/v1/health";
 /// `POST`: a [`ClockReport`]. An earlier release answers 404.
 pub(crate) const CLOCK_PATH: &str = "/internal/v1/clock";
-/// The prefix of what only a proxy may call, and what no customer may reach through one.
+/// The prefix of calls reserved for proxies. Customers must not reach them through a proxy.
 pub(crate) const INTERNAL_PREFIX: &str = "/internal/";
 
 /// What a proxy must know to refuse early.
@@ -36,7 +36,7 @@ pub(crate) struct Snapshot {
     /// refuses them with a signed reply and an audit entry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) keys: Option<Vec<PublicKeyRow>>,
-    /// Grows with each change; the proxy says back which one it goes by.
+    /// Grows with each change. The proxy reports back the number it uses.
     #[serde(default)]
     pub(crate) number: u64,
 }
@@ -50,7 +50,7 @@ pub(crate) struct PublicKeyRow {
     /// The customer's name: its keys share one part of everything.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) customer: Option<String>,
-    /// From where its customer calls, as its policy says; absent: from everywhere.
+    /// The source addresses that the customer's policy allows. If absent, any.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) ranges: Vec<state::IpRange>,
     /// The origins whose pages may redeem its customer's tickets.
@@ -58,7 +58,7 @@ pub(crate) struct PublicKeyRow {
     pub(crate) origins: Vec<state::WebOrigin>,
 }
 
-/// By which snapshot a proxy goes now.
+/// The snapshot that a proxy now uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct SeenReport {

@@ -19,7 +19,7 @@ pub(crate) const SITE_PATH: &str = "/site";
 pub(crate) const PEER: HeaderName = HeaderName::from_static("dta-peer");
 /// The code of a [`Refusal`], for the portal to make a page of.
 pub(crate) const REFUSAL: HeaderName = HeaderName::from_static("dta-refusal");
-/// Of a public request, in bytes.
+/// The body limit for a public request, in bytes.
 pub(crate) const LONGEST_BODY: usize = 64 * 1024;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -65,7 +65,7 @@ pub(super) fn start() -> io::Result<()> {
         .map_err(io::Error::other)
 }
 
-/// Writes what is queued and then runs `last_words`, as far as the reader takes them soon.
+/// Flushes the queue and then runs `last_words`, but does not wait long for a slow reader.
 pub(crate) fn finish(last_words: impl FnOnce() + Send + 'static) {
     let Some(queue) = QUEUE.get() else {
         return last_words();
@@ -128,7 +128,7 @@ fn loss(count: u64, json: bool) -> String {
     }
 }
 
-/// When each warning was last said.
+/// When each warning was last logged.
 #[derive(Default)]
 struct NoRepeats(Mutex<HashMap<String, Instant>>);
 

@@ -229,7 +229,7 @@ pub(crate) fn counter(name: &str, help: &str, labels: &[&str]) -> IntCounterVec 
     IntCounterVec::new(Opts::new(name, help), labels).expect(WELL_FORMED)
 }
 
-/// What both processes count of requests.
+/// Request metrics common to both processes.
 #[derive(Debug)]
 pub(crate) struct RequestMeters {
     refused: IntCounterVec,

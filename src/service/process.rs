@@ -147,7 +147,7 @@ pub(crate) const LIFETIME_VARIABLE: &str = "DTA_LIFETIME";
 fn parent_is_gone() -> oneshot::Receiver<()> {
     let (gone, receiver) = oneshot::channel();
     if std::env::var_os(LIFETIME_VARIABLE).is_some_and(|value| value == "stdin") {
-        // A thread of its own: the runtime would wait for one of its own before it ends.
+        // A plain thread, because the runtime would wait for its own threads at shutdown.
         std::thread::spawn(move || {
             let _ = io::copy(&mut io::stdin().lock(), &mut io::sink());
             let _ = gone.send(());

@@ -14,7 +14,7 @@ use super::link::RefusalReport;
 
 /// How many minutes are kept while they cannot be handed over: a day.
 const KEPT_MINUTES: usize = 1_440;
-/// How old a minute may be that somebody else reports, in seconds.
+/// The maximum age of a minute that another process reports, in seconds.
 const MAX_AGE: u64 = 300;
 /// The largest number that canonical JSON carries.
 const MAX_COUNT: u64 = (1 << 53) - 1;

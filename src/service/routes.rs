@@ -114,7 +114,7 @@ impl Call {
         self != Self::Authority
     }
 
-    /// What a ticket for this call is for; none if the call takes no tickets.
+    /// The operation that a ticket must name for this call. `None` if the call takes no tickets.
     pub(crate) fn takes(self) -> Option<TicketOperation> {
         match self {
             Self::ClientShare => Some(TicketOperation::ClientShare),

@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 
 use base::sync::lock;
 
-/// How long nothing is said after something was.
+/// The minimum time between two messages.
 const PAUSE: Duration = Duration::from_secs(10);
 
-/// Counts, and says when to speak.
+/// Counts occurrences, and decides when to log them.
 #[derive(Debug, Default)]
 pub(crate) struct Seldom(Mutex<State>);
 
@@ -19,7 +19,7 @@ struct State {
 }
 
 impl Seldom {
-    /// Counts one; when it is time to say so, how many there were since the last time.
+    /// Counts one occurrence. If a message is due, returns the count since the last one.
     pub(crate) fn count(&self) -> Option<u64> {
         self.count_at(Instant::now())
     }

@@ -172,7 +172,7 @@ pub(crate) fn link_server(identity: Identity, ca: Pem<'_>) -> Result<Arc<ServerC
     Ok(Arc::new(tls))
 }
 
-/// The proxy's end of the link: connects to who shows a certificate of this CA, and shows its own.
+/// The proxy's end of the link: requires a server certificate from this CA, and presents its own.
 pub(crate) fn link_client(identity: Identity, ca: Pem<'_>) -> Result<Arc<ClientConfig>, TlsError> {
     let unusable = unusable(identity.key);
     let verifier = WebPkiServerVerifier::builder_with_provider(read_roots(ca)?, provider());
@@ -192,7 +192,7 @@ pub(crate) fn link_client(identity: Identity, ca: Pem<'_>) -> Result<Arc<ClientC
     Ok(Arc::new(tls))
 }
 
-/// Why two ends of the link do not come together, in words for the log of this one.
+/// Why the link's handshake failed, worded for this end's log.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub(crate) enum PeerError {
     #[error("its certificate has expired")]
@@ -222,7 +222,7 @@ pub(crate) enum PeerError {
 }
 
 impl PeerError {
-    /// Reads it out of what a TLS stream failed with.
+    /// Extracts the cause from a TLS stream's error.
     pub(crate) fn of(error: &std::io::Error) -> Self {
         let tls = error.get_ref().and_then(|inner| inner.downcast_ref());
         match tls {

@@ -15,7 +15,7 @@ use tokio::net::{UnixListener, UnixStream};
 use super::listen::not_accepted;
 use crate::term::{CliError, Exit};
 
-/// How often a socket that nobody calls looks whether its file is still there.
+/// How often an idle socket checks that its file still exists.
 const LOOK_AGAIN: Duration = Duration::from_millis(500);
 
 /// The users that may connect: root, the process's own user and those the configuration names.
@@ -23,7 +23,7 @@ const LOOK_AGAIN: Duration = Duration::from_millis(500);
 pub(crate) struct AllowedUsers(Vec<u32>);
 
 impl AllowedUsers {
-    /// Root, the own user, and `others`.
+    /// Root, this process's user, and `others`.
     pub(crate) fn own_and(others: &[hsm::User]) -> Self {
         let own = rustix::process::geteuid().as_raw();
         Self(

@@ -16,7 +16,7 @@ use wire::api::RecipientHex;
 use super::state::Turn;
 
 impl Turn {
-    /// Takes over every D-TA's revocations. One that answers is enough, since each is told of all.
+    /// Imports every D-TA's revocations. One answer is enough, since every revocation goes to every D-TA.
     pub(super) async fn read_revocations(&self) -> Result<()> {
         let (mut troubles, mut is_known) = (BTreeMap::new(), true);
         for (_, client) in self.loaded.masters() {

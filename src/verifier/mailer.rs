@@ -41,7 +41,7 @@ impl Turn {
         .is_ok()
     }
 
-    /// Nobody waits for it.
+    /// Sends in the background.
     pub(super) fn send_later(&self, mail: Option<Mail>) {
         if let Some(mail) = mail {
             let turn = self.clone();

@@ -80,7 +80,7 @@ async fn serve(
         config.monitor_listen.map(Loopback::get),
         Arc::clone(&verifier),
     ));
-    // The kernel says who calls, so the portals' users need no group in common.
+    // The kernel identifies the caller, so the portals' users need no common group.
     let portals = BoundSocket::bind_with(&config.portal_socket, 0o666)?;
     let operators = BoundSocket::bind_with(&config.operator_socket, 0o600)?;
     // Callers wait in the backlog meanwhile. A failure is logged, and the chores try again.

@@ -31,7 +31,7 @@ pub(super) struct Verifier {
     reload_failed: AtomicBool,
     /// `login.db` has failed, and has taken no write since.
     store_failed: AtomicBool,
-    /// Whether a D-TA has said since the start who is revoked. Until then `login.db` may be an older one.
+    /// Whether a D-TA has reported its revocations since startup. Until then `login.db` may be stale.
     pub(super) knows_revocations: AtomicBool,
     /// Why each D-TA did not answer last time, if it did not.
     pub(super) dtas: Mutex<BTreeMap<String, Option<String>>>,

@@ -82,7 +82,7 @@ pub(super) struct Watch {
 }
 
 impl Watch {
-    /// What the rules say of one entry, and of the time before it.
+    /// Applies the rules to one entry and the time before it.
     pub(super) fn look_at(
         &mut self,
         entry: &Entry<'_>,
@@ -221,7 +221,7 @@ impl Watch {
         found
     }
 
-    /// What the rules say of the customers' days.
+    /// Applies the rules to the customers' daily activity.
     pub(super) fn of_activity(
         &self,
         days: &[String],

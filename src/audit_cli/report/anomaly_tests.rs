@@ -56,7 +56,7 @@ fn refused(count: usize) -> Vec<String> {
     vec![entry.to_owned(); count]
 }
 
-/// A rule, the logs in which it finds one thing, and those in which it just does not.
+/// A rule, logs that trigger it once, and logs that narrowly do not.
 type Case<'a> = (&'a str, &'a [&'a [&'a str]], &'a [&'a [&'a str]]);
 
 /// The rules that find something in a log of these events, an hour apart.
@@ -180,7 +180,7 @@ fn each_rule_of_what_happened_finds_just_what_it_says() {
             assert_eq!(rules(log), Vec::<&str>::new(), "{rule}: {log:?}");
         }
     }
-    // With those of the next test these are all.
+    // This test and the next cover all rules.
     let tested = cases.map(|(rule, ..)| rule);
     let rest: Vec<_> = RULES
         .iter()

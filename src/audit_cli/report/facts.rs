@@ -12,7 +12,7 @@ use super::place::{Place, details};
 use super::uptime::{Gap, Uptime};
 
 const A_DAY: u64 = 86_400_000;
-/// The most rows of one table; what is more is counted.
+/// Row limit per table. Further rows are only counted.
 pub(super) const MAX_ROWS: usize = 1_000;
 
 /// A period of whole days in UTC, both ends included.
@@ -86,7 +86,7 @@ impl Issued {
 /// The days of a period on which there was something, by their number.
 pub(super) type Days = BTreeMap<usize, Issued>;
 
-/// A log can say any number; a sum that is too large stays at the largest.
+/// Saturates, because a log can contain any number.
 pub(super) fn sum(values: impl IntoIterator<Item = u64>) -> u64 {
     values.into_iter().fold(0, u64::saturating_add)
 }
@@ -95,7 +95,7 @@ fn add(sum: &mut u64, value: u64) {
     *sum = sum.saturating_add(value);
 }
 
-/// Numbers by name, for as many names as a table shows; those of all other names are one sum.
+/// Counts by name, for as many names as a table shows. All other names share one sum.
 #[derive(Debug)]
 pub(super) struct Counts<K> {
     pub(super) of: BTreeMap<K, u64>,
@@ -128,7 +128,7 @@ pub(super) struct Rows {
 }
 
 impl Rows {
-    /// Of all rows, shown or not.
+    /// The number of rows, shown or not.
     pub(super) fn count(&self) -> u64 {
         self.rows.len() as u64 + self.more
     }
@@ -150,9 +150,9 @@ pub(super) struct Facts {
     /// How many entries the period has, and the first and the last of them.
     pub(super) entries: u64,
     pub(super) range: Option<(u64, u64)>,
-    /// Customer to what it was issued on each day, for as many customers as a table shows.
+    /// Daily issuance by customer, for as many customers as a table shows.
     pub(super) customers: BTreeMap<String, Days>,
-    /// The same of all customers that came after these.
+    /// Daily issuance of all remaining customers together.
     pub(super) other_customers: Days,
     /// Refusals before a valid signature, on each day.
     pub(super) unsigned_refusals: Vec<u64>,
@@ -160,10 +160,10 @@ pub(super) struct Facts {
     pub(super) refusals: Counts<(String, String)>,
     /// Problem to the number of requests refused before a valid signature.
     pub(super) counted: Counts<String>,
-    /// The entries that are told one by one, by their place on the page.
+    /// Entries that are listed individually, by their place on the page.
     pub(super) lists: BTreeMap<Place, Rows>,
     pub(super) gaps: Rows,
-    /// The first of what the rules found, and how much more there is.
+    /// The first anomalies, and the number of further ones.
     pub(super) anomalies: Vec<Anomaly>,
     pub(super) more_anomalies: u64,
     watch: Watch,
@@ -203,7 +203,7 @@ impl Facts {
         self.begin.get_or_insert((entry.index, entry.time));
         self.end = Some(entry.time);
         let day = self.period.day_of(entry.wall());
-        // What was before the period says what is unusual in it.
+        // Entries before the period set the baseline for anomalies in it.
         let gap = self.uptime.take(entry.event, entry.time);
         // One that began before the period, or ended after it, is one of the period, too.
         if let Some(gap) = &gap
@@ -264,7 +264,7 @@ impl Facts {
         self.anomalies.len() as u64 + self.more_anomalies
     }
 
-    /// What the page lacks of its period, in words: nobody shall take it for a whole one.
+    /// Describes the gaps in the period, so that readers do not assume the page is complete.
     pub(super) fn lacks(&self) -> Vec<String> {
         let mut said = Vec::new();
         match self.begin {

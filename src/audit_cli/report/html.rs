@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use audit::Timestamp;
 
-/// A text as it may stand in an element or an attribute: never markup, never an instruction to whatever shows it.
+/// Escapes text for an element or attribute, so that it cannot act as markup or control the display.
 pub(super) fn escape(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for c in text.chars() {
@@ -14,7 +14,7 @@ pub(super) fn escape(text: &str) -> String {
             '>' => out.push_str("&gt;"),
             '"' => out.push_str("&quot;"),
             '\'' => out.push_str("&#39;"),
-            // What XML does not allow, and what turns the direction of the text around.
+            // Characters that XML forbids or that change the text direction.
             c if c.is_control() => out.push('\u{fffd}'),
             '\u{200e}'
             | '\u{200f}'
@@ -33,7 +33,7 @@ pub(super) fn moment(time: Timestamp) -> String {
     time.to_string()[..19].replace('T', " ")
 }
 
-/// A table; its head is our own text, its cells come from the log. What is empty is said in words.
+/// A table with a trusted head and cells from the log. Without rows it shows `when_empty`.
 pub(super) fn table(head: &[&str], rows: &[Vec<String>], when_empty: &str) -> String {
     if rows.is_empty() {
         return format!("<p class=\"none\">{}</p>\n", escape(when_empty));

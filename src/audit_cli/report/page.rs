@@ -65,13 +65,13 @@ pub(super) struct Heading {
     pub(super) verdict: Verdict,
 }
 
-/// What became of the verification.
+/// The result of the verification.
 pub(super) enum Verdict {
     /// Good, as far as it is here.
     Verified {
         /// What was checked, in names and values.
         checked: Vec<(&'static str, String)>,
-        /// What of the log should be here and is not.
+        /// The missing part of the log, if any.
         missing: Option<String>,
     },
     /// Formally sound, with entries that cannot have happened.
@@ -131,7 +131,7 @@ pub(super) fn write(heading: &Heading, facts: &Facts) -> String {
             false => "The entries that were read have nothing of it.",
         };
         let rows = facts.lists.get(&place);
-        // What a later version wrote has a section only where there is some.
+        // Events from a later version get a section only if there are any.
         if rows.is_some() || place != Place::Unknown {
             out.push_str(&section(id, title, &entries(rows, none)));
         }
@@ -275,7 +275,7 @@ fn activity(heading: &Heading, facts: &Facts) -> String {
     let mut out = String::new();
     let total = |days: &Days| sum(days.values().map(Issued::total));
     let mut customers: Vec<_> = facts.customers.iter().collect();
-    // The busiest first; those of one number by name.
+    // Busiest first, then by name.
     customers.sort_by_key(|(_, days)| std::cmp::Reverse(total(days)));
     for (customer, days) in customers.iter().take(MAX_CHARTS) {
         let day = |day| days.get(&day).copied().unwrap_or_default();

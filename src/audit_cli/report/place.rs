@@ -47,10 +47,10 @@ impl Place {
     }
 }
 
-/// How a field is told.
+/// How a field is displayed.
 #[derive(Clone, Copy)]
 enum Form {
-    /// As it stands.
+    /// Unchanged.
     Plain,
     /// Seconds since 1970.
     Time,
@@ -58,7 +58,7 @@ enum Form {
     Digest,
 }
 
-/// The fields that say most, in the order in which they are told, each with its words; the log has the others.
+/// The most useful fields, in display order, with their labels. The rest are only in the log.
 const SAID: [(&str, &str, Form); 44] = [
     ("customer", "customer", Form::Plain),
     ("name", "called", Form::Plain),
@@ -106,7 +106,7 @@ const SAID: [(&str, &str, Form); 44] = [
     ("operator", "by user", Form::Plain),
 ];
 
-/// What is told of an entry beside its event and its holders.
+/// An entry's details, apart from its event and holders.
 pub(super) fn details(fields: &Map<String, Value>) -> String {
     let mut said = Vec::new();
     for (name, words, form) in SAID {
@@ -127,7 +127,7 @@ pub(super) fn details(fields: &Map<String, Value>) -> String {
             (Form::Digest, _) => format!("{words} SHA-256 {}", plain(value)),
             _ => format!("{words} {}", plain(value)),
         });
-        // Of a set, the threshold belongs to the epoch.
+        // A set's threshold is shown with its epoch.
         if name == "epoch"
             && let (Some(m), Some(n)) = (fields.get("m"), fields.get("n"))
         {
@@ -142,7 +142,7 @@ pub(super) fn details(fields: &Map<String, Value>) -> String {
     said.join("; ")
 }
 
-/// What a change of a policy changed.
+/// The differences between two policies.
 fn differences(before: &Map<String, Value>, after: &Map<String, Value>) -> Vec<String> {
     let mut names: Vec<_> = before.keys().chain(after.keys()).collect();
     names.sort();

@@ -4,7 +4,7 @@ use audit::Timestamp;
 
 const A_DAY: u64 = 86_400_000;
 
-/// What others write while the authority is not there, or it does itself before it says that it starts.
+/// Events written while the authority is down, or by the authority before it logs its start.
 const BEFORE_A_START: [&str; 10] = [
     "admin-pin-used",
     "admin-renewed",
@@ -67,7 +67,7 @@ impl GapKind {
 pub(super) struct Uptime(State);
 
 impl Uptime {
-    /// Takes the next entry; says what was before it.
+    /// Takes the next entry, and returns the gap before it, if any.
     pub(super) fn take(&mut self, event: &str, time: Timestamp) -> Option<Gap> {
         let gap = |from, kind| {
             Some(Gap {

@@ -141,7 +141,7 @@ impl Desk {
         let k_hsm = opened(token.client(), wrap)?;
         let another = wrap_k_hsm(client, &changing.hsm, &context, &k_hsm).map_err(hsm)?;
         tracing::info!("hsm: the half of the lock is wrapped");
-        // What every unlock through the new HSM will do is done once now.
+        // Try once what every unlock through the new HSM will do.
         opened(client, &another)?;
         HsmStep::KHsm.note(minutes, &changing.plan, now()?);
         Ok(wraps.cloned().chain([another]).collect())
@@ -180,13 +180,13 @@ impl Desk {
         })
     }
 
-    /// Destroys what is owed on HSMs that were removed, now and not at the next tick of the clock; `socket` is that of one of them.
+    /// Destroys the owed keys on removed HSMs now, without waiting for the next tick. `socket` leads to one of them.
     pub(super) fn finish_removal(
         &self,
         desk: &mut DeskState,
         socket: Option<&Path>,
     ) -> Result<HsmFinished, Problem> {
-        // The keys of an HSM that is about to come back have the labels of those that are owed.
+        // An HSM that is being added back has new keys with the same labels as the owed ones.
         nothing_else_is_open(desk)?;
         desk.state.settle().map_err(|doubt| {
             let problem = Problem::new(ProblemType::Conflict, doubt.to_string());
@@ -214,7 +214,7 @@ fn still_owed(retired: &Retired) -> Option<String> {
     (!left.is_empty()).then(|| format!("{}; {why}", left.join("; ")))
 }
 
-/// The HSM behind `client` is the one whose node key the holders have signed: it signs the manifest with it.
+/// Has the HSM behind `client` sign the manifest, to prove that it has the node key that the holders approved.
 fn prove_to_be(client: &HsmClient, changing: &Changing) -> Result<(), Problem> {
     let bytes = changing.manifest().signed_bytes();
     let node = &changing.node;

@@ -39,7 +39,7 @@ impl Desk {
             let problem = Problem::new(ProblemType::Conflict, detail);
             return Err(with_remedy(problem, Some(remedy)));
         }
-        // An HSM that comes again within its epoch gets a seal key of the label that is owed.
+        // An HSM added back within the same epoch gets a seal key with the owed key's label.
         nothing_else_is_open(desk)?;
         desk.state.settle().map_err(|doubt| {
             let problem = Problem::new(ProblemType::Conflict, doubt.to_string());

@@ -1,6 +1,6 @@
-//! Another HSM, or one less, while the authority runs: `dta hsm list | add | remove | gone`.
+//! Adds or removes an HSM while the authority runs: `dta hsm list | add | remove | gone`.
 //!
-//! The order for one more, and what a crash after each step leaves:
+//! The steps for adding one, and what a crash after each leaves:
 //!
 //! | step | a crash after it |
 //! |---|---|
@@ -11,12 +11,12 @@
 //! | the transaction in `state.db` | **both HSMs**; the D-TA starts with either |
 //! | the entry `hsm-added` | done; an anchor that is behind is brought up when its HSM is used |
 //!
-//! Whatever listens on the socket that the operator named gets to see `k_hsm`, so nothing is wrapped before M holders have signed
-//! for it.
+//! Any process on the socket that the operator names gets to see `k_hsm`, so nothing is wrapped until M holders have
+//! signed.
 //!
-//! For one less it is the transaction first, and then the keys on the token that goes, if it is reachable; what is not destroyed
-//! then is owed. The HSM in use does not go: start with the other one first. Its wrap opens what it opened before, so a reshare
-//! should follow if somebody has it.
+//! Removal commits the transaction first, then destroys the token's keys if it is reachable. Any remaining keys are
+//! owed. To remove the HSM in use, restart with another one first. The removed HSM's wrap still opens what it did
+//! before, so a reshare should follow if anybody has that HSM.
 
 mod commit;
 mod gone;
@@ -58,7 +58,7 @@ pub(super) struct Changing {
     text: String,
     approved: Approved,
     signatures: BTreeMap<ShareIndex, ManifestSignature>,
-    /// The HSM that comes or goes, and the node on it.
+    /// The HSM being added or removed, and its node.
     hsm: HsmKey,
     node: NodeKey,
     /// The way to it, and how its token described itself, where there is one.
@@ -74,7 +74,7 @@ impl Changing {
         self.session.expire(Instant::now())
     }
 
-    /// What the log says of it before anybody is asked.
+    /// The event to log before any holder is asked.
     fn opened(&self) -> Event {
         Event::HsmChangeOpened {
             session: self.id(),
@@ -177,7 +177,7 @@ impl Changing {
         Ok(())
     }
 
-    /// Destroys what was made on an HSM that does not come.
+    /// Destroys the keys made on an HSM that is not added after all.
     fn take_back(self) {
         let Some((client, _)) = self.reached.as_ref().filter(|_| self.comes()) else {
             return;
@@ -186,7 +186,7 @@ impl Changing {
     }
 }
 
-/// What an attempt made on a token and nobody needs. What is left is destroyed by the next attempt.
+/// Destroys the keys of an abandoned attempt. The next attempt destroys any that remain.
 fn destroy_new_keys(client: &HsmClient, seal_key: &Name, node: &Name) {
     for label in [seal_key, node] {
         if let Err(error) = client.destroy_key(label.as_str()) {
@@ -326,7 +326,7 @@ fn refusal(error: &HsmChangeError) -> Problem {
     with_remedy(Problem::new(kind, error.to_string()), error.remedy())
 }
 
-/// What the log says once it is done: the transcript tells all of it.
+/// The event for a finished change, built from its transcript.
 fn changed(signed: &SignedHsmTranscript, generation: u64, roots: Roots) -> Event {
     let told: &HsmTranscript = &signed.transcript;
     let participant = |holder: &Consenting| Participant {

@@ -34,7 +34,7 @@ pub(super) struct Order<'a> {
     /// The text of the plan.
     pub(super) text: &'a str,
     pub(super) approvals: &'a [SignedApproval],
-    /// The way to the HSM that comes or goes.
+    /// The socket of the HSM being added or removed.
     pub(super) socket: Option<&'a str>,
     /// How long holders may take.
     pub(super) lifetime: Duration,
@@ -64,7 +64,7 @@ impl Desk {
         order: Order<'_>,
     ) -> Result<Changing, Problem> {
         nothing_else_is_open(desk)?;
-        // What an earlier commit left in doubt is settled first, or a key that counts might be taken for a leftover.
+        // Settle an uncertain earlier commit first, or a live key might be mistaken for a leftover.
         desk.state.settle().map_err(|doubt| {
             let problem = Problem::new(ProblemType::Conflict, doubt.to_string());
             with_remedy(problem, doubt.remedy())
@@ -117,12 +117,12 @@ impl Desk {
         let way = Fitness::of(&client, &info, Some(checked.plan.token.seal))
             .verdict()
             .map_err(hsm)?;
-        // What is owed on it goes first and into the log: it proves itself by the node key that is destroyed below.
+        // Destroy and log its owed keys first: the HSM proves its identity with the node key that is destroyed below.
         let hsms = self.equipment.other_hsms.with(order.socket.map(Path::new));
         let mut retired = Retired::default();
         self.retire_removed(&hsms, chain, &mut retired);
         self.refuse_unpaid(&serial, &client, &retired)?;
-        // Of this D-TA and this epoch by their labels, and in no manifest: what an earlier attempt left.
+        // Keys labelled for this D-TA and epoch, but in no manifest, are left over from an earlier attempt.
         for label in [&key_label, &node] {
             client.destroy_key(label.as_str()).map_err(hsm)?;
         }

@@ -48,7 +48,7 @@ use crate::operator::{
 
 pub(super) use self::open::describe;
 
-/// An open reshare: what its holders have said so far, and the new `k_hsm` under the new seal key.
+/// An open reshare: the holders' answers so far, and the new `k_hsm` under the new seal key.
 pub(super) struct Resharing {
     reshare: Reshare,
     plan: Plan,
@@ -59,7 +59,7 @@ pub(super) struct Resharing {
     shares: Vec<String>,
     tokens: Vec<TranscriptToken>,
     minutes: Minutes,
-    /// What was taken and could not be logged yet.
+    /// Accepted answers that are not logged yet.
     unlogged: Backlog,
     wraps: Vec<Wrap>,
 }
@@ -73,7 +73,7 @@ impl Resharing {
         self.session().to_string()
     }
 
-    /// What is asked of the holders, and how far it is.
+    /// The request to the holders, and its progress.
     fn describe(&self) -> ReshareReply {
         ReshareReply {
             session: self.reshare.session().document().clone(),
@@ -165,7 +165,7 @@ impl Desk {
         }
     }
 
-    /// Ends a reshare without effect; the new seal key goes now, or later.
+    /// Aborts a reshare. The new seal key is destroyed now or later.
     pub(super) fn close_reshare(&self, desk: &mut DeskState, resharing: Resharing, reason: &str) {
         let event = Event::ReshareClosed {
             session: resharing.id(),
@@ -264,7 +264,7 @@ impl Desk {
         self.taken(resharing, &taken, event, &step)
     }
 
-    /// Writes down what was taken for the first time. What the log did not take is tried again before anything follows.
+    /// Logs newly accepted answers. Failed entries are retried before the next step.
     fn taken(
         &self,
         resharing: &mut Resharing,
@@ -371,7 +371,7 @@ fn opened_event(resharing: &Resharing, operator: u32) -> Event {
     }
 }
 
-/// What the log says once it is done.
+/// The event for a finished reshare.
 fn reshared(
     session: &str,
     successor: &Successor,

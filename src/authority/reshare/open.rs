@@ -236,7 +236,7 @@ impl Desk {
     }
 }
 
-/// Makes the successor of `old`. It is noted on its token first, so that it goes if nothing comes of it.
+/// Makes the successor of `old`. It is noted on the token first, so that it is destroyed if the reshare fails.
 fn make_seal_key(
     token: &Token,
     authority: AuthorityId,

@@ -289,7 +289,7 @@ fn run_finish(args: &FinishArgs) -> CliResult {
     };
     let mut desk = match desk(&args.people, ForCopies::default()) {
         Ok(desk) => desk,
-        // Nobody can be asked, and perhaps nobody need be.
+        // Prompting is impossible, but may not be needed.
         Err(_) if matches!(is_settled(&args.machine), Ok(true)) => return say_finished(args, &[]),
         Err(error) => return Err(error),
     };

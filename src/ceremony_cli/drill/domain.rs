@@ -77,7 +77,7 @@ fn hold(args: &DrillArgs, backup: &Backup) -> CliResult<SignedReport> {
     Ok(drill.finish(screens::wall_clock())?)
 }
 
-/// What became of a share, of which file, and whose key opened it.
+/// Reports the verdict on a share, with its file and the key that opened it.
 fn say_judgement(args: &DrillArgs, judgement: &Judgement, (path, key): (&Path, &HolderSecrets)) {
     let path = path.display();
     if !judgement.is_accepted() {

@@ -153,7 +153,7 @@ fn at_the_machine(args: &DrillArgs) -> CliResult {
         let message = "--backup opens a drill, --share and --holder-key join one";
         return Err(CliError::new(Exit::Usage, message));
     }
-    // A mistake in what is here costs nothing: the authority is asked for nothing before.
+    // Check the local inputs before contacting the authority, so that a mistake costs nothing.
     let table = args.gather()?;
     let reply: DrillReply = match &args.backup {
         Some(path) => {
@@ -223,7 +223,7 @@ fn leave(args: &DrillArgs, last: Option<&DrillProgress>) {
         ),
         None => match args.socket.call::<StatusReport>(Op::DrillClose {}) {
             Ok(_) => "the drill that was opened is closed again".to_owned(),
-            // It has come to its end, or the authority has.
+            // The drill has ended, or the authority has stopped.
             Err(_) => return,
         },
     };

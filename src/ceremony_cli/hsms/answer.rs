@@ -26,7 +26,7 @@ pub(in crate::ceremony_cli) fn run(
     change: PlannedChange,
     request: ChangeRequest,
 ) -> CliResult {
-    // The plans are compared first: another one costs nobody a passphrase.
+    // Compare the plans first, so that a mismatch shows before the passphrase prompt.
     let (plan, text) = read_plan_of(
         change,
         PlanFile::read(args.plan)?.like_request(&request.plan),
@@ -43,7 +43,7 @@ pub(in crate::ceremony_cli) fn run(
     // Refused before anything is shown, if the key is none of a holder in force.
     let signature = reviewed.sign(holder)?;
     show(holder, &plan, &recognised, &reviewed)?;
-    // Where the answer, or JSON, goes to standard output a person has still to say yes.
+    // The holder must confirm even if the answer or JSON goes to standard output.
     if args.asks() {
         agree()?;
     }

@@ -91,7 +91,7 @@ fn gather(
     Ok(keys)
 }
 
-/// What was opened and not committed is ended at once, not after its time. A commit that was done has nothing open.
+/// Aborts an uncommitted change now instead of letting it expire. After a commit nothing is open.
 fn abandon(socket: &SocketArgs) {
     if let Ok(Ok(_)) = socket.ask::<StatusReport>(Op::HsmAbort {}) {
         eprintln!("The change is ended without effect; the HSMs are those of before.");

@@ -96,7 +96,7 @@ pub(super) fn run_rehearse(args: RehearseArgs) -> CliResult {
     let keys = open_keys(&args.holder_keys, &args.passphrase_files)?;
     say_removed(&throw_away::remove_forgotten());
     let failed = |error| CliError::new(Exit::Failed, error);
-    // A signal is heeded between two steps, and what was made is taken back.
+    // Signals are handled between steps, and the work so far is undone.
     let interrupt = Interrupt::listen().map_err(failed)?;
     if !args.json {
         println!("REHEARSAL. Nothing of what follows is kept; no D-TA comes of it.");

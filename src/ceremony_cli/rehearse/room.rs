@@ -24,7 +24,7 @@ use crate::term::{CliError, CliResult, Exit};
 
 /// How long the authority may take to start, and to end.
 const PATIENCE: Duration = Duration::from_secs(20);
-/// After so long a command that is shown is told of a signal: the interrupt key has told it at once.
+/// The delay before a signal is forwarded to the command on screen. Ctrl-C already reaches it directly.
 const COURTESY: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(20);
 
@@ -71,7 +71,7 @@ impl Room<'_> {
         Err(CliError::new(Exit::Failed, message))
     }
 
-    /// Carries out a command of the day on the screen; whether it did what it is for. Of `more` nothing is shown.
+    /// Runs a real ceremony command on screen, and returns whether it succeeded. The arguments in `more` are not shown.
     pub(super) fn show(&self, token: &Token, words: &[String], more: &[String]) -> CliResult<bool> {
         self.interrupt.check()?;
         if self.shows {
@@ -93,7 +93,7 @@ impl Room<'_> {
         self.interrupt.check()?;
         let hsm = token.serve()?;
         let path = |name: &str| self.directory.join(name);
-        // One name for it: a configuration that changes would be told to the holders.
+        // Always the same name, since holders would be warned of a changed configuration.
         let hsm_socket = path("hsm.sock");
         let _ = std::fs::remove_file(&hsm_socket);
         symlink(hsm.socket(), &hsm_socket).map_err(failed)?;
@@ -115,7 +115,7 @@ impl Room<'_> {
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
             .stderr(File::create(&log).map_err(failed)?)
-            // The interrupt key is for the command on the screen, which needs its authority to take back what it began.
+            // Ctrl-C must reach only the command on screen, which needs the authority to undo its work.
             .process_group(0);
         let process = command.spawn().map_err(failed)?;
         let mut server = Server { process, _hsm: hsm };
@@ -133,7 +133,7 @@ impl Room<'_> {
         Ok(server)
     }
 
-    /// This program, in the room: what it makes in passing vanishes, too.
+    /// Runs this program in the rehearsal's directory, so that its temporary files are removed too.
     fn command(&self, token: &Token, words: &[String]) -> CliResult<Command> {
         let mut command = Command::new(this_program().map_err(failed)?);
         command

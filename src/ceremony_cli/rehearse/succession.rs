@@ -199,7 +199,7 @@ impl Succession<'_> {
         Ok(words)
     }
 
-    /// Says what is different from the day itself, before its first screen.
+    /// Explains how the rehearsal differs from the real ceremony, before the first screen.
     fn begin_the_day(&self, old: SetKind) {
         let of_set = match old {
             SetKind::Domain => ".domain",

@@ -26,13 +26,13 @@ use crate::cli::plan_file::PlanFile;
 use crate::term::{CliError, CliResult, Exit};
 
 pub(in crate::ceremony_cli) fn run(args: &Answering<'_>, request: ChangeRequest) -> CliResult {
-    // The plans are compared first: another one costs nobody a passphrase.
+    // Compare the plans first, so that a mismatch shows before the passphrase prompt.
     let _quiet = args.asks().then(Quiet::begin);
     let file = PlanFile::read(args.plan)?.like_request(&request.plan);
     let plan = file.plan(args.outbox.json)?;
     request.compare_plan(&file.text)?;
     refuse_existing(args.outbox.file.map(PathBuf::from))?;
-    // Where the answer goes to standard output nothing else does.
+    // If the answer goes to standard output, nothing else may.
     if args.outbox.file.is_none() {
         console::stand_aside();
     }
@@ -82,7 +82,7 @@ struct Reply<'a> {
 /// What this holder does in the reshare.
 struct Part<'a> {
     consents: bool,
-    /// The own new slots, and what is sealed to each.
+    /// This holder's new slots, and the share sealed to each.
     new: Vec<(SetKind, &'a Holder, &'a str)>,
     waives: Vec<&'a Holder>,
 }
@@ -210,7 +210,7 @@ impl<'a> Reply<'a> {
         tell_lines(&lines)
     }
 
-    /// The holders of a new set, with the own place marked.
+    /// The holders of a new set, with this holder marked.
     fn roster(&self, set: &SetDescription) -> Vec<String> {
         let line = |holder: &Holder| {
             let own = holder.sign_key == self.key();
@@ -232,7 +232,7 @@ impl<'a> Reply<'a> {
         agree()
     }
 
-    /// The new share is written first: it may fail, and what is signed should be the last thing.
+    /// Writes the new share first, since that may fail. Signing comes last.
     fn answer(
         &self,
         answerable: Option<Answerable<'_>>,

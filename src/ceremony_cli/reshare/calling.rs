@@ -19,7 +19,7 @@ use crate::ceremony_cli::share_args::Table;
 use crate::operator::ReshareProgress;
 use crate::term::CliResult;
 
-/// What those who are here are here for.
+/// The reshare that the holders present take part in.
 pub(super) struct Room<'a> {
     pub(super) people: &'a PeopleArgs,
     pub(super) plan: &'a Plan,
@@ -174,7 +174,7 @@ impl Room<'_> {
     }
 }
 
-/// M holders of the set come, one after another, each with a key: to sign, which takes no share.
+/// Calls M holders of the set in turn to sign. Each needs a key but no share.
 pub(in crate::ceremony_cli) fn call_signers(
     set: &SetDescription,
 ) -> Result<Vec<(PathBuf, HolderSecrets)>, DeskError> {
@@ -205,7 +205,7 @@ pub(in crate::ceremony_cli) fn call_signers(
 /// Whose turn it is at the keyboard.
 #[derive(Default)]
 pub(super) struct Turns {
-    /// Somebody sits there, who leaves before the next one comes.
+    /// A holder is at the keyboard and must leave before the next one comes.
     pub(super) taken: bool,
 }
 

@@ -23,7 +23,7 @@ pub(super) enum Opened {
     Before,
 }
 
-/// How far it came before it failed.
+/// How far the reshare got before it failed.
 pub(super) struct Failed<'a> {
     pub(super) socket: &'a SocketArgs,
     pub(super) request: &'a ChangeRequest,
@@ -45,7 +45,8 @@ enum InForce {
 }
 
 impl Failed<'_> {
-    /// What was opened here and not committed is ended at once, not after its time. Returns what is to be said.
+    /// Aborts an uncommitted reshare that this command opened, instead of letting it expire. Returns the error to
+    /// report.
     pub(super) fn end(&self, error: CliError) -> CliError {
         let gone = self.is_not_open(&error);
         let mut ended = gone;
@@ -74,7 +75,7 @@ impl Failed<'_> {
         }
     }
 
-    /// Whether it failed because there is no open reshare any more: by the authority's word, or by that of the clock.
+    /// Whether the reshare is no longer open, according to the authority or the clock.
     fn is_not_open(&self, error: &CliError) -> bool {
         let problem = error.cause::<Problem>();
         let late = |answer: &AnswerError| matches!(answer, AnswerError::Expired { .. });
@@ -92,7 +93,7 @@ impl Failed<'_> {
         }
     }
 
-    /// Shares of a set that never came into force open nothing, and somebody would keep them.
+    /// Removes the shares of a set that never took effect. They open nothing, but holders might keep them.
     fn remove(&self) {
         for path in self.files {
             let word = match fs::remove_file(path) {

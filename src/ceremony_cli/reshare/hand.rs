@@ -59,7 +59,7 @@ pub(super) fn keep_waived(
     Ok(paths)
 }
 
-/// Hands every word of an answer to the authority; how far it is afterwards.
+/// Submits every part of an answer to the authority, and returns the progress.
 pub(super) fn submit(
     socket: &SocketArgs,
     answer: &ReshareAnswer,
@@ -98,7 +98,7 @@ pub(super) struct Completion<'a> {
     files: Vec<PathBuf>,
 }
 
-/// What the authority said when it had gone over.
+/// The authority's reply to the commit.
 pub(super) struct Done {
     pub(super) chain: ManifestChain,
     pub(super) transcript: SignedReshareTranscript,
@@ -125,7 +125,7 @@ impl<'a> Completion<'a> {
         })
     }
 
-    /// Has the authority go over, and checks what it says of it.
+    /// Has the authority commit, and verifies its reply.
     pub(super) fn commit(&mut self, socket: &SocketArgs) -> CliResult<&Done> {
         let epoch = self.request.proposal.proposal.manifest.unlock.epoch();
         let unsure = format!(

@@ -25,7 +25,7 @@ pub(super) struct NewHolder<'a> {
     pub(super) copies: &'a NewCopies,
 }
 
-/// A new holder's word for a share.
+/// A new holder's confirmation of a share.
 pub(super) enum Word {
     Unlock(Confirmation),
     Domain(SetConfirmation),
@@ -88,7 +88,7 @@ pub(super) fn take_share(
             label: &ShareLabel::new(&holder.plan.authority, kind, &opened.share().holder),
         };
         let read_back = make_own(&new, files, |printed| Ok(papers.read_back(&copy, printed)?))?;
-        // What is confirmed is what was read back.
+        // Confirm the share as it was read back.
         Word::sign(kind, reviewed, key, &read_back)?;
     }
     Ok(word)

@@ -15,7 +15,7 @@ use crate::operator::ReshareProgress;
 use crate::term::{CliError, CliResult, Exit};
 
 impl PeopleArgs {
-    /// Whether nobody's key or share was given: those who are here are asked for them.
+    /// Whether no key or share was given, so that the holders present are prompted.
     pub(super) fn nobody_is_named(&self) -> bool {
         self.holder_keys.is_empty() && self.shares.is_empty() && self.pages.is_empty()
     }
@@ -121,7 +121,7 @@ pub(super) fn has_confirmed(progress: &ReshareProgress, set: SetKind, holder: &s
     words.iter().any(|word| word.holder == holder)
 }
 
-/// The set before the word share or holder, where it is not the one that everybody thinks of: `domain `.
+/// The prefix for "share" or "holder", such as `domain `. Empty for the unlock set.
 pub(super) fn of_set(set: SetKind) -> String {
     match set {
         SetKind::Unlock => String::new(),

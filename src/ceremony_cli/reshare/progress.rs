@@ -18,7 +18,7 @@ pub(super) fn show(args: &ReshareArgs) -> CliResult {
     Ok(())
 }
 
-/// The whole board: what is open, each holder's word, and what is missing.
+/// Shows what is open, each holder's answer, and what is missing.
 pub(super) fn say_progress(request: &ChangeRequest, progress: &ReshareProgress) {
     for line in board(request, progress) {
         println!("{line}");
@@ -83,7 +83,7 @@ pub(in crate::ceremony_cli) fn header(request: &ChangeRequest, left: u64) -> Vec
     ]
 }
 
-/// A line for each holder of a set, with what is said of each.
+/// One line per holder of a set, with their status.
 pub(in crate::ceremony_cli) fn roster(
     set: &SetDescription,
     word: impl Fn(&Holder) -> String,
@@ -92,7 +92,7 @@ pub(in crate::ceremony_cli) fn roster(
     set.roster().iter().map(line).collect()
 }
 
-/// Whether this holder's word is in the list.
+/// Whether this holder's answer is in the list.
 pub(super) fn spoke(list: &[AcceptedShare], holder: &Holder) -> bool {
     list.iter().any(|share| share.index == holder.index.get())
 }

@@ -35,7 +35,7 @@ use crate::cli::socket::manifest_chain;
 use crate::operator::{DestroyedKey, Op, ReshareProgress, ReshareReply, StatusReport};
 use crate::term::{CliError, CliResult, Exit, print_json};
 
-/// How long it stays open where everybody is here, in minutes: as long as an authority lets it, since nobody is waited for.
+/// The lifetime in minutes when all holders are present: the longest that an authority allows.
 const A_DAY: u16 = 1440;
 
 pub(super) fn run(args: &ReshareArgs) -> CliResult {
@@ -126,7 +126,7 @@ pub(super) fn run(args: &ReshareArgs) -> CliResult {
     })
 }
 
-/// What is open, as the holders are asked it.
+/// The open reshare, as presented to the holders.
 struct Open {
     request: ChangeRequest,
     progress: ReshareProgress,
@@ -175,7 +175,7 @@ struct Ceremony<'a> {
     args: &'a ReshareArgs,
     plan: &'a Plan,
     request: &'a ChangeRequest,
-    /// How far it was when this command came to it.
+    /// The progress when this command started.
     before: &'a ReshareProgress,
     table: &'a Table,
     copies: &'a NewCopies,

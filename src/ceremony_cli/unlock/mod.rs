@@ -81,7 +81,7 @@ pub(super) enum Asker<'a> {
 }
 
 pub(crate) fn run_unlock(args: UnlockArgs) -> CliResult {
-    // What was asked is read first: a mangled request costs nobody a passphrase.
+    // Read the request first, so that a mangled one fails before the passphrase prompt.
     let remote = args
         .remote
         .as_deref()

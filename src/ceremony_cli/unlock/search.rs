@@ -40,7 +40,7 @@ fn below(place: PathBuf) -> Vec<PathBuf> {
         entries.sort_by_key(std::fs::DirEntry::file_name);
         for entry in entries {
             let name = entry.file_name().to_string_lossy().into_owned();
-            // A name on somebody's stick must not write to the terminal.
+            // A file name on removable media must not send control characters to the terminal.
             if name.starts_with('.') || name.contains(char::is_control) {
                 continue;
             }

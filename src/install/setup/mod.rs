@@ -295,7 +295,7 @@ impl Site {
         lchown(path, uid, gid).map_err(at(path))
     }
 
-    /// One that holds somebody else's files is not taken from them.
+    /// Never takes over a directory that holds another user's files.
     fn private_directory(&self, path: &Path, user: &str) -> CliResult {
         fs::create_dir_all(path).map_err(at(path))?;
         if fs::read_dir(path).map_err(at(path))?.next().is_none() {

@@ -19,7 +19,7 @@ const MOST_NAMED: usize = 10;
 pub(super) struct List {
     /// In the order of the file, each once.
     pub(super) identities: Vec<IdentityHex>,
-    /// What was passed over.
+    /// Notes on skipped input.
     pub(super) notes: Vec<String>,
 }
 
@@ -128,7 +128,7 @@ fn rows(text: &str) -> impl Iterator<Item = Row> {
 }
 
 impl Row {
-    /// Without what keeps a spreadsheet from reading a number: `="..."`, or a leading apostrophe.
+    /// Strips the spreadsheet markers for text: `="..."` or a leading apostrophe.
     fn cells(&self) -> impl Iterator<Item = &str> {
         self.record
             .iter()

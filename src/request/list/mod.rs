@@ -36,7 +36,7 @@ pub(super) struct Order<'a> {
     pub(super) replace: bool,
 }
 
-/// Fetches all, or what is left of all.
+/// Fetches all permits that are still missing.
 pub(super) fn fetch(order: &Order<'_>) -> CliResult {
     if !(order.replace && Head::of_file(order.out).is_some()) {
         refuse_existing(order.out)?;
@@ -114,7 +114,7 @@ fn bar(done: usize, all: usize) -> ProgressBar {
     let bar = ProgressBar::new(all as u64)
         .with_style(style)
         .with_position(done as u64);
-    // It may wait for the rate: then the time at least goes on.
+    // Keep the timer moving while waiting for the rate limit.
     bar.enable_steady_tick(Duration::from_secs(1));
     bar
 }

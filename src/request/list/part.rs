@@ -116,7 +116,7 @@ struct Whole {
 }
 
 impl Part {
-    /// Makes it, or opens what is left of an earlier command for the same permits.
+    /// Creates the file, or resumes one from an earlier run for the same permits.
     pub(super) fn open(
         path: &Path,
         head: &Head,
