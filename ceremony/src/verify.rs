@@ -135,7 +135,7 @@ fn check_further_set(
         return Err(Misfit::Confirmation(kind));
     }
     Ok(format!(
-        "the {kind} set is {}, and each of its holders has signed to have opened the own share: {}",
+        "the {kind} set is {}, and each of its holders has signed that their share opened: {}",
         set.threshold(),
         names(&recorded.present)
     ))

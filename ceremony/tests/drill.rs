@@ -187,7 +187,7 @@ fn a_share_that_is_refused_is_forgotten_and_those_accepted_stay() {
     let world = founded();
     let (mut drill, said) = world.held(&["dora"], world.domain());
     assert!(said[0].is_accepted());
-    // A colleague's share, under the own key.
+    // A colleague's share, under their own key.
     let wrong = share(&world.machine, world.domain(), "emil");
     let refused = drill.offer(world.machine.key("fred"), &wrong);
     assert_eq!(

@@ -108,7 +108,7 @@ fn the_papers_of_a_ceremony_with_three_sets_fit_and_what_does_not_is_named() {
     let proven = check(&good).unwrap().0;
     assert_eq!(
         proven[2],
-        "the domain set is 2 of 3, and each of its holders has signed to have opened the own share: fred, anna, gina"
+        "the domain set is 2 of 3, and each of its holders has signed that their share opened: fred, anna, gina"
     );
 
     let misfit = |change: fn(&mut Transcript)| {

@@ -73,7 +73,7 @@ impl Device {
         self.state == State::Active
     }
 
-    /// Whether its user still sees it among the own devices.
+    /// Whether its user still sees it among their own devices.
     pub fn is_listed(&self) -> bool {
         matches!(self.state, State::Active | State::Locked)
     }

@@ -160,7 +160,7 @@ pub(super) struct NewSlot {
 }
 
 impl NewSlot {
-    /// Every place of whoever has this key.
+    /// Every place of this key's holder.
     pub(super) fn of(plan: &Plan, key: &HolderKey) -> Vec<Self> {
         let slot = |(kind, set): (SetKind, &SetPlan)| {
             let mut slots = set.threshold.indexes().zip(&set.holders);
@@ -208,7 +208,7 @@ impl NewCopies {
         slot.copies().all(|copy| self.pin(&copy).is_some())
     }
 
-    /// Has the holder, who sits at the terminal, choose a PIN for each copy of the own new share that has none yet.
+    /// Has the holder, who sits at the terminal, choose a PIN for each copy of their own new share that has none yet.
     pub(super) fn choose_pins(&mut self, slot: &NewSlot) -> CliResult {
         if self.has_pins(slot) {
             return Ok(());

@@ -276,7 +276,7 @@ fn show_share(args: &InspectArgs, medium: &str, copy: Option<u8>, unsealed: Unse
     println!("set       {}, epoch {}", share.set_id, share.epoch);
     match kind {
         Some(kind) => println!("its set   {kind}: its holders together {}", kind.power()),
-        None => println!("its set   with --manifest it is said what it is for"),
+        None => println!("its set   --manifest shows what it is for"),
     }
     println!("authority {}", share.genesis);
     match copy {

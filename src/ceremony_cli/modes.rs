@@ -13,7 +13,7 @@ pub(super) struct ModeArgs {
     /// Write what is open as public text, for holders elsewhere.
     #[arg(long, requires = "out")]
     pub(super) request: bool,
-    /// Answer the request in this file (`-`: standard input) with the own key, on any machine.
+    /// Answer the request in this file (`-`: standard input) with your own key, on any machine.
     #[arg(long, value_name = "FILE", hide = true)]
     pub(super) remote: Option<PathBuf>,
     /// Give the authority an answer that came from elsewhere (`-`: standard input).

@@ -16,7 +16,7 @@ pub fn founded(name: &str) -> Dta {
     let dta = planned(name);
     let so_pin = dta.hsm.so_pin_path().display().to_string();
     run_ceremony(&dta, &["--so-pin-file", &so_pin]).ok();
-    // Each holder takes the own share away; those of the admin set lie apart from the others.
+    // Each holder takes their own share away; those of the admin set lie apart from the others.
     let manifest = std::fs::read(dta.path("out/manifest.json")).unwrap();
     let manifest: serde_json::Value = serde_json::from_slice(&manifest).unwrap();
     let admin = manifest["manifest"]["admin"]["set_id"].as_str().unwrap();

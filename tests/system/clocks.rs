@@ -33,7 +33,7 @@ fn two_d_tas_whose_clocks_are_five_seconds_apart_serve_one_customer() {
             assert_eq!(given["keys"][1]["dta"], "ahead", "{ahead} s: {given}");
         }
     }
-    // Further ahead than that is refused, and it is said what for.
+    // Further ahead than that is refused, with the reason.
     clock.set(30);
     let share = ["server-share", "--dta", "behind"];
     let said = customer.request_under(&clock.environment(), &share);

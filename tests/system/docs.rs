@@ -182,8 +182,8 @@ fn commands_not_run(guide: &str) -> Vec<String> {
 fn no_guide_shows_a_block_of_commands_that_is_not_run() {
     let others = [
         "operations.md",
+        "first-share.md",
         "api.md",
-        "api-reference.md",
         "login.md",
         "integrate.md",
     ];
@@ -321,7 +321,7 @@ digest() {{ printf 'sha-256=:%s:' "$(command openssl dgst -sha256 -binary | base
 "#,
         socket = dta.arg("operator.sock"),
     );
-    let filled = ["api.md", "api-reference.md"]
+    let filled = ["first-share.md", "api.md"]
         .map(commands)
         .concat()
         .replace(
@@ -341,10 +341,10 @@ fn the_first_five_commands_of_the_api_guide_lead_from_nothing_to_a_verified_clie
     let dta = Dta::unlocked("first");
     let directory = tempfile::tempdir().unwrap();
     write_private(&directory.path().join("ca.pem"), &dta.ca_pem);
-    let block = commands("api.md");
+    let block = commands("first-share.md");
     let block: Vec<_> = block.lines().take(5).collect();
     assert!(block.iter().all(|line| line.contains("dta ")), "{block:?}");
-    let guide = std::fs::read_to_string("docs/api.md").unwrap();
+    let guide = std::fs::read_to_string("docs/first-share.md").unwrap();
     let first = guide.split("```sh\n").nth(1).unwrap();
     let first: Vec<_> = first.split("```").next().unwrap().lines().collect();
     assert_eq!(

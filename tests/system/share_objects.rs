@@ -52,7 +52,7 @@ fn text(path: &Path) -> String {
     path.display().to_string()
 }
 
-/// A holder's command with the own key.
+/// A holder's command with their own key.
 fn as_holder(dta: &Dta, number: u8, words: &[&str], arguments: &[String]) -> Ran {
     let mut all: Vec<String> = words.iter().map(|word| (*word).to_owned()).collect();
     all.extend([

@@ -37,7 +37,7 @@ fn a_share_of_another_d_ta_is_refused_and_named() {
     let foreign = Dta::found("away", 2, 3);
     dta.start();
     dta.enter_share(1, &dta.share(1)).ok();
-    // The foreign holder brings the own key, too: it is no holder here.
+    // The foreign holder brings their own key, too: it is no holder here.
     let said = dta
         .operator(&[
             "unlock",

@@ -142,7 +142,7 @@ impl RecoverError {
             }
             Self::Copy { source, .. } => return source.remedy(),
             Self::TooFewShares { .. } => {
-                "call more domain holders; each brings the own share and key"
+                "call more domain holders; each brings their own share and key"
             }
             Self::UnknownPin(_) => {
                 "take a later backup, or find out why the customer pins another key than this D-TA had"

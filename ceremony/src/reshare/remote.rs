@@ -242,7 +242,7 @@ impl AnswerFault {
             Self::Armour(error) => error.remedy(),
             Self::TooLong(_) => Some("check that this is the file you meant"),
             Self::NotJson(_) => Some("use the version of dta that the authority runs"),
-            Self::Empty => Some("have the holder answer again, with the own key"),
+            Self::Empty => Some("have the holder answer again, with their own key"),
         }
     }
 }

@@ -75,7 +75,9 @@ fn materials(what: OfficerUse, in_force: &Manifest) -> Section {
         ))
     }));
     own.extend([
-        to_do("each admin holder: share file, key file, the passphrase in the head, a medium for the new share"),
+        to_do(
+            "each admin holder: share file, key file, your passphrase, a medium for the new share",
+        ),
         to_do("pens, envelopes, this script for each witness"),
     ]);
     if what == OfficerUse::ResetPin {
@@ -109,7 +111,7 @@ fn before(what: OfficerUse, plan: &Plan) -> Section {
             ),
             Entry::Line("set in force: number, M of N"),
             to_do(
-                "each holder reads the own signing key from the own paper; it is the one under Roles",
+                "each holder reads their own signing key from their own paper; it is the one under Roles",
             ),
     ]);
     Section {

@@ -46,7 +46,7 @@ fn materials(kind: SetKind) -> Section {
     let own = vec![
         to_do(machine),
         to_do("the latest backup, from where it is kept"),
-        to_do("each holder: share file or page, key file, the passphrase in the head"),
+        to_do("each holder: share file or page, key file, your passphrase"),
         to_do("pens, this script for each witness"),
     ];
     parts::materials(own, None)
@@ -79,7 +79,7 @@ fn with_the_hsm(set: &SetDescription, in_force: &Manifest) -> Section {
     for number in 1..=m {
         entries.push(to_do(format!(
             "holder {number} of the {m} that are needed comes to the keyboard alone: dta ceremony drill --share FILE \
-             --holder-key FILE; compares the authority id and the roster with the own paper; name ...................."
+             --holder-key FILE; compares the authority id and the roster with their own paper; name ...................."
         )));
         entries.push(screen(format!("{} asks for: drill", in_force.authority)));
         entries.push(screen(judged((&BLANK, &BLANK, &"accepted"), (number, m))));
@@ -110,7 +110,7 @@ fn alone(set: &SetDescription) -> Section {
     }
     entries.extend([OPENED_ALONE, WIPED].map(screen));
     entries.push(to_do(
-        "the share files are removed from this machine; each holder takes the own medium along",
+        "the share files are removed from this machine; each holder takes their own medium along",
     ));
     entries.push(to_do(
         "on the machine of the authority, command: dta ceremony drill --record report.json",
@@ -128,7 +128,7 @@ fn after(kind: SetKind) -> Section {
         to_do(format!(
             "command: dta status - the line drill says {kind}, this day, and when the next is due"
         )),
-        to_do("each holder has the own share and key back, and nobody else's"),
+        to_do("each holder has their own share and key back, and nobody else's"),
     ];
     if kind == SetKind::Domain {
         entries.push(to_do("a copy of report.json is with the minutes"));

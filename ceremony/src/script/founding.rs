@@ -62,7 +62,7 @@ fn materials(plan: &Plan) -> Section {
         )),
         to_do("the plan file, whose hash stands on the first page"),
         to_do(
-            "each holder: the own key file on the own medium, the passphrase in the head, a medium for the share",
+            "each holder: your own key file on your own medium, your passphrase, a medium for the share",
         ),
         to_do("pens, envelopes, this script for each witness"),
     ];

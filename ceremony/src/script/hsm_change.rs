@@ -59,7 +59,7 @@ fn materials(plan: &HsmPlan, in_force: &Manifest) -> Section {
         ))
     }));
     own.extend([
-        to_do("each holder: the own key file, the passphrase in the head"),
+        to_do("each holder: your own key file, your passphrase"),
         to_do("the plan file, whose hash stands on the first page; pens, this script for each witness"),
     ]);
     parts::materials(own, plan.approval.as_ref())

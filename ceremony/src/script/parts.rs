@@ -98,7 +98,7 @@ pub(super) fn before(approval: Option<&ApprovalPlan>, notices: Vec<String>) -> V
         to_do("command: dta ceremony check plan.toml - it says: no mistakes"),
         to_do("its 24 words are read out and are those of the first page"),
         to_do(
-            "each holder reads the own signing key from the own paper; it is the one under Roles",
+            "each holder reads their own signing key from their own paper; it is the one under Roles",
         ),
     ];
     entries.extend(approved(approval));
@@ -165,7 +165,7 @@ pub(super) fn taken<'a>(
         for (number, holder) in (1u8..).zip(&set.holders) {
             let name = &holder.name;
             entries.push(to_do(format!(
-                "{name} copies {which}{of}share {number} onto the own medium, or takes the print; of what is taken along, command: \
+                "{name} copies {which}{of}share {number} onto their own medium, or takes the print; of what is taken along, command: \
                  dta holder inspect FILE --holder-key FILE - it says: share {number} of {}",
                 set.threshold.n()
             )));
@@ -215,7 +215,7 @@ pub(super) fn to_the_keyboard(name: &str) -> Entry {
     tick(
         "",
         format!(
-            "{name} comes to the keyboard alone, plugs in the own medium, names the key file and types the passphrase; \
+            "{name} comes to the keyboard alone, plugs in their own medium, names the key file and types the passphrase; \
              chooses for each copy a file or paper, and a PIN or none; a page is printed and read back from its print"
         ),
     )

@@ -50,10 +50,8 @@ fn materials(plan: &Plan) -> Section {
         to_do(
             "the last checkpoint that a witness or a customer has, and a copy of the lost log if there is one",
         ),
-        to_do("each domain holder: share file, key file, the passphrase in the head"),
-        to_do(
-            "each new holder: the own key file, the passphrase in the head, a medium for the share",
-        ),
+        to_do("each domain holder: share file, key file, your passphrase"),
+        to_do("each new holder: your own key file, your passphrase, a medium for the share"),
         to_do(
             "the plan file, whose hash stands on the first page; pens, envelopes, this script for each witness",
         ),

@@ -47,7 +47,7 @@ fn materials(in_backup: &Manifest) -> Section {
         ),
         to_do("the audit log, if it survives: the directory with journal and checkpoint"),
         to_do("the anchor_dir, which is on another disk"),
-        to_do("each holder: share file, key file, the passphrase in the head"),
+        to_do("each holder: share file, key file, your passphrase"),
     ];
     parts::materials(own, None)
 }

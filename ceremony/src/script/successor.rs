@@ -49,10 +49,8 @@ fn materials(plan: &Plan, in_force: &Manifest) -> Section {
             "HSMs that are reachable: {}",
             in_force.hsm_keys.len()
         )),
-        to_do("each holder in force: share file, key file, the passphrase in the head"),
-        to_do(
-            "each new holder: the own key file, the passphrase in the head, a medium for the share",
-        ),
+        to_do("each holder in force: share file, key file, your passphrase"),
+        to_do("each new holder: your own key file, your passphrase, a medium for the share"),
         to_do(
             "the plan file, whose hash stands on the first page; pens, envelopes, this script for each witness",
         ),
@@ -83,7 +81,7 @@ fn steps(plan: &Plan, in_force: &Manifest) -> Section {
     for number in 1..=need {
         entries.push(to_do(format!(
             "holder {number} of the {need} in force that are needed comes to the keyboard alone, reads what the plan changes, \
-             names key file and share file and types the passphrase, and chooses a PIN for the own new share, or none; \
+             names key file and share file and types the passphrase, and chooses a PIN for their own new share, or none; \
              name ...................."
         )));
     }

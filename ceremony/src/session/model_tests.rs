@@ -282,7 +282,7 @@ impl Model for Unlock {
                 |_: &Self, state: &State| state.who != Who::Mistaken || state.shown == state.before,
             ),
             Property::always(
-                "a holder changes the own slot alone",
+                "a holder changes only their own slot",
                 |_: &Self, state: &State| {
                     let changed = state.shown.slots ^ state.before.slots;
                     !matches!(state.who, Who::Holder(number) if changed & !(1 << (number - 1)) != 0)

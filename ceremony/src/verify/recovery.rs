@@ -78,7 +78,7 @@ pub fn verify_recovery(papers: RecoveryPapers<'_>) -> Result<Proven, Misfit> {
             authorised.join(", ")
         ),
         format!(
-            "each holder of the new unlock set has signed to have opened the own share: {}",
+            "each holder of the new unlock set has signed that their share opened: {}",
             names(&transcript.present)
         ),
         signed_by(node),

@@ -232,7 +232,7 @@ impl ChangeArgs {
         })
     }
 
-    /// Whether a person sits there who can be asked: whoever passes passphrase files has said all.
+    /// Whether to ask at the terminal. With passphrase files, nothing is asked.
     fn asks(&self) -> bool {
         self.passphrase_files.is_empty() && !self.json && console::can_ask()
     }

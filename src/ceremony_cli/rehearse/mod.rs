@@ -31,7 +31,7 @@ use crate::term::{CliError, CliResult, Exit, print_json};
 /// Rehearse a plan: every step of the ceremony on a throw-away SoftHSM2 token, then a drill. Nothing is kept.
 ///
 /// At a terminal the holders practise: each is asked what the ceremony will ask, and M of them enter their shares again in the
-/// drill. A throw-away key takes the place of the own one. With --non-interactive or --json nobody is asked.
+/// drill. A throw-away key takes the place of their own one. With --non-interactive or --json nobody is asked.
 ///
 /// A plan with `succeeds` is rehearsed on a throw-away D-TA that stands as the one of --manifest does, which is not touched and
 /// need not run.
@@ -58,7 +58,7 @@ pub(crate) struct RehearseArgs {
         requires = "manifest"
     )]
     ceremony: Option<Succeeding>,
-    /// The key file of a holder who rehearses a founding with the own key; repeat for each.
+    /// The key file of a holder who rehearses a founding with their own key; repeat for each.
     #[arg(long = "holder-key", value_name = "FILE", conflicts_with = "manifest")]
     holder_keys: Vec<PathBuf>,
     /// The passphrase file of the --holder-key at the same place; repeat for each.

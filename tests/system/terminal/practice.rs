@@ -32,7 +32,7 @@ fn holders_practise_at_the_terminal_with_throw_away_keys_and_the_drill_asks_for_
     let words = ["ceremony", "rehearse", "plan.toml"];
     let mut terminal = dta.on_terminal_with("xterm", &words, &[("TMPDIR", &place)]);
 
-    // Out of habit: the own key file and its passphrase. No file is opened, and what was typed is not the one.
+    // Out of habit: their own key file and its passphrase. No file is opened, and what was typed is not the one.
     terminal.expect("It is the turn of practised-holder-1.");
     terminal.answer("Key file [practised-holder-1.holder]:", &dta.key_name(1));
     terminal.answer("Passphrase for", PASSPHRASE);
