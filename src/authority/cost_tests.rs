@@ -3,16 +3,18 @@
 
 use std::collections::BTreeMap;
 use std::process::Command;
+use std::time::Instant;
 use std::{env, fs};
 
-use base::time::unix_seconds;
+use audit::{Checkpoint, TreeHead};
 use bytes::Bytes;
-use http_body_util::Full;
 use serde_json::json;
 use wire::api::PermitDate;
 use wire::signature::{Content, Expected, verify_head};
 
-use super::testing::{World, signed};
+use super::decide::{Arrived, Decision, Memory, decide};
+use super::reply::Draft;
+use super::testing::{NOW, World, signed};
 use crate::service::http::request_parts;
 use crate::service::routes::Call;
 
@@ -61,15 +63,15 @@ fn count() -> BTreeMap<String, u64> {
     let out = directory.path().join("out");
     let ran = Command::new("valgrind")
         .arg("--tool=callgrind")
-        .arg("--toggle-collect=*cost_tests::counted")
-        .arg(concat!("--dump-after=", module_path!(), "::dumped"))
+        .arg(concat!("--dump-after=", module_path!(), "::dump"))
         .arg(format!("--callgrind-out-file={}", out.display()))
         .arg(env::current_exe().unwrap())
         .args(["--ignored", "the_requests_that_are_counted"])
         .output()
         .expect("no valgrind here; scripts/prerequisites.sh tests installs it");
     assert!(ran.status.success(), "{ran:?}");
-    let mut totals = (1..).map(|number: u32| {
+    // Every other dump counts the preparation.
+    let mut totals = (2..).step_by(2).map(|number: u32| {
         let dump = fs::read_to_string(out.with_extension(number.to_string())).unwrap();
         dump.rsplit_once("totals:")
             .unwrap()
@@ -83,52 +85,56 @@ fn count() -> BTreeMap<String, u64> {
         .into()
 }
 
-/// The proxy's check of the signature, and all that the authority does on the request's own thread.
+/// The proxy's check of the signature, the authority's decision, and the signed reply.
 #[test]
 #[ignore = "the guard runs it under valgrind"]
 fn the_requests_that_are_counted() {
-    let office = World::new().into_office();
-    let (names, key) = (&office.names, &office.customer_key);
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_time()
-        .build()
-        .unwrap();
+    let (keyring, names, key, _directory) = World::new().into_keyring();
+    let (memory, now) = (Memory::default(), NOW);
+    let checkpoint = Checkpoint::remembered(TreeHead {
+        size: 0,
+        root: base::Hex([0; 32]),
+    });
     for (_, call, count) in REQUESTS.into_iter().flat_map(|one| [one; ROUNDS]) {
-        let now = unix_seconds();
         let identities = Vec::from_iter((0..count).map(|byte| hex::encode([byte; 32])));
-        let tomorrow = PermitDate::from_unix_seconds(now + 86_400).unwrap();
+        let today = PermitDate::from_unix_seconds(now).unwrap();
         let body = Bytes::from(
             match call {
                 Call::ClientShare => json!({ "identity": identities[0] }),
-                _ => json!({ "identities": identities, "from": tomorrow, "days": 1 }),
+                _ => json!({ "identities": identities, "from": today, "days": 1 }),
             }
             .to_string(),
         );
-        let head = signed(names, key, call, &body, now);
+        let head = signed(&names, &key, call, &body, now);
         let expected = Expected {
             public_authority: &names.public_authority,
             authority_id_hex: &names.authority_id_hex,
             now_unix: now,
         };
-        dumped(&|| {
-            let known = |_: &str| Some(key.verifying_key().clone());
-            let verified = verify_head(&request_parts(&head), Content::Present, &expected, known);
-            verified.unwrap().check_body(&body).unwrap();
-            let answer = office
-                .issuer
-                .answer(call, head.clone(), Full::new(body.clone()));
-            runtime.block_on(answer).status().as_u16()
-        });
+        let arrived = Arrived {
+            call,
+            head: &head,
+            body: &body,
+            now,
+            moment: Instant::now(),
+        };
+        let known = |_: &str| Some(key.verifying_key().clone());
+        dump();
+        let verified = verify_head(&request_parts(&head), Content::Present, &expected, known);
+        verified.unwrap().check_body(&body).unwrap();
+        let issued = match decide(&arrived, &names, &keyring, &memory).decision {
+            Decision::Issue(issued) => issued,
+            Decision::Permits(order) => order.chunk(0, &keyring, now).unwrap(),
+            _ => panic!("nothing was issued"),
+        };
+        let reply = Draft::share(issued).sign(&arrived, &checkpoint, &keyring.response.key);
+        dump();
+        assert_eq!(reply.unwrap().0.status(), 200);
     }
 }
 
-/// Valgrind writes a count after each call of this.
+/// Valgrind writes its count after each call of this, and begins a new one.
 #[inline(never)]
-fn dumped(request: &dyn Fn() -> u16) {
-    assert!(counted(request));
-}
-
-#[inline(never)]
-fn counted(request: &dyn Fn() -> u16) -> bool {
-    request() == 200
+fn dump() {
+    std::hint::black_box(module_path!());
 }

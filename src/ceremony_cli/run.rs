@@ -46,7 +46,7 @@ pub(crate) struct RunArgs {
     out: PathBuf,
     #[command(flatten)]
     deal: DealArgs,
-    /// With an [admin] set: the SO PIN that the token has now, in a file of mode 0600; asked for without it. It is offered once,
+    /// With an admin set: the SO PIN that the token has now, in a file of mode 0600; asked for without it. It is offered once,
     /// and replaced at the end by the one that the admin set shares.
     #[arg(long, value_name = "FILE")]
     so_pin_file: Option<PathBuf>,
