@@ -4,8 +4,7 @@ use std::path::PathBuf;
 
 use serde::Deserialize;
 
-use crate::service::config::{HostPort, Loopback, PublicAuthority, UpTo};
-use crate::service::door::OTHER_FILES;
+use crate::service::config::{HostPort, Loopback, OTHER_FILES, PublicAuthority, UpTo};
 
 /// `proxy.toml`; `docs/samples/proxy.toml` says what each key is for.
 #[derive(Clone, Debug, Deserialize)]

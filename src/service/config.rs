@@ -14,6 +14,9 @@ use thiserror::Error;
 
 use crate::term::{CliError, Exit};
 
+/// Open files beside the public connections: listeners, the link, scrapes, certificates.
+pub(crate) const OTHER_FILES: u64 = 64;
+
 /// Reads and parses `path` as the configuration of a role.
 pub(crate) fn load<T: DeserializeOwned>(path: &Path) -> Result<T, ConfigError> {
     let text = base::text::read(path).map_err(|source| ConfigError::Read {

@@ -27,6 +27,7 @@ use tokio_rustls::server::TlsStream;
 
 use super::activity::{Activity, GRACE, Work};
 use super::certificates::Renewed;
+use super::config::OTHER_FILES;
 use super::fair::{Fair, Limits, Place};
 use super::listen::Listeners;
 use super::party::Party;
@@ -82,9 +83,6 @@ pub(crate) struct Terms {
     pub(crate) header: Duration,
     pub(crate) idle: Duration,
 }
-
-/// Open files beside the public connections: listeners, the link, scrapes, certificates.
-pub(crate) const OTHER_FILES: u64 = 64;
 
 /// Places for `all` connections, of which one address may have `each`.
 pub(crate) fn places(all: u32, each: u32) -> Arc<Fair<Party>> {
