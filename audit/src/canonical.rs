@@ -53,9 +53,9 @@ pub(crate) fn check_and_see<'a>(
         what: "not UTF-8",
     })?;
     let mut checker = Checker { text, bytes, at: 0 };
-    let mut envelope = Envelope::default();
+    let mut envelope = Envelope::of(text);
     checker.object(0, |key, at| {
-        envelope.set(Field::named(key), &text[at.clone()]);
+        envelope.set(Field::named(key), at.clone());
         see(key, at);
     })?;
     match checker.at == bytes.len() {

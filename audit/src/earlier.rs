@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::reader::Step;
+use crate::pipeline;
 use crate::shards::{self, LogReader, Shard};
 use crate::tile_reader::TileReader;
 use crate::tree::Tree;
@@ -17,16 +17,16 @@ impl Log {
     /// As [`Log::open`], for the shards.
     pub fn read_back(&self, mut visit: impl FnMut(&Entry<'_>, Weight)) -> Result<(), OpenError> {
         visit_earlier(&self.directory, None, &mut visit)?;
-        let journal = || Shard::open(&self.directory).map_err(OpenError::at);
-        let outline = journal()?.outline().map_err(OpenError::at)?;
-        let weights = outline.weights(self.signed_at_start);
-        let journal = journal()?;
-        let path = journal.path();
-        let mut reader = journal.read().map_err(OpenError::at)?;
-        while let Step::Entry(entry) = reader.step().map_err(OpenError::read(&path))? {
-            visit(&entry, weights.of(entry.index));
-        }
-        Ok(())
+        let outline = Shard::open(&self.directory).and_then(Shard::outline);
+        let weights = outline
+            .map_err(OpenError::at)?
+            .weights(self.signed_at_start);
+        let mut reader = LogReader::of_journal(&self.directory).map_err(OpenError::at)?;
+        let read = pipeline::each(&mut reader, |leaf| {
+            visit(&leaf.entry, weights.of(leaf.entry.index));
+            Ok(())
+        });
+        read.map(drop)
     }
 }
 
@@ -76,10 +76,11 @@ pub(crate) fn visit_earlier(
     // Each was closed with a checkpoint over its last entry.
     let weights = outline.weights(before.size());
     let mut reader = LogReader::of(shards).map_err(OpenError::at)?;
-    while let Step::Entry(entry) = reader.step().map_err(OpenError::at)? {
-        tree.push(entry.bytes);
-        visit(&entry, weights.of(entry.index));
-    }
+    pipeline::each::<OpenError>(&mut reader, |leaf| {
+        tree.push_leaf(leaf.hash);
+        visit(&leaf.entry, weights.of(leaf.entry.index));
+        Ok(())
+    })?;
     if tree.size() != before.size() {
         return Err(missing);
     }

@@ -7,13 +7,13 @@ use serde_json::{Map, Value};
 
 use crate::canonical::{self, NotCanonical, NotRepresentable};
 use crate::shape::Shapes;
-use crate::{BurntNonce, Event, Hash, Timestamp};
+use crate::{BurntNonce, Event, Hash, IdentityTag, Timestamp, issuance};
 
 /// The longest entry, in bytes: tiles store the length in 16 bits.
 pub const MAX_ENTRY_BYTES: usize = 65_535;
 
 /// The version of the entry schema, field `v`.
-const VERSION: u64 = 1;
+pub(crate) const VERSION: u64 = 1;
 
 /// An entry as stored in the journal, with its framing and canonical form checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,7 +30,32 @@ pub struct Entry<'a> {
     pub(crate) envelope: Envelope<'a>,
 }
 
-impl Entry<'_> {
+/// The permits that one entry records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LoggedPermits<'a> {
+    /// The first day, `YYYY-MM-DD` in UTC.
+    pub from: &'a str,
+    /// How many days for each identity.
+    pub days: u32,
+    /// The JSON array of their tags.
+    identities: &'a str,
+}
+
+impl LoggedPermits<'_> {
+    /// How many identities got permits.
+    pub fn identities(&self) -> usize {
+        // A tag takes 64 digits, two quotes, and a comma or bracket.
+        self.identities.len() / 67
+    }
+
+    /// The tags of those identities.
+    pub fn tags(&self) -> impl Iterator<Item = IdentityTag> {
+        let quoted = self.identities.split('"').skip(1).step_by(2);
+        quoted.filter_map(|tag| tag.parse().ok())
+    }
+}
+
+impl<'a> Entry<'a> {
     /// Whether bytes have the form of an entry: canonical JSON with version, index, time and event.
     pub fn check(bytes: &[u8]) -> Result<(), EntryFault> {
         decode(bytes).map(|_| ())
@@ -53,17 +78,39 @@ impl Entry<'_> {
         serde_json::from_str(self.envelope.get(Field::Registry)?).ok()
     }
 
+    /// The customer that the entry is about. Much quicker than [`Entry::event`].
+    pub fn customer(&self) -> Option<&'a str> {
+        quoted(self.envelope.get(Field::Customer))
+    }
+
+    /// The permits of a `time-permits` entry. Much quicker than [`Entry::event`].
+    pub fn permits(&self) -> Option<LoggedPermits<'a>> {
+        Some(LoggedPermits {
+            from: quoted(self.envelope.get(Field::From))?,
+            days: self.envelope.get(Field::Days)?.parse().ok()?,
+            identities: self.envelope.get(Field::Identities)?,
+        })
+    }
+
     /// The nonce that the entry's signed request used up. A refused ticket is not used up: it yielded nothing, and a
     /// thief may have sent it. It stays valid for the request it was made for.
     pub fn nonce(&self) -> Option<BurntNonce> {
-        if self.event == "refused" && self.envelope.get(Field::Ticket).is_some() {
+        self.nonce_since(0)
+    }
+
+    /// The nonce, if it expires at `since` (Unix seconds) or later. Older ones are not even copied.
+    pub(crate) fn nonce_since(&self, since: u64) -> Option<BurntNonce> {
+        let expires = self.envelope.get(Field::Expires)?.parse().ok()?;
+        let is_refused_ticket =
+            self.event == "refused" && self.envelope.get(Field::Ticket).is_some();
+        if expires < since || is_refused_ticket {
             return None;
         }
         let text = |field: Option<&str>| serde_json::from_str(field?).ok();
         Some(BurntNonce {
             keyid: text(self.envelope.get(Field::KeyId))?,
             nonce: text(self.envelope.get(Field::Nonce))?,
-            expires: self.envelope.get(Field::Expires)?.parse().ok()?,
+            expires,
             ticket: self
                 .envelope
                 .get(Field::Ticket)
@@ -113,25 +160,14 @@ pub(crate) struct TooLong(pub(crate) usize);
 impl Draft {
     /// Writes an event, unless a reader would refuse what comes of it.
     pub(crate) fn of(event: &Event) -> Result<Self, NotRepresentable> {
-        let Ok(Value::Object(mut fields)) = serde_json::to_value(event) else {
-            return Err(NotRepresentable);
-        };
-        let own = [("v", VERSION), ("index", 0), ("time", 0)];
-        for (name, value) in own {
-            // An event whose own field would be overwritten must not be written half.
-            if fields.insert(name.to_owned(), value.into()).is_some() {
-                return Err(NotRepresentable);
-            }
-        }
-        let text = canonical::write(&fields)?;
-        let (mut index, mut time) = (0..0, 0..0);
+        let text = issuance::write(event).map_or_else(|| write_any(event), Ok)?;
+        let (mut index, mut time, mut takes_wall) = (0..0, 0..0, true);
         canonical::check_and_see(&text, |key, at| match key {
             "index" => index = at,
             "time" => time = at,
-            _ => {}
+            _ => takes_wall &= key < "wall",
         })
         .map_err(|_| NotRepresentable)?;
-        let takes_wall = fields.keys().all(|name| name.as_str() < "wall");
         Ok(Self {
             text,
             index,
@@ -169,6 +205,20 @@ impl Draft {
     }
 }
 
+/// The entry of any event, with 0 as its index and time.
+pub(crate) fn write_any(event: &Event) -> Result<Vec<u8>, NotRepresentable> {
+    let Ok(Value::Object(mut fields)) = serde_json::to_value(event) else {
+        return Err(NotRepresentable);
+    };
+    for (name, value) in [("v", VERSION), ("index", 0), ("time", 0)] {
+        // Refuse an event that would lose a field of its own.
+        if fields.insert(name.to_owned(), value.into()).is_some() {
+            return Err(NotRepresentable);
+        }
+    }
+    canonical::write(&fields)
+}
+
 const TO_MEMORY: &str = "writing to memory does not fail";
 
 /// The fields that every entry has.
@@ -178,6 +228,55 @@ pub(crate) struct Head<'a> {
     pub(crate) time: Timestamp,
     pub(crate) event: &'a str,
     pub(crate) envelope: Envelope<'a>,
+}
+
+impl<'a> Head<'a> {
+    /// The entry whose record starts at `offset` in the journal.
+    pub(crate) fn at(self, offset: u64) -> Entry<'a> {
+        Entry {
+            index: self.index,
+            offset,
+            time: self.time,
+            event: self.event,
+            bytes: self.envelope.text.as_bytes(),
+            envelope: self.envelope,
+        }
+    }
+}
+
+/// A checked entry without its bytes, so that it can go to another thread with the block that holds them.
+pub(crate) struct Detached {
+    index: u64,
+    offset: u64,
+    time: Timestamp,
+    spans: Spans,
+}
+
+impl Detached {
+    pub(crate) fn of(entry: &Entry<'_>) -> Self {
+        Self {
+            index: entry.index,
+            offset: entry.offset,
+            time: entry.time,
+            spans: entry.envelope.spans,
+        }
+    }
+
+    /// The entry again. `bytes` must be the ones that were checked.
+    pub(crate) fn with<'a>(&self, bytes: &'a [u8]) -> Entry<'a> {
+        const CHECKED: &str = "the entry was checked";
+        let envelope = Envelope {
+            text: std::str::from_utf8(bytes).expect(CHECKED),
+            spans: self.spans,
+        };
+        let head = Head {
+            index: self.index,
+            time: self.time,
+            event: quoted(envelope.get(Field::Event)).expect(CHECKED),
+            envelope,
+        };
+        head.at(self.offset)
+    }
 }
 
 /// Checks the form of an entry's bytes and reads the fields that every entry has.
@@ -260,6 +359,9 @@ pub(crate) enum Field {
     Wall,
     Customer,
     Chunk,
+    Identities,
+    From,
+    Days,
 }
 
 impl Field {
@@ -279,23 +381,39 @@ impl Field {
             "wall" => Self::Wall,
             "customer" => Self::Customer,
             "chunk" => Self::Chunk,
+            "identities" => Self::Identities,
+            "from" => Self::From,
+            "days" => Self::Days,
             _ => return None,
         })
     }
 }
 
-/// The raw JSON text of these fields.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Envelope<'a>([Option<&'a str>; 13]);
+/// Start and end of each [`Field`]'s value. A missing field ends at 0.
+type Spans = [(u32, u32); 16];
+
+/// An entry's text, and where these fields are in it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Envelope<'a> {
+    text: &'a str,
+    spans: Spans,
+}
 
 impl<'a> Envelope<'a> {
-    pub(crate) fn get(&self, field: Field) -> Option<&'a str> {
-        self.0[field as usize]
+    pub(crate) fn of(text: &'a str) -> Self {
+        let spans = Spans::default();
+        Self { text, spans }
     }
 
-    pub(crate) fn set(&mut self, field: Option<Field>, text: &'a str) {
-        if let Some(field) = field {
-            self.0[field as usize] = Some(text);
+    /// The raw JSON text of a field's value.
+    pub(crate) fn get(&self, field: Field) -> Option<&'a str> {
+        let (start, end) = self.spans[field as usize];
+        (end > 0).then(|| &self.text[start as usize..end as usize])
+    }
+
+    pub(crate) fn set(&mut self, field: Option<Field>, at: Range<usize>) {
+        if let (Some(field), Ok(start), Ok(end)) = (field, at.start.try_into(), at.end.try_into()) {
+            self.spans[field as usize] = (start, end);
         }
     }
 }

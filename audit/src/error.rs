@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use crate::checkpoint::CheckpointFault;
 use crate::note::NoteError;
+use crate::pipeline::Unreadable;
 use crate::reader::ReadError;
 use crate::shards::PathError;
 use crate::{BadEntry, Hash, HeaderFault, Latch, ShardGap, TileError, Timestamp};
@@ -315,6 +316,12 @@ impl OpenError {
 impl OpenError {
     pub(crate) fn at((path, error): PathError) -> Self {
         Self::read(path)(error)
+    }
+}
+
+impl Unreadable for OpenError {
+    fn unreadable(error: PathError) -> Self {
+        Self::at(error)
     }
 }
 

@@ -11,8 +11,8 @@ use std::sync::LazyLock;
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::entry::{self, Envelope, Field};
-use crate::{Event, Hex, Participant, Set, Timestamp};
+use crate::entry::{self, Field};
+use crate::{Entry, Event, Hex, Participant, Set, Timestamp};
 
 /// So many findings are told; further ones are counted.
 const MOST_TOLD: usize = 100;
@@ -75,7 +75,8 @@ fn mark_of(text: &str) -> Mark {
 }
 
 impl Act {
-    pub(crate) fn of(event: &str, time: Timestamp, fields: &Envelope<'_>) -> Self {
+    pub(crate) fn of(entry: &Entry<'_>) -> Self {
+        let (fields, time) = (&entry.envelope, entry.time);
         let text = |field| fields.get(field).unwrap_or_default();
         let issue = |operation| {
             let (keyid, nonce) = (mark(text(Field::KeyId)), text(Field::Nonce));
@@ -91,7 +92,7 @@ impl Act {
                 },
             })
         };
-        let kind = match event {
+        let kind = match entry.event {
             "client-share" => issue("client-share"),
             "server-share" => issue("server-share"),
             "time-permits" => issue("time-permit"),

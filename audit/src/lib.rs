@@ -34,6 +34,7 @@ mod filter;
 mod frame;
 mod generation;
 mod history;
+mod issuance;
 mod journal;
 mod keepsake;
 mod latch;
@@ -76,7 +77,7 @@ pub use checkpoint::{Checkpoint, CheckpointFault, ReadCheckpointError};
 pub use clock::{Clock, Reading, SystemClock};
 pub use copy::{anchored_checkpoint, copy_log};
 pub use entries::{Entries, SignedEntries, VerifiedEntries};
-pub use entry::{Entry, EntryFault, MAX_ENTRY_BYTES};
+pub use entry::{Entry, EntryFault, LoggedPermits, MAX_ENTRY_BYTES};
 pub use error::{AppendError, CheckpointError, OpenError};
 pub use event::{
     CustomerChange, DestroyedKey, Event, GoneKey, HsmEvent, Participant, RefusedRequest, Request,

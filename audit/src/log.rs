@@ -39,7 +39,7 @@ use crate::shards::shard_directory;
 use crate::tiler::Tiler;
 use crate::tree::Tree;
 use crate::weight::{Outline, Weights};
-use crate::writer::{Answer, Gate, Inspection, NextShard, PAUSE, Pause, Shared};
+use crate::writer::{Answer, Gate, Inspection, NextShard, PAUSE, Pause, Shared, Then};
 use crate::{
     AppendError, Checkpoint, CheckpointError, Clock, Event, SystemClock, Timestamp, TreeHead,
     VerifierKey, frame,
@@ -201,8 +201,23 @@ impl Log {
         &self,
         event: Event,
     ) -> impl Future<Output = Result<Receipt, AppendError>> + Send + use<> {
+        self.append_among(event, false)
+    }
+
+    /// As [`Log::append`]. With `more_follow`, the entry waits for the next one, so that both share a sync. No entry
+    /// waits longer than 2 ms for that.
+    pub fn append_among(
+        &self,
+        event: Event,
+        more_follow: bool,
+    ) -> impl Future<Output = Result<Receipt, AppendError>> + Send + use<> {
         let (sender, answer) = oneshot::channel();
-        let queued = self.shared.push(&event, Answer::Future(sender));
+        let then = if more_follow {
+            Then::More
+        } else {
+            Then::Unknown
+        };
+        let queued = self.shared.push(&event, Answer::Future(sender), then);
         let after = self.max_wait;
         async move {
             queued?;
@@ -225,7 +240,8 @@ impl Log {
     /// As [`Log::append`], when the event was not queued.
     pub fn hand_over(&self, event: &Event) -> Result<Handed, AppendError> {
         let (sender, answer) = mpsc::sync_channel(1);
-        self.shared.push(event, Answer::Thread(sender))?;
+        self.shared
+            .push(event, Answer::Thread(sender), Then::Unknown)?;
         let after = self.max_wait;
         Ok(Handed { answer, after })
     }
@@ -255,7 +271,7 @@ impl Log {
     /// Appends the last entry of this process. A thread that comes later gets [`AppendError::Closed`].
     pub fn append_last(&self, event: &Event) -> Result<Receipt, AppendError> {
         let (sender, answer) = mpsc::sync_channel(1);
-        self.shared.push_last(event, Answer::Thread(sender))?;
+        self.shared.push(event, Answer::Thread(sender), Then::End)?;
         let after = self.max_wait;
         Handed { answer, after }.wait()
     }

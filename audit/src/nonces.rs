@@ -41,7 +41,8 @@ impl RecentNonces {
 
     /// Takes note of an entry's nonce, if it has one.
     pub(crate) fn note(&mut self, entry: &Entry<'_>) {
-        self.nonces.extend(entry.nonce());
+        self.nonces
+            .extend(entry.nonce_since(self.since(entry.time)));
         if self.nonces.len() >= self.prune_at {
             self.prune(entry.time);
             self.prune_at = FIRST_PRUNING.max(2 * self.nonces.len());
@@ -54,14 +55,15 @@ impl RecentNonces {
         self.nonces
     }
 
-    // By the earlier of both times: a clock that was set back must not make burnt nonces usable.
     fn prune(&mut self, last: Timestamp) {
-        let since = self
-            .now
-            .min(last)
-            .unix_seconds()
-            .saturating_sub(MARGIN_SECONDS);
+        let since = self.since(last);
         self.nonces.retain(|nonce| nonce.expires >= since);
+    }
+
+    /// Goes by the earlier of clock and log, so that setting the clock back does not make burnt nonces usable.
+    fn since(&self, last: Timestamp) -> u64 {
+        let earlier = self.now.min(last).unix_seconds();
+        earlier.saturating_sub(MARGIN_SECONDS)
     }
 }
 
@@ -81,7 +83,7 @@ impl Log {
             let (path, began) = (shard.path(), shard.first_time().map_err(OpenError::at)?);
             let mut reader = shard.read().map_err(OpenError::at)?;
             while let Step::Entry(entry) = reader.step().map_err(OpenError::read(&path))? {
-                if let Some(nonce) = entry.nonce().filter(|nonce| nonce.expires >= since) {
+                if let Some(nonce) = entry.nonce_since(since) {
                     burn(&nonce);
                 }
             }

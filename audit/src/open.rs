@@ -22,8 +22,9 @@ use crate::latch::Latch;
 use crate::lock::lock_journal;
 use crate::log::{Latest, seal_checkpoint};
 use crate::nonces::RecentNonces;
-use crate::reader::{JournalReader, Step};
-use crate::shards::{self, Shard, check_first};
+use crate::pipeline;
+use crate::reader::Step;
+use crate::shards::{self, LogReader, Shard, check_first};
 use crate::story::{Place, Story};
 use crate::tiler::Tiler;
 use crate::tree::Tree;
@@ -232,14 +233,12 @@ impl Found {
         options: &Options,
         mut visit: impl FnMut(&Entry<'_>, Weight),
     ) -> Result<Self, OpenError> {
-        let path = directory.join(JOURNAL);
         let now = options.clock.now().wall;
         let mut nonces = RecentNonces::new(now);
         let millis = u64::try_from(options.look_back.as_millis()).unwrap_or(u64::MAX);
         let since = Timestamp::from_unix_millis(now.unix_millis().saturating_sub(millis));
-        let failed = || OpenError::read(&path);
-        let file = File::open(&path).map_err(OpenError::io(&path))?;
-        let mut reader = JournalReader::new(path.clone(), file).map_err(failed())?;
+        let mut entries = LogReader::of_journal(directory).map_err(OpenError::at)?;
+        let reader = entries.journal();
         if reader.origin() != key.origin().as_str() {
             return Err(OpenError::OtherOrigin {
                 found: reader.origin().to_owned(),
@@ -258,7 +257,7 @@ impl Found {
             .collect();
         let mut tree = reader.before().clone();
         let mut heads = earlier_heads(directory, &tree, &sizes)?;
-        let (mut carried, mut first, mut restored) = (Carried::default(), None, None);
+        let (mut carried, mut restored) = (Carried::default(), None);
         // With the first entry of a later shard, [`check_opening`] sees to it that it says what the shard before it does.
         let signed = match tree.size() {
             0 => kept.signed(),
@@ -267,64 +266,56 @@ impl Found {
         let weights = outline.weights(signed);
         let (mut story, shard) = (Story::default(), tree.size());
         let (mut previous, mut last_wall) = (reader.last_time(), reader.last_time());
-        let torn = loop {
+        let mut note_head = |tree: &Tree| {
             if sizes.contains(&tree.size()) {
                 heads.push(tree.head());
             }
-            match reader.step().map_err(failed())? {
-                Step::Entry(entry) => {
-                    let bad = |fault| BadEntry {
-                        path: path.clone(),
-                        index: entry.index,
-                        offset: entry.offset,
-                        fault,
-                    };
-                    if first.is_none() {
-                        check_first(entry.bytes, &tree)
-                            .map_err(bad)
-                            .map_err(OpenError::BadEntry)?;
-                        first = Some(entry.time);
-                    }
-                    let begins = shard > 0 && entry.index == shard;
-                    match story.next(Place::of(entry.event), begins) {
-                        Err(fault) if entry.index >= signed => {
-                            return Err(OpenError::OutOfPlace(bad(fault)));
-                        }
-                        // In an earlier release a late thread could write after `stop`. Such a log must still open.
-                        Ok(()) | Err(Fault::AfterStop) => {}
-                        Err(fault) => return Err(OpenError::BadEntry(bad(fault))),
-                    }
-                    tree.push(entry.bytes);
-                    let weight = weights.of(entry.index);
-                    if weight.is_signed() && !begins {
-                        last_wall = entry.wall();
-                    } else if entry.time > previous {
-                        last_wall = entry.time;
-                    }
-                    previous = entry.time;
-                    carried.note(&entry, weight);
-                    nonces.note(&entry);
-                    if entry.event == "restored" {
-                        restored = Some(entry.index);
-                    }
-                    visit(&entry, weight);
-                }
-                Step::Torn(bad) => break Some(bad),
-                Step::End => break None,
-            }
         };
+        note_head(&tree);
+        let read = pipeline::each(&mut entries, |leaf| {
+            let entry = &leaf.entry;
+            if entry.index == shard {
+                check_first(entry.bytes, &tree)
+                    .map_err(|fault| OpenError::BadEntry(leaf.bad(fault)))?;
+            }
+            let begins = shard > 0 && entry.index == shard;
+            match story.next(Place::of(entry.event), begins) {
+                Err(fault) if entry.index >= signed => {
+                    return Err(OpenError::OutOfPlace(leaf.bad(fault)));
+                }
+                // In an earlier release a late thread could write after `stop`. Such a log must still open.
+                Ok(()) | Err(Fault::AfterStop) => {}
+                Err(fault) => return Err(OpenError::BadEntry(leaf.bad(fault))),
+            }
+            tree.push_leaf(leaf.hash);
+            note_head(&tree);
+            let weight = weights.of(entry.index);
+            if weight.is_signed() && !begins {
+                last_wall = entry.wall();
+            } else if entry.time > previous {
+                last_wall = entry.time;
+            }
+            previous = entry.time;
+            carried.note(entry, weight);
+            nonces.note(entry);
+            if entry.event == "restored" {
+                restored = Some(entry.index);
+            }
+            visit(entry, weight);
+            Ok(())
+        })?;
+        let reader = entries.journal();
         let (good, length, last) = (reader.offset(), reader.length(), reader.last_time());
-        let synced = reader.synced();
         Ok(Self {
             tree,
             heads,
             good,
             length,
-            synced,
-            torn,
+            synced: read.last_batch.unwrap_or(good),
+            torn: read.torn,
             last,
             last_wall,
-            first,
+            first: read.first,
             carried,
             restored,
             signed,
@@ -615,16 +606,17 @@ fn carried_on(
     closed: Shard,
     closing: &Checkpoint,
 ) -> Result<Option<(Event, Timestamp)>, OpenError> {
-    let (path, mut tree, mut carried) = (closed.path(), closed.before.clone(), Carried::default());
+    let (mut tree, mut carried) = (closed.before.clone(), Carried::default());
     let weights = Shard::open(&closed.directory)
         .and_then(Shard::outline)
         .map_err(OpenError::at)?
         .weights(closing.head().size);
-    let mut reader = closed.read().map_err(OpenError::at)?;
-    while let Step::Entry(entry) = reader.step().map_err(OpenError::read(&path))? {
-        tree.push(entry.bytes);
-        carried.note(&entry, weights.of(entry.index));
-    }
-    let last = reader.last_time();
+    let mut reader = LogReader::of(vec![closed]).map_err(OpenError::at)?;
+    pipeline::each::<OpenError>(&mut reader, |leaf| {
+        tree.push_leaf(leaf.hash);
+        carried.note(&leaf.entry, weights.of(leaf.entry.index));
+        Ok(())
+    })?;
+    let last = reader.journal().last_time();
     Ok((tree.head() == closing.head()).then(|| (carried.into_event(closing), last)))
 }

@@ -1,5 +1,5 @@
-//! Verifies on all cores, in bounded memory. Records are read in blocks. Any free thread checks and hashes a block, and
-//! the results are put back in order.
+//! Reads a log on all cores, in bounded memory, for a start and for `verify`. Records are read in blocks. Any free
+//! thread checks and hashes a block, and the results are put back in order.
 //!
 //! A good block needs no more work. At a fault or at the end of the journal, the ordinary reader takes over, record by
 //! record, and reports what it finds.
@@ -8,285 +8,306 @@ use std::collections::VecDeque;
 use std::num::NonZero;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError, mpsc};
+use std::sync::{Mutex, mpsc};
 use std::thread;
 
+use base::sync::lock;
+
+use crate::entry::Detached;
 use crate::frame::{RECORD_HEAD, RecordHead};
-use crate::history::Act;
 use crate::reader::{Block, Fault, Step, check_entry};
 use crate::shape::Shapes;
-use crate::shards::LogReader;
-use crate::story::Place;
+use crate::shards::{LogReader, PathError};
 use crate::tree::{leaf_hash, leaf_hash_behind};
-use crate::{BadEntry, Progress, Timestamp, VerifyError};
+use crate::{BadEntry, Entry, Progress, Timestamp};
 
-/// What came of reading to the end.
+/// What was found by reading to the end.
 #[derive(Default)]
 pub(crate) struct Read {
+    /// The time of the first entry.
     pub(crate) first: Option<Timestamp>,
+    /// Where the last entry's batch begins in its journal.
+    pub(crate) last_batch: Option<u64>,
     pub(crate) torn: Option<BadEntry>,
 }
 
-/// A good entry.
+/// A good entry, with its leaf hash.
 pub(crate) struct Leaf<'a> {
-    pub(crate) index: u64,
-    /// Where its record starts in the journal.
-    pub(crate) offset: u64,
+    pub(crate) entry: Entry<'a>,
     pub(crate) journal: &'a Path,
     pub(crate) hash: [u8; 32],
-    pub(crate) place: Place,
-    pub(crate) act: Act,
-    pub(crate) entry: &'a [u8],
 }
 
-/// More threads than that wait for the disk.
+impl Leaf<'_> {
+    /// Blames this entry.
+    pub(crate) fn bad(&self, fault: Fault) -> BadEntry {
+        BadEntry {
+            path: self.journal.to_owned(),
+            index: self.entry.index,
+            offset: self.entry.offset,
+            fault,
+        }
+    }
+}
+
+/// The error type of a caller.
+pub(crate) trait Unreadable {
+    fn unreadable(error: PathError) -> Self;
+}
+
+/// More threads would only wait for the disk.
 const MOST_THREADS: usize = 8;
 
-/// Reads the entries and gives each to `take`, in their order.
-pub(crate) fn run(
+/// Reads the entries and passes each to `take`, in order.
+pub(crate) fn each<E: Unreadable>(
+    reader: &mut LogReader,
+    mut take: impl FnMut(&Leaf<'_>) -> Result<(), E>,
+) -> Result<Read, E> {
+    run(reader, Watch::new(None, 0), |_| (), |leaf, ()| take(leaf))
+}
+
+/// As [`each`], with progress. `prepare` runs on any core, in any order, and `take` gets its result.
+pub(crate) fn run<T: Send, E: Unreadable>(
     reader: &mut LogReader,
     watch: Watch<'_>,
-    take: impl FnMut(&Leaf<'_>) -> Result<(), VerifyError>,
-) -> Result<Read, VerifyError> {
+    prepare: impl Fn(&Entry<'_>) -> T + Sync,
+    take: impl FnMut(&Leaf<'_>, T) -> Result<(), E>,
+) -> Result<Read, E> {
     let cores = thread::available_parallelism().map_or(1, NonZero::get);
     let threads = cores.min(MOST_THREADS);
-    let (jobs, waiting) = mpsc::channel::<Job>();
+    let (jobs, waiting) = mpsc::channel();
     let waiting = Mutex::new(waiting);
     thread::scope(|scope| {
         for _ in 0..threads {
-            scope.spawn(|| work(&waiting));
+            scope.spawn(|| work(&waiting, &prepare));
         }
         let collector = Collector {
+            prepare: &prepare,
             take,
             watch,
             read: Read::default(),
             last: Timestamp::from_unix_millis(0),
         };
-        // It drops its end of the channel, and with that the threads end.
+        // The threads end when it drops `jobs`.
         collector.run(reader, jobs, 2 * threads)
     })
 }
 
 /// A block to check, and where the answer goes.
-struct Job {
+struct Job<T> {
     block: Block,
-    answer: mpsc::SyncSender<Checked>,
+    answer: mpsc::SyncSender<Checked<T>>,
 }
 
-fn work(waiting: &Mutex<mpsc::Receiver<Job>>) {
+fn work<T>(waiting: &Mutex<mpsc::Receiver<Job<T>>>, prepare: &impl Fn(&Entry<'_>) -> T) {
     let mut shapes = Shapes::default();
     loop {
-        let job = waiting
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .recv();
+        let job = lock(waiting).recv();
         let Ok(Job { block, answer }) = job else {
             return;
         };
-        // Nobody waits for it after an error.
-        let _ = answer.send(Checked::of(block, &mut shapes));
+        // After an error, nobody waits for the answer.
+        let _ = answer.send(Checked::of(block, &mut shapes, prepare));
     }
 }
 
 /// A block whose entries were checked, up to the first bad one.
-struct Checked {
+struct Checked<T> {
     block: Block,
-    leaves: Vec<([u8; 32], Place, Act, Range<usize>)>,
+    good: Vec<Good<T>>,
+    /// Of the first and the last good entry.
     times: Option<(Timestamp, Timestamp)>,
+    last_batch: Option<u64>,
     fault: Option<Fault>,
 }
 
-impl Checked {
-    fn of(block: Block, shapes: &mut Shapes) -> Self {
+struct Good<T> {
+    entry: Detached,
+    /// Where the entry is in its block.
+    bytes: Range<usize>,
+    hash: [u8; 32],
+    prepared: T,
+}
+
+impl<T> Checked<T> {
+    fn of(block: Block, shapes: &mut Shapes, prepare: &impl Fn(&Entry<'_>) -> T) -> Self {
         let mut checked = Self {
-            leaves: Vec::with_capacity(block.bytes.len() / 256),
+            good: Vec::with_capacity(block.end / 256),
             block,
             times: None,
+            last_batch: None,
             fault: None,
         };
-        checked.fault = checked.check(shapes).err();
+        checked.fault = checked.check(shapes, prepare).err();
         checked
     }
 
-    fn check(&mut self, shapes: &mut Shapes) -> Result<(), Fault> {
+    fn check(
+        &mut self,
+        shapes: &mut Shapes,
+        prepare: &impl Fn(&Entry<'_>) -> T,
+    ) -> Result<(), Fault> {
         let records = &mut self.block.bytes[..self.block.end];
         let mut at = 0;
         while let Some((head, rest)) = records[at..].split_first_chunk() {
-            let head = RecordHead::parse(head, self.block.offset + at as u64)?;
-            let entry = &rest[..head.length];
-            head.check(entry)?;
-            let index = self.block.first + self.leaves.len() as u64;
+            let offset = self.block.offset + at as u64;
+            let head = RecordHead::parse(head, offset)?;
+            head.check(&rest[..head.length])?;
+            let index = self.block.first + self.good.len() as u64;
             let last = self
                 .times
                 .map_or(Timestamp::from_unix_millis(0), |(_, last)| last);
-            let checked = check_entry(entry, index, last, shapes)?;
-            let (time, place) = (checked.time, Place::of(checked.event));
-            let act = Act::of(checked.event, time, &checked.envelope);
-            self.times = Some((self.times.map_or(time, |(first, _)| first), time));
-            let entry = at + RECORD_HEAD..at + RECORD_HEAD + head.length;
-            // The last byte of the checksum is not needed any more.
-            let hash = leaf_hash_behind(&mut records[entry.start - 1..entry.end]);
-            at = entry.end;
-            self.leaves.push((hash, place, act, entry));
+            let entry = check_entry(&rest[..head.length], index, last, shapes)?.at(offset);
+            let first = self.times.map_or(entry.time, |(first, _)| first);
+            (self.times, self.last_batch) = (Some((first, entry.time)), Some(head.synced));
+            let bytes = at + RECORD_HEAD..at + RECORD_HEAD + head.length;
+            at = bytes.end;
+            self.good.push(Good {
+                prepared: prepare(&entry),
+                entry: Detached::of(&entry),
+                // This overwrites the last byte of the checksum, which is no longer needed.
+                hash: leaf_hash_behind(&mut records[bytes.start - 1..bytes.end]),
+                bytes,
+            });
         }
         Ok(())
     }
 
-    /// Where the first bad record would be, which is where the last good one ends.
-    fn good(&self) -> (u64, u64) {
-        let end = self.leaves.last().map_or(0, |(.., entry)| entry.end);
-        let index = self.block.first + self.leaves.len() as u64;
-        (index, self.block.offset + end as u64)
+    /// The fault, with the place of the record after the last good one.
+    fn bad_entry(&self, journal: &Path) -> Option<BadEntry> {
+        let end = self.good.last().map_or(0, |good| good.bytes.end);
+        Some(BadEntry {
+            fault: self.fault.clone()?,
+            path: journal.to_owned(),
+            index: self.block.first + self.good.len() as u64,
+            offset: self.block.offset + end as u64,
+        })
     }
 }
 
-/// A block that is being checked: of which journal it is, and where the answer comes.
-struct Ahead {
+/// A block that is being checked: its journal, and where the answer arrives.
+struct Ahead<T> {
     journal: PathBuf,
-    answer: mpsc::Receiver<Checked>,
+    answer: mpsc::Receiver<Checked<T>>,
 }
 
-/// Puts the blocks together again.
-struct Collector<'a, T> {
-    take: T,
+/// Puts the blocks back in order.
+struct Collector<'a, P, F> {
+    prepare: P,
+    take: F,
     watch: Watch<'a>,
     read: Read,
     last: Timestamp,
 }
 
-impl<T: FnMut(&Leaf<'_>) -> Result<(), VerifyError>> Collector<'_, T> {
+impl<T, E, P, F> Collector<'_, P, F>
+where
+    E: Unreadable,
+    P: Fn(&Entry<'_>) -> T,
+    F: FnMut(&Leaf<'_>, T) -> Result<(), E>,
+{
     fn run(
         mut self,
         reader: &mut LogReader,
-        jobs: mpsc::Sender<Job>,
+        jobs: mpsc::Sender<Job<T>>,
         most_ahead: usize,
-    ) -> Result<Read, VerifyError> {
+    ) -> Result<Read, E> {
         let mut ahead = VecDeque::with_capacity(most_ahead);
         let mut spare = Vec::new();
-        // Set once there is no further block; the error is one of reading.
+        // Set after the last block, or after a read error.
         let mut end = None;
         loop {
             while end.is_none() && ahead.len() < most_ahead {
                 let mut block: Block = spare.pop().unwrap_or_default();
                 match reader.fill(&mut block) {
                     Ok(()) if block.end > 0 => ahead.push_back(send(&jobs, block, reader)),
-                    Ok(()) => end = Some(Ok(())),
-                    Err(error) => end = Some(Err(VerifyError::at(error))),
+                    outcome => end = Some(outcome),
                 }
             }
             let Some(Ahead { journal, answer }) = ahead.pop_front() else {
                 break;
             };
-            // It is missing only when that thread panicked, which the scope tells.
-            let Ok(checked) = answer.recv() else {
+            // There is no answer only if that thread panicked. The scope reports that.
+            let Ok(mut checked) = answer.recv() else {
                 break;
             };
-            let good = checked.good();
-            if let Some(fault) = self.collect(&checked, &journal)? {
-                return self.stop_at(good, fault, reader, journal);
+            let bad = checked.bad_entry(&journal);
+            self.collect(&mut checked, &journal)?;
+            match bad {
+                None => {}
+                // In the last journal, a broken record may be what a crash left.
+                Some(bad) if matches!(bad.fault, Fault::Frame(_)) && journal == reader.path() => {
+                    return self.go_on(bad.index, bad.offset, reader);
+                }
+                Some(bad) => return Err(E::unreadable((journal, bad.into()))),
             }
             self.watch.at(reader.done());
             spare.push(checked.block);
         }
-        end.unwrap_or(Ok(()))?;
+        end.unwrap_or(Ok(())).map_err(E::unreadable)?;
         let (index, offset) = (reader.journal().index(), reader.journal().offset());
         self.go_on(index, offset, reader)
     }
 
-    /// Takes the good entries of a block; returns what is wrong with the one after them.
-    fn collect(&mut self, checked: &Checked, journal: &Path) -> Result<Option<Fault>, VerifyError> {
-        let Block {
-            first,
-            offset,
-            bytes,
-            ..
-        } = &checked.block;
-        if let Some((time, last)) = checked.times {
-            if time < self.last {
-                return Err(VerifyError::BadEntry(BadEntry {
-                    path: journal.to_owned(),
-                    index: *first,
-                    offset: *offset,
-                    fault: Fault::Time {
-                        time,
-                        last: self.last,
-                    },
-                }));
-            }
-            self.read.first.get_or_insert(time);
-            self.last = last;
+    /// Takes the good entries of a block.
+    fn collect(&mut self, checked: &mut Checked<T>, journal: &Path) -> Result<(), E> {
+        let (block, Some((time, last))) = (&checked.block, checked.times) else {
+            return Ok(());
+        };
+        if time < self.last {
+            let bad = BadEntry {
+                path: journal.to_owned(),
+                index: block.first,
+                offset: block.offset,
+                fault: Fault::Time {
+                    time,
+                    last: self.last,
+                },
+            };
+            return Err(E::unreadable((journal.to_owned(), bad.into())));
         }
-        for (index, (hash, place, act, entry)) in (*first..).zip(&checked.leaves) {
-            (self.take)(&Leaf {
-                index,
-                offset: offset + (entry.start - RECORD_HEAD) as u64,
+        self.read.first.get_or_insert(time);
+        (self.last, self.read.last_batch) = (last, checked.last_batch);
+        for good in checked.good.drain(..) {
+            let leaf = Leaf {
+                entry: good.entry.with(&block.bytes[good.bytes]),
                 journal,
-                hash: *hash,
-                place: *place,
-                act: *act,
-                entry: &bytes[entry.clone()],
-            })?;
+                hash: good.hash,
+            };
+            (self.take)(&leaf, good.prepared)?;
         }
-        Ok(checked.fault.clone())
+        Ok(())
     }
 
-    /// After a bad record. In the journal that is being written it may be what a crash left.
-    fn stop_at(
-        self,
-        (index, offset): (u64, u64),
-        fault: Fault,
-        reader: &mut LogReader,
-        journal: PathBuf,
-    ) -> Result<Read, VerifyError> {
-        match fault {
-            Fault::Frame(_) if journal == reader.path() => self.go_on(index, offset, reader),
-            fault => Err(VerifyError::BadEntry(BadEntry {
-                path: journal,
-                index,
-                offset,
-                fault,
-            })),
-        }
-    }
-
-    /// Reads what is left record by record, up to where the journal ends.
-    fn go_on(
-        mut self,
-        index: u64,
-        offset: u64,
-        reader: &mut LogReader,
-    ) -> Result<Read, VerifyError> {
+    /// Reads the rest of the journal record by record.
+    fn go_on(mut self, index: u64, offset: u64, reader: &mut LogReader) -> Result<Read, E> {
         reader
             .go_to(index, offset, self.last)
-            .map_err(VerifyError::at)?;
-        let journal = reader.path().to_owned();
-        loop {
-            match reader.step().map_err(VerifyError::at)? {
-                Step::Entry(entry) => {
-                    self.read.first.get_or_insert(entry.time);
-                    (self.take)(&Leaf {
-                        index: entry.index,
-                        offset: entry.offset,
-                        journal: &journal,
-                        hash: leaf_hash(entry.bytes),
-                        place: Place::of(entry.event),
-                        act: Act::of(entry.event, entry.time, &entry.envelope),
-                        entry: entry.bytes,
-                    })?;
-                    continue;
-                }
-                Step::Torn(bad) => self.read.torn = Some(bad),
-                Step::End => {}
-            }
-            self.watch.done();
-            return Ok(self.read);
-        }
+            .map_err(E::unreadable)?;
+        let journal = &reader.path().to_owned();
+        self.read.torn = loop {
+            let entry = match reader.step().map_err(E::unreadable)? {
+                Step::Entry(entry) => entry,
+                Step::Torn(bad) => break Some(bad),
+                Step::End => break None,
+            };
+            self.read.first.get_or_insert(entry.time);
+            let leaf = Leaf {
+                entry,
+                journal,
+                hash: leaf_hash(entry.bytes),
+            };
+            (self.take)(&leaf, (self.prepare)(&entry))?;
+            self.read.last_batch = Some(reader.journal().synced());
+        };
+        self.watch.done();
+        Ok(self.read)
     }
 }
 
-fn send(jobs: &mpsc::Sender<Job>, block: Block, reader: &LogReader) -> Ahead {
+fn send<T>(jobs: &mpsc::Sender<Job<T>>, block: Block, reader: &LogReader) -> Ahead<T> {
     let (answer, receiver) = mpsc::sync_channel(1);
-    // The threads wait for jobs as long as this end is there.
+    // This cannot fail: the threads wait for jobs until `jobs` is dropped.
     let _ = jobs.send(Job { block, answer });
     Ahead {
         journal: reader.path().to_owned(),

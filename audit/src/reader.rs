@@ -261,15 +261,7 @@ impl JournalReader {
         self.index += 1;
         self.offset += (RECORD_HEAD + self.entry.len()) as u64;
         self.last = head.time;
-        let (bytes, envelope) = (self.entry.as_slice(), head.envelope);
-        Ok(Step::Entry(Entry {
-            index,
-            offset,
-            time: head.time,
-            event: head.event,
-            bytes,
-            envelope,
-        }))
+        Ok(Step::Entry(head.at(offset)))
     }
 
     /// The next record is not what was written.

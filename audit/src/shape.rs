@@ -91,7 +91,7 @@ impl Shape {
 
     /// The fields of an entry of this shape; none when it has another, or is to be looked at in full.
     fn fit<'a>(&self, text: &'a str) -> Option<Envelope<'a>> {
-        let mut envelope = Envelope::default();
+        let mut envelope = Envelope::of(text);
         let bytes = text.as_bytes();
         let mut at = 0;
         for value in &self.values {
@@ -101,9 +101,7 @@ impl Shape {
                 Kind::Text => (plain_text(inner)?, 1),
                 Kind::Integer => (short_integer(inner)?, 0),
             };
-            if value.field.is_some() {
-                envelope.set(value.field, &text[at - quotes..at + length + quotes]);
-            }
+            envelope.set(value.field, at - quotes..at + length + quotes);
             at += length;
         }
         (bytes[at..] == self.end).then_some(envelope)

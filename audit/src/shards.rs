@@ -198,6 +198,11 @@ impl LogReader {
         })
     }
 
+    /// Reads only the journal in this directory.
+    pub(crate) fn of_journal(directory: &Path) -> Result<Self, PathError> {
+        Self::of(vec![Shard::open(directory)?])
+    }
+
     /// The journal that is being read.
     pub(crate) fn journal(&self) -> &JournalReader {
         &self.current

@@ -11,7 +11,7 @@ use crate::note::MAX_NOTE_BYTES;
 use crate::pipeline::Leaf;
 use crate::reader::BadEntry;
 use crate::shards::{LogReader, Shard, check_first};
-use crate::story::Story;
+use crate::story::{Place, Story};
 use crate::tile_check::{TileCheck, Tiles};
 use crate::tile_reader::TileReader;
 use crate::tree::Tree;
@@ -53,12 +53,7 @@ impl Start {
         if self.before != *tree {
             return Err(self.not_continued(key, tree));
         }
-        let note = check_first(leaf.entry, tree).map_err(|fault| BadEntry {
-            path: self.path.clone(),
-            index: leaf.index,
-            offset: leaf.offset,
-            fault,
-        })?;
+        let note = check_first(leaf.entry.bytes, tree).map_err(|fault| leaf.bad(fault))?;
         if let Some(note) = &note
             && covered < tree.size()
         {
@@ -212,30 +207,25 @@ impl<'a> Verified<'a> {
     pub(crate) fn push(&mut self, key: &VerifierKey, leaf: &Leaf<'_>) -> Result<(), VerifyError> {
         let next = self
             .starts
-            .partition_point(|start| start.before.size() < leaf.index);
+            .partition_point(|start| start.before.size() < leaf.entry.index);
         let start = self.starts.get(next);
-        let start = start.filter(|start| start.before.size() == leaf.index);
-        let begins = start.is_some() && leaf.index > 0;
+        let start = start.filter(|start| start.before.size() == leaf.entry.index);
+        let begins = start.is_some() && leaf.entry.index > 0;
         self.story
-            .next(leaf.place, begins)
-            .map_err(|fault| BadEntry {
-                path: leaf.journal.to_owned(),
-                index: leaf.index,
-                offset: leaf.offset,
-                fault,
-            })?;
+            .next(Place::of(leaf.entry.event), begins)
+            .map_err(|fault| leaf.bad(fault))?;
         if let Some(start) = start {
             if start.path != leaf.journal {
                 return Err(VerifyError::CutShard {
                     path: leaf.journal.to_owned(),
-                    found: leaf.index + 1,
+                    found: leaf.entry.index + 1,
                     checkpoint: start.closing.clone().unwrap_or(start.path.clone()),
-                    signed: leaf.index,
+                    signed: leaf.entry.index,
                 });
             }
             start.check(key, leaf, &self.tree, self.covered())?;
         }
-        self.add(leaf.hash, Some(leaf.entry));
+        self.add(leaf.hash, Some(leaf.entry.bytes));
         self.compare()
     }
 

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use serde::Serialize;
 
 use crate::files::{self, CHECKPOINT, JOURNAL, RESERVE};
-use crate::history::{History, Impossible};
+use crate::history::{Act, History, Impossible};
 use crate::latch::BLOCKED;
 use crate::pipeline::{self, Watch};
 use crate::shards::{self, LogReader, SHARD_STAYS_DAYS, SHARDS, Shard};
@@ -252,9 +252,9 @@ impl Reading<'_> {
         let watch = Watch::new(call.map(|call| call as &mut dyn FnMut(Progress)), total);
         let mut outline = Outline::default();
         let mut history = History::default();
-        let read = pipeline::run(&mut reader, watch, |leaf| {
-            outline.note(leaf.index, leaf.entry);
-            history.take(leaf.index, leaf.act, leaf.entry);
+        let read = pipeline::run(&mut reader, watch, Act::of, |leaf, act| {
+            outline.note(leaf.entry.index, leaf.entry.bytes);
+            history.take(leaf.entry.index, act, leaf.entry.bytes);
             state.push(self.key, leaf)
         })?;
         let (size, signed) = (state.size(), self.latest().1.head());

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use crate::checkpoint::{CheckpointFault, ReadCheckpointError};
 use crate::error::MISNAMED_REMEDY;
 use crate::note::NoteError;
+use crate::pipeline::Unreadable;
 use crate::reader::ReadError;
 use crate::shards::PathError;
 use crate::{BadEntry, Hash, HeaderFault, ShardGap, TileError};
@@ -288,5 +289,11 @@ fn named(entries: &Range<u64>, offset: u64, journal: &Path) -> String {
 impl VerifyError {
     pub(crate) fn at((path, error): PathError) -> Self {
         Self::read(path)(error)
+    }
+}
+
+impl Unreadable for VerifyError {
+    fn unreadable(error: PathError) -> Self {
+        Self::at(error)
     }
 }

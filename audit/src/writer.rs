@@ -43,8 +43,26 @@ struct Queue {
     closed: bool,
     /// The last event of this process was handed over.
     ended: bool,
-    /// How many entries the last batch had.
-    last_batch: usize,
+    /// The caller of the latest entry said that another is being prepared.
+    more_follow: bool,
+}
+
+impl Queue {
+    /// Whether the waiting entries should wait a moment longer for company.
+    fn is_gathering(&self) -> bool {
+        self.more_follow && self.waiting.len() < FULL_BATCH && !self.closed
+    }
+}
+
+/// What follows an entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Then {
+    /// Another entry, within moments.
+    More,
+    /// The caller knows of none.
+    Unknown,
+    /// Nothing: the log takes no further entry.
+    End,
 }
 
 /// What the writer does next.
@@ -65,7 +83,7 @@ pub(crate) enum Inspection {
 /// The longest that the writer pauses for the HSM and the disk.
 pub(crate) const PAUSE: Duration = Duration::from_secs(1);
 
-/// How long a busy log waits for more entries, so that they share one sync and one wake-up.
+/// The longest that a batch waits for announced entries, so that they share one sync and one wake-up.
 const GATHER: Duration = Duration::from_millis(2);
 /// So many entries share a sync well enough.
 const FULL_BATCH: usize = 64;
@@ -173,16 +191,13 @@ impl Shared {
     }
 
     /// Hands an event to the writer.
-    pub(crate) fn push(&self, event: &Event, answer: Answer) -> Result<(), AppendError> {
-        self.enqueue(Pending::new(event, answer)?, false)
-    }
-
-    /// The same, and no event is taken after it.
-    pub(crate) fn push_last(&self, event: &Event, answer: Answer) -> Result<(), AppendError> {
-        self.enqueue(Pending::new(event, answer)?, true)
-    }
-
-    fn enqueue(&self, pending: Pending, is_last: bool) -> Result<(), AppendError> {
+    pub(crate) fn push(
+        &self,
+        event: &Event,
+        answer: Answer,
+        then: Then,
+    ) -> Result<(), AppendError> {
+        let pending = Pending::new(event, answer)?;
         let mut queue = lock(&self.queue);
         if queue.closed || queue.ended {
             return Err(AppendError::Closed);
@@ -193,11 +208,12 @@ impl Shared {
             });
         }
         queue.waiting.push(pending);
-        queue.ended = is_last;
-        let first = queue.waiting.len() == 1;
+        let was_gathering = queue.more_follow;
+        (queue.ended, queue.more_follow) = (then == Then::End, then == Then::More);
+        // The writer sleeps only while there are no entries, or while it gathers.
+        let wakes = queue.waiting.len() == 1 || (was_gathering && !queue.is_gathering());
         drop(queue);
-        // The writer takes all at once, so it sleeps only while there are none.
-        if first {
+        if wakes {
             self.wake.notify_one();
         }
         Ok(())
@@ -265,18 +281,11 @@ impl Shared {
         if let Some(why) = queue.inspection.take() {
             return Some(Work::Inspect(why));
         }
-        // One client alone never waits. Two who meet once do not go on waiting.
-        if (queue.waiting.len() > 1 || queue.last_batch > 2)
-            && queue.waiting.len() < FULL_BATCH
-            && queue.last_batch < FULL_BATCH
-            && !queue.closed
-        {
-            drop(queue);
-            std::thread::sleep(GATHER);
-            queue = lock(&self.queue);
-        }
+        let (mut queue, _) = self
+            .wake
+            .wait_timeout_while(queue, GATHER, |queue| queue.is_gathering())
+            .unwrap_or_else(PoisonError::into_inner);
         let batch = std::mem::take(&mut queue.waiting);
-        queue.last_batch = batch.len();
         (!batch.is_empty()).then_some(Work::Batch(batch))
     }
 }

@@ -51,6 +51,53 @@ async fn futures_in_flight_share_their_syncs() {
     );
 }
 
+#[tokio::test]
+async fn an_entry_is_written_even_if_the_announced_next_one_never_comes() {
+    let place = Place::new();
+    let log = place.create();
+    let receipt = log.append_among(client_share(0), true).await.unwrap();
+    assert_eq!((receipt.index, log.statistics().entries), (0, 1));
+}
+
+#[test]
+fn a_log_of_many_blocks_opens_in_order_and_its_damage_is_found() {
+    const SIZE: u64 = 15_000;
+    let place = Place::new();
+    let log = place.create();
+    append_up_to(&log, SIZE);
+    let head = log.tree_head();
+    drop(log);
+    let (path, shown) = (place.path("journal"), entries(&place.dir()));
+    let good = fs::read(&path).unwrap();
+    assert!(good.len() > 3 << 20);
+
+    let (mut visited, options) = (Vec::new(), place.options.clone());
+    let (log, _) = Log::open_with(&place.dir(), &place.node.key, options, |entry, _| {
+        visited.push((entry.index, entry.offset));
+    })
+    .unwrap();
+    assert_eq!(log.tree_head(), head);
+    assert!(shown.iter().map(|one| (one.index, one.offset)).eq(visited));
+    drop(log);
+
+    let mut damaged = good.clone();
+    damaged[shown[9_000].offset as usize + 40] ^= 1;
+    fs::write(&path, damaged).unwrap();
+    let refused = place.open().err().unwrap();
+    assert!(
+        matches!(&refused, OpenError::BadEntry(bad) if bad.index == 9_000),
+        "{refused}"
+    );
+
+    fs::write(&path, &good[..good.len() - 1]).unwrap();
+    let (_, recovered) = place.open().unwrap();
+    assert_eq!(recovered.size, SIZE - 1);
+    assert_eq!(
+        recovered.repaired.unwrap().offset,
+        shown.last().unwrap().offset
+    );
+}
+
 #[test]
 fn sixty_four_writers_share_their_syncs() {
     let place = Place::new();

@@ -42,7 +42,10 @@ impl<const N: usize> From<[u8; N]> for Hex<N> {
 
 impl<const N: usize> fmt::Display for Hex<N> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(&hex::encode(self.0))
+        let mut digits = [[0; 2]; N];
+        let digits = digits.as_flattened_mut();
+        hex::encode_to_slice(self.0, digits).expect("there are two digits for each byte");
+        formatter.write_str(std::str::from_utf8(digits).expect("hex digits are ASCII"))
     }
 }
 
@@ -56,17 +59,33 @@ impl<const N: usize> FromStr for Hex<N> {
     type Err = HexError;
 
     fn from_str(text: &str) -> Result<Self, HexError> {
-        let refused = HexError {
+        decode(text.as_bytes()).map(Self).ok_or_else(|| HexError {
             expected: 2 * N,
             found: text.chars().count(),
-        };
-        if text.bytes().any(|byte| byte.is_ascii_uppercase()) {
-            return Err(refused);
-        }
-        let mut bytes = [0; N];
-        hex::decode_to_slice(text, &mut bytes).map_err(|_| refused)?;
-        Ok(Self(bytes))
+        })
     }
+}
+
+/// A start decodes millions of tags. The crate `hex` branches on each digit, and takes several times as long.
+fn decode<const N: usize>(digits: &[u8]) -> Option<[u8; N]> {
+    const VALUES: [u8; 256] = {
+        let (mut values, mut value) = ([u8::MAX; 256], 0);
+        while value < 16 {
+            values[b"0123456789abcdef"[value] as usize] = value as u8;
+            value += 1;
+        }
+        values
+    };
+    if digits.len() != 2 * N {
+        return None;
+    }
+    let mut seen = 0;
+    let bytes = std::array::from_fn(|at| {
+        let [high, low] = [2 * at, 2 * at + 1].map(|at| VALUES[usize::from(digits[at])]);
+        seen |= high | low;
+        high << 4 | low
+    });
+    (seen < 16).then_some(bytes)
 }
 
 impl<const N: usize> Serialize for Hex<N> {

@@ -126,76 +126,61 @@ impl Ledger {
     /// Records a log entry at startup. `now` is in Unix seconds. Permits in an unsigned entry may be real, or forged to
     /// delay a revocation. They affect what is reported about the revocation, but not what is issued.
     pub(super) fn read(&self, entry: &audit::Entry<'_>, weight: Weight, now: u64) {
-        const READ: [&str; 6] = [
-            "client-share",
-            "server-share",
-            "time-permits",
-            "refused",
-            "restored",
-            "ceremony-recover",
-        ];
         let written = match weight {
             Weight::Signed => entry.wall().unix_seconds(),
             Weight::Unsigned => entry.time.unix_seconds().min(now),
         };
         // Entries this old no longer matter for counts or permits.
-        let old = written + u64::from(KEPT_DAYS) * DAY < now;
-        if old || !READ.contains(&entry.event) {
+        if written + u64::from(KEPT_DAYS) * DAY < now {
             return;
         }
-        let Ok(event) = entry.event() else {
-            return;
-        };
-        let begun_anew = match &event {
-            Event::Restored { before, .. } => before.is_some(),
-            Event::CeremonyRecover { .. } => true,
-            _ => false,
-        };
-        if begun_anew && weight.is_signed() {
-            let last = day(written).saturating_add(u32::from(MAX_DAYS));
-            let mut book = lock(&self.0);
-            book.unknown_before = book.unknown_before.max(last);
-        }
-        match Promise::of(&event) {
-            // No policy reaches that far, so no authority wrote it.
-            Some(promise) if promise.last > day(written).saturating_add(u32::from(MAX_DAYS)) => {
+        // No policy reaches further.
+        let furthest = day(written).saturating_add(u32::from(MAX_DAYS));
+        let mut more = Counts::default();
+        match entry.event {
+            "client-share" => more.client_shares = 1,
+            "server-share" => more.server_shares = 1,
+            "refused" => more.refused = 1,
+            "time-permits" => {
+                let (Some(customer), Some(permits)) = (entry.customer(), entry.permits()) else {
+                    return;
+                };
+                match last_day(permits.from, permits.days) {
+                    // No authority wrote it.
+                    Some(last) if last > furthest => return,
+                    Some(last) if weight.is_signed() => {
+                        lock(&self.0).promise(customer, permits.tags(), last, day(now));
+                    }
+                    Some(last) => lock(&self.0).rumour(customer, permits.tags(), last),
+                    None => {}
+                }
+                more.time_permits = permits.identities() as u64 * u64::from(permits.days);
+            }
+            "restored" | "ceremony-recover" if weight.is_signed() => {
+                let replaces_lost_log = matches!(
+                    entry.event(),
+                    Ok(Event::Restored {
+                        before: Some(_),
+                        ..
+                    } | Event::CeremonyRecover { .. })
+                );
+                if replaces_lost_log {
+                    let mut book = lock(&self.0);
+                    book.unknown_before = book.unknown_before.max(furthest);
+                }
                 return;
             }
-            Some(promise) if weight.is_signed() => self.promise(&promise, now),
-            Some(promise) => lock(&self.0).rumour(&promise),
-            None => {}
+            _ => return,
         }
-        self.count(&event, written);
+        if let Some(customer) = entry.customer() {
+            lock(&self.0).count(customer, more, day(written));
+        }
     }
 
     /// Takes note of permits before they are issued.
     pub(super) fn promise(&self, promise: &Promise<'_>, now: u64) {
-        let (mut book, today) = (lock(&self.0), day(now));
-        book.clear(today);
-        if promise.last < today {
-            return;
-        }
-        let Book {
-            most,
-            known,
-            devices,
-            ..
-        } = &mut *book;
-        let devices = devices.entry(promise.customer.to_owned()).or_default();
-        for tag in promise.identities {
-            let held = devices.until.len();
-            match devices.until.entry(mark(tag)) {
-                Entry::Occupied(mut last) => *last.get_mut() = promise.last.max(*last.get()),
-                Entry::Vacant(place) if held < most.each && held < most.all - *known => {
-                    // It may have been one of the others until there was room for it.
-                    place.insert(promise.last.max(devices.others_until.unwrap_or(0)));
-                    *known += 1;
-                }
-                Entry::Vacant(_) => {
-                    devices.others_until = devices.others_until.max(Some(promise.last))
-                }
-            }
-        }
+        let tags = promise.identities.iter().copied();
+        lock(&self.0).promise(promise.customer, tags, promise.last, day(now));
     }
 
     /// The first day from today on for which no permit of this device can have left.
@@ -226,18 +211,8 @@ impl Ledger {
 
     /// Counts what was issued or refused; `at` is in Unix seconds.
     pub(super) fn count(&self, event: &Event, at: u64) {
-        let Some((customer, more)) = Counts::of(event) else {
-            return;
-        };
-        let (mut book, at) = (lock(&self.0), day(at));
-        let days = book.counts.entry(customer.to_owned()).or_default();
-        let counts = days.entry(at).or_default();
-        counts.client_shares += more.client_shares;
-        counts.server_shares += more.server_shares;
-        counts.time_permits += more.time_permits;
-        counts.refused += more.refused;
-        while days.len() > KEPT_DAYS as usize {
-            days.pop_first();
+        if let Some((customer, more)) = Counts::of(event) {
+            lock(&self.0).count(customer, more, day(at));
         }
     }
 
@@ -251,12 +226,51 @@ impl Ledger {
 }
 
 impl Book {
+    /// Records that these devices have permits up to the day `last`.
+    fn promise(
+        &mut self,
+        customer: &str,
+        tags: impl Iterator<Item = IdentityTag>,
+        last: u32,
+        today: u32,
+    ) {
+        self.clear(today);
+        if last < today {
+            return;
+        }
+        let (most, devices) = (self.most, of_customer(&mut self.devices, customer));
+        for tag in tags {
+            let held = devices.until.len();
+            match devices.until.entry(mark(&tag)) {
+                Entry::Occupied(mut until) => *until.get_mut() = last.max(*until.get()),
+                Entry::Vacant(place) if held < most.each && held < most.all - self.known => {
+                    // It may have been one of the others until there was room for it.
+                    place.insert(last.max(devices.others_until.unwrap_or(0)));
+                    self.known += 1;
+                }
+                Entry::Vacant(_) => devices.others_until = devices.others_until.max(Some(last)),
+            }
+        }
+    }
+
     /// Records permits that appear only in an unsigned entry.
-    fn rumour(&mut self, promise: &Promise<'_>) {
-        let devices = self.rumours.entry(promise.customer.to_owned()).or_default();
-        for tag in promise.identities {
-            let last = devices.entry(mark(tag)).or_default();
-            *last = promise.last.max(*last);
+    fn rumour(&mut self, customer: &str, tags: impl Iterator<Item = IdentityTag>, last: u32) {
+        let devices = of_customer(&mut self.rumours, customer);
+        for tag in tags {
+            let until = devices.entry(mark(&tag)).or_default();
+            *until = last.max(*until);
+        }
+    }
+
+    fn count(&mut self, customer: &str, more: Counts, day: u32) {
+        let days = of_customer(&mut self.counts, customer);
+        let counts = days.entry(day).or_default();
+        counts.client_shares += more.client_shares;
+        counts.server_shares += more.server_shares;
+        counts.time_permits += more.time_permits;
+        counts.refused += more.refused;
+        while days.len() > KEPT_DAYS as usize {
+            days.pop_first();
         }
     }
 
@@ -303,13 +317,26 @@ impl<'a> Promise<'a> {
         else {
             return None;
         };
-        let from: PermitDate = from.parse().ok()?;
         Some(Self {
             customer: &request.customer,
             identities,
-            last: from.day_number().saturating_add(days.saturating_sub(1)),
+            last: last_day(from, *days)?,
         })
     }
+}
+
+/// The last of `days` days that begin with the date `from`.
+fn last_day(from: &str, days: u32) -> Option<u32> {
+    let from: PermitDate = from.parse().ok()?;
+    Some(from.day_number().saturating_add(days.saturating_sub(1)))
+}
+
+/// Like `entry().or_default()`, but copies the name only for a new customer.
+fn of_customer<'a, T: Default>(map: &'a mut BTreeMap<String, T>, customer: &str) -> &'a mut T {
+    if !map.contains_key(customer) {
+        map.insert(customer.to_owned(), T::default());
+    }
+    map.get_mut(customer).expect("it was just inserted")
 }
 
 fn day(seconds: u64) -> u32 {

@@ -207,7 +207,8 @@ impl Patience {
 
     /// At each entry that is read.
     fn ask(&mut self, entry: &Entry<'_>) {
-        if self.asked.elapsed() >= Self::EVERY {
+        // Reading the clock for every entry would slow the start down.
+        if entry.index.is_multiple_of(64) && self.asked.elapsed() >= Self::EVERY {
             process::notify_starting();
             tracing::info!(entry = entry.index, time = %entry.time, "reading the audit log");
             self.asked = Instant::now();

@@ -66,7 +66,7 @@ macro_rules! fixed_hex {
 
         impl fmt::Display for $name {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str(&hex::encode(self.0))
+                fmt::Display::fmt(&base::Hex(self.0), f)
             }
         }
 
@@ -344,7 +344,9 @@ impl fmt::Debug for ShareHex {
 
 impl Serialize for ShareHex {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_str(&Zeroizing::new(hex::encode(&*self.0)))
+        let mut digits = Zeroizing::new(vec![0; 2 * self.0.len()]);
+        hex::encode_to_slice(&*self.0, &mut digits).expect("there are two digits for each byte");
+        serializer.serialize_str(std::str::from_utf8(&digits).expect("hex digits are ASCII"))
     }
 }
 

@@ -1,0 +1,128 @@
+//! Writes the entries of shares and permits directly. They are nearly all of a log, and the general way first builds a
+//! JSON tree and sorts it.
+
+use serde::Serialize;
+
+use crate::entry::VERSION;
+use crate::{Event, Hash, IdentityTag, Request};
+
+/// The members of these entries, in canonical order.
+#[derive(Default, Serialize)]
+struct Members<'a> {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    chunk: Option<u32>,
+    customer: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    days: Option<u32>,
+    event: &'a str,
+    expires: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    from: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    identities: Option<&'a [IdentityTag]>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    identity: Option<IdentityTag>,
+    index: u64,
+    key: &'a str,
+    keyid: &'a str,
+    nonce: &'a str,
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    revoked: &'a [IdentityTag],
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ticket: Option<Hash>,
+    time: u64,
+    v: u64,
+}
+
+/// The entry with 0 as its index and time, or `None` for any other event.
+pub(crate) fn write(event: &Event) -> Option<Vec<u8>> {
+    let members = match event {
+        Event::ServerShare { request } => members(event, request),
+        Event::ClientShare { request, identity } => Members {
+            identity: Some(*identity),
+            ..members(event, request)
+        },
+        Event::TimePermits {
+            request,
+            identities,
+            revoked,
+            from,
+            days,
+            chunk,
+        } => Members {
+            chunk: Some(*chunk),
+            days: Some(*days),
+            from: Some(from),
+            identities: Some(identities),
+            revoked,
+            ..members(event, request)
+        },
+        _ => return None,
+    };
+    let mut text = Vec::with_capacity(512);
+    serde_json::to_writer(&mut text, &members).ok()?;
+    Some(text)
+}
+
+fn members<'a>(event: &'a Event, request: &'a Request) -> Members<'a> {
+    let Request {
+        customer,
+        key,
+        keyid,
+        nonce,
+        expires,
+        ticket,
+    } = request;
+    Members {
+        customer,
+        event: event.name(),
+        expires: *expires,
+        key,
+        keyid,
+        nonce,
+        ticket: *ticket,
+        v: VERSION,
+        ..Members::default()
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::entry::{Draft, decode, write_any};
+    use crate::{Hex, Timestamp};
+
+    proptest! {
+        #[test]
+        fn an_issuance_is_written_as_any_entry_and_its_permits_are_read_back(
+            [customer, key, keyid, nonce] in any::<[String; 4]>(),
+            expires in 0..1_u64 << 53,
+            ticket in any::<Option<[u8; 32]>>(),
+            identities in vec(any::<[u8; 32]>().prop_map(Hex), 0..70),
+            revoked in vec(any::<[u8; 32]>().prop_map(Hex), 0..3),
+            [days, chunk] in any::<[u32; 2]>(),
+        ) {
+            let request = Request { customer, key, keyid, nonce, expires, ticket: ticket.map(Hex) };
+            let permits = Event::TimePermits {
+                request: request.clone(),
+                identities: identities.clone(),
+                revoked,
+                from: "2026-11-20".to_owned(),
+                days,
+                chunk,
+            };
+            let share = Event::ClientShare { request: request.clone(), identity: Hex([7; 32]) };
+            for event in [&permits, &share, &Event::ServerShare { request }] {
+                prop_assert_eq!(write(event), write_any(event).ok());
+            }
+            let bytes = Draft::of(&permits).unwrap().entry(1, Timestamp::from_unix_millis(0)).unwrap();
+            let read = decode(&bytes).unwrap().at(0).permits().unwrap();
+            prop_assert_eq!((read.from, read.days, read.identities()), ("2026-11-20", days, identities.len()));
+            prop_assert_eq!(Vec::from_iter(read.tags()), identities);
+        }
+    }
+}
