@@ -20,6 +20,7 @@ use wire::keys::{Algorithm, SigningKey};
 use crate::common::Dta;
 use crate::common::customer::{new_identity, now};
 use crate::load::Stand;
+use crate::operation::Operation;
 
 pub fn customers(stand: &mut Stand, count: usize) -> Value {
     let dta = &mut stand.dta;
@@ -29,7 +30,7 @@ pub fn customers(stand: &mut Stand, count: usize) -> Value {
     let change = state.add_customers(&key, (1..count).map(customer)).unwrap();
     drop(state);
     // A start believes only a registry whose root is in the log.
-    let mut entry = last(dta, "policy-changed");
+    let mut entry = last(dta, &["policy-changed"]);
     entry["generation"] = change.generation.into();
     entry["registry_before"] = hex::encode(change.roots.before).into();
     entry["registry"] = hex::encode(change.roots.after).into();
@@ -39,19 +40,32 @@ pub fn customers(stand: &mut Stand, count: usize) -> Value {
     times
 }
 
-pub fn entries(stand: &mut Stand, count: usize) -> Value {
-    let dta = &mut stand.dta;
-    stand.customer.client_share(dta, &new_identity());
+pub fn shares(stand: &mut Stand, count: usize) -> Value {
+    entries(stand, Operation::SHARE, count)
+}
+
+/// Each is for today and for another device, so a start must remember them all.
+pub fn permits(stand: &mut Stand, count: usize) -> Value {
+    entries(stand, Operation::PERMIT, count)
+}
+
+fn entries(stand: &mut Stand, operation: Operation, count: usize) -> Value {
+    let (dta, (path, body)) = (&mut stand.dta, operation.request());
+    let draft = stand.customer.draft(dta, path, &body);
+    assert_eq!(stand.customer.send(dta, &draft).status, 200);
     // A change returns only once the log is signed.
     stand.customer.lift_rate(dta);
     dta.authority = None;
-    let mut entry = last(dta, "client-share");
+    let mut entry = last(dta, &["client-share", "time-permits"]);
     // As in a log that grew for weeks, the nonces have expired.
     entry["expires"] = (now() - 86_400).into();
     append(
         dta,
         (0..count).map(|number| {
             entry["nonce"] = format!("{number:022}").into();
+            if let Some(identities) = entry.get_mut("identities") {
+                *identities = json!([new_identity()]);
+            }
             serde_json::from_value(entry.clone()).unwrap()
         }),
     );
@@ -122,12 +136,12 @@ fn sealing_key(dta: &Dta, state: &StateDir) -> SealingKey {
     SealingKey::derive(&k_hsm.unwrap(), &k_quorum, context).unwrap()
 }
 
-/// The event of the last entry of this kind.
-fn last(dta: &Dta, event: &str) -> Value {
+/// The event of the last entry that is of one of these kinds.
+fn last(dta: &Dta, events: &[&str]) -> Value {
     let mut entry = dta
         .audit_entries()
         .into_iter()
-        .rfind(|entry| entry["event"] == event)
+        .rfind(|entry| events.iter().any(|event| entry["event"] == *event))
         .unwrap();
     entry
         .as_object_mut()

@@ -25,7 +25,7 @@ struct Args {
     #[arg(long, value_name = "PROGRAM")]
     against: Option<PathBuf>,
     /// Each row is the median of so many rounds.
-    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..))]
+    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..))]
     rounds: u8,
     /// One JSON object a row.
     #[arg(long)]
@@ -67,7 +67,8 @@ fn main() {
     }
     drop(stands);
     args.grow("customers", &[1, 1_000, 100_000], growth::customers);
-    args.grow("entries", &[10_000, 1_000_000], growth::entries);
+    args.grow("entries of shares", &[10_000, 1_000_000], growth::shares);
+    args.grow("entries of permits", &[1_000_000], growth::permits);
 }
 
 impl Args {

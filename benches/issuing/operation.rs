@@ -33,6 +33,11 @@ impl Operation {
         sealed: false,
     };
 
+    pub const PERMIT: Self = Self {
+        kind: Kind::Permits(1),
+        ..Self::SHARE
+    };
+
     pub fn all() -> impl Iterator<Item = Self> {
         let forms = [(false, false), (true, false), (false, true), (true, true)];
         [

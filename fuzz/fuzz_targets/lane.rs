@@ -5,16 +5,14 @@
 #[path = "../../src/service/lane.rs"]
 mod lane;
 
-use bytes::Bytes;
 use futures_util::FutureExt;
-use http_body_util::Full;
-use lane::{Outgoing, Reader};
+use lane::Reader;
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| {
-    let mut reader = Reader::new(Full::new(Bytes::copy_from_slice(data)));
+    let mut reader = Reader::new(data);
     while let Some(message) = reader.next().now_or_never().flatten() {
-        let (sender, body) = Outgoing::new();
-        sender.try_send(message.clone()).unwrap();
-        assert!(Reader::new(body).next().now_or_never().flatten() == Some(message));
+        let mut bytes = Vec::new();
+        message.write(&mut bytes);
+        assert!(Reader::new(&bytes[..]).next().now_or_never().flatten() == Some(message));
     }
 });

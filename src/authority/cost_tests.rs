@@ -3,19 +3,23 @@
 
 use std::collections::BTreeMap;
 use std::process::Command;
-use std::time::Instant;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 use std::{env, fs};
 
-use audit::{Checkpoint, TreeHead};
+use audit::{Clock, Log, Options, Origin, Reading, Timestamp, VerifierKey};
 use bytes::Bytes;
+use futures_util::FutureExt;
 use serde_json::json;
 use wire::api::PermitDate;
+use wire::keys::{Algorithm, SigningKey};
 use wire::signature::{Content, Expected, verify_head};
 
 use super::decide::{Arrived, Decision, Memory, decide};
 use super::reply::Draft;
 use super::testing::{NOW, World, signed};
 use crate::service::http::request_parts;
+use crate::service::lane::{Message, Reader};
 use crate::service::routes::Call;
 
 const FIGURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/instructions.toml");
@@ -85,16 +89,13 @@ fn count() -> BTreeMap<String, u64> {
         .into()
 }
 
-/// The proxy's check of the signature, the authority's decision, and the signed reply.
+/// The proxy's signature check, the lane's encoding, the authority's decision, the signed reply and the log entry.
 #[test]
 #[ignore = "the guard runs it under valgrind"]
 fn the_requests_that_are_counted() {
-    let (keyring, names, key, _directory) = World::new().into_keyring();
+    let (keyring, names, key, directory) = World::new().into_keyring();
     let (memory, now) = (Memory::default(), NOW);
-    let checkpoint = Checkpoint::remembered(TreeHead {
-        size: 0,
-        root: base::Hex([0; 32]),
-    });
+    let log = new_log(&directory.path().join("audit"));
     for (_, call, count) in REQUESTS.into_iter().flat_map(|one| [one; ROUNDS]) {
         let identities = Vec::from_iter((0..count).map(|byte| hex::encode([byte; 32])));
         let today = PermitDate::from_unix_seconds(now).unwrap();
@@ -119,17 +120,56 @@ fn the_requests_that_are_counted() {
             moment: Instant::now(),
         };
         let known = |_: &str| Some(key.verifying_key().clone());
+        let message = Message {
+            id: 1,
+            start: call.path().into(),
+            fields: head.headers.clone(),
+            body: body.clone(),
+        };
         dump();
         let verified = verify_head(&request_parts(&head), Content::Present, &expected, known);
         verified.unwrap().check_body(&body).unwrap();
+        let mut sent = Vec::new();
+        message.write(&mut sent);
+        let received = Reader::new(&sent[..]).next().now_or_never().flatten();
         let issued = match decide(&arrived, &names, &keyring, &memory).decision {
             Decision::Issue(issued) => issued,
             Decision::Permits(order) => order.chunk(0, &keyring, now).unwrap(),
             _ => panic!("nothing was issued"),
         };
-        let reply = Draft::share(issued).sign(&arrived, &checkpoint, &keyring.response.key);
+        let checkpoint = log.last_checkpoint();
+        let signed = Draft::share(issued).sign(&arrived, &checkpoint, &keyring.response.key);
+        let (reply, event) = signed.unwrap();
+        log.append_blocking(event.unwrap()).unwrap();
         dump();
-        assert_eq!(reply.unwrap().0.status(), 200);
+        assert!(reply.status() == 200 && received == Some(message));
+    }
+}
+
+fn new_log(directory: &std::path::Path) -> Log {
+    let key = SigningKey::generate(Algorithm::Ed25519).unwrap();
+    let public = key.verifying_key().as_bytes().try_into().unwrap();
+    let verifier = VerifierKey::ed25519(Origin::of_authority(&[7; 32]), public);
+    let options = Options {
+        clock: Arc::new(Stopped),
+        max_wait: Duration::from_secs(600),
+        ..Options::default()
+    };
+    Log::create(directory, &verifier, options, |text| {
+        key.sign(text).map(Vec::from)
+    })
+    .unwrap()
+}
+
+/// The log's usual clock reads a page that Valgrind unmaps.
+struct Stopped;
+
+impl Clock for Stopped {
+    fn now(&self) -> Reading {
+        Reading {
+            wall: Timestamp::from_unix_millis(NOW * 1_000),
+            monotonic_millis: 0,
+        }
     }
 }
 

@@ -15,12 +15,13 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use http_body_util::Either;
-use hyper::Response;
 use hyper::body::Body;
 use hyper::http::request::Parts;
+use hyper::{Method, Request, Response};
 use prometheus::IntCounterVec;
 use quorum::NodeKey;
 use state::CustomerId;
+use tracing::{Instrument, Span};
 use wire::api::{AuthorityInfo, CustomerInfo, NodeKeyInfo};
 use wire::keys::VerifyingKey;
 use wire::signature::{SKEW_SECONDS, claimed_keyid};
@@ -41,7 +42,10 @@ use super::status::StatusSource;
 use super::vault::Vault;
 use crate::operator::Hindrance;
 use crate::service::fair::{Fair, Limits, Place};
-use crate::service::http::{Reply, ReplyBody, is_signed, problem_reply, read_body, request_parts};
+use crate::service::http::{
+    REQUEST_ID, Reply, ReplyBody, is_signed, problem_reply, read_body, request_parts, request_span,
+    without_body,
+};
 use crate::service::link::RefusalReport;
 use crate::service::monitor::{RequestMeters, counter};
 use crate::service::process::cores;
@@ -128,6 +132,31 @@ impl Issuer {
             requests: Fair::of_cores(limits(MAX_REQUESTS, cores())),
             bulk: Fair::new(limits(MAX_BULK, (cores() / 2).max(1))),
             changes: Fair::new(limits(MAX_CHANGES, 1)),
+        }
+    }
+
+    /// Finds the call that a forwarded request is for, and answers it.
+    pub(super) async fn answer_request<B>(
+        self: &Arc<Self>,
+        request: Request<B>,
+    ) -> Response<ReplyBody>
+    where
+        B: Body<Data = Bytes> + Unpin,
+        B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
+    {
+        let call = match Call::find(request.method(), request.uri().path()) {
+            Ok(call) => call,
+            Err(problem) => return self.refuse_unsigned(&problem).map(Either::Left),
+        };
+        let (mut head, body) = request.into_parts();
+        let id = head.headers.remove(REQUEST_ID);
+        let span = id.map_or_else(Span::none, |id| request_span(&id));
+        let is_head = head.method == Method::HEAD;
+        let reply = self.answer(call, head, body).instrument(span).await;
+        if is_head {
+            without_body(reply).map(Either::Left)
+        } else {
+            reply
         }
     }
 
@@ -391,11 +420,14 @@ impl Issuer {
             _ => None,
         };
         let issued = count.map(|count| (self.issued.with_label_values(&[event.name()]), count));
-        self.log().append(event).inspect(|outcome| {
-            if let (Ok(_), Some((counter, count))) = (outcome, issued) {
-                counter.inc_by(count);
-            }
-        })
+        let more_follow = self.requests.has_others();
+        self.log()
+            .append_among(event, more_follow)
+            .inspect(|outcome| {
+                if let (Ok(_), Some((counter, count))) = (outcome, issued) {
+                    counter.inc_by(count);
+                }
+            })
     }
 
     /// Decides a request, and returns what is left to wait for. It holds the vault while it signs the reply and queues

@@ -5,16 +5,13 @@
 //! nothing of sockets.
 
 use std::convert::Infallible;
-use std::pin::pin;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use futures_util::future::select;
 use futures_util::stream::{self, Stream, StreamExt};
-use http_body_util::{BodyExt, BodyStream, Either, Full, StreamBody};
-use hyper::body::{Body, Frame, Incoming};
+use http_body_util::{Either, StreamBody};
+use hyper::body::{Frame, Incoming};
 use hyper::server::conn::http2;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response};
@@ -22,29 +19,27 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::graceful::{GracefulShutdown, Watcher};
 use serde::de::DeserializeOwned;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
-use tracing::{Instrument, Span};
+use tokio::net::UnixStream;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use wire::api::JSON_MEDIA_TYPE;
 use wire::{Problem, ProblemType};
 
 use super::issuer::Issuer;
+use super::lane;
 use super::remote::RemoteProxies;
 use super::seen::{Follower, Seen};
 use crate::service::http::{Frames, ReplyBody, problem_reply, read_body, reply};
-use crate::service::http::{REQUEST_ID, request_span, without_body};
-use crate::service::lane::{Message, Outgoing, Reader, is_short};
 use crate::service::link::{
-    CLOCK_PATH, HEALTH_PATH, INTERNAL_PREFIX, LANE_PATH, REFUSALS_PATH, REGISTRY_PATH, SEEN_PATH,
-    SeenReport, Snapshot,
+    CLOCK_PATH, HEALTH_PATH, INTERNAL_PREFIX, REFUSALS_PATH, REGISTRY_PATH, SEEN_PATH, SeenReport,
+    Snapshot,
 };
 use crate::service::monitor::health_reply;
 use crate::service::process::Shutdown;
-use crate::service::routes::Call;
 use crate::service::unix::{AllowedUsers, BoundSocket};
 
 const KEEP_ALIVE: Duration = Duration::from_secs(20);
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
-/// The most connections at once, of each kind; a proxy has one.
+/// The most connections at once, local and remote each. A remote proxy has one, and a local proxy two.
 const MAX_CONNECTIONS: usize = 64;
 /// The most streams of snapshots on one connection; a proxy reads one.
 const MAX_SNAPSHOT_STREAMS: usize = 2;
@@ -107,7 +102,8 @@ impl Proxies {
                 continue;
             }
             if let Some(place) = places.take() {
-                tokio::spawn(self.connection(place, None).run(stream, graceful.watcher()));
+                let connection = self.connection(place, None);
+                tokio::spawn(connection.run_local(stream, graceful.watcher()));
             }
         }
     }
@@ -123,7 +119,6 @@ impl Proxies {
             until,
             watchers: Arc::new(Semaphore::new(MAX_SNAPSHOT_STREAMS)),
             follower: OnceLock::new(),
-            has_lane: AtomicBool::new(false),
             _place: place,
         }
     }
@@ -156,12 +151,28 @@ pub(super) struct Connection {
     watchers: Arc<Semaphore>,
     /// There once it follows the snapshots.
     follower: OnceLock<Follower>,
-    /// It gets only one.
-    has_lane: AtomicBool,
     _place: OwnedSemaphorePermit,
 }
 
 impl Connection {
+    /// Serves a lane or HTTP/2, whichever the proxy begins with.
+    async fn run_local(self, stream: UnixStream, watcher: Watcher) {
+        let Proxies {
+            issuer, shutdown, ..
+        } = &self.proxies;
+        let is_lane = tokio::select! {
+            is_lane = lane::is_asked_for(&stream) => is_lane,
+            () = shutdown.requested() => return,
+        };
+        if !is_lane {
+            return self.run(stream, watcher).await;
+        }
+        // A stop waits until `watcher` is dropped.
+        if let Err(error) = lane::serve(issuer, stream, shutdown).await {
+            tracing::debug!(%error, "a proxy's lane ended");
+        }
+    }
+
     /// Answers requests until the other side goes or the process is to stop.
     pub(super) async fn run(
         self,
@@ -199,7 +210,7 @@ impl Connection {
         if request.uri().path().starts_with(INTERNAL_PREFIX) {
             return self.answer_internal(request).await;
         }
-        answer_call(&self.proxies.issuer, request).await
+        self.proxies.issuer.answer_request(request).await
     }
 
     async fn answer_internal(&self, request: Request<Incoming>) -> Response<ReplyBody> {
@@ -209,11 +220,6 @@ impl Connection {
                 Ok(stream) => Response::new(Either::Right(StreamBody::new(stream))),
                 Err(problem) => problem_reply(&problem).map(Either::Left),
             },
-            (&Method::POST, LANE_PATH) if !self.has_lane.swap(true, Ordering::Relaxed) => {
-                Response::new(Either::Right(StreamBody::new(
-                    self.lane(request.into_body()),
-                )))
-            }
             (&Method::GET, HEALTH_PATH) => {
                 health_reply(&issuer.status().health()).map(Either::Left)
             }
@@ -243,17 +249,6 @@ impl Connection {
         }
     }
 
-    /// At a stop it takes no more requests, and ends after the last reply.
-    fn lane(&self, requests: Incoming) -> Frames {
-        let (replies, body) = Outgoing::new();
-        let served = serve_lane(Arc::clone(&self.proxies.issuer), requests, replies);
-        let shutdown = self.proxies.shutdown.clone();
-        tokio::spawn(async move {
-            select(pin!(served), pin!(shutdown.requested())).await;
-        });
-        Box::pin(BodyStream::new(body))
-    }
-
     /// The stream of snapshots. Each holds a line of all keys, so there are few.
     fn snapshots(&self) -> Result<Frames, Problem> {
         let watcher = Arc::clone(&self.watchers).try_acquire_owned();
@@ -277,69 +272,6 @@ impl Connection {
             }
         });
         Ok(Box::pin(until))
-    }
-}
-
-async fn answer_call<B>(issuer: &Arc<Issuer>, request: Request<B>) -> Response<ReplyBody>
-where
-    B: Body<Data = Bytes> + Unpin,
-    B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
-{
-    let call = match Call::find(request.method(), request.uri().path()) {
-        Ok(call) => call,
-        Err(problem) => return issuer.refuse_unsigned(&problem).map(Either::Left),
-    };
-    let (mut head, body) = request.into_parts();
-    let span = head
-        .headers
-        .remove(REQUEST_ID)
-        .map_or_else(Span::none, |id| request_span(&id));
-    let is_head = head.method == Method::HEAD;
-    let reply = issuer.answer(call, head, body).instrument(span).await;
-    if is_head {
-        without_body(reply).map(Either::Left)
-    } else {
-        reply
-    }
-}
-
-/// Answers a lane's requests concurrently. Reads more only while there is room for a reply, and stops at a request that
-/// does not belong on a lane.
-async fn serve_lane(
-    issuer: Arc<Issuer>,
-    body: Incoming,
-    replies: mpsc::Sender<Message>,
-) -> Option<Infallible> {
-    let mut requests = Reader::new(body);
-    loop {
-        let room = replies.clone().reserve_owned().await.ok()?;
-        let Message {
-            id,
-            start,
-            fields,
-            body,
-        } = requests
-            .next()
-            .await
-            .filter(|one| is_short(&one.fields, &one.body))?;
-        let mut request = Request::post(&start[..]).body(Full::new(body)).ok()?;
-        *request.headers_mut() = fields;
-        let issuer = Arc::clone(&issuer);
-        tokio::spawn(async move {
-            let (head, body) = answer_call(&issuer, request).await.into_parts();
-            let start = Bytes::copy_from_slice(head.status.as_str().as_bytes());
-            let body = body
-                .collect()
-                .await
-                .expect("no reply's body fails")
-                .to_bytes();
-            room.send(Message {
-                id,
-                start,
-                fields: head.headers,
-                body,
-            });
-        });
     }
 }
 

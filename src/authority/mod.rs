@@ -8,7 +8,7 @@
 //! | `reshare`, `retire`, `owed` | new holders for this D-TA, the end of old seal keys, and those that are still to be destroyed |
 //! | `backup` | the whole state in one file |
 //! | `drill`, `drill_book` | proof that a set opens a backup, and when it is due |
-//! | `link`, `remote`, `issuer`, `decide`, `issue`, `permits`, `bulk`, `reply` | the proxies' sockets, and one request from arrival to reply |
+//! | `link`, `lane`, `remote`, `issuer`, `decide`, `issue`, `permits`, `bulk`, `reply` | the proxies' sockets, and one request from arrival to reply |
 //! | `replay`, `window` | pure rules |
 //! | `token`, `node`, `other_hsms`, `notary`, `status`, `probe`, `metrics`, `upkeep` | the HSM and the further ones, checkpoints, `dta status`, and what happens by the clock |
 //!
@@ -33,6 +33,7 @@ mod issue;
 mod issuer;
 mod key_orders;
 mod keyring;
+mod lane;
 mod late_refusal;
 mod ledger;
 mod link;

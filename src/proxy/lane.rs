@@ -1,21 +1,25 @@
 //! The proxy's end of the [lane](crate::service::lane): it gives each reply to the request that waits for it.
 
 use std::collections::HashMap;
+use std::path::Path;
+use std::pin::pin;
 use std::sync::{Arc, Mutex};
 
 use base::sync::lock;
 use bytes::Bytes;
-use hyper::body::Incoming;
+use futures_util::future::{Either, select};
 use hyper::{Request, Response, StatusCode};
+use tokio::net::UnixStream;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::service::lane::{Message, Outgoing, Reader, is_short};
+use crate::service::lane::{End, Message, is_short};
 use crate::service::routes::Call;
 
+/// The lane closes when its last copy is dropped.
 #[derive(Clone)]
 pub(super) struct Lane {
     requests: mpsc::Sender<Message>,
-    /// There while the lane is open.
+    /// `None` once the lane has ended.
     waiting: Arc<Mutex<Option<Waiting>>>,
 }
 
@@ -26,42 +30,45 @@ struct Waiting {
 }
 
 impl Lane {
-    /// `ask` sends the request that opens it. An older authority refuses that, and the lane stays closed.
-    pub(super) fn open<F>(ask: impl FnOnce(Outgoing) -> F) -> Self
-    where
-        F: Future<Output = hyper::Result<Response<Incoming>>> + Send + 'static,
-    {
-        let (requests, body) = Outgoing::new();
+    /// Fails with an older authority, which has no lane.
+    pub(super) async fn open(socket: &Path) -> std::io::Result<Self> {
+        let End {
+            mut incoming,
+            outgoing: requests,
+            writer,
+        } = End::open(UnixStream::connect(socket).await?).await?;
+        let waiting = Arc::new(Mutex::new(Some(Waiting::default())));
         let lane = Self {
             requests,
-            waiting: Arc::default(),
+            waiting: Arc::clone(&waiting),
         };
-        let (reply, waiting) = (ask(body), Arc::clone(&lane.waiting));
         tokio::spawn(async move {
-            let Some(reply) = reply.await.ok().filter(|reply| reply.status().is_success()) else {
-                return;
-            };
-            tracing::debug!("the lane is open");
-            *lock(&waiting) = Some(Waiting::default());
-            let mut replies = Reader::new(reply.into_body());
-            while let Some(reply) = replies.next().await {
-                let caller = lock(&waiting)
-                    .as_mut()
-                    .and_then(|open| open.callers.remove(&reply.id));
-                if let Some(caller) = caller {
-                    // It may have gone.
-                    drop(caller.send(reply));
+            let deliver = async {
+                while let Some(reply) = incoming.next().await {
+                    let caller = lock(&waiting)
+                        .as_mut()
+                        .and_then(|open| open.callers.remove(&reply.id));
+                    if let Some(caller) = caller {
+                        // The caller may have gone.
+                        drop(caller.send(reply));
+                    }
                 }
+            };
+            // After a failed write, the last replies of a stopping authority may still be on their way.
+            if let Either::Right((Err(_), deliver)) =
+                select(pin!(deliver), pin!(writer.run())).await
+            {
+                deliver.await;
             }
             *lock(&waiting) = None;
         });
-        lane
+        Ok(lane)
     }
 
     pub(super) fn takes(&self, request: &Request<Bytes>) -> bool {
         Call::find(request.method(), request.uri().path()).is_ok_and(Call::issues)
             && is_short(request.headers(), request.body())
-            && lock(&self.waiting).is_some()
+            && !self.requests.is_closed()
     }
 
     /// `None` if the lane ends before the reply.

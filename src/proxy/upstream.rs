@@ -1,5 +1,5 @@
-//! The single HTTP/2 connection to the authority, over a Unix socket or mutual TLS. It multiplexes all requests and
-//! reconnects when it breaks.
+//! The HTTP/2 connection to the authority, over a Unix socket or mutual TLS. It carries every request that does not take
+//! the [`Lane`], and reconnects when it breaks.
 //!
 //! It also carries the [`Snapshot`]s, so the proxy's view never outlives the connection. Without a connection, every
 //! request gets `authority-unavailable` at once.
@@ -28,8 +28,7 @@ use wire::{Problem, ProblemType};
 use super::config::Config;
 use super::lane::Lane;
 use super::remote::{Remote, RemoteError, WayError};
-use crate::service::lane::Outgoing;
-use crate::service::link::{LANE_PATH, REGISTRY_PATH, SEEN_PATH, SeenReport, Snapshot};
+use crate::service::link::{REGISTRY_PATH, SEEN_PATH, SeenReport, Snapshot};
 
 /// How long the authority may take to answer one request.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(15);
@@ -98,7 +97,7 @@ impl Registry {
 /// A handle on the connection; requests sent through its copies travel side by side.
 #[derive(Clone, Debug)]
 pub(crate) struct Link {
-    streams: SendRequest<Either<Full<Bytes>, Outgoing>>,
+    streams: SendRequest<Full<Bytes>>,
     lane: Option<Lane>,
 }
 
@@ -126,7 +125,7 @@ impl Link {
                 let reply = lane.send(request).await.ok_or(LinkError::LaneEnded)?;
                 return Ok(reply.map(whole));
             }
-            let reply = self.streams.send_request(request.map(whole)).await?;
+            let reply = self.streams.send_request(request.map(Full::new)).await?;
             let short = reply
                 .body()
                 .size_hint()
@@ -150,11 +149,22 @@ impl Link {
     }
 }
 
-fn whole<R>(body: Bytes) -> Either<Full<Bytes>, R> {
+/// Without a lane, all requests use HTTP/2.
+async fn open_lane(way: &Way) -> Option<Lane> {
+    let Way::Socket(path) = way else {
+        return None;
+    };
+    let opened = tokio::time::timeout(KEEP_ALIVE, Lane::open(path)).await;
+    let lane = opened.ok().and_then(Result::ok);
+    tracing::debug!(open = lane.is_some(), "asked for a lane");
+    lane
+}
+
+fn whole(body: Bytes) -> Either<Full<Bytes>, Incoming> {
     Either::Left(Full::new(body))
 }
 
-fn post<B>(path: &str, body: B) -> Request<B> {
+fn post(path: &str, body: Bytes) -> Request<Bytes> {
     let mut request = Request::new(body);
     *request.method_mut() = Method::POST;
     *request.uri_mut() = internal_uri(path);
@@ -300,18 +310,15 @@ async fn read_on(
         .await?;
     tokio::spawn(connection);
 
-    let mut request = Request::new(whole(Bytes::new()));
+    let mut request = Request::new(Full::default());
     *request.uri_mut() = internal_uri(REGISTRY_PATH);
     let reply = sender.send_request(request).await?;
     if !reply.status().is_success() {
         return Err(LinkError::Refused(reply.status().as_u16()));
     }
-    // Over a network, one stream's window would hold all requests back.
-    let lane = matches!(target.way, Way::Socket(_))
-        .then(|| Lane::open(|body| sender.send_request(post(LANE_PATH, Either::Right(body)))));
     let link = Link {
         streams: sender,
-        lane,
+        lane: open_lane(&target.way).await,
     };
     let mut body = reply.into_body();
     let mut buffer = BytesMut::new();

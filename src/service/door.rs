@@ -28,6 +28,7 @@ use tokio_rustls::server::TlsStream;
 use super::activity::{Activity, GRACE, Work};
 use super::certificates::Renewed;
 use super::config::OTHER_FILES;
+use super::eager::eagerly;
 use super::fair::{Fair, Limits, Place};
 use super::listen::Listeners;
 use super::party::Party;
@@ -239,7 +240,7 @@ impl<H: Host> Connection<H> {
         };
         tokio::select! {
             biased;
-            result = &mut connection => {
+            result = eagerly(&mut connection) => {
                 if let Err(error) = result {
                     tracing::debug!(error, "a connection ended badly");
                 }

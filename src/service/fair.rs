@@ -10,6 +10,7 @@
 
 use std::collections::HashMap;
 use std::hash::Hash;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -28,6 +29,8 @@ pub(crate) struct Fair<P> {
     book: Mutex<Book<P>>,
     /// First come, first served, with at most one of each party in the line.
     turns: Arc<Semaphore>,
+    /// How many have a turn or wait in the common queue.
+    active: AtomicUsize,
 }
 
 /// How much there is.
@@ -83,6 +86,7 @@ impl<P: Clone + Eq + Hash> Fair<P> {
                 parties: HashMap::new(),
             }),
             turns: Arc::new(Semaphore::new(limits.turns)),
+            active: AtomicUsize::new(0),
         })
     }
 
@@ -118,6 +122,11 @@ impl<P: Clone + Eq + Hash> Fair<P> {
         })))
     }
 
+    /// Whether anybody besides the caller has a turn, or is about to get one. A party that pauses does not count.
+    pub(crate) fn has_others(&self) -> bool {
+        self.active.load(Ordering::Relaxed) > 1
+    }
+
     /// It is whole at every moment, whatever panicked meanwhile.
     fn book(&self) -> MutexGuard<'_, Book<P>> {
         self.book.lock().unwrap_or_else(PoisonError::into_inner)
@@ -133,10 +142,27 @@ pub(crate) struct Place<P: Clone + Eq + Hash>(Arc<Taken<P>>);
 #[derive(Debug)]
 pub(crate) struct Turn<P: Clone + Eq + Hash> {
     // Dropped first, so that the place is free when the next turn starts.
-    place: Arc<Taken<P>>,
+    place: Active<P>,
     /// The thread's CPU time at the start of a core's turn. Such a turn ends before the next `await`.
     began: Option<Duration>,
     _permit: OwnedSemaphorePermit,
+}
+
+/// A place that counts in [`Fair::active`] until it is dropped.
+#[derive(Debug)]
+struct Active<P: Clone + Eq + Hash>(Arc<Taken<P>>);
+
+impl<P: Clone + Eq + Hash> Active<P> {
+    fn new(taken: &Arc<Taken<P>>) -> Self {
+        taken.fair.active.fetch_add(1, Ordering::Relaxed);
+        Self(Arc::clone(taken))
+    }
+}
+
+impl<P: Clone + Eq + Hash> Drop for Active<P> {
+    fn drop(&mut self) {
+        self.0.fair.active.fetch_sub(1, Ordering::Relaxed);
+    }
 }
 
 #[derive(Debug)]
@@ -157,14 +183,21 @@ impl<P: Clone + Eq + Hash> Place<P> {
     pub(crate) async fn turn(&self) -> Turn<P> {
         const OPEN: &str = "the semaphores of lines and turns are never closed";
         let taken = &self.0;
-        let _head = taken.line.acquire().await.expect(OPEN);
+        let head = taken.line.acquire().await.expect(OPEN);
         if let Some(end) = taken.pause() {
             tokio::time::sleep_until(end.into()).await;
         }
-        let turns = Arc::clone(&taken.fair.turns);
+        let (place, turns) = (Active::new(taken), Arc::clone(&taken.fair.turns));
+        let permit = turns.acquire_owned().await.expect(OPEN);
+        drop(head);
+        if taken.fair.cores && taken.line.available_permits() == 0 {
+            // That woke the next in line, and Tokio keeps a woken task for this thread. Let it join the common queue
+            // now, or it would wait out this computation while other cores are idle.
+            tokio::task::yield_now().await;
+        }
         Turn {
-            _permit: turns.acquire_owned().await.expect(OPEN),
-            place: Arc::clone(taken),
+            _permit: permit,
+            place,
             began: taken.fair.cores.then(computed),
         }
     }
@@ -186,7 +219,7 @@ impl<P: Clone + Eq + Hash> Taken<P> {
 
 impl<P: Clone + Eq + Hash> Drop for Turn<P> {
     fn drop(&mut self) {
-        let Taken { fair, party, .. } = &*self.place;
+        let Taken { fair, party, .. } = &*self.place.0;
         let Some(began) = self.began else {
             return;
         };

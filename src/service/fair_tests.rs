@@ -112,6 +112,28 @@ async fn who_stops_waiting_holds_nobody_up() {
     assert!(again.turn().now_or_never().is_some());
 }
 
+#[tokio::test]
+async fn one_party_gets_a_second_core_before_it_computes_on_the_first() {
+    let fair = Fair::of_cores(Limits {
+        places: 10,
+        places_each: u32::MAX,
+        turns: 2,
+    });
+    let before = fair.enter("one", 1).unwrap();
+    let both = [before.turn().await, before.turn().await];
+    let requests = [(); 2].map(|()| {
+        let (place, fair) = (fair.enter("one", 1).unwrap(), Arc::clone(&fair));
+        tokio::spawn(async move { (place.turn().await, fair.has_others()) })
+    });
+    tokio::task::yield_now().await;
+    drop(both);
+    for request in futures_util::future::join_all(requests).await {
+        assert!(request.unwrap().1, "the other request had no core yet");
+    }
+    let _alone = before.turn().await;
+    assert!(!fair.has_others());
+}
+
 proptest! {
     #[test]
     fn places_add_up_and_nobody_has_more_than_half(

@@ -1,24 +1,58 @@
-//! The lane: short requests and their replies, packed into the two bodies of one long HTTP/2 stream.
+//! The lane: a second connection from a local proxy to the authority, for short requests and their replies.
 //!
-//! A separate stream costs each request three tasks and the compression of headers that never repeat. On the lane a
-//! request costs one copy, and queued messages go out in one write. `docs/formats.md` has the layout.
+//! HTTP/2 costs each request several tasks, and compresses headers that never repeat. On the lane a request costs one
+//! copy, and queued messages go out in one write. `docs/formats.md` has the layout.
 
-use std::convert::Infallible;
-use std::pin::Pin;
-use std::task::{Context, Poll, ready};
+use std::io::{self, Write};
+use std::net::Shutdown;
+use std::os::unix::net::UnixStream;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use http_body_util::BodyExt;
-use hyper::body::{Body, Frame};
 use hyper::header::{HeaderMap, HeaderName, HeaderValue};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
+use tokio::net::unix::pipe;
 use tokio::sync::mpsc;
 use zeroize::Zeroizing;
 
-/// Messages that wait to be written. At the authority, requests in work count too.
+/// Each side sends this first. HTTP/2 begins with another byte.
+pub(crate) const GREETING: &[u8] = b"dta lane 1\n";
+
+/// Messages that wait to be written. At the authority, requests in progress count too.
 const CAPACITY: usize = 1_024;
 const MOST_IN_A_WRITE: usize = 32;
 const LONGEST_MESSAGE: usize = 64 * 1024;
 const MOST_FIELDS: usize = 128;
+/// The size of a read buffer, in bytes. Each message keeps its buffer alive.
+const READ_BUFFER: usize = 16 * 1024;
+
+/// One end of a lane. It works while somebody reads `incoming` and runs `writer`.
+pub(crate) struct End {
+    pub(crate) incoming: Reader<pipe::Receiver>,
+    pub(crate) outgoing: mpsc::Sender<Message>,
+    pub(crate) writer: Writer,
+}
+
+impl End {
+    /// Exchanges greetings. Fails if the other side speaks no lane.
+    pub(crate) async fn open(mut stream: tokio::net::UnixStream) -> io::Result<Self> {
+        let mut greeting = [0; GREETING.len()];
+        stream.write_all(GREETING).await?;
+        stream.read_exact(&mut greeting).await?;
+        if greeting != GREETING {
+            return Err(io::ErrorKind::InvalidData.into());
+        }
+        // Tokio watches a socket for room to write, so each read by the peer would wake this process for nothing. It
+        // watches a pipe's receiver only for data.
+        let socket = stream.into_std()?;
+        let incoming = pipe::Receiver::from_owned_fd_unchecked(socket.try_clone()?.into())?;
+        let (outgoing, queue) = mpsc::channel(CAPACITY);
+        Ok(Self {
+            incoming: Reader::new(incoming),
+            outgoing,
+            writer: Writer { socket, queue },
+        })
+    }
+}
 
 #[derive(Clone, PartialEq)]
 pub(crate) struct Message {
@@ -43,7 +77,7 @@ impl Message {
         8 + self.parts().map(|part| 4 + part.len()).sum::<usize>()
     }
 
-    fn write(&self, out: &mut Vec<u8>) {
+    pub(crate) fn write(&self, out: &mut Vec<u8>) {
         out.put_uint(self.length() as u64, 4);
         out.put_u64(self.id);
         for part in self.parts() {
@@ -84,57 +118,65 @@ pub(crate) fn is_short(fields: &HeaderMap, body: &[u8]) -> bool {
     body.len() <= 256 && fields.len() <= MOST_FIELDS
 }
 
-/// A body made of messages. It ends when all senders are gone.
-pub(crate) struct Outgoing(mpsc::Receiver<Message>);
-
-impl Outgoing {
-    pub(crate) fn new() -> (mpsc::Sender<Message>, Self) {
-        let (sender, receiver) = mpsc::channel(CAPACITY);
-        (sender, Self(receiver))
-    }
+/// Writes the queued messages.
+pub(crate) struct Writer {
+    /// Never blocks.
+    socket: UnixStream,
+    queue: mpsc::Receiver<Message>,
 }
 
-impl Body for Outgoing {
-    type Data = Bytes;
-    type Error = Infallible;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+impl Writer {
+    /// Ends when all senders are gone and everything is written, or when the socket breaks.
+    pub(crate) async fn run(mut self) -> io::Result<()> {
         let mut messages = Vec::new();
-        if ready!(
-            self.0
-                .poll_recv_many(context, &mut messages, MOST_IN_A_WRITE)
-        ) == 0
-        {
-            return Poll::Ready(None);
+        while self.queue.recv_many(&mut messages, MOST_IN_A_WRITE).await > 0 {
+            // Replies hold shares, so the buffer never grows and is wiped.
+            let length = messages.iter().map(|message| 4 + message.length()).sum();
+            let mut bytes = Zeroizing::new(Vec::with_capacity(length));
+            for message in messages.drain(..) {
+                message.write(&mut bytes);
+            }
+            self.write_all(&bytes).await?;
         }
-        // Replies hold shares: the buffer never grows, and is wiped.
-        let length = messages.iter().map(|message| 4 + message.length()).sum();
-        let mut bytes = Zeroizing::new(Vec::with_capacity(length));
-        for message in &messages {
-            message.write(&mut bytes);
+        Ok(())
+    }
+
+    async fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
+        let written = match self.socket.write(bytes) {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => 0,
+            written => written?,
+        };
+        if written < bytes.len() {
+            // Only now is it worth watching for room.
+            let mut watched = tokio::net::UnixStream::from_std(self.socket.try_clone()?)?;
+            watched.write_all(&bytes[written..]).await?;
         }
-        Poll::Ready(Some(Ok(Frame::data(Bytes::from_owner(bytes)))))
+        Ok(())
     }
 }
 
-/// The messages of a body.
-pub(crate) struct Reader<B> {
-    body: B,
+impl Drop for Writer {
+    /// Tells the peer that nothing more comes, even while the reader keeps the socket open.
+    fn drop(&mut self) {
+        let _ = self.socket.shutdown(Shutdown::Write);
+    }
+}
+
+/// Reads messages from a stream.
+pub(crate) struct Reader<R> {
+    stream: R,
     buffer: BytesMut,
 }
 
-impl<B: Body<Data = Bytes> + Unpin> Reader<B> {
-    pub(crate) fn new(body: B) -> Self {
+impl<R: AsyncRead + Unpin> Reader<R> {
+    pub(crate) fn new(stream: R) -> Self {
         Self {
-            body,
+            stream,
             buffer: BytesMut::new(),
         }
     }
 
-    /// `None` ends the lane: the body is over or broke, or a message is too long or malformed.
+    /// `None` ends the lane: the stream ended or broke, or a message is too long or malformed.
     pub(crate) async fn next(&mut self) -> Option<Message> {
         let length = self.take(4).await?.get_u32() as usize;
         if length > LONGEST_MESSAGE {
@@ -145,8 +187,12 @@ impl<B: Body<Data = Bytes> + Unpin> Reader<B> {
 
     async fn take(&mut self, length: usize) -> Option<Bytes> {
         while self.buffer.len() < length {
-            let frame = self.body.frame().await?.ok()?;
-            self.buffer.extend_from_slice(frame.data_ref()?);
+            if self.buffer.capacity() - self.buffer.len() < READ_BUFFER / 4 {
+                self.buffer.reserve(READ_BUFFER);
+            }
+            if self.stream.read_buf(&mut self.buffer).await.ok()? == 0 {
+                return None;
+            }
         }
         Some(self.buffer.split_to(length).freeze())
     }
@@ -155,8 +201,7 @@ impl<B: Body<Data = Bytes> + Unpin> Reader<B> {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use futures_util::{FutureExt, StreamExt, stream};
-    use http_body_util::StreamBody;
+    use futures_util::future::join;
 
     use super::*;
 
@@ -173,31 +218,59 @@ mod tests {
         (message, bytes)
     }
 
-    /// The body never ends, so a reader that waits for more gives `None`.
-    fn read(bytes: &[u8], piece: usize) -> [Option<Option<Message>>; 2] {
-        let frames = bytes
-            .chunks(piece)
-            .map(|piece| Ok::<_, Infallible>(Frame::data(Bytes::copy_from_slice(piece))));
-        let mut reader = Reader::new(StreamBody::new(
-            stream::iter(frames).chain(stream::pending()),
-        ));
-        [(); 2].map(|()| reader.next().now_or_never())
+    /// Reads messages from a stream that delivers `piece` bytes at a time and never ends.
+    async fn read<const N: usize>(bytes: Vec<u8>, piece: usize) -> [Option<Message>; N] {
+        let (mut far, near) = tokio::io::duplex(piece);
+        tokio::spawn(async move {
+            let _ = far.write_all(&bytes).await;
+            std::future::pending::<()>().await;
+        });
+        let (mut reader, mut messages) = (Reader::new(near), [const { None }; N]);
+        for message in &mut messages {
+            *message = reader.next().await;
+        }
+        messages
     }
 
-    #[test]
-    fn messages_arrive_whole_however_the_body_is_cut() {
+    #[tokio::test]
+    async fn messages_arrive_whole_however_the_stream_is_cut() {
         let (message, bytes) = written(2);
         for piece in 1..=2 * bytes.len() {
-            assert!(
-                read(&bytes.repeat(2), piece)
-                    .into_iter()
-                    .all(|one| one.flatten().unwrap() == message)
-            );
+            let both = read::<2>(bytes.repeat(2), piece).await;
+            assert!(both.iter().all(|one| one.as_ref() == Some(&message)));
         }
     }
 
-    #[test]
-    fn a_bad_message_ends_the_lane_at_once() {
+    #[tokio::test]
+    async fn more_messages_than_the_socket_holds_arrive_in_order() {
+        let (near, far) = tokio::net::UnixStream::pair().unwrap();
+        let (near, far) = join(End::open(near), End::open(far)).await;
+        let (near, mut far) = (near.unwrap(), far.unwrap());
+        let message = |id| Message {
+            id,
+            body: vec![7; 60_000].into(),
+            ..written(1).0
+        };
+        for id in 0..100 {
+            assert!(near.outgoing.try_send(message(id)).is_ok());
+        }
+        tokio::spawn(near.writer.run());
+        for id in 0..100 {
+            assert!(far.incoming.next().await == Some(message(id)));
+        }
+    }
+
+    #[tokio::test]
+    async fn a_peer_that_speaks_only_http2_gives_no_lane() {
+        let (near, mut far) = tokio::net::UnixStream::pair().unwrap();
+        let settings = [0, 0, 6, 4, 0, 0, 0, 0, 0, 0, 3, 0, 0, 4, 0];
+        far.write_all(&settings).await.unwrap();
+        let refused = End::open(near).await.err().unwrap();
+        assert_eq!(refused.kind(), io::ErrorKind::InvalidData);
+    }
+
+    #[tokio::test]
+    async fn a_bad_message_ends_the_lane_at_once() {
         let good = written(1).1;
         // The whole length, a part's length, a name, a value.
         let changed = [
@@ -215,7 +288,7 @@ mod tests {
             .into_iter()
             .chain([vec![0; 4], written(MOST_FIELDS + 1).1])
         {
-            assert!(read(&bad, 16)[0] == Some(None), "{bad:?}");
+            assert!(read(bad.clone(), 16).await == [None], "{bad:?}");
         }
     }
 }

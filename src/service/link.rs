@@ -8,8 +8,6 @@ use serde::{Deserialize, Serialize};
 
 /// `GET`: the stream of snapshots, one at once and one after each change.
 pub(crate) const REGISTRY_PATH: &str = "/internal/v1/registry";
-/// `POST`: opens the [lane](super::lane).
-pub(crate) const LANE_PATH: &str = "/internal/v1/lane";
 
 /// `POST`: the counters of refusals of one minute.
 pub(crate) const REFUSALS_PATH: &str = "/internal/v1/refusals";

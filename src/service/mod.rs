@@ -7,6 +7,7 @@ pub(crate) mod activity;
 pub(crate) mod certificates;
 pub(crate) mod config;
 pub(crate) mod door;
+mod eager;
 pub(crate) mod fair;
 pub(crate) mod http;
 pub(crate) mod lane;

@@ -40,6 +40,7 @@ mod http2;
 mod independent;
 mod install;
 mod key_orders;
+mod lane;
 mod limits;
 mod logins;
 mod memory;
