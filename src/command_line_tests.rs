@@ -23,7 +23,7 @@ const WITHOUT_JSON: [&str; 10] = [
 /// Command families without JSON: customer and test device commands print what was requested.
 const FAMILIES_WITHOUT_JSON: [&str; 2] = ["dta request ", "dta device "];
 
-/// Every command that does something, with its full name.
+/// Every runnable command, with its full name.
 fn commands() -> Vec<(String, Command)> {
     fn collect(name: &str, command: &Command, all: &mut Vec<(String, Command)>) {
         let mut inner = command.get_subcommands().peekable();
@@ -60,7 +60,7 @@ fn every_command_has_help_with_an_example_that_fits_eighty_columns() {
     assert!(faults.is_empty(), "{}", faults.join("\n"));
 }
 
-/// The commands that a help shows as examples, as they stand there, each with its further lines.
+/// The example commands in a help text, verbatim, each with its continuation lines.
 fn examples(help: &str) -> Vec<String> {
     let mut examples: Vec<String> = Vec::new();
     let mut goes_on = false;
@@ -78,7 +78,7 @@ fn examples(help: &str) -> Vec<String> {
     examples
 }
 
-/// The words that a shell makes of a command line.
+/// Splits a command line into words as a shell does.
 fn words_of(example: &str) -> Result<Vec<String>, String> {
     let directory = tempfile::tempdir().unwrap();
     let words = directory.path().join("words");
@@ -155,7 +155,7 @@ fn a_key_id_that_begins_with_a_hyphen_is_a_key_id_wherever_it_stands() {
     let ids = [
         "-yI1kC2mJ3nV4bX5zL6pQw",
         "--1kC2mJ3nV4bX5zL6pQwA",
-        // As `-h` and as `--json` begin.
+        // These begin like `-h` and `--json`.
         "-hI1kC2mJ3nV4bX5zL6pQw",
         "--jsonmJ3nV4bX5zL6pQwA",
     ];

@@ -4,10 +4,10 @@
 
 use ceremony::room::console;
 
-/// No line of a help is longer.
+/// The maximum width of a help line.
 const COLUMNS: usize = 80;
 
-/// The command and all below it, laid out.
+/// Lays out the help of a command and all its subcommands.
 pub(crate) fn laid_out(mut command: clap::Command) -> clap::Command {
     command.build();
     lay_out(command)
@@ -28,7 +28,7 @@ fn lay_out(command: clap::Command) -> clap::Command {
     })
 }
 
-/// `clap` breaks every line of its help but the one with the usage.
+/// `clap` wraps every help line except the usage line.
 fn short_usage(command: &mut clap::Command) -> Option<String> {
     let usage = command.render_usage().to_string();
     let label = "Usage: ";
@@ -37,7 +37,7 @@ fn short_usage(command: &mut clap::Command) -> Option<String> {
     (lines.len() > 1).then(broken)
 }
 
-/// The text with every example on lines of its own, which a shell reads as one.
+/// Puts each example on its own lines, which a shell reads as one command.
 fn with_examples(text: &str) -> String {
     let line = |line: &str| match line.split_once("dta ") {
         Some((before, _)) if !before.is_empty() && before.trim().is_empty() => broken(line),
@@ -49,7 +49,8 @@ fn with_examples(text: &str) -> String {
     text.lines().map(line).collect::<Vec<_>>().join("\n")
 }
 
-/// A command on as few lines as it fits on. A flag and its value stay together, unless that is a hash, which fills a line.
+/// Wraps a command onto as few lines as possible. A flag stays with its value, unless the value is a hash, which fills
+/// a line.
 fn broken(command: &str) -> String {
     let mut parts: Vec<String> = Vec::new();
     for word in command.split_whitespace() {

@@ -38,7 +38,7 @@ const EXIT_CODES: &str = "Exit codes: 0 done, 1 failed, 2 usage, 3 sealed, 4 ref
 #[derive(Debug, Parser)]
 #[command(name = "dta", version = version::VERSION, after_help = EXIT_CODES, max_term_width = 80)]
 struct Cli {
-    /// Never ask anything: what is missing is a usage error that names its flag.
+    /// Never prompt. A missing answer is a usage error that names the flag to pass.
     #[arg(long, global = true)]
     non_interactive: bool,
     #[command(subcommand)]
@@ -50,7 +50,7 @@ enum Command {
     Demo(install::DemoArgs),
     Setup(install::SetupArgs),
     Doctor(install::DoctorArgs),
-    /// Run the process around the PKCS#11 module.
+    /// Run the process that loads the PKCS#11 module.
     Hsm(HsmArgs),
     /// Run the private authority process.
     Authority(authority::AuthorityArgs),
@@ -63,29 +63,29 @@ enum Command {
     /// Plan, check and run ceremonies.
     #[command(subcommand)]
     Ceremony(ceremony_cli::CeremonyCommand),
-    /// Make and look at holder keys.
+    /// Create and inspect holder keys.
     #[command(subcommand)]
     Holder(ceremony_cli::HolderCommand),
-    /// Give one holder's share to a sealed authority.
+    /// Submit one holder's share to a sealed authority.
     Unlock(ceremony_cli::UnlockArgs),
     Answer(ceremony_cli::AnswerArgs),
-    /// Open and close unlock sessions, and carry them to holders elsewhere.
+    /// Open and close unlock sessions, and relay them to remote holders.
     #[command(subcommand)]
     Session(ceremony_cli::SessionCommand),
-    /// Wipe the opened secrets and seal the authority.
+    /// Wipe the secrets from memory and seal the authority.
     Lock(operator_cli::LockArgs),
-    /// Say whether the authority is sealed, and how its parts are.
+    /// Show whether the authority is sealed, and the health of its parts.
     Status(operator_cli::StatusArgs),
-    /// Tell the authority that a clock which jumped is right.
+    /// Confirm that the clock is correct after it jumped.
     #[command(subcommand)]
     Clock(operator_cli::ClockCommand),
     Ping(install::PingArgs),
     /// Add, list and suspend customers and their keys.
     #[command(subcommand)]
     Customer(operator_cli::CustomerCommand),
-    /// Write the whole state into one file, or say what such a file is.
+    /// Back up the whole state to one file, or inspect a backup.
     Backup(operator_cli::BackupArgs),
-    /// Ask D-TAs for shares and permits as a customer does.
+    /// Request shares and permits from D-TAs, as a customer.
     #[command(subcommand)]
     Request(request::RequestCommand),
     /// Log in by hand with a test device and a test M-Pin server.
@@ -98,7 +98,7 @@ enum Command {
     Manual(install::ManualArgs),
 }
 
-/// Run the process around the PKCS#11 module; check an HSM; or list, add and remove the HSMs of a running D-TA.
+/// Run the process that loads the PKCS#11 module, check an HSM, or list, add and remove the HSMs of a running D-TA.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  dta hsm --config /etc/dta/hsm.toml\n  dta hsm list",
@@ -108,7 +108,7 @@ struct HsmArgs {
     /// The configuration file.
     #[arg(long, value_name = "FILE", default_value = "/etc/dta/hsm.toml")]
     config: PathBuf,
-    /// Offer the PIN once even if the token says that one try is left.
+    /// Try the PIN once even if the token reports that only one attempt is left.
     #[arg(long)]
     spend_last_try: bool,
     #[command(subcommand)]
@@ -134,7 +134,7 @@ fn main() -> ExitCode {
 }
 
 impl Command {
-    /// Whether it is a process that runs until it is stopped, and no tool.
+    /// Whether the command is a server that runs until stopped, rather than a tool.
     fn serves(&self) -> bool {
         match self {
             Self::Hsm(args) => args.command.is_none(),
@@ -144,7 +144,8 @@ impl Command {
     }
 }
 
-/// Help and usage errors in colour only where there may be colour, and never wider than 80 columns, also into a file.
+/// Parses the command line. Help and usage errors use colour only where allowed, and never exceed 80 columns, even in a
+/// file.
 fn read_command_line() -> Cli {
     let mut command = help::laid_out(Cli::command());
     if !term::is_coloured() {
@@ -161,7 +162,7 @@ fn read_command_line() -> Cli {
     read.unwrap_or_else(|error| error.exit())
 }
 
-/// Whether the subcommand was given `--json`, be it one that has that flag.
+/// Whether `--json` was passed. False for a subcommand that has no such flag.
 fn wants_json(matches: &clap::ArgMatches) -> bool {
     match matches.subcommand() {
         Some((_, matches)) => wants_json(matches),

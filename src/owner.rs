@@ -9,13 +9,13 @@ use ceremony::room::console;
 
 use crate::term::{CliError, CliResult, Exit};
 
-/// User and group of `directory`, if this process is root and the directory is another user's.
+/// The user and group of `directory`, if this process is root and another user owns the directory.
 fn other_owner(directory: &Path) -> Option<(u32, u32)> {
     let found = std::fs::metadata(directory).ok()?;
     (rustix::process::geteuid().is_root() && found.uid() != 0).then(|| (found.uid(), found.gid()))
 }
 
-/// For a command that needs nothing that only root has.
+/// Refuses to run as root in another user's directory. For commands that do not need root.
 pub(crate) fn refuse_root_in(directory: &Path) -> CliResult {
     let Some((uid, _)) = other_owner(directory) else {
         return Ok(());
@@ -28,21 +28,22 @@ pub(crate) fn refuse_root_in(directory: &Path) -> CliResult {
         None => (uid.to_string(), format!("setpriv --reuid {uid}")),
     };
     let what = format!(
-        "{} belongs to user {name}, who could not open the files that root writes there",
+        "{} belongs to user {name}, who would be unable to open files that root writes there",
         directory.display()
     );
     Err(CliError::new(Exit::Conflict, what)
         .with_remedy(Some(format!("put `{prefix}` before the command"))))
 }
 
-/// For a command that may need root, as for the HSM's PIN. When it is dropped, root's files go to the directory's owner.
+/// On drop, hands the files that root created to the directory's owner. For commands that may need root, for example to
+/// read the HSM's PIN.
 pub(crate) struct GiveBack {
     paths: Vec<PathBuf>,
     owner: Option<(u32, u32)>,
 }
 
 impl GiveBack {
-    /// Only what a D-TA keeps there: the operator may have named the wrong directory.
+    /// Covers only a D-TA's own files, because the operator may have named the wrong directory.
     pub(crate) fn state_in(directory: &Path) -> Self {
         let own = [
             AUDIT_DIR,
@@ -57,7 +58,7 @@ impl GiveBack {
         }
     }
 
-    /// Only `path`, which lies in `directory`.
+    /// Covers only `path`, which is inside `directory`.
     pub(crate) fn part(path: &Path, directory: &Path) -> Self {
         Self {
             paths: vec![path.to_owned()],
@@ -69,7 +70,7 @@ impl GiveBack {
 impl Drop for GiveBack {
     fn drop(&mut self) {
         let Some((uid, gid)) = self.owner else { return };
-        // chown(1) walks a tree that another user can change without following a link out of it.
+        // Another user can change this tree. chown(1) walks it without following links out of it.
         let owner = format!("{uid}:{gid}");
         for path in self.paths.iter().filter(|path| path.exists()) {
             let done = Command::new("chown")

@@ -1,4 +1,4 @@
-//! How the command line speaks: errors with a cause and a remedy, and the documented exit codes.
+//! Command-line errors, each with a cause and a remedy, and the documented exit codes.
 //!
 //! A command returns [`CliResult`]; `main` prints the error and exits with its code. Nothing else in
 //! the binary calls `std::process::exit`.
@@ -21,7 +21,7 @@ pub(crate) type CliResult<T = ()> = Result<T, CliError>;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum Exit {
-    /// The command failed for a reason that none of the others names.
+    /// The command failed for a reason that no other code covers.
     Failed = 1,
     /// The command line itself was wrong.
     Usage = 2,
@@ -29,9 +29,9 @@ pub(crate) enum Exit {
     Sealed = 3,
     /// A request was refused or a verification failed.
     Refused = 4,
-    /// The HSM, its module, its token or its PIN.
+    /// A problem with the HSM, its module, its token or its PIN.
     Hsm = 5,
-    /// Something exists already, is locked, or contradicts what is on the disk.
+    /// Something already exists, is locked, or conflicts with what is on disk.
     Conflict = 6,
     /// The audit log cannot be written, so nothing is issued.
     AuditBlocked = 7,
@@ -74,19 +74,19 @@ impl CliError {
         self.remedy.as_deref()
     }
 
-    /// The code the process ends with.
+    /// The process's exit code.
     pub(crate) fn exit_code(&self) -> ExitCode {
         ExitCode::from(self.exit as u8)
     }
 
-    /// Prints `error:`, `caused by:` and `try:` lines to standard error, broken to 80 columns where it is a terminal.
+    /// Prints `error:`, `caused by:` and `try:` lines to standard error, wrapped to 80 columns on a terminal.
     pub(crate) fn print(&self) {
         print_error(&self.source.to_string());
         let mut printed = self.source.to_string();
         let mut cause = self.source.source();
         while let Some(error) = cause {
             let text = error.to_string();
-            // A transparent wrapper repeats its source; saying it twice helps nobody.
+            // A transparent wrapper repeats its source, so skip the duplicate.
             if text != printed {
                 console::print_complaint("caused by: ", &text);
             }
@@ -110,13 +110,13 @@ fn print_error(text: &str) {
     }
 }
 
-/// Whether colours may be used on a terminal: not where `NO_COLOR` is set, nor where `TERM` names a plain one.
+/// Whether to use colours on a terminal: not if `NO_COLOR` is set or `TERM` names a plain terminal.
 pub(crate) fn is_coloured() -> bool {
     let forbidden = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
     !forbidden && !console::is_plain()
 }
 
-/// Says what went wrong, and ends with its exit code.
+/// Prints the error, if any, and returns the exit code.
 pub(crate) fn finish(result: CliResult) -> ExitCode {
     match result {
         Ok(()) => ExitCode::SUCCESS,
@@ -143,8 +143,9 @@ pub(crate) fn finish_for_a_reader(run: impl FnOnce() -> CliResult) -> ExitCode {
         Err(payload) => match unwritten(&*payload) {
             Some(error) if error == io_error(Errno::PIPE) => ExitCode::from(Exit::Failed as u8),
             Some(error) => {
-                let what = format!("standard output cannot be written: {error}");
-                let remedy = "see what was done before you repeat it, with a terminal or a disk with free space to say it on";
+                let what = format!("cannot write to standard output: {error}");
+                let remedy = "check what the command already did before repeating it, and send its output to a \
+                 terminal or a disk with free space";
                 finish(Err(
                     CliError::new(Exit::Failed, what).with_remedy(Some(remedy))
                 ))
@@ -154,7 +155,7 @@ pub(crate) fn finish_for_a_reader(run: impl FnOnce() -> CliResult) -> ExitCode {
     }
 }
 
-/// Why `println!` panicked; none when that was no reason.
+/// The write error that made `println!` panic. `None` for any other panic.
 fn unwritten(payload: &(dyn Any + Send)) -> Option<&str> {
     let text = payload.downcast_ref::<String>()?;
     text.strip_prefix("failed printing to stdout: ")

@@ -1,4 +1,4 @@
-//! Approvals that are named on a command line, as files or as a directory.
+//! Reads approvals named on the command line, as files or as a directory.
 
 use std::path::{Path, PathBuf};
 
@@ -36,7 +36,7 @@ fn files_at(path: &Path) -> Result<Vec<PathBuf>, FileError> {
         path: path.to_owned(),
         source,
     })?;
-    // macOS leaves `._NAME` beside each file on a stick.
+    // macOS leaves `._NAME` beside each file on a USB stick.
     let is_approval = |name: &str| name.ends_with(".approval") && !name.starts_with('.');
     let mut files: Vec<_> = entries
         .flatten()

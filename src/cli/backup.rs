@@ -1,4 +1,4 @@
-//! A backup that is named on a command line.
+//! Reads a backup named on the command line.
 
 use std::path::{Path, PathBuf};
 
@@ -7,13 +7,13 @@ use state::backup::{Backup, BackupError, LONGEST_BACKUP};
 
 use crate::term::{CliError, CliResult, Exit};
 
-/// Reads and checks a backup; everything but its MAC, which takes a secret.
+/// Reads a backup and checks everything except its MAC, which needs a secret.
 pub(crate) fn read_backup(path: &Path) -> CliResult<Backup> {
     let bytes = files::read(path, LONGEST_BACKUP as u64)?;
     Backup::parse(&bytes).map_err(|error| refused(path, error))
 }
 
-/// A backup that cannot be used, by the name of its file.
+/// The error for an unusable backup, naming its file.
 pub(crate) fn refused(path: &Path, source: BackupError) -> CliError {
     let remedy = source.remedy();
     let path = path.to_owned();
@@ -21,7 +21,7 @@ pub(crate) fn refused(path: &Path, source: BackupError) -> CliError {
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error("{} cannot be used as a backup", path.display())]
+#[error("cannot use {} as a backup", path.display())]
 struct Refused {
     path: PathBuf,
     source: BackupError,

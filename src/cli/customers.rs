@@ -14,23 +14,23 @@ use wire::keys::VerifyingKey;
 
 use crate::term::{CliError, CliResult, Exit};
 
-/// What an order for a further key says.
+/// The contents of an order for an additional key.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Wanted {
     /// The new public key, Ed25519 or P-256: PEM, JWK or raw.
     #[arg(long, value_name = "FILE")]
     key: PathBuf,
-    /// What it may be used for (repeatable): enrol, permit, server-share, revoke, lift, ticket.
+    /// What the key may be used for (repeatable): enrol, permit, server-share, revoke, lift, ticket.
     #[arg(long = "role", value_name = "ROLE",
           default_values_t = [Role::Enrol, Role::Permit, Role::ServerShare])]
     roles: Vec<Role>,
-    /// From when on it is valid, in UTC; by default at once.
+    /// When the key becomes valid, in UTC. By default, immediately.
     #[arg(long, value_name = "YYYY-MM-DD[THH:MM:SSZ]", value_parser = day_or_time)]
     not_before: Option<Timestamp>,
-    /// From when on it is not valid any more, in UTC; by default it has no end.
+    /// When the key expires, in UTC. By default, never.
     #[arg(long, value_name = "YYYY-MM-DD[THH:MM:SSZ]", value_parser = day_or_time)]
     not_after: Option<Timestamp>,
-    /// For how many hours from now the operators may carry the order out: at most 168.
+    /// How many hours from now the operators have to carry out the order, at most 168.
     #[arg(long, value_name = "NUMBER", default_value_t = 24,
           value_parser = clap::value_parser!(u64).range(1..=168))]
     hours: u64,
@@ -56,10 +56,10 @@ impl Wanted {
                     Exit::Usage,
                     format!("--not-after {end} {why}: the key would never be valid"),
                 )
-                .with_remedy(Some("name a later date, or leave --not-after out"))
+                .with_remedy(Some("pass a later date, or omit --not-after"))
             };
             if end.unix_seconds() <= created {
-                return Err(never("has passed"));
+                return Err(never("is in the past"));
             }
             if self.not_before.is_some_and(|begin| end <= begin) {
                 return Err(never("is not after --not-before"));
@@ -83,12 +83,12 @@ fn day_or_time(text: &str) -> Result<Timestamp, quorum::TimestampError> {
         .or_else(|_| format!("{text}T00:00:00Z").parse())
 }
 
-/// An order in the one spelling that is signed, however its file was saved.
+/// Reads an order in the canonical form that is signed, however its file was saved.
 pub(crate) fn read_order_text(path: &Path) -> CliResult<String> {
     Ok(text::trimmed(&files::read_text(path, 8 * LONGEST_KEY_ORDER as u64)?).to_string())
 }
 
-/// An order for people: with dates where the file has seconds.
+/// Formats an order for people, with dates instead of the file's seconds.
 pub(crate) fn with_dates(order: &KeyOrder) -> String {
     let shown = |line: &str| match line
         .split_once(' ')
@@ -107,7 +107,7 @@ pub(crate) fn date(seconds: u64) -> String {
         .map_or_else(|| seconds.to_string(), |time| time.to_string())
 }
 
-/// The key in a file, in whatever form the customer sent it. A private one does not leave this person's hands.
+/// Reads a public key in whatever form the customer sent it. A private key is refused here, so it is never sent on.
 pub(crate) fn read_public_key(path: &Path) -> CliResult<VerifyingKey> {
     let bytes =
         text::read_bytes(path, text::LONGEST_FILE).map_err(|source| KeyFileError::Read {
@@ -130,7 +130,7 @@ enum KeyFileError {
         path: PathBuf,
         source: std::io::Error,
     },
-    #[error("{} is no public key", path.display())]
+    #[error("{} is not a public key", path.display())]
     NoKey { path: PathBuf, source: ImportError },
 }
 
@@ -139,7 +139,7 @@ impl From<KeyFileError> for CliError {
         let (exit, remedy) = match &error {
             KeyFileError::Read { .. } => (
                 Exit::Failed,
-                "name the customer's key file with --key".to_owned(),
+                "pass the customer's key file with --key".to_owned(),
             ),
             KeyFileError::NoKey { source, path } => (
                 Exit::Refused,
@@ -152,7 +152,7 @@ impl From<KeyFileError> for CliError {
     }
 }
 
-/// What is said of revocations that a D-TA has from its log.
+/// The line about revocations that a D-TA rebuilt from its log, which has no names.
 pub(crate) fn without_names(count: u64) -> String {
-    format!("{count} more without a name, from before a restore; revoke again to name")
+    format!("{count} more without a name, from before a restore; revoke again to name them")
 }

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-/// Name and path of each directory that configures a process: `etc/dta/NAME` below `root`, or `etc/dta` itself.
+/// The name and path of each directory that configures a process: `etc/dta/NAME` below `root`, or `etc/dta` itself.
 pub(crate) fn installed(root: &Path) -> Vec<(String, PathBuf)> {
     configured(root, &["hsm.toml", "authority.toml", "proxy.toml"])
 }

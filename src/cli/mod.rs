@@ -1,4 +1,4 @@
-//! What the command lines of operators, holders, customers and auditors share, so that none of them imports another.
+//! Code shared by the commands for operators, holders, customers and auditors, so that none of them imports another.
 
 pub(crate) mod approvals;
 pub(crate) mod backup;

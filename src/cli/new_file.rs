@@ -18,7 +18,7 @@ pub(crate) enum Access {
     Public,
 }
 
-/// Refuses a path at which something exists.
+/// Refuses a path that already exists.
 pub(crate) fn refuse_existing(path: &Path) -> CliResult {
     match path.symlink_metadata() {
         Ok(_) => Err(OutputError::Exists(path.to_owned()).into()),
@@ -26,7 +26,7 @@ pub(crate) fn refuse_existing(path: &Path) -> CliResult {
     }
 }
 
-/// Writes a new file; what exists is never overwritten, and a half-written file is not left.
+/// Writes a new file. Never overwrites anything, and never leaves a half-written file.
 pub(crate) fn write_new(path: &Path, bytes: &[u8], access: Access) -> CliResult {
     let mode = match access {
         Access::Private => 0o600,
@@ -50,7 +50,7 @@ pub(crate) fn write_new(path: &Path, bytes: &[u8], access: Access) -> CliResult 
         .and_then(|()| file.sync_all())
         .and_then(|()| sync_directory(path));
     written.map_err(|source| {
-        // Ours, made a moment ago; that it cannot be removed either adds nothing to the error.
+        // We just created this file. Report the original error, even if the removal fails.
         let _ = std::fs::remove_file(path);
         failed(source).into()
     })
@@ -67,7 +67,7 @@ pub(crate) fn sync_directory(path: &Path) -> std::io::Result<()> {
 
 #[derive(Debug, Error)]
 enum OutputError {
-    #[error("{} exists already", .0.display())]
+    #[error("{} already exists", .0.display())]
     Exists(PathBuf),
     #[error("cannot write {}", path.display())]
     Write {
@@ -79,7 +79,7 @@ enum OutputError {
 impl From<OutputError> for CliError {
     fn from(error: OutputError) -> Self {
         let (exit, remedy) = match &error {
-            OutputError::Exists(_) => (Exit::Conflict, "name another file; nothing is overwritten"),
+            OutputError::Exists(_) => (Exit::Conflict, "name another file; this command never overwrites one"),
             OutputError::Write { .. } => (Exit::Failed, "check the directory and its free space"),
         };
         CliError::new(exit, error).with_remedy(Some(remedy))

@@ -17,7 +17,7 @@ use crate::term::{CliError, CliResult, Exit, print_json};
 
 pub(crate) struct PlanFile<'a> {
     pub(crate) path: &'a Path,
-    /// The reading that counts.
+    /// The form of the text that is used.
     pub(crate) text: String,
 }
 
@@ -33,7 +33,7 @@ impl<'a> PlanFile<'a> {
         Ok(Self { path, text })
     }
 
-    /// The reading that most of these approvals are for.
+    /// Selects the form that most of these approvals are for.
     pub(crate) fn approved(path: &'a Path, approvals: &[PathBuf]) -> CliResult<Self> {
         let (file, approvals) = (Self::read(path)?, approvals::read(approvals, |_| true)?);
         Ok(file.most_named(|hash| {
@@ -71,8 +71,8 @@ impl<'a> PlanFile<'a> {
     pub(crate) fn notice(&self) -> Option<String> {
         let tidied = self.tidied();
         (tidied.text != self.text).then(|| format!(
-            "This file has Windows line ends, a byte-order mark or stray blanks, and they count for its hash. Without them it is {}. \
-             If the others read out that one, approve with --tidy.", tidied.hash()))
+            "This file has Windows line endings, a byte-order mark or stray spaces, which change its hash. Without \
+             them the hash is {}. If the others read out that hash, approve with --tidy.", tidied.hash()))
     }
 
     pub(crate) fn plan(&self, json: bool) -> CliResult<Plan> {

@@ -16,26 +16,27 @@ use super::installed::installed;
 use crate::operator::{MAX_REPLY, ManifestChainReply, Op, Reply, Request, StatusReport};
 use crate::term::{CliError, CliResult, Exit};
 
-/// Where the authority's operator socket is unless the command line or the environment says otherwise.
+/// The path of the operator socket, unless the command line or the environment overrides it.
 const DEFAULT_SOCKET: &str = "/run/dta/operator.sock";
-/// Names another one, for a session at a machine with several D-TAs.
+/// Overrides the socket's path, for a shell session on a machine with several D-TAs.
 const SOCKET_VARIABLE: &str = "DTA_SOCKET";
 
 /// Longer than any operation takes with a slow HSM behind it.
 const TIMEOUT: Duration = Duration::from_secs(90);
 
-/// A status comes within 3 seconds. The authority gives its HSM less than this.
+/// Status must return within 3 seconds. The authority's own HSM timeout is shorter than this.
 const STATUS_TIMEOUT: Duration = Duration::from_millis(2_700);
 
 /// `--socket`, common to every command that talks to a running authority.
 #[derive(Debug, clap::Args)]
 pub(crate) struct SocketArgs {
-    /// The authority's operator socket. By default that of the one installed D-TA, or what the variable DTA_SOCKET names.
+    /// The authority's operator socket. Defaults to the variable DTA_SOCKET, or to the socket of the only installed
+    /// D-TA.
     #[arg(long, value_name = "PATH", default_value_os_t = usual_socket())]
     pub(crate) socket: PathBuf,
 }
 
-/// A default rather than a value of the environment, so that it conflicts with no flag that excludes `--socket`.
+/// The variable sets the default, not the value, so it does not conflict with flags that exclude `--socket`.
 fn usual_socket() -> PathBuf {
     let named = std::env::var_os(SOCKET_VARIABLE).filter(|path| !path.is_empty());
     match (named, INSTALLED.as_slice()) {
@@ -75,31 +76,31 @@ static INSTALLED: LazyLock<Vec<(String, PathBuf)>> = LazyLock::new(|| {
 });
 
 impl SocketArgs {
-    /// Asks the authority to do `op` and reads the reply that belongs to it.
+    /// Asks the authority to do `op` and reads its reply.
     pub(crate) fn call<T: DeserializeOwned>(&self, op: Op) -> CliResult<T> {
         self.ask(op)?.map_err(problem_error)
     }
 
-    /// Does not wait long for an authority that is frozen.
+    /// Uses a short timeout, in case the authority is frozen.
     pub(crate) fn status(&self) -> CliResult<StatusReport> {
         exchange(&self.socket, Op::Status {}, STATUS_TIMEOUT)?
             .result
             .map_err(problem_error)
     }
 
-    /// As [`SocketArgs::call`], but a refusal by the authority is a problem to look into.
+    /// Like [`SocketArgs::call`], but returns the authority's refusal for the caller to inspect.
     pub(crate) fn ask<T: DeserializeOwned>(&self, op: Op) -> CliResult<Result<T, Problem>> {
         Ok(exchange(&self.socket, op, TIMEOUT)?.result)
     }
 
-    /// As [`SocketArgs::call`], for an operation after which other shares or another HSM are right: if the authority ends
-    /// before it answers, `unsure` says how to find out whether it was done, and what not to throw away until then.
+    /// Like [`SocketArgs::call`], for an operation that changes which shares or HSMs are valid. If the authority exits
+    /// before answering, `unsure` tells the operator how to check the outcome and what to keep until then.
     pub(crate) fn commit<T: DeserializeOwned>(&self, op: Op, unsure: String) -> CliResult<T> {
         match exchange(&self.socket, op, TIMEOUT) {
             Ok(reply) => reply.result.map_err(problem_error),
             Err(error @ SocketError::Connect { .. }) => Err(error.into()),
             Err(_) => {
-                let message = "the authority did not answer: whether it was done is not known";
+                let message = "the authority did not answer, so the change may or may not have been made";
                 Err(CliError::new(Exit::Failed, message).with_remedy(Some(unsure)))
             }
         }
@@ -112,7 +113,7 @@ pub(crate) fn manifest_chain(socket: &SocketArgs) -> CliResult<ManifestChain> {
     verify_chain(reply.chain)
 }
 
-/// Manifests as an authority sends them, verified.
+/// Verifies the manifests that an authority sent.
 pub(crate) fn verify_chain(manifests: Vec<SignedManifest>) -> CliResult<ManifestChain> {
     ManifestChain::verify(manifests).map_err(|error| {
         CliError::new(Exit::Refused, error).with_remedy(Some(
@@ -137,7 +138,7 @@ enum SocketError {
     Closed(PathBuf),
     #[error("the authority on {} did not answer in time", .0.display())]
     Silent(PathBuf),
-    #[error("the authority's answer is none")]
+    #[error("the authority sent an invalid reply")]
     NoReply(Problem),
 }
 
@@ -155,17 +156,17 @@ impl From<SocketError> for CliError {
                 return Self::new(Exit::Failed, what).with_remedy(Some(flags.join(" or ")));
             }
             SocketError::Silent(_) => {
-                "it is frozen or overloaded: look at its state with `ps`, and at its disks. A restart seals it"
+                "the authority is frozen or overloaded: check its state with `ps`, and check its disks. A restart seals it"
             }
             SocketError::Connect { .. } => {
-                "check that `dta authority` runs, and name its `operator_socket` with --socket"
+                "check that `dta authority` is running, and pass its `operator_socket` with --socket"
             }
-            SocketError::Broken { .. } => "look at the log of `dta authority`",
+            SocketError::Broken { .. } => "check the log of `dta authority`",
             SocketError::Closed(_) => {
-                "run it as the authority's user or root, or add this user to `operator_users`"
+                "run this command as the authority's user or as root, or add this user to `operator_users`"
             }
             SocketError::NoReply(problem) => {
-                let remedy = "use the version of dta that the authority runs";
+                let remedy = "use the same version of dta as the authority";
                 return problem_error(problem.clone()).with_remedy(Some(remedy));
             }
         };
@@ -173,7 +174,7 @@ impl From<SocketError> for CliError {
     }
 }
 
-/// A refusal by the authority as an error for the terminal, with the exit code that belongs to it.
+/// Converts the authority's refusal into a terminal error with the matching exit code.
 pub(crate) fn problem_error(problem: Problem) -> CliError {
     let exit = match problem.kind() {
         ProblemType::Sealed => Exit::Sealed,
@@ -194,19 +195,20 @@ pub(crate) fn problem_error(problem: Problem) -> CliError {
     .with_remedy(remedy)
 }
 
-/// What the authority itself says to do; otherwise what its type says, which for one of them is said to callers of the API.
+/// The authority's own remedy, or else the one for the problem type. The remedy for `NotFound` is written for API
+/// callers, so it is replaced.
 fn remedy_of(problem: &Problem) -> Option<String> {
     let own = problem.extension("remedy").and_then(|own| own.as_str());
     let of_type = match problem.kind() {
         ProblemType::NotFound => Some(
-            "check the name that was given; `dta status` and `dta customer list` show what there is",
+            "check the name you passed; `dta status` and `dta customer list` show what exists",
         ),
         _ => problem.remedy(),
     };
     own.or(of_type).map(str::to_owned)
 }
 
-/// A share that was not accepted: its verdict in the word of the documentation, and why.
+/// The error for a refused share, with its documented verdict and the reason.
 pub(crate) fn share_refused(verdict: &str, why: impl std::fmt::Display) -> CliError {
     CliError::new(Exit::Refused, format!("share refused, {verdict}: {why}"))
 }
@@ -227,7 +229,7 @@ fn exchange<T: DeserializeOwned>(
         path: path.to_owned(),
         source,
     })?;
-    // A refused peer finds the connection closed, at the write or at the read.
+    // A refused peer sees a closed connection, on either the write or the read.
     let sent = stream.write_all(&Request { id: 1, op }.to_line());
     let mut line = Vec::new();
     let read = BufReader::new(stream.take(MAX_REPLY as u64 + 1)).read_until(b'\n', &mut line);
@@ -248,7 +250,7 @@ fn exchange<T: DeserializeOwned>(
     Reply::parse(&line).map_err(SocketError::NoReply)
 }
 
-/// Connecting waits too, once the backlog of a frozen process is full.
+/// Connecting needs a timeout too: it blocks once a frozen process's backlog is full.
 fn connect(path: &Path, patience: Duration) -> std::io::Result<UnixStream> {
     let stream = UnixStream::from(net::socket_with(
         AddressFamily::UNIX,

@@ -56,7 +56,7 @@ impl Agent {
         .await
     }
 
-    /// Follows redirects. Returns where they end, and what is there.
+    /// Follows redirects. Returns the final URL and its response.
     pub(crate) async fn visit(&mut self, mut url: Url) -> CliResult<(Url, Response<Bytes>)> {
         for _ in 0..MOST_REDIRECTS {
             let reply = self.get(&url).await?;
@@ -69,10 +69,10 @@ impl Agent {
                 None => return Ok((url, reply)),
             }
         }
-        Err(failed("there are too many redirects"))
+        Err(failed("too many redirects"))
     }
 
-    /// Errors name only the origin: the rest of an address may hold a code.
+    /// Errors name only the origin, because the rest of a URL may contain a code.
     async fn send(
         &mut self,
         url: &Url,
@@ -131,7 +131,7 @@ impl Agent {
                 "no answer from {origin}: {}",
                 base::error::causes(&*error)
             ))
-            .with_remedy(Some("check the address, and --ca-file for a private CA"))
+            .with_remedy(Some("check the address; for a private CA, pass --ca-file"))
         })?;
         for (name, value) in reply
             .headers()

@@ -16,10 +16,10 @@ use crate::cli::socket::SocketArgs;
 use crate::operator::{BackupReply, Op};
 use crate::term::{CliError, CliResult, Exit, print_json};
 
-/// Write the whole state of a running, unlocked authority into one file.
+/// Back up the whole state of a running, unlocked authority to one file.
 ///
-/// The file is safe to store anywhere: it opens nothing without the HSM and the quorum, or without the domain quorum. It
-/// does not contain the audit log. The audit log says that it was made, with its SHA-256.
+/// The file is safe to store anywhere: opening it takes the HSM and the quorum, or the domain quorum. It does not
+/// contain the audit log. The audit log records the backup and its SHA-256.
 #[derive(Debug, clap::Args)]
 #[command(
     args_conflicts_with_subcommands = true,
@@ -27,7 +27,7 @@ use crate::term::{CliError, CliResult, Exit, print_json};
     after_help = "Example: dta backup --out east-2026-11-20.backup"
 )]
 pub(crate) struct BackupArgs {
-    /// The new file; nothing is overwritten.
+    /// The file to create. It must not exist yet.
     #[arg(long, value_name = "FILE", required = true)]
     out: Option<PathBuf>,
     #[command(flatten)]
@@ -42,14 +42,14 @@ pub(crate) struct BackupArgs {
 /// `dta backup ...`
 #[derive(Debug, clap::Subcommand)]
 enum BackupCommand {
-    /// Say what a backup is of, and check what can be checked without a secret. Needs no authority.
+    /// Show what a backup contains, and run every check that needs no secret. Works without an authority.
     #[command(after_help = "Example: dta backup inspect east-2026-11-20.backup")]
     Inspect(InspectArgs),
 }
 
 #[derive(Debug, clap::Args)]
 struct InspectArgs {
-    /// The backup.
+    /// The backup file.
     file: PathBuf,
     /// Print one JSON object.
     #[arg(long)]
@@ -62,7 +62,7 @@ pub(crate) fn run_backup(args: BackupArgs) -> CliResult {
             describe(&read_backup(&inspect.file)?, &inspect.file, inspect.json)
         }
         (None, Some(out)) => make(&args, out),
-        (None, None) => Err(CliError::new(Exit::Usage, "--out names the new file")),
+        (None, None) => Err(CliError::new(Exit::Usage, "pass --out to name the new backup file")),
     }
 }
 
@@ -74,7 +74,7 @@ fn make(args: &BackupArgs, out: &Path) -> CliResult {
     let bytes = Backup::join(&line(&reply.document)?, &line(&reply.trailer)?);
     let backup = Backup::parse(&bytes).map_err(|error| refused(out, error))?;
     if hex::encode(backup.sha256()) != reply.sha256 {
-        let message = "the authority sent another backup than it has logged";
+        let message = "the backup that the authority sent differs from the one it logged";
         return Err(CliError::new(Exit::Refused, message));
     }
     files::create(out, backup.to_bytes(), Privacy::Secret)?;
@@ -118,7 +118,7 @@ fn describe(backup: &Backup, path: &Path, json: bool) -> CliResult {
     );
     println!("size         {} bytes", backup.to_bytes().len());
     println!("sha256       {}", hex::encode(backup.sha256()));
-    println!("Form, signatures and hash are good. That it opens is shown by a drill.");
+    println!("Format, signatures and hash are valid. A drill proves that it opens.");
     Ok(())
 }
 

@@ -1,4 +1,4 @@
-//! What the commands that change a customer have in common.
+//! Code shared by the commands that change a customer.
 
 use quorum::Timestamp;
 use wire::api::Role;

@@ -6,9 +6,10 @@ use crate::term::{CliResult, print_json};
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum ClockCommand {
-    /// Say that this machine's clock is right although it jumped. The audit log says who did.
+    /// Confirm that this machine's clock is correct although it jumped. The audit log records who confirmed it.
     ///
-    /// First compare `date -u` with a clock that you trust: the authority gives permits for the days that its clock shows.
+    /// First compare `date -u` with a clock that you trust: the authority issues permits for the days that its clock
+    /// shows.
     #[command(after_help = "Example: dta clock confirm")]
     Confirm {
         #[command(flatten)]
@@ -25,9 +26,9 @@ pub(crate) fn run_clock(ClockCommand::Confirm { socket, json }: ClockCommand) ->
         return print_json(&reply);
     }
     match reply.expected {
-        Some(expected) => println!("confirmed: it is {}, not {expected}", reply.now),
+        Some(expected) => println!("confirmed: the time is {}, not {expected}", reply.now),
         None => println!(
-            "nothing to confirm: the authority believes that it is {}",
+            "nothing to confirm: the authority's time is {}",
             reply.now
         ),
     }

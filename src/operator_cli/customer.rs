@@ -16,9 +16,9 @@ use crate::term::{CliError, CliResult, Exit, print_json};
 /// `dta customer ...`
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum CustomerCommand {
-    /// Register a customer and make its own master key, sealed under both locks.
+    /// Register a customer and create its master key, sealed under both locks.
     ///
-    /// Prints what the customer puts into customer.toml.
+    /// Prints the lines that the customer adds to customer.toml.
     #[command(after_help = "Example: dta customer add acme --key acme.pub.pem")]
     Add(AddArgs),
     /// List all customers.
@@ -27,28 +27,28 @@ pub(crate) enum CustomerCommand {
     /// Show one customer: keys, roles, commitments.
     #[command(after_help = "Example: dta customer show acme")]
     Show(NameArgs),
-    /// Refuse every request of a customer until it is resumed.
+    /// Refuse all of a customer's requests until it is resumed.
     #[command(after_help = "Example: dta customer suspend acme")]
     Suspend(NameArgs),
     /// Serve a suspended customer again.
     #[command(after_help = "Example: dta customer resume acme")]
     Resume(NameArgs),
-    /// Make a customer's next master key. It is served beside the old one until that is retired.
+    /// Create a customer's next master key. Both keys are served until the old one is retired.
     ///
-    /// From now on requests must say in `key` which they mean. Prints what the customer puts into customer.toml, which
-    /// pins both.
+    /// From then on, each request must name its master key in `key`. Prints the lines for the customer's customer.toml,
+    /// which pin both keys.
     #[command(after_help = "Example: dta customer rotate acme")]
     Rotate(RotateArgs),
-    /// Take a master key out of service, for good, and wipe its secret.
+    /// Permanently take a master key out of service and wipe its secret.
     ///
-    /// Devices that were enrolled under it cannot log in with new permits any more. Asks for the key's name again; where
-    /// there is no terminal, --yes names it.
+    /// Devices enrolled under the key can no longer log in with new permits. Asks you to retype the key's name. Without
+    /// a terminal, pass the name with --yes.
     #[command(after_help = "Example: dta customer retire acme k1")]
     Retire(RetireArgs),
     /// List the identities that a customer has revoked.
     #[command(after_help = "Example: dta customer revocations acme")]
     Revocations(NameArgs),
-    /// Show and set what a customer may ask for, and how fast.
+    /// Show and set what a customer may request, and at what rate.
     #[command(subcommand)]
     Policy(PolicyCommand),
     /// Add and revoke a customer's signing keys.
@@ -58,9 +58,9 @@ pub(crate) enum CustomerCommand {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct AddArgs {
-    /// The customer's name: 1 to 64 of a-z 0-9 -
+    /// The customer's name: 1 to 64 characters from a-z 0-9 -
     name: String,
-    /// Its first public signing key, Ed25519 or P-256: PEM, JWK or raw.
+    /// The customer's first public signing key, Ed25519 or P-256: PEM, JWK or raw.
     #[arg(long, value_name = "FILE")]
     key: PathBuf,
     /// How identities are hashed to the curve: RO, NU or MILAGRO. Fixed for the life of the key.
@@ -69,16 +69,16 @@ pub(crate) struct AddArgs {
     /// Accept that suite MILAGRO cannot keep time permits and client shares apart.
     #[arg(long)]
     accept_milagro_risk: bool,
-    /// What the signing key may ask for (repeatable; default: enrol, permit, server-share, revoke).
+    /// What the signing key may request (repeatable; default: enrol, permit, server-share, revoke).
     #[arg(long = "role", value_name = "ROLE")]
     roles: Vec<Role>,
-    /// A second public key, which may lift revocations and nothing else: keep it elsewhere than the first.
+    /// A second public key, which may only lift revocations. Keep it apart from the first.
     #[arg(long, value_name = "FILE")]
     lift_key: Option<PathBuf>,
-    /// Print a whole customer.toml, which names this file as the customer's private key. It is not read.
+    /// Print a complete customer.toml that names this file as the customer's private key. The file is not read.
     #[arg(long, value_name = "FILE")]
     key_file: Option<String>,
-    /// Name this CA in what is printed, for a certificate that is not of the web's CAs.
+    /// Name this CA file in the output, for a certificate that is not from a public CA.
     #[arg(long, value_name = "FILE")]
     ca_file: Option<String>,
     #[command(flatten)]
@@ -103,7 +103,7 @@ pub(crate) struct NameArgs {
 pub(crate) struct RotateArgs {
     /// The customer's name.
     name: String,
-    /// How identities are hashed to the curve under the new key: RO, NU or MILAGRO [default: as under the key in use].
+    /// How identities are hashed to the curve under the new key: RO, NU or MILAGRO [default: same as the current key].
     #[arg(long)]
     suite: Option<Suite>,
     /// Accept that suite MILAGRO cannot keep time permits and client shares apart.
@@ -119,7 +119,7 @@ pub(crate) struct RetireArgs {
     name: String,
     /// The master key's version, such as k1.
     key: KeyVersion,
-    /// The version once more: nobody is asked.
+    /// Skip the prompt by repeating the key's version.
     #[arg(long, value_name = "KEY")]
     yes: Option<KeyVersion>,
     #[command(flatten)]
@@ -144,13 +144,13 @@ pub(crate) fn run_customer(command: CustomerCommand) -> CliResult {
 #[derive(Debug, Error)]
 pub(crate) enum CustomerError {
     #[error(
-        "suite MILAGRO cannot keep time permits and client shares apart: whoever may enrol can make \
-         tomorrow's permit for anybody, so its revocation is not enforceable"
+        "suite MILAGRO cannot keep time permits and client shares apart: anybody who may enrol can create tomorrow's \
+         permit for any identity, so revocation cannot be enforced"
     )]
     MilagroRisk,
-    #[error("{key} is to be retired for good, and another name was typed: nothing is changed")]
+    #[error("the name you typed is not {key}, so the key was not retired and nothing was changed")]
     NotConfirmed { key: KeyVersion },
-    #[error("{key} is to be retired, but --yes names {yes}")]
+    #[error("you asked to retire {key}, but --yes names {yes}")]
     NamesDiffer { key: KeyVersion, yes: KeyVersion },
 }
 
@@ -159,11 +159,11 @@ impl From<CustomerError> for CliError {
         let (exit, remedy) = match &error {
             CustomerError::MilagroRisk => (
                 Exit::Refused,
-                "--suite RO for new customers; --accept-milagro-risk for devices on Milagro's curve BLS381",
+                "use --suite RO for new customers, or pass --accept-milagro-risk for devices on Milagro's curve BLS381",
             ),
             CustomerError::NotConfirmed { .. } => (Exit::Refused, "type the key's name when asked"),
             CustomerError::NamesDiffer { .. } => {
-                (Exit::Usage, "name one key, twice, if it is the right one")
+                (Exit::Usage, "check which key you want to retire, and name it in both places")
             }
         };
         Self::new(exit, error).with_remedy(Some(remedy))
@@ -196,8 +196,8 @@ fn add(args: AddArgs) -> CliResult {
 
 const NU_IS_FOR: &str =
     "suite NU: a stock MIRACL Core device hashes the raw id, and cannot log in under a permit";
-const MILAGRO_IS_FOR: &str = "suite MILAGRO is for clients built on Milagro's curve BLS381 only; devices on BN254CX, which \
-                              existing clients use, must enrol anew";
+const MILAGRO_IS_FOR: &str = "suite MILAGRO is only for clients built on Milagro's curve BLS381; devices on BN254CX, \
+ which existing clients use, must enrol again";
 
 fn warn_of(suite: Suite, accepted: bool) -> Result<(), CustomerError> {
     let fits = match suite {
@@ -243,7 +243,7 @@ fn retire(args: RetireArgs) -> CliResult {
     change(&args.common, op)
 }
 
-/// Shows what will be lost, and has the key's name typed once more.
+/// Shows what will be lost, and asks the operator to retype the key's name.
 fn confirm(args: &RetireArgs) -> CliResult {
     Needed::NAME_AGAIN.check()?;
     let name = args.name.clone();
@@ -252,7 +252,7 @@ fn confirm(args: &RetireArgs) -> CliResult {
     console::print_complaint(
         "",
         &format!(
-            "Devices enrolled under {} will get no permits any more. Its secret is wiped for good.",
+            "Devices enrolled under {} will get no more permits. Its secret will be wiped for good.",
             args.key
         ),
     );
@@ -267,9 +267,9 @@ fn hand_out(common: &Common, report: &CustomerReport) -> CliResult {
     if common.json {
         return print_json(report);
     }
-    // Standard output is what the customer needs, and nothing else, so that it can go into a file.
+    // Standard output carries only what the customer needs, so that it can be redirected to a file.
     eprint!("{}", describe(report));
-    eprintln!("the customer puts these lines into its customer.toml:");
+    eprintln!("the customer adds these lines to its customer.toml:");
     print!("{}", report.customer_toml);
     Ok(())
 }
@@ -304,7 +304,7 @@ fn list(common: &Common) -> CliResult {
     Ok(())
 }
 
-/// Every page of them.
+/// Fetches and prints every page of a customer's revocations.
 fn revocations(common: &Common, name: &str) -> CliResult {
     let (mut all, mut after) = (Vec::new(), None);
     let unnamed = loop {

@@ -19,24 +19,25 @@ use crate::cli::socket::manifest_chain;
 use crate::operator::{Op, OrderApproval};
 use crate::term::{CliError, CliResult, Exit, print_json};
 
-/// A transcript is never longer, in bytes.
+/// The maximum size of a transcript, in bytes.
 const LONGEST_TRANSCRIPT: u64 = 512 * 1024;
 
 /// `dta customer key ...`
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum KeyCommand {
-    /// Register a further signing key, by an order that one of the customer's keys signs, or that approvers approve.
+    /// Register an additional signing key. Needs an order signed by one of the customer's keys or approved by the
+    /// approvers.
     #[command(after_help = "Examples:\n  \
         dta customer key add acme --signed-by one-0yI1kC2mJ3nV4bX5zL6pQw.key-order\n  \
         dta customer key add acme --order acme.key-order --plan plan.toml --transcript transcript.json \
         --approval X.approval --approval Y.approval")]
     Add(AddArgs),
-    /// Write an order for a further signing key, to be signed by the customer or approved.
+    /// Write an order for an additional signing key, for the customer to sign or the approvers to approve.
     #[command(
         after_help = "Example: dta customer key order acme --key next.pub --role permit --out acme.key-order"
     )]
     Order(OrderArgs),
-    /// Refuse a signing key from now on, for good.
+    /// Permanently revoke a signing key.
     #[command(after_help = "Example: dta customer key revoke acme 0yI1kC2mJ3nV4bX5zL6pQw")]
     Revoke(RevokeArgs),
 }
@@ -45,16 +46,16 @@ pub(crate) enum KeyCommand {
 pub(crate) struct AddArgs {
     /// The customer's name.
     name: String,
-    /// The order that the customer made with `dta request sign-key`.
+    /// The order that the customer created with `dta request sign-key`.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["order", "approval"])]
     signed_by: Option<PathBuf>,
-    /// The order that approvers approved with `dta ceremony approve`.
+    /// The order that was approved with `dta ceremony approve`.
     #[arg(long, value_name = "FILE", requires_all = ["approval", "plan", "transcript"])]
     order: Option<PathBuf>,
-    /// An approval of the order (repeatable), or a directory with them.
+    /// An approval of the order (repeatable), or a directory of approvals.
     #[arg(long, value_name = "FILE|DIR", requires = "order")]
     approval: Vec<PathBuf>,
-    /// The plan of the last founding, recovery or reshare: it names the approvers.
+    /// The plan of the last founding, recovery or reshare, which names the approvers.
     #[arg(long, value_name = "FILE", requires = "order")]
     plan: Option<PathBuf>,
     /// The transcript of that ceremony.
@@ -84,7 +85,7 @@ pub(crate) struct OrderArgs {
 pub(crate) struct RevokeArgs {
     /// The customer's name.
     name: String,
-    /// The key's id, as `dta customer show` prints it: 22 characters, of which the first may be a hyphen.
+    /// The key's id, as `dta customer show` prints it: 22 characters, possibly starting with a hyphen.
     #[arg(allow_hyphen_values = true)]
     keyid: KeyId,
     #[command(flatten)]
@@ -157,7 +158,7 @@ fn order(args: &OrderArgs) -> CliResult {
     Ok(())
 }
 
-/// The order in a text, signed or not.
+/// Parses an order, signed or not.
 fn read_order(path: &Path, text: &str) -> Result<KeyOrder, KeyOrderFault> {
     if let Ok(order) = KeyOrder::parse(text.as_bytes()) {
         return Ok(order);
@@ -173,7 +174,7 @@ fn read_order(path: &Path, text: &str) -> Result<KeyOrder, KeyOrderFault> {
 #[derive(Debug, Error)]
 enum KeyOrderFault {
     #[error(
-        "a further key needs the word of the customer, or of approvers: an operator alone adds none"
+        "an operator cannot add a key alone: the customer or the approvers must authorise it"
     )]
     Nobody,
     #[error("{}", path.display())]
@@ -181,7 +182,7 @@ enum KeyOrderFault {
         path: PathBuf,
         source: KeyOrderError,
     },
-    #[error("the order is for another key than the one in {}", .0.display())]
+    #[error("the order is not for the key in {}", .0.display())]
     OtherKey(PathBuf),
 }
 
@@ -189,11 +190,12 @@ impl From<KeyOrderFault> for CliError {
     fn from(error: KeyOrderFault) -> Self {
         let remedy = match &error {
             KeyOrderFault::Nobody => {
-                "have the customer run `dta request sign-key`, and pass its file by --signed-by; or write an order with \
-                 `dta customer key order`, have it approved, and pass --order, --approval, --plan and --transcript"
+                "have the customer run `dta request sign-key`, and pass the resulting file with --signed-by; or \
+                 write an order with `dta customer key order`, have it approved, and pass --order, --approval, \
+                 --plan and --transcript"
             }
             KeyOrderFault::Order { source, .. } => source.remedy(),
-            KeyOrderFault::OtherKey(_) => "ask the customer which of the two is right",
+            KeyOrderFault::OtherKey(_) => "ask the customer which of the two keys is correct",
         };
         Self::new(Exit::Refused, error).with_remedy(Some(remedy))
     }

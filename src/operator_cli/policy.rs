@@ -12,12 +12,12 @@ use crate::term::{CliError, CliResult, Exit, print_json};
 /// `dta customer policy ...`
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum PolicyCommand {
-    /// Print a customer's policy as the file that `set` takes.
+    /// Print a customer's policy in the format that `set` reads.
     #[command(after_help = "Example: dta customer policy show acme > policy.toml")]
     Show(ShowArgs),
-    /// Give a customer the policy in a file. What the file does not say is as by default.
+    /// Set a customer's policy from a file. Settings that the file omits return to their defaults.
     ///
-    /// The old and the new policy are logged. What it takes away is refused before this command returns.
+    /// The audit log records the old and the new policy. New restrictions take effect before this command returns.
     #[command(after_help = "Example: dta customer policy set acme --file policy.toml")]
     Set(SetArgs),
 }
@@ -34,7 +34,7 @@ pub(crate) struct ShowArgs {
 pub(crate) struct SetArgs {
     /// The customer's name.
     name: String,
-    /// The whole policy, TOML.
+    /// The complete policy, in TOML.
     #[arg(long, value_name = "FILE")]
     file: PathBuf,
     #[command(flatten)]

@@ -11,10 +11,10 @@ use crate::operator::{
 use crate::service::link::{Health, clock_warning};
 use crate::term::{CliError, CliResult, Exit, print_json};
 
-/// Say whether the authority is sealed, and how its parts are.
+/// Show whether the authority is sealed, and the health of its parts.
 ///
-/// Exits with 0 when it issues, 3 when it is sealed, 5 when the HSM is away, 7 when the audit log
-/// is blocked.
+/// Exits with 0 if the authority is issuing, 3 if it is sealed, 5 if the HSM is unavailable, and 7 if the audit log is
+/// blocked.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: dta status --json")]
 pub(crate) struct StatusArgs {
@@ -25,7 +25,7 @@ pub(crate) struct StatusArgs {
     json: bool,
 }
 
-/// Wipe the opened secrets and seal the authority.
+/// Wipe the secrets from memory and seal the authority.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: dta lock")]
 pub(crate) struct LockArgs {
@@ -63,11 +63,11 @@ pub(crate) fn run_lock(args: LockArgs) -> CliResult {
     if args.json {
         return print_json(&report);
     }
-    println!("sealed: the opened secrets are wiped");
+    println!("sealed: secrets wiped from memory");
     Ok(())
 }
 
-/// The report as lines of `name  value`, the state in the words of the design (`sealed, 2 of 3`).
+/// Formats the report as `name  value` lines, with the state in the form `sealed, 2 of 3`.
 fn describe(report: &StatusReport) -> String {
     let set = &report.set;
     let state = match report.state {
@@ -174,12 +174,12 @@ fn describe_owed(owed: &OwedKey) -> String {
         .as_ref()
         .map_or(String::new(), |why| format!(" ({why})"));
     format!(
-        "seal key {key} on HSM {label}, serial {hsm}, is not destroyed yet: until then that HSM opens old backups \
+        "seal key {key} on HSM {label}, serial {hsm}, is not destroyed yet, so that HSM can still open old backups \
          with old shares{why}"
     )
 }
 
-/// What hinders issuing, the most urgent first.
+/// Fails with the most urgent problem that affects issuing, if any.
 fn verdict(report: &StatusReport) -> CliResult {
     let failed = |exit, what: &str, remedy: &str| {
         Err(CliError::new(exit, what.to_owned()).with_remedy(Some(remedy)))
@@ -194,8 +194,8 @@ fn verdict(report: &StatusReport) -> CliResult {
     if report.hsm == HsmState::Unavailable {
         return failed(
             Exit::Hsm,
-            "the HSM does not answer with the right key",
-            "check `dta hsm` and its token; the authority finds it again by itself",
+            "the HSM is not responding with the expected key",
+            "check `dta hsm` and its token; the authority reconnects automatically",
         );
     }
     match report.state {
@@ -206,7 +206,7 @@ fn verdict(report: &StatusReport) -> CliResult {
                 Exit::Sealed,
                 "the authority is sealed",
                 &format!(
-                    "`dta unlock` by {missing} more of the {} holders",
+                    "have {missing} more of the {} holders run `dta unlock`",
                     report.set.n
                 ),
             )

@@ -34,7 +34,7 @@ pub fn keep_from_admin(unlock: &SetPlan, state: &StateDir) -> Result<(), AdminEr
     check(unlock, &in_force(state)?)
 }
 
-/// The same for a recovery, after which the newest of these sets takes in the new HSM.
+/// The same check for a recovery. Afterwards the newest of these admin sets also holds the new HSM's SO PIN.
 pub(crate) fn keep_from_recovered(plan: &Plan, backup: &Backup) -> Result<(), AdminError> {
     let Some(mut chain) = AdminChain::begin(backup.chain()) else {
         return Ok(());
@@ -112,7 +112,8 @@ pub fn keep_from_approvers(
     }
 }
 
-/// The newest set, and those before it that an HSM was left behind with or that an interrupted change may not have replaced.
+/// The admin sets that may hold an SO PIN: the newest, and any older one that an HSM may still use because it was left
+/// behind or a change was interrupted.
 fn in_force(state: &StateDir) -> Result<Vec<SetDescription>, StateError> {
     let Some(chain) = state.admin_chain()? else {
         return Ok(Vec::new());

@@ -11,15 +11,15 @@ use crate::room;
 use crate::room::Desk;
 use crate::transcript::StepRecord;
 
-/// M holders, and the secret of their set.
+/// M holders and the secret that their shares reconstruct.
 pub(super) struct Quorum {
     pub(super) secret: QuorumSecret,
-    /// The key of each whose share was accepted.
+    /// The keys of the holders whose shares were accepted.
     pub(super) keys: Vec<HolderSecrets>,
     pub(super) holders: Vec<Participant>,
 }
 
-/// The desk with a count of what was done.
+/// The desk, with a count of completed steps.
 pub(super) struct Stage<'a> {
     pub(super) desk: &'a mut dyn Desk,
     pub(super) total: usize,
@@ -35,7 +35,7 @@ impl<'a> Stage<'a> {
         }
     }
 
-    /// A step of [`super::perform`] is done.
+    /// Reports a completed step of [`super::perform`].
     pub(super) fn note(&mut self, step: &AdminStep<'_>) {
         self.done(step.name(), step.line());
     }
@@ -52,7 +52,7 @@ impl<'a> Stage<'a> {
         self.desk.report(&record, total.max(self.number));
     }
 
-    /// Collects M shares of the set of this number. A wrong one is named and forgotten; the others stay.
+    /// Collects M shares of the set with this number. A wrong share is reported and discarded; the others are kept.
     pub(super) fn collect(
         &mut self,
         chain: &AdminChain,

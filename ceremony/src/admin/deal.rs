@@ -1,4 +1,4 @@
-//! A new admin set: dealt, written to its holders, read back, confirmed, and its record signed.
+//! Deals a new admin set: writes the shares, reads them back, has the holders confirm them, and signs the set's record.
 
 use std::path::{Path, PathBuf};
 
@@ -20,27 +20,27 @@ use crate::room::{CopyName, Desk, DeskError, Seat};
 use crate::sharefile::{self, OpenedShare};
 use crate::sharefile::{ShareCopy, ShareLabel};
 
-/// What is dealt, and by whom.
+/// The set to deal, and the holders who authorise it.
 pub(super) struct Deal<'a> {
     pub(super) authority: &'a Name,
     pub(super) chain: &'a AdminChain,
     pub(super) plan: &'a SetPlan,
-    /// The serial numbers of the HSMs that it is for.
+    /// The serial numbers of the HSMs that the set is for.
     pub(super) hsms: Vec<Name>,
     pub(super) out_dir: &'a Path,
-    /// The M holders of the set before.
+    /// The M holders of the previous set.
     pub(super) old: &'a Quorum,
 }
 
 /// A new set that its holders can open.
 pub(super) struct Fresh {
     pub(super) record: SignedAdminRecord,
-    /// From the shares that were read back.
+    /// Reconstructed from the shares that were read back.
     pub(super) secret: QuorumSecret,
 }
 
 impl Deal<'_> {
-    /// Deals. `written` gets the path of every share file, also when it fails.
+    /// Deals the set. Adds the path of every share file to `written`, even on failure.
     pub(super) fn perform(
         &self,
         stage: &mut Stage<'_>,
@@ -127,7 +127,7 @@ impl Deal<'_> {
         Ok((self.plan.describe(set_id, epoch, commitments)?, values))
     }
 
-    /// The key of a holder: one that was brought with an old share, or else asked for.
+    /// A holder's key. Asks for it unless the holder already opened it to enter an old share.
     fn key_of(
         &self,
         stage: &mut Stage<'_>,
@@ -140,7 +140,7 @@ impl Deal<'_> {
         }
     }
 
-    /// Every copy for a holder who is here, as it was read back.
+    /// Writes every copy for a holder who is present, and reads each back.
     fn make_copies(
         &self,
         share: &Share,
@@ -167,7 +167,7 @@ impl Deal<'_> {
         (1..=self.plan.copies).map(make).collect()
     }
 
-    /// Every copy for a holder who is not here, without a PIN; only that it can be read is checked.
+    /// Writes every copy for an absent holder, without a PIN. Checks only that the files can be read.
     fn leave(
         &self,
         share: &Share,
@@ -214,7 +214,7 @@ impl Deal<'_> {
     }
 }
 
-/// The set in force as a plan: the same holders, M and N.
+/// A plan that repeats the current set: the same holders, M and N.
 pub(super) fn same_again(set: &SetDescription, copies: u8) -> Result<SetPlan, AdminError> {
     let planned = |holder: &Holder| -> Result<PlannedHolder, AdminError> {
         let unusable = |what: String| AdminError::Roster {

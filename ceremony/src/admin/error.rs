@@ -15,40 +15,40 @@ use crate::reshare::HOLDER_APPROVES_REMEDY;
 use crate::room::{AskError, DeskError};
 use crate::sharefile::ShareFileError;
 
-/// Why it stopped.
+/// Why an admin set operation failed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum AdminError {
-    #[error("this D-TA has no admin set: nobody split the SO PIN of its HSM")]
+    #[error("this D-TA has no admin set: its HSM's SO PIN was never split")]
     NoAdminSet,
     #[error(
-        "which SO PIN HSM {hsm} has is not settled: a change of the admin set was interrupted, or state.db is an older copy"
+        "the SO PIN of HSM {hsm} is not settled: a change of the admin set was interrupted, or state.db is an older copy"
     )]
     Unsettled {
-        /// Its serial number.
+        /// The HSM's serial number.
         hsm: String,
     },
     #[error(
-        "HSM {hsm} of this D-TA is not among those given; it would keep the SO PIN of the set that is replaced"
+        "HSM {hsm} belongs to this D-TA but was not passed; it would keep the old admin set's SO PIN"
     )]
     Forgotten {
-        /// Its serial number.
+        /// The HSM's serial number.
         hsm: Name,
     },
     /// The planned holders could open the unlock set as well.
     #[error(
-        "{overlap} of the planned admin holders are in the unlock set: with M = {m_unlock} there and M = {m_admin} here they \
-         open both alone; nobody may"
+        "{overlap} of the planned admin holders are in the unlock set: with unlock M = {m_unlock} and admin M = \
+         {m_admin} they could open both sets alone, which is never allowed"
     )]
     OpenBoth {
         overlap: usize,
         m_unlock: u8,
         m_admin: u8,
     },
-    /// The planned unlock holders could be security officer as well.
+    /// The planned unlock holders could also act as security officer.
     #[error(
-        "{overlap} of the planned unlock holders are in admin set {number}, which has the SO PIN: with M = {m_unlock} here and \
-         M = {m_admin} there they open both alone; nobody may"
+        "{overlap} of the planned unlock holders are in admin set {number}, which holds the SO PIN: with unlock M = \
+         {m_unlock} and admin M = {m_admin} they could open both sets alone, which is never allowed"
     )]
     OpenBothAfterwards {
         overlap: usize,
@@ -60,44 +60,45 @@ pub enum AdminError {
     HoldsTwo(#[from] HoldsTwo),
     #[error("the plan has no [admin] table, so it does not say who gets the next admin set")]
     NoAdminTable,
-    #[error("the plan is of another D-TA, {0}")]
+    #[error("the plan is for another D-TA, {0}")]
     OtherAuthority(Name),
-    #[error("the plan does not follow the admin set in force, {0}")]
+    #[error("the plan does not follow the current admin set, {0}")]
     OtherMoment(SetId),
     #[error(transparent)]
     NotApproved(#[from] NotApproved),
-    #[error("{0} is an approver of this plan and a holder in force")]
+    #[error("{0} is both an approver of this plan and a current holder")]
     HolderApproves(String),
-    /// A holder of the admin set would approve as well.
-    #[error("{0} is an approver of this plan and a holder of the admin set in force")]
+    /// A holder of the admin set would also be an approver.
+    #[error("{0} is both an approver of this plan and a holder of the current admin set")]
     OfficerApproves(String),
     #[error(
-        "there is a PIN for copy {copy} of a share for {holder}, and no such copy is to be made"
+        "a PIN was given for copy {copy} of the share for {holder}, but the new set has no such copy"
     )]
     StrayPin { holder: Name, copy: u8 },
-    #[error("copy {copy} of {holder} is to be on paper, and the new set has no such copy")]
+    #[error("copy {copy} for {holder} was requested on paper, but the new set has no such copy")]
     StrayPaper { holder: Name, copy: u8 },
-    #[error("there is no admin set of number {number}")]
+    #[error("there is no admin set number {number}")]
     NoSuchSet { number: u32 },
-    #[error("{have} of the {need} shares of admin set {number} are there; no HSM has seen a PIN")]
+    #[error("only {have} of the {need} shares needed for admin set {number} were entered; no PIN was sent to any HSM")]
     TooFewShares { number: u32, have: u8, need: u8 },
-    /// The same of the set before, whose PIN the HSM still has.
+    /// Too few shares of the previous set, whose PIN the HSM still has.
     #[error(
-        "{have} of the {need} shares of admin set {number} are there, whose SO PIN is to be replaced; nothing was changed"
+        "only {have} of the {need} shares needed for admin set {number} were entered, so its SO PIN cannot be \
+         replaced; nothing was changed"
     )]
     TooFewBefore { number: u32, have: u8, need: u8 },
-    /// Fewer than M holders of the new set are here.
-    #[error("{have} holders of the new admin set opened their shares, {need} have to")]
+    /// Fewer than M holders of the new set are present.
+    #[error("only {have} holders of the new admin set opened their shares; {need} are needed")]
     TooFewPresent { have: u8, need: u8 },
-    /// The PIN from before the first set is needed.
+    /// The original SO PIN, from before the first set, is needed.
     #[error(
-        "the first admin set was never put in force, and the SO PIN from before it is not given"
+        "the first admin set never took effect, and the original SO PIN was not given"
     )]
     NoFirstPin,
-    /// After the SO PIN was put together, before the record was kept.
+    /// A failure after the SO PIN was reconstructed but before the record was stored.
     #[error(
-        "the SO PIN of admin set {number} was put together, but no new set is dealt: HSM {hsms} still has that SO PIN, and \
-         nothing on it was changed"
+        "the SO PIN of admin set {number} was reconstructed, but no new set was dealt: HSM {hsms} is unchanged and \
+         still has that SO PIN"
     )]
     NotRenewed {
         number: u32,
@@ -107,59 +108,59 @@ pub enum AdminError {
         source: Box<AdminError>,
     },
     #[error(
-        "the new admin set is dealt and its record is kept, but the change of the SO PIN was interrupted"
+        "the new admin set was dealt and its record stored, but the SO PIN change was interrupted"
     )]
     Interrupted {
         #[source]
         source: Box<AdminError>,
     },
-    /// A disk that fails while it writes does not say what it wrote.
+    /// After a failed write, the record may or may not be on disk.
     #[error(
-        "the new admin set is dealt, but whether its record was kept is not known; no HSM was changed"
+        "the new admin set was dealt, but its record may not have been stored; no HSM was changed"
     )]
     RecordUnsure {
         #[source]
         source: Box<StateError>,
     },
-    #[error("share {index} was written, but what was read back does not open")]
+    #[error("share {index} was written, but does not open when read back")]
     ReadBack {
         index: ShareIndex,
         #[source]
         source: Box<ShareFileError>,
     },
-    #[error("share {index} was read back and is not the share that was written")]
+    #[error("share {index} was read back and differs from the share that was written")]
     NotWhatWasDealt { index: ShareIndex },
-    /// A holder of the set in force cannot get another share.
-    #[error("no new share can be addressed to {holder}: {what}")]
+    /// A holder of the current set cannot be given a new share.
+    #[error("cannot address a new share to {holder}: {what}")]
     Roster { holder: Name, what: String },
-    /// A serial number that no record can hold.
-    #[error("the serial number of the HSM cannot stand in a record")]
+    /// A serial number that is not valid in a record.
+    #[error("the HSM's serial number is not valid in an admin record")]
     Serial {
         #[source]
         source: NameError,
     },
-    /// 2^32 - 1 sets.
-    #[error("there can be no further admin set")]
+    /// The limit of 2^32 - 1 sets is reached.
+    #[error("the limit on the number of admin sets has been reached")]
     LastSet,
-    #[error("the planned set cannot be described")]
+    #[error("the planned set is not valid")]
     Set(#[from] SetError),
     #[error(transparent)]
     Combine(#[from] CombineError),
     #[error(transparent)]
     Chain(#[from] AdminChainError),
-    #[error("the record cannot be signed")]
+    #[error("cannot sign the record")]
     NotAHolder(#[from] NotAHolder),
     #[error(transparent)]
     Hsm(#[from] HsmError),
     #[error(transparent)]
     State(#[from] StateError),
-    #[error("it cannot be logged")]
+    #[error("cannot write to the audit log")]
     Log(#[from] AppendError),
     #[error(transparent)]
     Desk(#[from] DeskError),
     #[error(transparent)]
     Ask(#[from] AskError),
-    #[error("a share cannot be written")]
+    #[error("cannot write a share")]
     Share(#[from] ShareFileError),
     #[error(transparent)]
     File(#[from] FileError),
@@ -188,48 +189,49 @@ impl AdminError {
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
             Self::NoAdminSet => Some(
-                "the SO PIN is where it was before; only a ceremony with [admin] in its plan splits it",
+                "use the HSM's existing SO PIN; only a ceremony with [admin] in its plan splits it",
             ),
             Self::Unsettled { .. } | Self::Interrupted { .. } => Some(
-                "keep the shares of the new set and of the one before, and run dta ceremony admin finish",
+                "keep the shares of both the new and the previous set, and run dta ceremony admin finish",
             ),
             Self::NotRenewed { .. } => Some(
-                "mend what is named as the cause, and run dta ceremony admin renew with M shares of that set before anything \
-                 else: a SO PIN that was put together in one place is used up (reset-pin, run again, renews as well)",
+                "fix the cause, then run dta ceremony admin renew with M shares of that set before anything else: an \
+                 SO PIN must be replaced once it has been reconstructed (running reset-pin again also renews it)",
             ),
             Self::RecordUnsure { .. } => Some(
-                "keep the shares of the new set and of the one before, mend the disk, and run dta ceremony admin status: \
-                 where it says \"not settled\" the record was kept, so finish; otherwise destroy the new shares and run it again",
+                "keep the shares of both the new and the previous set, fix the disk, then run dta ceremony admin \
+                 status; if it shows \"not settled\", the record was stored, so run dta ceremony admin finish; \
+                 otherwise destroy the new shares and run this command again",
             ),
             Self::Forgotten { .. } => Some(
-                "give its hsm.toml with --also-hsm-config, or say --leave-behind SERIAL and finish it later",
+                "pass its hsm.toml with --also-hsm-config, or pass --leave-behind SERIAL and finish that HSM later",
             ),
             Self::StrayPin { .. } | Self::StrayPaper { .. } => {
-                Some("see the holders' names and the number of copies; nothing was changed")
+                Some("check the holders' names and the number of copies; nothing was changed")
             }
-            Self::OpenBoth { .. } => Some("plan an admin set of others, or with a higher M"),
+            Self::OpenBoth { .. } => Some("choose other admin holders, or a higher M"),
             Self::OpenBothAfterwards { .. } => Some(
-                "plan an unlock set of others, or with a higher M; or give the SO PIN to others first, with dta ceremony admin renew",
+                "choose other unlock holders, or a higher M; or first hand the SO PIN to other people with dta ceremony admin renew",
             ),
             Self::OfficerApproves(_) | Self::HolderApproves(_) => Some(HOLDER_APPROVES_REMEDY),
             Self::HoldsTwo(error) => Some(error.remedy()),
             Self::NoAdminTable => Some("name the next admin holders in a plan, and check it"),
             Self::OtherAuthority(_) => Some("pass the plan that was written for this D-TA"),
             Self::OtherMoment(_) => Some(
-                "put that set id into the plan as `follows`, above its first table, and have it reviewed and approved",
+                "add that set id to the plan as `follows`, above the first table, then have the plan reviewed and approved",
             ),
             Self::NotApproved(error) => error.remedy(),
             Self::TooFewShares { .. } => {
-                Some("run it again when M holders of the admin set are here with shares and keys")
+                Some("run this command again when M admin holders are present with their shares and keys")
             }
             Self::TooFewBefore { .. } => Some(
-                "run it again when M shares of that set are here as well: where the newest PIN may be in force, each run \
-                 offers it once",
+                "run this command again once you also have M shares of that set; each run tries the newest PIN once \
+                 if the HSM may already have it",
             ),
             Self::TooFewPresent { .. } => Some("have M holders of the new set bring their keys"),
-            Self::NoFirstPin => Some("pass the SO PIN that the HSM had before, in --so-pin-file"),
+            Self::NoFirstPin => Some("pass the HSM's original SO PIN with --so-pin-file"),
             Self::ReadBack { .. } | Self::NotWhatWasDealt { .. } => {
-                Some("check the medium that shares are written to, and run it again")
+                Some("check the medium that the shares are written to, then run this command again")
             }
             Self::Hsm(error) => error.remedy(),
             Self::State(error) => error.remedy(),

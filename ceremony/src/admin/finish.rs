@@ -20,17 +20,18 @@ use super::token::{AdminHsm, Change, so_pin};
 use crate::logbook::audit_set;
 use crate::room::Desk;
 
-/// What is to be finished.
+/// The inputs for finishing an interrupted change.
 pub struct Finish<'a> {
     /// The state directory, open and locked.
     pub state: &'a mut StateDir,
-    /// The audit log beside it.
+    /// The state directory's audit log.
     pub log: &'a Log,
-    /// The HSMs to be looked at.
+    /// The HSMs to check.
     pub hsms: &'a mut [AdminHsm],
-    /// The SO PIN from before any set: of a D-TA whose founding was interrupted, or of an HSM that is new to it.
+    /// The original SO PIN, from before any set. Needed after an interrupted founding, or for an HSM that is new to the
+    /// D-TA.
     pub first_pin: Option<Pin>,
-    /// Whether the last try that an HSM has may be spent.
+    /// Whether to use an HSM's last remaining PIN attempt.
     pub last_try: LastTry,
 }
 
@@ -40,7 +41,7 @@ pub struct Finish<'a> {
 /// [`AdminError`]. The PIN in force is then unchanged, and the caller can retry.
 pub fn finish(order: Finish<'_>, desk: &mut dyn Desk) -> Result<Vec<String>, AdminError> {
     let (chain, standings) = standing(order.state, order.hsms)?;
-    // What only an HSM knew, after an older disk was put back.
+    // Store records that only an HSM has, as happens after an older disk is restored.
     order.state.keep_admin_records(&chain)?;
     let unsettled = standings.iter().filter(|it| !it.is_settled()).count();
     if unsettled == 0 {
@@ -66,7 +67,7 @@ struct Running<'a> {
     stage: Stage<'a>,
     order: Finish<'a>,
     chain: &'a AdminChain,
-    /// The holders of the newest set, once they have come.
+    /// The holders of the newest set, once they have entered their shares.
     newest: Option<Quorum>,
     /// The holders of earlier sets, by set number.
     before: Vec<(u32, Quorum)>,
@@ -101,8 +102,8 @@ impl Running<'_> {
         let number = self.chain.number();
         self.order.state.note_admin_number(&serial, number)?;
         let how = match in_force {
-            true => "was in force",
-            false => "is in force now",
+            true => "was already active",
+            false => "is now active",
         };
         let detail = format!("HSM {serial}: the SO PIN of set {number} {how}");
         self.stage.done("settled", detail);
@@ -115,7 +116,7 @@ impl Running<'_> {
         standing.may_follow_newest() || (standing.is_unknown() && self.order.first_pin.is_none())
     }
 
-    /// One try of the newest set's PIN; a right one is noted on the HSM.
+    /// Tries the newest set's PIN once. If it is correct, notes that on the HSM.
     fn is_in_force(&mut self, at: usize, pin: &Pin) -> Result<bool, AdminError> {
         let of = (self.chain.authority(), self.chain.number());
         match self.order.hsms[at].affirm(pin, of, self.order.last_try) {
@@ -185,7 +186,7 @@ impl Running<'_> {
     }
 }
 
-/// An HSM may have refused the newest PIN by now, so that none has seen any is not said.
+/// Replaces the error that claims no HSM has seen a PIN: by now one may have refused the newest PIN.
 fn before(error: AdminError) -> AdminError {
     match error {
         AdminError::TooFewShares { number, have, need } => {

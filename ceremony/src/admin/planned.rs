@@ -9,11 +9,11 @@ use crate::approval::Approved;
 use crate::plan::{Plan, SetPlan};
 use crate::reshare::holder_who_approves;
 
-/// A plan whose `[admin]` says who gets the next set, and the approvals of it.
+/// A plan whose `[admin]` names the holders of the next set, with its approvals.
 #[derive(Clone, Copy, Debug)]
 pub struct PlannedSet<'a> {
     pub plan: &'a Plan,
-    /// As many approvals as it asks for.
+    /// Proof that the plan has enough approvals.
     pub approved: &'a Approved,
 }
 

@@ -1,4 +1,4 @@
-//! A use of the SO PIN, from M shares to the next set in force.
+//! Uses the SO PIN once, from collecting M shares to activating the next set.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -27,9 +27,9 @@ use crate::room::Desk;
 /// What the SO PIN is used for.
 #[derive(Debug)]
 pub enum AdminUse {
-    /// Nothing but a new set.
+    /// Only deal a new set.
     Renew,
-    /// This user PIN, on the first HSM of the order.
+    /// Set this user PIN on the order's first HSM.
     ResetPin(Pin),
 }
 
@@ -49,38 +49,38 @@ impl AdminUse {
     }
 }
 
-/// What is to be done.
+/// The inputs for one use of the SO PIN.
 pub struct Order<'a> {
     /// The state directory, open and locked.
     pub state: &'a mut StateDir,
-    /// The audit log beside it.
+    /// The state directory's audit log.
     pub log: &'a Log,
-    /// Every HSM of the manifest but those left behind.
+    /// Every HSM in the manifest, except those left behind.
     pub hsms: &'a mut [AdminHsm],
-    /// The serial numbers of HSMs that keep the set they have.
+    /// The serial numbers of HSMs that keep their current set.
     pub left_behind: &'a [String],
     pub action: AdminUse,
-    /// Who gets the next set, where a plan says so; without one it goes to the holders of the set in force, M of N as before.
+    /// The plan that names the next set's holders. Without one, the holders, M and N stay the same.
     pub planned: Option<PlannedSet<'a>>,
-    /// How many copies of each share are written, unless a plan says so.
+    /// How many copies of each share to write, unless a plan specifies it.
     pub copies: u8,
-    /// Where the new shares go; it is there.
+    /// The directory for the new shares. It must exist.
     pub out_dir: &'a Path,
-    /// Whether the last try that an HSM has may be spent.
+    /// Whether to use an HSM's last remaining PIN attempt.
     pub last_try: LastTry,
 }
 
-/// What came of it.
+/// The result of using the SO PIN.
 #[derive(Clone, Debug)]
 pub struct AdminReport {
-    /// The set in force.
+    /// The set that is now current.
     pub set_id: SetId,
     pub number: u32,
-    /// The holders whose new shares wait to be confirmed.
+    /// The holders who have not yet confirmed their new shares.
     pub waived: Vec<Name>,
     /// The files of the new shares.
     pub shares: Vec<PathBuf>,
-    /// The serial numbers of the HSMs that were left behind: each has the SO PIN from before, for which the old shares are needed.
+    /// The serial numbers of the HSMs left behind. They keep their old SO PIN, so the old shares are still needed.
     pub left_behind: Vec<String>,
 }
 
@@ -105,7 +105,7 @@ pub fn perform(order: Order<'_>, desk: &mut dyn Desk) -> Result<AdminReport, Adm
         && !error.leaves_new_shares()
     {
         for path in &written {
-            // They open nothing; one that cannot be removed does no harm.
+            // These shares open nothing, so a failed removal is harmless.
             let _ = fs::remove_file(path);
         }
     }
@@ -203,7 +203,7 @@ impl Run<'_> {
         })
     }
 
-    /// An HSM that is forgotten would keep a set whose shares people throw away.
+    /// Checks that no HSM is forgotten. It would keep the old set's PIN while people throw those shares away.
     fn check_coverage(&self) -> Result<(), AdminError> {
         let named = |serial: &str| {
             let mut hsms = self.order.hsms.iter();
@@ -225,7 +225,7 @@ impl Run<'_> {
         hsms.map(|hsm| hsm.serial().to_owned()).collect()
     }
 
-    /// Into the log before an HSM sees anything.
+    /// Logs the operation before any HSM sees a PIN.
     fn announce(&mut self, chain: &AdminChain, old: &Quorum) -> Result<(), AdminError> {
         let planned = self.order.planned;
         let approvals = planned.into_iter().flat_map(|it| it.approved.approvals());
@@ -300,7 +300,7 @@ impl Run<'_> {
         let record = &fresh.record;
         let set = &record.record.set;
         let number = record.record.number();
-        // The user PIN is set on the first HSM alone.
+        // Only the first HSM gets the user PIN.
         let mut user_pin = action.user_pin();
         for hsm in hsms.iter_mut() {
             let serial = hsm.serial().to_owned();
@@ -337,17 +337,17 @@ impl Run<'_> {
     }
 }
 
-/// The set of genesis, about to be put in force.
+/// The genesis admin set, about to take effect.
 pub(crate) struct First<'a> {
     pub(crate) authority: AuthorityId,
     pub(crate) set: &'a SetDescription,
     pub(crate) secret: &'a QuorumSecret,
-    /// The SO PIN that the HSM has.
+    /// The HSM's current SO PIN.
     pub(crate) from: &'a Pin,
     pub(crate) last_try: LastTry,
 }
 
-/// Gives the SO PIN of an HSM to the admin set of genesis.
+/// Hands an HSM's SO PIN over to the genesis admin set.
 pub(crate) fn put_first_in_force(
     first: &First<'_>,
     hsm: &mut AdminHsm,
@@ -369,7 +369,7 @@ pub(crate) fn put_first_in_force(
     Ok(state.note_admin_number(&serial, number)?)
 }
 
-/// The entry of an HSM that follows a set.
+/// The audit entry for an HSM that has moved to a new set.
 pub(super) fn renewed(
     record: Option<&SignedAdminRecord>,
     set: &SetDescription,
@@ -388,7 +388,7 @@ pub(super) fn renewed(
     }
 }
 
-/// "ann, bea, dora (new), without cleo": new are those whose key is in no hand of the set in force.
+/// "ann, bea, dora (new), without cleo". A holder is new if their key is not in the current set.
 fn to_be(plan: &SetPlan, current: &SetDescription) -> String {
     let holder = |holder: &PlannedHolder| match current.holder_by_key(&holder.sign_key) {
         Some(known) if known.name.as_str() == holder.name.as_str() => holder.name.to_string(),

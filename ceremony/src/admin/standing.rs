@@ -1,4 +1,4 @@
-//! Which set holds the SO PIN of an HSM, as the disk and the HSM say.
+//! Which set holds an HSM's SO PIN, according to the disk and to the HSM.
 
 use quorum::AdminChain;
 use state::StateDir;
@@ -11,28 +11,28 @@ use super::token::AdminHsm;
 pub struct Standing {
     /// The newest set's number.
     pub newest: u32,
-    /// The set that the HSM says it follows.
+    /// The HSM's set, according to the note on the token.
     pub token: Option<u32>,
-    /// The set that the disk knows it to follow.
+    /// The HSM's set, according to the disk.
     pub disk: Option<u32>,
-    /// Whether the HSM knows of the newest set at all.
+    /// Whether the change to the newest set has begun on the HSM.
     pub begun: bool,
 }
 
 impl Standing {
-    /// Whether the newest set is in force and both know it.
+    /// Whether disk and HSM both record the newest set as current.
     #[must_use]
     pub fn is_settled(&self) -> bool {
         self.token == Some(self.newest) && self.disk == Some(self.newest)
     }
 
-    /// Whether anything says that the newest set's PIN may be in force: that its change was begun, or that it was made.
+    /// Whether the HSM may have the newest set's PIN, because the change is recorded as begun or as done.
     #[must_use]
     pub(super) fn may_follow_newest(&self) -> bool {
         self.begun || self.token == Some(self.newest) || self.disk == Some(self.newest)
     }
 
-    /// Whether neither side knows of any set that the HSM follows.
+    /// Whether neither disk nor HSM records a set for the HSM.
     #[must_use]
     pub(super) fn is_unknown(&self) -> bool {
         self.token.is_none() && self.disk.is_none()
@@ -68,7 +68,7 @@ pub fn standing(
     for hsm in hsms {
         standings.push(Standing {
             newest,
-            // A number that no record has is nobody's word.
+            // Ignore a set number that has no record.
             token: hsm.note(chain.authority())?.filter(known),
             disk: disk.get(hsm.serial()).copied().filter(known),
             begun: hsm.has_begun(&chain)?,

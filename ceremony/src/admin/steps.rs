@@ -8,28 +8,28 @@ use crate::approval::approved;
 use crate::plan::{ApprovalPlan, SetPlan};
 use crate::words::BLANK;
 
-/// A step that is done, with the facts that were not known before.
+/// A completed step, with the facts that it established.
 #[derive(Clone)]
 pub enum AdminStep<'a> {
-    /// Which set holds the SO PIN, and whom the next one is for.
+    /// Which set holds the SO PIN, and who gets the next set.
     Standing {
         set: SetInForce,
-        /// The names of the next set's holders, in words.
+        /// The names of the next set's holders, for display.
         next: &'a dyn Display,
         /// M of N of the next set.
         threshold: Threshold,
     },
     /// The approvers' signatures on the plan of the next set were checked.
     Approvals { names: &'a dyn Display, needed: u8 },
-    /// M holders gave their shares, and the log says so.
+    /// M holders entered their shares, and this was logged.
     Shares {
         names: &'a dyn Display,
         /// The number of the set.
         number: &'a dyn Display,
     },
-    /// An HSM has the SO PIN of the set.
+    /// An HSM accepted the set's SO PIN.
     Check {
-        /// Its serial number.
+        /// The HSM's serial number.
         hsm: &'a dyn Display,
         /// The number of the set.
         number: &'a dyn Display,
@@ -47,43 +47,43 @@ pub enum AdminStep<'a> {
         n: u8,
         name: &'a dyn Display,
     },
-    /// A share is written for a holder who is not here.
+    /// A share was written for an absent holder.
     Waived {
         index: ShareIndex,
         n: u8,
         name: &'a dyn Display,
     },
-    /// The record of the next set is kept.
+    /// The next set's record was stored.
     Record {
         number: &'a dyn Display,
         /// Who signed.
         names: &'a dyn Display,
     },
-    /// An HSM follows the next set.
+    /// An HSM now has the next set's SO PIN.
     Change {
-        /// Its serial number.
+        /// The HSM's serial number.
         hsm: &'a dyn Display,
-        /// Whether it has a new user PIN, too.
+        /// Whether the user PIN changed too.
         user_pin: UserPin,
     },
-    /// The next set is in force.
+    /// The next set is now current.
     Done {
         set: SetInForce,
-        /// Those whose shares wait to be confirmed, joined by commas; empty when there are none.
+        /// The holders who have not yet confirmed their shares, joined by commas. May be empty.
         waived: &'a str,
     },
 }
 
-/// The words for an admin set: "admin set 5e.., number 2, 2 of 3, holds the SO PIN".
+/// Describes an admin set: "admin set 5e.., number 2, 2 of 3, holds the SO PIN".
 #[derive(Clone, Debug)]
 pub struct SetInForce(String);
 
-/// What became of an HSM's user PIN.
+/// What happened to an HSM's user PIN.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UserPin {
-    /// It is another one, and logs in.
+    /// It was replaced, and the new PIN logs in.
     SetAnew,
-    /// Nothing.
+    /// It is unchanged.
     AsBefore,
 }
 
@@ -103,7 +103,7 @@ impl AdminStep<'_> {
         }
     }
 
-    /// The line that the screen shows when it is done.
+    /// The line shown when the step is done.
     #[must_use]
     pub fn line(&self) -> String {
         match self {
@@ -114,28 +114,28 @@ impl AdminStep<'_> {
             } => format!("{set}; the next one is for {next}, {threshold}"),
             Self::Approvals { names, needed } => approved(names, *needed),
             Self::Shares { names, number } => format!(
-                "{names} gave their shares, which fit the commitment of set {number}; it is in the log"
+                "{names} entered shares that match the commitment of set {number}; this is logged"
             ),
             Self::Check { hsm, number } => format!("HSM {hsm} accepts the SO PIN of set {number}"),
             Self::Deal {
                 threshold,
                 id,
                 number,
-            } => format!("a new SO PIN is dealt {threshold}: admin set {id}, number {number}"),
+            } => format!("dealt a new SO PIN {threshold}: admin set {id}, number {number}"),
             Self::Share { index, n, name } => {
                 format!("share {index} of {n} written, read back and confirmed by {name}")
             }
             Self::Waived { index, n, name } => {
-                format!("share {index} of {n} written; not here to confirm: {name}")
+                format!("share {index} of {n} written; absent, not confirmed: {name}")
             }
             Self::Record { number, names } => {
-                format!("the record of set {number} is signed by {names} and kept")
+                format!("stored the record of set {number}, signed by {names}")
             }
             Self::Change { hsm, user_pin } => match user_pin {
                 UserPin::SetAnew => format!(
-                    "HSM {hsm}: the user PIN and the SO PIN are set anew, and the user PIN logs in"
+                    "HSM {hsm}: changed the user PIN and the SO PIN; the new user PIN logs in"
                 ),
-                UserPin::AsBefore => format!("HSM {hsm}: the SO PIN is set anew"),
+                UserPin::AsBefore => format!("HSM {hsm}: changed the SO PIN"),
             },
             Self::Done { set, waived: "" } => format!("{set} from now on"),
             Self::Done { set, waived } => format!("{set} from now on; not confirmed by {waived}"),
@@ -164,13 +164,13 @@ impl fmt::Display for SetInForce {
 }
 
 impl<'a> AdminStep<'a> {
-    /// How many steps there are with so many HSMs, for a next set of so many holders, by a plan with approvers or without.
+    /// The number of steps. It depends on the number of HSMs and new holders, and on whether the plan has approvers.
     #[must_use]
     pub fn count(hsms: usize, next: &SetPlan, approval: Option<&ApprovalPlan>) -> usize {
         5 + 2 * hsms + usize::from(next.threshold.n()) + usize::from(approval.is_some())
     }
 
-    /// Every step when everybody comes, in order, with blanks for what only the ceremony will know.
+    /// Every step in order, assuming that all holders attend. Facts known only during the ceremony are blank.
     #[must_use]
     pub fn sequence(
         (next, approval): (&'a SetPlan, Option<&ApprovalPlan>),
@@ -211,7 +211,7 @@ impl<'a> AdminStep<'a> {
             number: &BLANK,
             names: &BLANK,
         });
-        // The user PIN is set on the first HSM alone.
+        // Only the first HSM gets the user PIN.
         let pins = std::iter::once(user_pin).chain(std::iter::repeat(UserPin::AsBefore));
         steps.extend(
             hsms()

@@ -12,18 +12,18 @@ pub struct AdminHsm {
     officer: Officer,
 }
 
-/// What is done in one login of the officer.
+/// The changes to make in one security officer login.
 pub(super) struct Change<'a> {
     pub(super) authority: AuthorityId,
-    /// The SO PIN in force.
+    /// The current SO PIN.
     pub(super) from: &'a Pin,
-    /// The SO PIN to be.
+    /// The new SO PIN.
     pub(super) to: &'a Pin,
-    /// The number of the set that it is of.
+    /// The number of the set that holds the new PIN.
     pub(super) number: u32,
-    /// All records up to it; the set of genesis has none.
+    /// All records up to that set. The genesis set has none.
     pub(super) records: &'a [SignedAdminRecord],
-    /// A new user PIN as well, and what to do when it is set.
+    /// A new user PIN to set as well.
     pub(super) user_pin: Option<&'a Pin>,
     pub(super) last_try: LastTry,
 }
@@ -35,21 +35,20 @@ impl AdminHsm {
         Self { officer }
     }
 
-    /// Its serial number.
     #[must_use]
     pub fn serial(&self) -> &str {
         &self.officer.token().serial
     }
 
-    /// What the token tells about its PINs.
+    /// What the token reports about its PINs.
     ///
     /// # Errors
-    /// When it cannot be reached.
+    /// When the token cannot be reached.
     pub fn look(&mut self) -> Result<OfficerInfo, HsmError> {
         self.officer.look()
     }
 
-    /// The number of the set that the token says it follows; nothing when it says nothing of `authority`.
+    /// The set number noted on the token. `None` if the token has no note for `authority`.
     pub(super) fn note(&mut self, authority: AuthorityId) -> Result<Option<u32>, HsmError> {
         let value = self.value(&AdminNote::label(&authority))?;
         let note = value.and_then(|value| AdminNote::decode(&value, authority));
@@ -71,7 +70,8 @@ impl AdminHsm {
         Ok(())
     }
 
-    /// Whether the change to the set of this record was begun on the token: the record is there, or for genesis a note.
+    /// Whether the change to the newest set has begun on the token: it has the set's record or, for the genesis set, a
+    /// note.
     pub(super) fn has_begun(&mut self, chain: &AdminChain) -> Result<bool, HsmError> {
         let authority = chain.authority();
         match chain.records().last() {
@@ -83,12 +83,12 @@ impl AdminHsm {
         }
     }
 
-    /// Offers the SO PIN once, and tries all that an admin set does.
+    /// Tries the SO PIN once, then tests every operation that an admin set needs.
     pub(crate) fn try_duties(&mut self, pin: &Pin, last_try: LastTry) -> Result<(), HsmError> {
         self.officer.log_in(pin, last_try)?.try_duties()
     }
 
-    /// Offers once the PIN that this set has together.
+    /// Tries this set's reconstructed PIN once.
     pub(crate) fn check_set(
         &mut self,
         (secret, set): (&QuorumSecret, &SetDescription),
@@ -98,7 +98,7 @@ impl AdminHsm {
         self.officer.log_in(&pin, last_try).map(drop)
     }
 
-    /// Offers a user PIN once.
+    /// Tries a user PIN once.
     pub(super) fn check_user_pin(&mut self, pin: &Pin) -> Result<(), HsmError> {
         self.officer.check_user_pin(pin)
     }
@@ -138,7 +138,7 @@ impl AdminHsm {
         Ok(())
     }
 
-    /// Notes on the token that the set of this number is in force, when a try has shown it.
+    /// Notes on the token that the set with this number is current, after a login has proved it.
     pub(super) fn affirm(
         &mut self,
         pin: &Pin,
@@ -159,12 +159,12 @@ impl AdminHsm {
     }
 }
 
-/// A user PIN that nobody chose: 24 digits and letters, 120 bits.
+/// A random user PIN: 24 digits and letters, 120 bits.
 ///
 /// # Errors
-/// When the system has no randomness.
+/// When the system's random number generator fails.
 pub fn random_user_pin() -> Result<Zeroizing<String>, getrandom::Error> {
-    /// Without i, l, o and u, which are mistaken for others when somebody has to type it.
+    /// Omits i, l, o and u, which are easily misread when somebody has to type the PIN.
     const ALPHABET: &[u8; 32] = b"0123456789abcdefghjkmnpqrstvwxyz";
     let mut bytes = Zeroizing::new([0; 24]);
     getrandom::fill(&mut *bytes)?;
@@ -176,7 +176,7 @@ pub fn random_user_pin() -> Result<Zeroizing<String>, getrandom::Error> {
     Ok(pin)
 }
 
-/// The SO PIN of the HSM with this serial number, as the binding takes it.
+/// The SO PIN of the HSM with this serial number, in the form that the PKCS#11 binding takes.
 pub(super) fn so_pin(secret: &QuorumSecret, set: &SetDescription, serial: &str) -> Pin {
     let pin = secret.so_pin(&set.set_id(), serial);
     Pin::from(Zeroizing::new(pin.as_str().to_owned()))

@@ -1,4 +1,4 @@
-//! What opens a holder's shares: an age X25519 identity, or one of an age plugin that leads to a hardware key.
+//! The identity that opens a holder's shares: an age X25519 identity, or an age plugin identity for a hardware key.
 
 use std::sync::OnceLock;
 
@@ -8,10 +8,10 @@ use age::secrecy::SecretString;
 
 use super::ShareRecipient;
 
-/// An identity of an age plugin (`AGE-PLUGIN-NAME-1...`) and the recipient that it opens.
+/// An age plugin identity (`AGE-PLUGIN-NAME-1...`) and its recipient.
 ///
-/// The identity names a slot of a hardware key; the secret never leaves that key. Which recipient belongs to it only the
-/// plugin knows, so both are given together.
+/// The identity names a slot on a hardware key, and the secret never leaves that key. Only the plugin can derive the
+/// recipient, so the two are kept together.
 #[derive(Clone)]
 pub struct PluginIdentity {
     pub(super) identity: age::plugin::Identity,
@@ -26,14 +26,14 @@ impl PluginIdentity {
     pub fn new(identity: &str, recipient: ShareRecipient) -> Result<Self, &'static str> {
         let identity: age::plugin::Identity = identity
             .parse()
-            .map_err(|_| "the age identity is not one of a plugin (AGE-PLUGIN-NAME-1...)")?;
+            .map_err(|_| "the age identity is not a plugin identity (AGE-PLUGIN-NAME-1...)")?;
         // A tagged recipient names no plugin.
         if !recipient.is_hardware()
             || recipient
                 .plugin()
                 .is_some_and(|name| name != identity.plugin())
         {
-            return Err("identity and recipient are not of one age plugin");
+            return Err("the identity and the recipient do not belong to the same age plugin");
         }
         Ok(Self {
             identity,
@@ -41,7 +41,7 @@ impl PluginIdentity {
         })
     }
 
-    /// The identity and, in the next line of a key file, its recipient.
+    /// The two lines of a key file: the identity, then its recipient.
     pub(super) fn to_lines(&self) -> String {
         format!("{}\nrecipient {}", self.identity, self.recipient)
     }
@@ -53,7 +53,7 @@ impl std::fmt::Debug for PluginIdentity {
     }
 }
 
-/// The program that a key needs is not installed.
+/// The age plugin that a key needs is not installed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the age plugin {0} is not on the PATH")]
 pub struct MissingPlugin(String);
@@ -78,7 +78,7 @@ impl OwnIdentity {
         }
     }
 
-    /// As age takes it.
+    /// The identity in the form that age takes.
     pub(super) fn to_age(&self) -> Result<Box<dyn age::Identity>, MissingPlugin> {
         match self {
             Self::X25519(identity) => Ok(Box::new(identity.clone())),
@@ -104,12 +104,13 @@ pub struct PluginDialogue {
 static DIALOGUE: OnceLock<PluginDialogue> = OnceLock::new();
 
 impl PluginDialogue {
-    /// Has all plugins of this process talk this way. Until then they are told that nobody answers.
+    /// Installs this dialogue for all plugins in the process. Until then, their prompts get no answer.
     pub fn install(self) {
         DIALOGUE.get_or_init(|| self);
     }
 
-    /// Whether the holder tries again after the plugin failed: the key was not plugged in, or not touched in time.
+    /// Asks whether to retry after the plugin failed, for example because the key was not plugged in or not touched in
+    /// time.
     pub(crate) fn tries_again(failure: &dyn std::fmt::Display) -> bool {
         let question = format!("{failure}. Try the hardware key again? [Y/n] ");
         let answer = DIALOGUE
@@ -119,7 +120,7 @@ impl PluginDialogue {
     }
 }
 
-/// The installed dialogue as age takes it.
+/// Adapts the installed dialogue to age's callbacks.
 #[derive(Clone, Copy)]
 pub(super) struct ToTheHolder;
 

@@ -1,14 +1,14 @@
-//! The secret half of a holder: `NAME.holder`, an armored age file under a passphrase (scrypt, N = 2^18).
+//! A holder's private keys: `NAME.holder`, an armoured age file encrypted with a passphrase (scrypt, N = 2^18).
 //!
-//! Plaintext, UTF-8 lines, each ended by `\n`, in this order and no others:
+//! The plaintext is exactly these UTF-8 lines, in this order, each ending in `\n`:
 //! ```text
 //! dta holder v1
 //! name NAME
 //! age AGE-SECRET-KEY-1...        the X25519 identity, Bech32
 //! ed25519 64 hex digits          the RFC 8032 seed
 //! ```
-//! A holder with a hardware key has the identity of an age plugin there (`AGE-PLUGIN-NAME-1...`), and in the next line
-//! `recipient age1NAME1...`, the recipient that it opens.
+//! With a hardware key, the `age` line has a plugin identity (`AGE-PLUGIN-NAME-1...`). The next line is then its
+//! recipient: `recipient age1NAME1...`.
 
 use std::fmt;
 use std::io::{Read, Write};
@@ -25,44 +25,44 @@ use crate::files::{self, FileError, Privacy};
 use crate::passphrase::Passphrase;
 
 const FIRST_LINE: &str = "dta holder v1";
-/// scrypt N = 2^18, r = 8: 256 MiB and about a second, what age itself chooses on the machines of today.
+/// scrypt N = 2^18, r = 8: 256 MiB and about a second. This is what age itself chooses on current machines.
 const WORK_FACTOR: u8 = 18;
-/// Files with more work than N = 2^20 are refused: somebody means to keep the machine busy.
+/// Files that demand more than N = 2^20 are refused, as an attempt to tie up the machine.
 const MOST_WORK: u8 = 20;
 const LONGEST_FILE: u64 = 256 * 1024;
 /// Room for a post-quantum recipient and the identity of its plugin.
 const LONGEST_PLAINTEXT: usize = 24 * 1024;
 
-/// A holder's opened key. Zeroised on drop; `Debug` prints the name alone.
+/// A holder's decrypted key. Zeroised on drop; `Debug` prints only the name.
 pub struct HolderSecrets {
     public: HolderPublic,
     identity: OwnIdentity,
     signing: HolderSigningKey,
 }
 
-/// Why a key file could not be made or opened.
+/// Why a key file could not be created or opened.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum HolderSecretsError {
-    #[error("the holder key file cannot be used")]
+    #[error("cannot use the holder key file")]
     File(#[from] FileError),
     #[error("{} is not a holder key file", .0.display())]
     NotAKeyFile(PathBuf),
-    /// An age file sealed to somebody, such as a share.
-    #[error("{} is sealed to a key, not to a passphrase: it is not a holder key file (a share, perhaps)", .0.display())]
+    /// An age file sealed to a recipient, such as a share.
+    #[error("{} is not a holder key file: it is sealed to a key, not to a passphrase (it may be a share)", .0.display())]
     SealedToAKey(PathBuf),
     #[error("wrong passphrase for {}", .0.display())]
     WrongPassphrase(PathBuf),
     #[error("{} is damaged: {reason}", path.display())]
     Damaged { path: PathBuf, reason: &'static str },
-    /// It demands more scrypt than any file made by this tool.
-    #[error("{} asks for 2^{required} scrypt iterations; at most 2^{MOST_WORK} are done", path.display())]
+    /// The file demands more scrypt work than any file that this tool writes.
+    #[error("{} asks for 2^{required} scrypt iterations; the limit is 2^{MOST_WORK}", path.display())]
     TooMuchWork {
         path: PathBuf,
-        /// log2 of what it asks for.
+        /// log2 of the requested iterations.
         required: u8,
     },
-    #[error("cannot make a key: {0}")]
+    #[error("cannot generate a key: {0}")]
     Generate(&'static str),
 }
 
@@ -97,13 +97,13 @@ pub fn public_path(dir: &Path, name: &HolderName) -> PathBuf {
 }
 
 impl HolderSecrets {
-    /// Fresh keys for the holder `name`, in memory alone.
+    /// Generates keys for the holder `name`, in memory only.
     pub fn generate(name: &HolderName) -> Result<Self, HolderSecretsError> {
         let identity = OwnIdentity::X25519(age::x25519::Identity::generate());
         Self::around(name, identity)
     }
 
-    /// A fresh signing key for the holder `name`, whose shares are sealed to a hardware key.
+    /// Generates a signing key for the holder `name`, whose shares are sealed to a hardware key.
     pub fn generate_with(
         name: &HolderName,
         identity: PluginIdentity,
@@ -122,7 +122,7 @@ impl HolderSecrets {
     /// Writes `NAME.holder` (0600) and `NAME.holder.pub` into `dir`; returns both paths.
     ///
     /// # Errors
-    /// [`HolderSecretsError::File`], also when either exists: then neither is written.
+    /// [`HolderSecretsError::File`]. If either file exists, neither is written.
     pub fn write(
         &self,
         dir: &Path,
@@ -131,7 +131,7 @@ impl HolderSecrets {
         self.write_with(dir, passphrase, WORK_FACTOR)
     }
 
-    /// As [`HolderSecrets::write`] with scrypt N = 2^2, so that tests do not wait. Release builds do not have it.
+    /// Like [`HolderSecrets::write`], but with scrypt N = 2^2 to keep tests fast. Not in release builds.
     #[cfg(any(test, debug_assertions))]
     pub fn write_weakly(
         &self,
@@ -141,7 +141,7 @@ impl HolderSecrets {
         self.write_with(dir, passphrase, 2)
     }
 
-    /// Puts the key file at `path` under another passphrase, in one step. A link to it stays a link.
+    /// Atomically re-encrypts the key file at `path` with a new passphrase. A link to the file stays a link.
     pub fn rewrite(&self, path: &Path, passphrase: &Passphrase) -> Result<(), HolderSecretsError> {
         let failed = |source| FileError::Io {
             verb: "write",
@@ -149,7 +149,7 @@ impl HolderSecrets {
             source,
         };
         let sealed = seal(&self.plaintext(), passphrase, WORK_FACTOR).map_err(failed)?;
-        // It may be the only copy, so the new one must open before the old one goes.
+        // This may be the only copy, so check that the new file opens before replacing the old one.
         unseal(path, &sealed, passphrase.secret())?;
         Ok(files::replace(
             &path.canonicalize().map_err(failed)?,
@@ -158,10 +158,10 @@ impl HolderSecrets {
         )?)
     }
 
-    /// Whether `path` is a key file, as far as that can be seen without its passphrase.
+    /// Checks that `path` is a key file, as far as possible without the passphrase.
     ///
     /// # Errors
-    /// Says whether the file or its kind is wrong.
+    /// When the file is unreadable or is not a key file.
     pub fn look_at(path: &Path) -> Result<(), HolderSecretsError> {
         decryptor(path, &files::read_age(path, LONGEST_FILE)?).map(drop)
     }
@@ -169,7 +169,7 @@ impl HolderSecrets {
     /// Opens the key file `path`.
     ///
     /// # Errors
-    /// Says whether the file, its kind, the passphrase or its contents are wrong.
+    /// When the file is unreadable, damaged or not a key file, or the passphrase is wrong.
     pub fn open(path: &Path, passphrase: &Passphrase) -> Result<Self, HolderSecretsError> {
         let sealed = files::read_age(path, LONGEST_FILE)?;
         let mut tries = passphrase
@@ -214,7 +214,7 @@ impl HolderSecrets {
         self.identity.to_age()
     }
 
-    /// The X25519 identity, where the key file holds one.
+    /// The X25519 identity, if the key file has one.
     pub(crate) fn x25519(&self) -> Option<&age::x25519::Identity> {
         match &self.identity {
             OwnIdentity::X25519(identity) => Some(identity),
@@ -222,9 +222,9 @@ impl HolderSecrets {
         }
     }
 
-    /// Another value of the same key, for a rehearsal, in which one person sits on two chairs.
+    /// A copy of the key, for a rehearsal in which one person plays two roles.
     pub(crate) fn twin(&self) -> Self {
-        parse(&self.plaintext()).expect("a key reads what it wrote")
+        parse(&self.plaintext()).expect("a key's own plaintext parses")
     }
 
     fn from_parts(name: HolderName, identity: OwnIdentity, signing: HolderSigningKey) -> Self {
@@ -263,7 +263,7 @@ impl HolderSecrets {
     }
 
     fn plaintext(&self) -> Zeroizing<String> {
-        // Room for everything at once: a string that grows leaves copies of the secret behind.
+        // Allocate once: a string that grows leaves copies of the secret behind.
         let mut text = Zeroizing::new(String::with_capacity(LONGEST_PLAINTEXT));
         let identity = match &self.identity {
             OwnIdentity::X25519(identity) => identity.to_string(),
@@ -304,7 +304,7 @@ fn seal(plaintext: &str, passphrase: &Passphrase, work: u8) -> std::io::Result<V
     writer.finish()?.finish()
 }
 
-/// Tells a key file from other files.
+/// Distinguishes a key file from other files.
 fn decryptor<'s>(
     path: &Path,
     sealed: &'s [u8],
@@ -313,7 +313,7 @@ fn decryptor<'s>(
         match sealed.starts_with(b"-----BEGIN AGE") {
             true => HolderSecretsError::Damaged {
                 path: path.to_owned(),
-                reason: "its text was changed or cut",
+                reason: "its text was changed or truncated",
             },
             false => HolderSecretsError::NotAKeyFile(path.to_owned()),
         }
@@ -355,7 +355,7 @@ fn unseal(
         .read_to_end(&mut plaintext)
         .map_err(|_| HolderSecretsError::Damaged {
             path: path(),
-            reason: "its contents were changed or cut",
+            reason: "its contents were changed or truncated",
         })?;
     Ok(plaintext)
 }
@@ -371,19 +371,19 @@ fn parse(text: &str) -> Result<HolderSecrets, &'static str> {
             .and_then(|line| line.strip_prefix(name))
             .and_then(|rest| rest.strip_prefix(' '))
     };
-    let name = field("name").ok_or("the line `name` is missing")?;
-    let identity = field("age").ok_or("the line `age` is missing")?;
+    let name = field("name").ok_or("the `name` line is missing")?;
+    let identity = field("age").ok_or("the `age` line is missing")?;
     let recipient = match identity.starts_with("AGE-PLUGIN-") {
-        true => Some(field("recipient").ok_or("the line `recipient` is missing")?),
+        true => Some(field("recipient").ok_or("the `recipient` line is missing")?),
         false => None,
     };
-    let seed_hex = field("ed25519").ok_or("the line `ed25519` is missing")?;
+    let seed_hex = field("ed25519").ok_or("the `ed25519` line is missing")?;
     if lines.next().is_some() {
-        return Err("it has more lines than a holder key");
+        return Err("it has more lines than a holder key file should");
     }
     let name = name
         .parse()
-        .map_err(|_: BadName| "the name is not a holder's name")?;
+        .map_err(|_: BadName| "the name is not a valid holder name")?;
     let identity = match recipient {
         None => OwnIdentity::X25519(
             identity

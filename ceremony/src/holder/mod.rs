@@ -23,16 +23,16 @@ pub use recipient::{BadRecipient, ShareRecipient};
 
 /// The message is the canonical JSON of a `.holder.pub` file without its `signature`.
 const SELF_SIGNATURE: Purpose = Purpose::new("dta holder v1");
-/// A `.holder.pub` file is never longer, in bytes, with the mail around it.
+/// The maximum size of a `.holder.pub` file in bytes, including any email text around it.
 pub const LONGEST_PUBLIC_FILE: u64 = 256 * 1024;
 
-/// The public half of a holder: the contents of `NAME.holder.pub`, its self-signature checked.
+/// A holder's public keys: the contents of `NAME.holder.pub`, with its self-signature verified.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HolderPublic {
     pub name: HolderName,
     /// Shares for this holder are sealed to this key.
     pub recipient: ShareRecipient,
-    /// Manifests and unlock envelopes of this holder are signed by this key.
+    /// The key that signs this holder's manifests and unlock envelopes.
     pub sign_key: HolderKey,
     signature: HolderSignature,
 }
@@ -41,20 +41,20 @@ pub struct HolderPublic {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum HolderPublicError {
-    /// Not the JSON of such a file.
+    /// Not the JSON of a `.holder.pub` file.
     #[error("not a .holder.pub file")]
     NotJson(#[source] serde_json::Error),
     #[error(transparent)]
     Armour(#[from] ArmourError),
-    #[error("version {0} of the .holder.pub file is not known here; version 1 is")]
+    #[error("the .holder.pub file has version {0}; this dta supports only version 1")]
     Version(u64),
-    #[error("the name in the .holder.pub file cannot be used")]
+    #[error("the name in the .holder.pub file is not valid")]
     Name(#[from] BadName),
-    #[error("the recipient in the .holder.pub file cannot be used")]
+    #[error("the recipient in the .holder.pub file is not valid")]
     Recipient(#[from] BadRecipient),
-    /// Name, recipient and key were not signed by the key.
+    /// The self-signature over name, recipient and key does not verify.
     #[error(
-        "the .holder.pub file of {0} is not signed by its own key: it was changed after it was made"
+        "the .holder.pub file of {0} is not signed by its own key: it was changed after it was created"
     )]
     Signature(HolderName),
 }
@@ -67,7 +67,7 @@ impl HolderPublicError {
                 Some("pass the file NAME.holder.pub that `dta holder new` wrote")
             }
             Self::Armour(error) => error.remedy(),
-            Self::Version(_) => Some("use the version of dta that made it, or a newer one"),
+            Self::Version(_) => Some("use the version of dta that created it, or a newer one"),
             Self::Name(_) | Self::Recipient(_) | Self::Signature(_) => {
                 Some("ask the holder for the original file")
             }

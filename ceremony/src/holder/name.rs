@@ -13,9 +13,9 @@ use unicode_security::{GeneralSecurityProfile, MixedScript, skeleton};
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct HolderName(String);
 
-/// Why a text is not a holder's name.
+/// Why a string is not a valid holder name.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
-#[error("{text:?} is not a holder's name: {why}")]
+#[error("{text:?} is not a valid holder name: {why}")]
 pub struct BadName {
     text: String,
     why: String,
@@ -27,15 +27,15 @@ impl HolderName {
         &self.0
     }
 
-    /// The same as a manifest writes it.
+    /// The name as a manifest stores it.
     #[must_use]
     pub fn to_name(&self) -> quorum::Name {
         self.0
             .parse()
-            .expect("it was checked as a name of a manifest")
+            .expect("already validated as a manifest name")
     }
 
-    /// Whether every version of `dta` reads it. The first one knows `A-Z a-z 0-9 . _ - @` only.
+    /// Whether every version of `dta` can read the name. The first version accepts only `A-Z a-z 0-9 . _ - @`.
     #[must_use]
     pub fn is_plain(&self) -> bool {
         self.0
@@ -61,7 +61,7 @@ impl FromStr for HolderName {
             |c: char| " ._-@'".contains(c) || (c.is_alphanumeric() && c.identifier_allowed());
         let why = if let Some(other) = name.chars().find(|c| !is_allowed(*c)) {
             format!(
-                "it has the character U+{:04X}; allowed are letters, digits, spaces and . _ - @ '",
+                "it contains the character U+{:04X}; use only letters, digits, spaces and . _ - @ '",
                 u32::from(other)
             )
         } else if let Err(error) = name.parse::<quorum::Name>() {
@@ -72,7 +72,7 @@ impl FromStr for HolderName {
             .split(|c: char| !c.is_alphanumeric())
             .all(MixedScript::is_single_script)
         {
-            "a word of it mixes alphabets, so it may look like another name; type it anew"
+            "one of its words mixes alphabets, so it may look like another name; retype it"
                 .to_owned()
         } else {
             return Ok(Self(name));

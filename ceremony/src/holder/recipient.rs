@@ -10,8 +10,8 @@ use age::{EncryptError, Encryptor};
 
 use super::identity::{MissingPlugin, ToTheHolder};
 
-/// An age recipient, in Bech32: `age1...` (X25519), `age1tag1...` or `age1tagpq1...` (a hardware key to which age seals by
-/// itself), or `age1PLUGIN1...` (the plugin `age-plugin-PLUGIN` on the PATH).
+/// An age recipient, in Bech32: `age1...` (X25519), `age1tag1...` or `age1tagpq1...` (a hardware key that age seals to
+/// without a plugin), or `age1PLUGIN1...` (needs `age-plugin-PLUGIN` on the PATH).
 #[derive(Clone)]
 pub struct ShareRecipient(Kind);
 
@@ -23,12 +23,12 @@ enum Kind {
     Plugin(age::plugin::Recipient),
 }
 
-/// Why a text is not a recipient.
+/// Why a string is not a recipient.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
-#[error("neither an age X25519 recipient (age1...) nor one of an age plugin (age1PLUGIN1...): {0}")]
+#[error("neither an age X25519 recipient (age1...) nor an age plugin recipient (age1PLUGIN1...): {0}")]
 pub struct BadRecipient(&'static str);
 
-/// Why nothing can be sealed to a recipient.
+/// Why sealing to a recipient failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CannotSeal {
     #[error(transparent)]
@@ -37,7 +37,7 @@ pub(crate) enum CannotSeal {
     PluginFailed {
         /// The plugin, without `age-plugin-`.
         name: String,
-        /// What age said of it.
+        /// The error from age.
         source: Box<EncryptError>,
     },
     #[error(transparent)]
@@ -45,7 +45,7 @@ pub(crate) enum CannotSeal {
 }
 
 impl ShareRecipient {
-    /// The same as a manifest writes it.
+    /// The recipient as a manifest stores it.
     #[must_use]
     pub fn to_recipient(&self) -> quorum::Recipient {
         self.to_string().parse().expect(
@@ -53,13 +53,13 @@ impl ShareRecipient {
         )
     }
 
-    /// Whether only a hardware key opens what is sealed to it.
+    /// Whether decryption needs a hardware key.
     #[must_use]
     pub fn is_hardware(&self) -> bool {
         !matches!(self.0, Kind::X25519(_))
     }
 
-    /// The name of the plugin that seals to it, if one must.
+    /// The name of the plugin needed to seal to this recipient, if any.
     #[must_use]
     pub fn plugin(&self) -> Option<&str> {
         match &self.0 {
@@ -68,7 +68,7 @@ impl ShareRecipient {
         }
     }
 
-    /// An armored age file for this recipient alone.
+    /// Encrypts to this recipient only, as an armoured age file.
     pub(crate) fn seal(&self, plaintext: &[u8]) -> Result<String, CannotSeal> {
         match &self.0 {
             Kind::X25519(recipient) => Ok(encrypt_and_armor(recipient, plaintext)?),
@@ -88,7 +88,7 @@ impl ShareRecipient {
     }
 }
 
-/// As age's own function of this name, which panics when a plugin fails.
+/// Replaces age's function of the same name, which panics when a plugin fails.
 fn encrypt_and_armor(
     recipient: &dyn age::Recipient,
     plaintext: &[u8],
@@ -113,7 +113,7 @@ impl FromStr for ShareRecipient {
 
     fn from_str(text: &str) -> Result<Self, BadRecipient> {
         let plugin = |why| match text.parse() {
-            // What a manifest could not hold is refused here, where it can be named.
+            // Refuse a recipient that a manifest cannot store here, where the error can name it.
             Ok(recipient) if text.parse::<quorum::Recipient>().is_ok() => {
                 Ok(Kind::Plugin(recipient))
             }
@@ -165,7 +165,7 @@ impl std::hash::Hash for ShareRecipient {
 mod tests {
     use super::*;
 
-    /// As `age-plugin-yubikey` prints them; from its README.
+    /// An example from the README of `age-plugin-yubikey`.
     const YUBIKEY: &str = "age1yubikey1q2w7u3vpya839jxxuq8g0sedh3d740d4xvn639sqhr95ejj8vu3hyfumptt";
 
     #[test]

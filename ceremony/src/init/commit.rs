@@ -24,7 +24,7 @@ pub(crate) const STATE_FILES: [&str; 7] = [
     "state.db",
 ];
 
-/// Everything but the state itself that makes a D-TA durable.
+/// The inputs, apart from the state itself, for writing a D-TA to disk.
 pub(crate) struct Commit<'a> {
     pub(crate) hsm: &'a HsmClient,
     pub(crate) state_dir: &'a Path,
@@ -35,7 +35,7 @@ pub(crate) struct Commit<'a> {
 }
 
 impl Commit<'_> {
-    /// Does it all, and makes the state last; whatever was made before an error is noted in `leftovers`.
+    /// Runs every step and creates the state last. Records what it creates in `leftovers`, for cleanup after an error.
     pub(crate) fn perform(
         self,
         leftovers: &mut Leftovers,
@@ -45,7 +45,7 @@ impl Commit<'_> {
         self.anchor(leftovers)?;
         match make_state(self.state_dir) {
             Ok(_) => Ok(()),
-            // Then what is there is somebody else's.
+            // The existing files are not ours, so do not clean them up.
             Err(error @ (StateError::Exists { .. } | StateError::InUse { .. })) => {
                 Err(error.into())
             }
@@ -84,7 +84,7 @@ impl Commit<'_> {
     }
 }
 
-/// The first entry of a D-TA that was founded.
+/// The first audit entry of a newly founded D-TA.
 pub(super) fn init_entry(chain: &ManifestChain, transcript: Hex<32>) -> Event {
     let set = &chain.current().unlock;
     Event::CeremonyInit {

@@ -40,7 +40,7 @@ struct DealtSet {
     domain_key: Option<DomainPublicKey>,
 }
 
-/// What a genesis manifest says beside its sets.
+/// The contents of a genesis manifest, apart from its sets.
 #[derive(Clone, Debug)]
 pub struct DraftFacts {
     pub authority: Name,
@@ -51,16 +51,16 @@ pub struct DraftFacts {
     pub check_value: CheckValue,
     /// The suites that customers' keys may have.
     pub suites: Vec<Name>,
-    /// Now.
+    /// The current time.
     pub created: Timestamp,
 }
 
-/// A manifest that waits for its holders: the first one, or that of a recovery.
+/// A genesis or recovery manifest that is waiting for its holders to sign.
 #[derive(Debug)]
 pub struct ManifestDraft {
     manifest: Manifest,
     slots: Vec<Slot>,
-    /// The chain that it goes on with, at a recovery.
+    /// In a recovery, the chain that this manifest continues.
     before: Option<ManifestChain>,
     /// The signatures of the domain holders who authorise a recovery.
     authorised: Vec<ManifestSignature>,
@@ -86,7 +86,7 @@ enum Signed {
     Share(SetConfirmation),
 }
 
-/// A D-TA that its holders have been seen to open.
+/// A D-TA whose holders have proved that they can open it.
 #[derive(Debug)]
 pub struct Founded {
     /// The chain up to the new manifest. Its signers are the node and all N unlock holders, or in a recovery the node
@@ -94,38 +94,38 @@ pub struct Founded {
     pub chain: ManifestChain,
     /// The unlock secret, from the shares that were read back.
     pub secret: QuorumSecret,
-    /// The secret of the admin set, where there is one, from the shares that were read back.
+    /// The admin set's secret, if there is such a set, from the shares that were read back.
     pub admin: Option<QuorumSecret>,
     /// The confirmations of the admin and domain holders, and in a recovery also of the unlock holders. Ordered by set,
     /// then by roster.
     pub confirmations: Vec<(SetKind, SetConfirmation)>,
 }
 
-/// Why a holder's confirmation does not count, or the genesis cannot be finished.
+/// Why a holder's confirmation is refused, or the genesis manifest cannot be finished.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum DraftError {
-    #[error("the planned set cannot be described")]
+    #[error("the planned set is not valid")]
     Set(#[from] SetError),
-    #[error("share {0} was read back and is not the share that was written")]
+    #[error("share {0} was read back and differs from the share that was written")]
     ReadBack(ShareIndex),
     /// The key that was opened is not the one in the plan.
-    #[error("the key of {name} signs with another key than the plan names for holder {index}")]
+    #[error("the signing key of {name} is not the one that the plan lists for holder {index}")]
     OtherKey { name: String, index: ShareIndex },
-    #[error("the manifest cannot be signed")]
+    #[error("cannot sign the manifest")]
     NotAHolder(#[from] NotAHolder),
     #[error("share {0} was not confirmed by its holder")]
     Unconfirmed(ShareIndex),
     #[error("the genesis manifest does not verify")]
     Chain(#[from] ChainError),
-    /// A share that was read back is not accepted by the set.
+    /// The set refused a share that was read back.
     #[error("share {index} does not open the set: {verdict}")]
     Refused { index: ShareIndex, verdict: String },
-    /// M shares do not give the secret.
+    /// M shares do not reconstruct the secret.
     #[error("the shares that were read back do not open the set")]
     Combine(#[from] CombineError),
-    /// The domain shares give another key than the manifest says.
-    #[error("the domain shares that were read back do not give the domain key of the manifest")]
+    /// The key reconstructed from the domain shares does not match the manifest.
+    #[error("the domain shares that were read back do not reconstruct the manifest's domain key")]
     OtherDomainKey,
 }
 
@@ -133,9 +133,9 @@ impl DraftError {
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
-            Self::OtherKey { .. } => Some("open the key file that belongs to the plan's holder"),
+            Self::OtherKey { .. } => Some("open the key file of the holder named in the plan"),
             Self::ReadBack(_) | Self::Refused { .. } => {
-                Some("check the medium that shares are written to, and run it again")
+                Some("check the medium that the shares are written to, then run this command again")
             }
             _ => None,
         }
@@ -143,7 +143,7 @@ impl DraftError {
 }
 
 impl Dealing {
-    /// Splits a fresh secret M of N under a fresh set id, for the unlock set and for each further one.
+    /// For each set in the plan, splits a fresh secret M of N under a fresh set id.
     pub fn deal<'p>(
         unlock: &SetPlan,
         further: impl IntoIterator<Item = (SetKind, &'p SetPlan)>,
@@ -200,7 +200,7 @@ impl Dealing {
         })
     }
 
-    /// Writes the manifest of a recovery, which goes on with `before` and keeps its other sets, and addresses the shares.
+    /// Writes a recovery manifest and addresses the shares. The manifest continues `before` and keeps its other sets.
     pub fn into_recovery(
         self,
         facts: DraftFacts,
@@ -224,7 +224,7 @@ impl Dealing {
 }
 
 impl DraftFacts {
-    /// A first manifest with one set.
+    /// A genesis manifest with one set.
     fn manifest(self, unlock: SetDescription) -> Manifest {
         Manifest {
             version: Version1,
@@ -264,7 +264,7 @@ impl DealtSet {
         self.plan.describe(self.set_id, self.epoch, commitments)
     }
 
-    /// Each share with the place where it is to be sealed to.
+    /// Pairs each share with its recipient.
     fn address(self, genesis: AuthorityId) -> impl Iterator<Item = Slot> {
         let (set_id, epoch, kind) = (self.set_id, self.epoch, self.kind);
         let threshold = self.plan.threshold;
@@ -292,7 +292,7 @@ impl ManifestDraft {
         &self.manifest
     }
 
-    /// The share of a set at `index` and where it is to be sealed to; `None` beyond N.
+    /// A set's share at `index`, and its recipient. `None` beyond N.
     #[must_use]
     pub fn share(&self, kind: SetKind, index: ShareIndex) -> Option<(&Share, &ShareRecipient)> {
         let mut slots = self.slots.iter();
@@ -301,10 +301,10 @@ impl ManifestDraft {
             .map(|slot| (&slot.share, &slot.recipient))
     }
 
-    /// A holder confirms the share of a set at `index` with what was read back from its file, and signs.
+    /// Confirms a set's share at `index` against what was read back from its file, and has the holder sign.
     ///
     /// # Errors
-    /// [`DraftError::ReadBack`], [`DraftError::OtherKey`]; the slot is then as before.
+    /// [`DraftError::ReadBack`] or [`DraftError::OtherKey`]. The slot is then unchanged.
     pub fn confirm(
         &mut self,
         (kind, index): (SetKind, ShareIndex),
@@ -341,7 +341,7 @@ impl ManifestDraft {
         Ok(())
     }
 
-    /// A holder of the domain set before authorises a recovery.
+    /// Has a holder of the existing domain set authorise a recovery.
     pub fn authorise(&mut self, holder: &HolderSecrets) -> Result<(), DraftError> {
         let before = self.before.as_ref().map(ManifestChain::current);
         let domain = before.and_then(|manifest| manifest.set(SetKind::Domain));
@@ -421,7 +421,7 @@ struct ReadBack {
     encoded: Zeroizing<Vec<u8>>,
 }
 
-/// The secret of a further set; `None` when none was dealt.
+/// The secret of the admin or domain set. `None` if that set was not dealt.
 fn open(
     chain: &ManifestChain,
     kind: SetKind,
@@ -432,7 +432,7 @@ fn open(
     Some(collect(collector, shares).and_then(|collector| Ok(collector.combine()?)))
 }
 
-/// All shares of the collector's set, every one of which must be accepted.
+/// Adds all shares of the collector's set. Each must be accepted.
 fn collect(mut collector: Collector, shares: &[ReadBack]) -> Result<Collector, DraftError> {
     let kind = collector.kind();
     for share in shares.iter().filter(|share| share.kind == kind) {

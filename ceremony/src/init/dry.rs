@@ -22,7 +22,7 @@ use crate::holder::{HolderSecrets, HolderSecretsError};
 use crate::plan::{Plan, PlannedHolder};
 use crate::sharefile;
 
-/// More than any share file has, in bytes.
+/// An upper bound on the size of a share file, in bytes.
 const LONGEST_SHARE_FILE: u64 = 64 * 1024;
 
 impl Ceremony<'_> {
@@ -126,7 +126,7 @@ impl Ceremony<'_> {
     }
 }
 
-/// A throw-away key in the place of a holder's.
+/// A throw-away key that stands in for a holder's key.
 struct StandIn<'p> {
     kind: SetKind,
     index: ShareIndex,
@@ -150,7 +150,7 @@ fn stand_ins(plan: &Plan) -> Result<Vec<StandIn<'_>>, HolderSecretsError> {
     Ok(stand_ins)
 }
 
-/// A share that is not ours to open is at least to be read from its medium.
+/// Checks that a share can be read from its medium. Only its holder could open it.
 fn reread(path: &Path) -> Result<(), FileError> {
     files::forget_cached(path);
     files::read(path, LONGEST_SHARE_FILE).map(drop)

@@ -19,30 +19,30 @@ use crate::plan::TokenChoice;
 use crate::room::DeskError;
 use crate::sharefile::ShareFileError;
 
-/// A founding that stopped.
+/// A failed founding.
 pub type InitFailure = Failure<InitError>;
 
 /// Why the ceremony stopped.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum InitError {
-    #[error("{} exists already, and a ceremony never writes over anything", .0.display())]
+    #[error("{} already exists, and a ceremony never overwrites anything", .0.display())]
     Exists(PathBuf),
-    #[error("a D-TA stands in {} already, and a ceremony never writes over anything", .0.display())]
+    #[error("{} already contains a D-TA, and a ceremony never overwrites anything", .0.display())]
     DtaExists(PathBuf),
-    /// One of the two directories is, or holds, the other.
+    /// The two directories are the same, or one contains the other.
     #[error(
-        "{} and {} are one place: shares would lie beside the state that they unlock", state.display(), out.display()
+        "{} and {} overlap: the shares would be stored with the state that they unlock", state.display(), out.display()
     )]
     OnePlace { state: PathBuf, out: PathBuf },
-    #[error("the plan has `succeeds`: it is for a D-TA that exists")]
+    #[error("the plan has `succeeds`, so it is for an existing D-TA")]
     PlanOfAReshare,
-    #[error("the plan has `follows`: it is for the admin set of a D-TA that exists")]
+    #[error("the plan has `follows`, so it is for the admin set of an existing D-TA")]
     PlanOfAnAdminSet,
-    #[error("the plan names token {:?} (serial {}), but hsm.toml leads to {found}", wanted.label, wanted.serial)]
+    #[error("the plan names token {:?} (serial {}), but hsm.toml points to {found}", wanted.label, wanted.serial)]
     OtherToken { wanted: TokenChoice, found: TokenId },
     /// The token's label or serial number is not valid in a manifest.
-    #[error("the token's {what} cannot be written into a manifest")]
+    #[error("the token's {what} is not valid in a manifest")]
     TokenName {
         /// `label` or `serial number`.
         what: &'static str,
@@ -50,19 +50,19 @@ pub enum InitError {
         source: NameError,
     },
     /// The token's public key has an unexpected shape.
-    #[error("the token made a node key that cannot be used")]
+    #[error("the token generated an unusable node key")]
     NodeKey(#[source] ManifestError),
-    #[error("the token signed with the node key, and the signature does not verify")]
+    #[error("the token's signature with the node key does not verify")]
     NodeSignature,
-    #[error("share {index} was written, but what was read back does not open")]
+    #[error("share {index} was written, but does not open when read back")]
     ReadBack {
         index: ShareIndex,
         #[source]
         source: Box<ShareFileError>,
     },
-    #[error("share {index} was read back and is not the share that was written")]
+    #[error("share {index} was read back and differs from the share that was written")]
     NotWhatWasDealt { index: ShareIndex },
-    #[error("share {index} is not on paper")]
+    #[error("cannot put share {index} on paper")]
     Paper {
         index: ShareIndex,
         #[source]
@@ -72,25 +72,25 @@ pub enum InitError {
     NoSuchShare(ShareIndex),
     #[error("there is no {0} set")]
     NoSet(SetKind),
-    #[error("the dry pass failed, and nothing real was made")]
+    #[error("the dry pass failed; no real keys or shares were created")]
     DryPass(#[source] Box<InitError>),
     /// The state directory has no wrapped `k_hsm`.
-    #[error("the state directory that was made has no wrap of the HSM's half of the lock")]
+    #[error("the new state directory has no wrapped copy of the HSM's half of the lock")]
     NoWrap,
-    #[error("the plan has an admin set, and the SO PIN that the token has now is not given")]
+    #[error("the plan has an admin set, but the token's current SO PIN was not given")]
     NoSoPin,
-    /// The D-TA exists, and its last step is not done.
+    /// The D-TA exists, but the ceremony's last step failed.
     #[error(
-        "the D-TA exists and all its shares are good, but the SO PIN of the token was not handed over to the admin set"
+        "the D-TA exists and all its shares are valid, but the token's SO PIN was not handed over to the admin set"
     )]
     SoPinPending(#[source] Box<InitError>),
-    #[error("a file of the ceremony cannot be written")]
+    #[error("cannot write one of the ceremony's files")]
     File(#[from] FileError),
-    #[error("a share cannot be written")]
+    #[error("cannot write a share")]
     Share(#[from] ShareFileError),
     #[error(transparent)]
     NotApproved(#[from] NotApproved),
-    #[error("a throw-away key for the dry pass cannot be made")]
+    #[error("cannot generate a throw-away key for the dry pass")]
     StandIn(#[from] HolderSecretsError),
     #[error(transparent)]
     Desk(#[from] DeskError),
@@ -98,7 +98,7 @@ pub enum InitError {
     Admin(#[from] AdminError),
     #[error(transparent)]
     Hsm(#[from] HsmError),
-    #[error("the HSM's half of the lock does not open again")]
+    #[error("cannot reopen the HSM's half of the lock")]
     KHsm(#[from] OpenKHsmError),
     #[error(transparent)]
     Draft(#[from] DraftError),
@@ -106,14 +106,14 @@ pub enum InitError {
     Seal(#[from] SealError),
     #[error(transparent)]
     Memory(#[from] LockMemoryError),
-    #[error("the audit log cannot be made")]
+    #[error("cannot create the audit log")]
     AuditOpen(#[from] OpenError),
-    #[error("the first entry of the audit log cannot be written")]
+    #[error("cannot write the audit log's first entry")]
     AuditAppend(#[from] AppendError),
-    /// The first entry cannot be signed for.
-    #[error("the first checkpoint of the audit log cannot be made")]
+    /// The checkpoint over the first entry cannot be created.
+    #[error("cannot create the audit log's first checkpoint")]
     AuditCheckpoint(#[from] CheckpointError),
-    #[error("the state directory cannot be made")]
+    #[error("cannot create the state directory")]
     State(#[from] StateError),
 }
 
@@ -138,14 +138,15 @@ impl InitError {
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
             Self::Exists(_) => Some(
-                "give directories of its own; if an earlier ceremony was killed half way, its files open nothing and can be removed",
+                "name new directories; if an earlier ceremony was killed halfway, its files open nothing and you can delete them",
             ),
             Self::DtaExists(_) => Some(
-                "give another directory for another D-TA; if the ceremony that founded this one was killed at its end, it is \
-                 whole: where it has an admin set, dta ceremony admin status says whether the SO PIN is handed over",
+                "name another directory for a new D-TA; if the founding of this one was killed at its last step, the \
+                 D-TA is complete, and if it has an admin set, dta ceremony admin status shows whether the SO PIN \
+                 was handed over",
             ),
             Self::OnePlace { .. } => {
-                Some("give --state-dir and --out directories of which neither holds the other")
+                Some("pass separate directories for --state-dir and --out, neither inside the other")
             }
             Self::PlanOfAnAdminSet => Some(
                 "run `dta ceremony admin renew --plan`, or remove `follows` to found another D-TA",
@@ -160,14 +161,14 @@ impl InitError {
                 Some("initialise the token with a label of letters, digits and punctuation")
             }
             Self::NoSoPin => {
-                Some("pass --so-pin-file, or run it on a terminal, where it is asked for")
+                Some("pass --so-pin-file, or run this command on a terminal to be prompted for the PIN")
             }
             Self::SoPinPending(_) => Some(
                 "do not run the ceremony again: run dta ceremony admin finish with M admin shares and the same SO PIN",
             ),
             Self::DryPass(source) => source.remedy(),
             Self::ReadBack { source, .. } => source.remedy(),
-            Self::NotWhatWasDealt { .. } => Some("check the medium that shares are written to"),
+            Self::NotWhatWasDealt { .. } => Some("check the medium that the shares are written to"),
             Self::Paper { source, .. } => source.remedy(),
             Self::File(error) => error.remedy(),
             Self::Share(error) => error.remedy(),
@@ -193,11 +194,11 @@ impl InitError {
     }
 }
 
-/// What to do about an HSM whose process this very command had started.
+/// The remedy for an HSM error when this command started the HSM process itself.
 pub(crate) fn of_own_process(error: &HsmError) -> Option<&'static str> {
     match error {
         HsmError::NotRunning { .. } => {
-            Some("bring the HSM back, see that its PKCS#11 module works, and run it again")
+            Some("bring the HSM back online, check that its PKCS#11 module works, then run this command again")
         }
         other => other.remedy(),
     }

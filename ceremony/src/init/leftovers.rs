@@ -10,7 +10,7 @@ use quorum::ManifestChain;
 use crate::failure::Aftermath;
 use crate::files::{self, FileError};
 
-/// Everything made so far, in the order of making.
+/// Everything created so far, oldest first.
 #[derive(Debug, Default)]
 pub(crate) struct Leftovers {
     made: Vec<Made>,
@@ -27,17 +27,17 @@ enum Made {
 }
 
 impl Leftovers {
-    /// Keys and data objects are on this token.
+    /// Records which token holds the keys and data objects.
     pub(crate) fn on(&mut self, token: TokenId) {
         self.token = Some(token);
     }
 
-    /// A seal key or node key on the token.
+    /// Records a seal key or node key on the token.
     pub(crate) fn key(&mut self, label: &str) {
         self.made.push(Made::Key(label.to_owned()));
     }
 
-    /// A key that was destroyed again.
+    /// Forgets a key that has since been destroyed.
     pub(crate) fn forget_key(&mut self, label: &str) {
         self.made
             .retain(|made| !matches!(made, Made::Key(key) if key == label));
@@ -48,12 +48,12 @@ impl Leftovers {
         self.made.clear();
     }
 
-    /// The data object on the token by which it knows the last manifest of this chain.
+    /// Records the anchor: the data object on the token that names this chain's last manifest.
     pub(crate) fn anchor(&mut self, label: &str, chain: &ManifestChain) {
         let names = match chain.manifests() {
             [_] => "a D-TA that does not exist".to_owned(),
             _ => format!(
-                "epoch {} of the D-TA, which does not exist; a recovery writes over it",
+                "epoch {} of the D-TA, which does not exist; a recovery overwrites it",
                 chain.current().unlock.epoch()
             ),
         };
@@ -67,7 +67,7 @@ impl Leftovers {
         self.made.push(Made::File(path.to_owned()));
     }
 
-    /// Takes back the copies of a holder who will begin again.
+    /// Removes the share copies of a holder who is starting again.
     pub(super) fn remove_files(&mut self, paths: &[PathBuf]) -> Result<(), FileError> {
         for path in paths {
             fs::remove_file(path).or_else(|source| match source.kind() {
@@ -84,17 +84,17 @@ impl Leftovers {
         Ok(())
     }
 
-    /// A directory with everything in it that did not exist before.
+    /// Records a new directory, to be removed with all its contents.
     pub(crate) fn tree(&mut self, path: &Path) {
         self.made.push(Made::Tree(path.to_owned()));
     }
 
-    /// Makes a directory for its owner alone, durably, unless it exists.
+    /// Durably creates a directory that only its owner can access, unless it exists.
     pub(crate) fn make_directory(&mut self, path: &Path) -> Result<(), FileError> {
         match fs::DirBuilder::new().mode(0o700).create(path) {
             Ok(()) => {
                 self.made.push(Made::Directory(path.to_owned()));
-                // Or a whole share might be in a directory that a power cut takes away.
+                // Otherwise a power cut could lose the directory, and the shares in it.
                 files::sync_directory(path)?;
             }
             Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists && path.is_dir() => {}
@@ -109,7 +109,7 @@ impl Leftovers {
         Ok(())
     }
 
-    /// Takes everything back, the latest first.
+    /// Removes everything, newest first.
     pub(crate) fn remove(self, hsm: &HsmClient) -> Aftermath {
         let token = match &self.token {
             Some(token) => format!("token {token}"),
@@ -148,16 +148,16 @@ impl Made {
         }
     }
 
-    /// Takes it back; or says why it is left, and what that means.
+    /// Removes the item. The error explains why it remains and what that means.
     fn remove(&self, hsm: &HsmClient) -> Result<(), String> {
-        let by_hand = |why| format!(" ({why}); it opens nothing, remove it by hand");
+        let by_hand = |why| format!(" ({why}); it opens nothing, so remove it by hand");
         match self {
             Self::Key(label) => hsm.destroy_key(label).map_err(|why| {
                 format!(
-                    " ({why}); it opens nothing and is in nobody's way, remove it with the vendor's tool"
+                    " ({why}); it opens nothing and blocks nothing, so remove it with the vendor's tool"
                 )
             }),
-            Self::Anchor { names, .. } => Err(format!("; it opens nothing and names {names}")),
+            Self::Anchor { names, .. } => Err(format!("; it opens nothing and refers to {names}")),
             Self::File(path) => gone(fs::remove_file(path)).map_err(by_hand),
             Self::Directory(path) => gone(fs::remove_dir(path)).map_err(by_hand),
             Self::Tree(path) => gone(fs::remove_dir_all(path)).map_err(by_hand),
@@ -165,7 +165,7 @@ impl Made {
     }
 }
 
-/// What is not there need not be removed.
+/// Treats a file that is already gone as removed.
 fn gone(outcome: std::io::Result<()>) -> Result<(), String> {
     match outcome {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error.to_string()),

@@ -19,19 +19,18 @@ use super::steps::Step;
 use crate::admin::{self, AdminHsm};
 use crate::logbook::{AUDIT_DIR, verifier_key};
 
-/// The security officer of the token, with the SO PIN that it has before the ceremony.
+/// The token's security officer, with the SO PIN from before the ceremony.
 #[derive(Clone, Copy, Debug)]
 pub struct FirstOfficer<'a> {
     /// The officer's process.
     pub hsm: &'a RefCell<AdminHsm>,
-    /// The SO PIN.
     pub pin: &'a Pin,
-    /// Whether the last try that the token has may be spent.
+    /// Whether to use the token's last remaining PIN attempt.
     pub last_try: LastTry,
 }
 
 impl Ceremony<'_> {
-    /// For an admin set: one try of the present SO PIN, and a trial of everything that the set will do.
+    /// If the plan has an admin set, tries the current SO PIN once and tests every operation that the set will need.
     pub(super) fn check_so_pin(&mut self) -> Result<(), InitError> {
         if self.init.plan.admin.is_none() {
             return Ok(());
@@ -46,7 +45,7 @@ impl Ceremony<'_> {
         Ok(())
     }
 
-    /// Replaces it by that of the admin set, whose shares are all written, read back and confirmed.
+    /// Replaces the SO PIN with the admin set's. All its shares must be written, read back and confirmed first.
     pub(super) fn set_so_pin(&mut self, founded: &Founded, token: &Token) -> Result<(), InitError> {
         let Some(secret) = &founded.admin else {
             return Ok(());

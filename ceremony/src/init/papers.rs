@@ -1,4 +1,4 @@
-//! The papers of a founding or a recovery: who came, the signed transcript, and the three public files.
+//! The records of a founding or recovery: who attended, the signed transcript, and the three public files.
 
 use std::path::PathBuf;
 
@@ -21,7 +21,7 @@ use crate::transcript::{
 
 /// The signed genesis manifest, in the output directory.
 pub const MANIFEST_FILE: &str = "manifest.json";
-/// The node's public key as C2SP writes it, in the output directory.
+/// The node's public key in C2SP format, in the output directory.
 pub const VERIFIER_KEY_FILE: &str = "authority.vkey";
 /// The signed transcript, in the output directory.
 pub const TRANSCRIPT_FILE: &str = "transcript.json";
@@ -110,11 +110,11 @@ pub struct Dealt {
     pub set: SetKind,
     pub index: ShareIndex,
     pub holder: HolderName,
-    /// All copies of it.
+    /// The files of all its copies.
     pub files: Vec<PathBuf>,
 }
 
-/// Who came, and where their shares are.
+/// Who attended, and where their shares are.
 #[derive(Default)]
 pub(crate) struct Present {
     attendance: Vec<(SetKind, Attendance)>,
@@ -123,7 +123,7 @@ pub(crate) struct Present {
 
 impl Present {
     pub(super) fn came(&mut self, seat: Seat<'_>, paths: Vec<PathBuf>) {
-        // All copies have this name but for their number.
+        // The names of the copies differ only in their number.
         let share_file = paths
             .first()
             .and_then(|path| path.file_name())
@@ -156,7 +156,7 @@ impl Present {
     }
 }
 
-/// The sets that were dealt beside the unlock set, as a transcript has them.
+/// The sets dealt besides the unlock set, in transcript form.
 fn further_sets(plan: &Plan, founded: &Founded, present: &Present) -> Vec<TranscriptSet> {
     let manifest = founded.chain.current();
     let further = plan

@@ -18,7 +18,7 @@ use super::steps::Step;
 use crate::files::FileError;
 use crate::paper::PAGE_ENDINGS;
 
-/// What the HSM holds of the new D-TA.
+/// The new D-TA's keys on the HSM.
 pub(crate) struct Token {
     pub(crate) info: TokenInfo,
     pub(crate) node: NodeKey,
@@ -55,7 +55,7 @@ impl Ceremony<'_> {
             Purpose::Found | Purpose::Recover => {
                 info.label == wanted.label && info.serial == wanted.serial
             }
-            // Another token has another serial number.
+            // A rehearsal token has a different serial number.
             Purpose::Rehearse => info.label == wanted.label,
         };
         if !is_it {
@@ -78,7 +78,7 @@ impl Ceremony<'_> {
         Ok(info)
     }
 
-    /// Makes the seal key of `set_id` and the node key, and uses the former once.
+    /// Creates the seal key for `set_id` and the node key, and tests the seal key once.
     pub(crate) fn make_keys(
         &mut self,
         (set_id, epoch): (SetId, Epoch),
@@ -86,7 +86,7 @@ impl Ceremony<'_> {
     ) -> Result<Token, InitError> {
         let hsm = self.init.hsm;
         let key_label = seal_key_label(set_id, epoch);
-        // Noted before it is made: a reply that is lost does not say whether it was.
+        // Record the key before creating it: if the reply is lost, the key may still exist.
         self.leftovers.key(key_label.as_str());
         let way = match (self.init.plan.token.seal, self.init.purpose) {
             // SoftHSM2 has OAEP with SHA-1 only.
@@ -115,7 +115,8 @@ impl Ceremony<'_> {
     }
 }
 
-/// Refuses two directories of which one holds the other: what is in `out` is handed around, what is in `state` never.
+/// Refuses two directories if one contains the other. People pass the files in `out` around, but never those in
+/// `state`.
 fn refuse_one_place(state: &Path, out: &Path) -> Result<(), InitError> {
     let (within_out, within_state) = (real_path(state)?, real_path(out)?);
     if within_out.starts_with(&within_state) || within_state.starts_with(&within_out) {
@@ -127,7 +128,7 @@ fn refuse_one_place(state: &Path, out: &Path) -> Result<(), InitError> {
     Ok(())
 }
 
-/// The path without links and dots, of a directory that need not exist yet.
+/// The canonical path of a directory that need not exist yet.
 fn real_path(dir: &Path) -> Result<PathBuf, FileError> {
     let failed = |source| FileError::Io {
         verb: "find",
@@ -142,7 +143,7 @@ fn real_path(dir: &Path) -> Result<PathBuf, FileError> {
     Ok(there.unwrap_or(whole))
 }
 
-/// Refuses a directory that holds anything `in_the_way` names; one that does not exist is fine.
+/// Refuses a directory with an entry that matches `in_the_way`. A missing directory is fine.
 fn refuse_used(dir: &Path, in_the_way: impl Fn(&str) -> bool) -> Result<(), InitError> {
     let entries = match fs::read_dir(dir) {
         Ok(entries) => entries,

@@ -33,18 +33,18 @@ use crate::room::{Desk, DeskError, Seat};
 use crate::sharefile::ShareLabel;
 use crate::transcript::StepRecord;
 
-/// Whether a D-TA is to come of it.
+/// What the ceremony is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
-    /// A D-TA is founded on the token of the plan.
+    /// Found a D-TA on the plan's token.
     Found,
-    /// The same on a throw-away token that has the plan's label and another serial number.
+    /// Rehearse a founding on a throw-away token with the plan's label and a different serial number.
     Rehearse,
-    /// A D-TA that has lost its HSM goes on with the token of the plan.
+    /// Move a D-TA that has lost its HSM to the plan's token.
     Recover,
 }
 
-/// What a ceremony is run with.
+/// The inputs of a ceremony.
 #[derive(Clone, Copy, Debug)]
 pub struct Init<'a> {
     /// The checked plan.
@@ -55,9 +55,9 @@ pub struct Init<'a> {
     pub purpose: Purpose,
     /// A client of the private `dta hsm` process.
     pub hsm: &'a HsmClient,
-    /// The state directory to be made; missing or empty.
+    /// The state directory to create. It must be missing or empty.
     pub state_dir: &'a Path,
-    /// Where shares and public files go; made if missing.
+    /// The directory for shares and public files. Created if missing.
     pub out_dir: &'a Path,
     /// The program and its version, for the transcript.
     pub tool: &'a str,
@@ -65,19 +65,19 @@ pub struct Init<'a> {
     pub officer: Option<FirstOfficer<'a>>,
 }
 
-/// What came of it.
+/// The result of a founding.
 #[derive(Clone, Debug)]
 pub struct Report {
     /// The D-TA: hash of its genesis manifest.
     pub authority_id: AuthorityId,
-    /// The same as a manifest hash.
+    /// The authority id, as a manifest hash.
     pub manifest_hash: ManifestHash,
-    /// The set that opens it.
+    /// The unlock set.
     pub set_id: SetId,
     pub epoch: Epoch,
     /// M of N.
     pub threshold: Threshold,
-    /// Every set that was dealt, this one first.
+    /// Every set that was dealt, the unlock set first.
     pub sets: Vec<(SetKind, SetId)>,
     /// The node, whose name is the label of its key on the token.
     pub node: Name,
@@ -85,7 +85,7 @@ pub struct Report {
     pub transcript_hash: Hex<32>,
     /// The share files, in the order of the sets and their rosters.
     pub shares: Vec<PathBuf>,
-    /// The same, with whose they are.
+    /// The share files, by holder.
     pub dealt: Vec<Dealt>,
     /// `manifest.json`.
     pub manifest: PathBuf,
@@ -95,13 +95,13 @@ pub struct Report {
     pub transcript: PathBuf,
 }
 
-/// The label on the token of the seal key of a set.
+/// The label of a set's seal key on the token.
 #[must_use]
 pub fn seal_key_label(set_id: SetId, epoch: Epoch) -> Name {
     label(format!("{SEAL_KEY_PREFIX}{set_id}-{epoch}"))
 }
 
-/// The name of the node that a ceremony makes, which is also the label of its key on the token.
+/// The name of the node that a ceremony creates. It is also the label of the node key on the token.
 #[must_use]
 pub fn node_name(set_id: SetId) -> Name {
     label(format!("dta-node-{set_id}"))
@@ -162,7 +162,7 @@ impl<'a> Ceremony<'a> {
         let mut draft = self.draft(dealing, &token, &k_hsm)?;
         let context = SealContext::of_genesis(draft.manifest());
         let wrap = wrap_k_hsm(self.init.hsm, &token.key, &context, &k_hsm)?;
-        // What the authority will do at each unlock is done once now, with what was wrapped.
+        // Test the wrap now by opening it as the authority will at each unlock.
         let k_hsm = open_k_hsm(
             self.init.hsm,
             &wrap,
@@ -260,7 +260,7 @@ impl<'a> Ceremony<'a> {
         });
     }
 
-    /// The approvals must be of the very plan that is carried out.
+    /// Checks that the approvals are for exactly this plan.
     pub(crate) fn check_approvals(&mut self) -> Result<(), InitError> {
         let Some(approval) = &self.init.plan.approval else {
             return Ok(());
@@ -273,7 +273,8 @@ impl<'a> Ceremony<'a> {
         Ok(())
     }
 
-    /// Each holder in turn: key opened, share written, read back, verified, manifest signed. Who is not ready comes after the others.
+    /// For each holder in turn: opens the key, writes the share, reads it back, verifies it and signs the manifest.
+    /// Holders who are not ready go last.
     pub(crate) fn hand_out(&mut self, draft: &mut ManifestDraft) -> Result<Present, InitError> {
         let mut seats = Vec::new();
         for (kind, set) in self.init.plan.sets() {
@@ -299,7 +300,7 @@ impl<'a> Ceremony<'a> {
                 outcome => outcome?,
             }
             finished[at] = Some(paths.clone());
-            // The transcript keeps the order of the plan, in whatever order people came.
+            // The transcript lists holders in plan order, whatever order they came in.
             while let Some(files) = finished.get_mut(present.dealt.len()).and_then(Option::take) {
                 let seat = seats[present.dealt.len()];
                 self.done(Step::Share {
@@ -313,7 +314,7 @@ impl<'a> Ceremony<'a> {
         Ok(present)
     }
 
-    /// Every copy is made of what its holder wants, under the PIN that the holder wants, and read back and confirmed.
+    /// Writes, reads back and confirms every copy, in the form and with the PIN that the holder chooses.
     fn deal_to(
         &mut self,
         draft: &mut ManifestDraft,
@@ -357,7 +358,7 @@ impl<'a> Ceremony<'a> {
         Ok(founded)
     }
 
-    /// The node signs the manifest, and the shares that were read back open the set.
+    /// Has the node sign the manifest, and opens the set from the shares that were read back.
     pub(crate) fn finish(
         &self,
         draft: ManifestDraft,
@@ -378,7 +379,7 @@ impl<'a> Ceremony<'a> {
         signature.try_into().map_err(|_| InitError::NodeSignature)
     }
 
-    /// A directory as a screen shows it; those of a rehearsal have no name worth showing.
+    /// A directory's name for display. A rehearsal's temporary paths are not worth showing.
     pub(crate) fn shown(&self, path: &Path) -> String {
         match self.init.purpose {
             Purpose::Found | Purpose::Recover => path.display().to_string(),
@@ -386,7 +387,7 @@ impl<'a> Ceremony<'a> {
         }
     }
 
-    /// A step is done: it goes into the transcript and onto the screen.
+    /// Records a completed step in the transcript and shows it.
     pub(crate) fn done(&mut self, step: Step<'_>) {
         let planned = match self.init.purpose {
             Purpose::Found | Purpose::Rehearse => steps::sequence(self.init.plan),
@@ -396,7 +397,7 @@ impl<'a> Ceremony<'a> {
         assert_eq!(
             expected,
             Some(step.name()),
-            "the steps are those of `sequence`"
+            "steps must follow the order of `sequence`"
         );
         let total = u32::try_from(planned.len()).unwrap_or(u32::MAX);
         let number = u32::try_from(self.steps.len())
@@ -418,7 +419,7 @@ fn label(text: String) -> Name {
         .expect("a prefix, a set id and an epoch are at most 64 plain characters")
 }
 
-/// A plan for a D-TA that exists founds none.
+/// Refuses a plan that is for an existing D-TA.
 pub(crate) fn check_founding(plan: &Plan) -> Result<(), InitError> {
     if plan.succeeds.is_some() {
         return Err(InitError::PlanOfAReshare);

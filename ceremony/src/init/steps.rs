@@ -12,7 +12,7 @@ use crate::approval::approved_by;
 use crate::plan::{Plan, SetPlan};
 use crate::words::BLANK;
 
-/// A step that is done, with the facts that were not known before.
+/// A completed step, with the facts that it established.
 #[derive(Clone, Copy)]
 pub enum Step<'a> {
     /// The plan was read and has no mistakes.
@@ -21,23 +21,23 @@ pub enum Step<'a> {
     Approvals {
         names: &'a dyn Display,
     },
-    /// Nothing is in the way.
+    /// The ceremony will not overwrite anything.
     Outputs {
         /// The output directory.
         out: &'a dyn Display,
         /// The state directory.
         state: &'a dyn Display,
     },
-    /// The token of the plan is there.
+    /// The plan's token was found.
     Token {
         /// Its serial number.
         serial: &'a dyn Display,
         /// Manufacturer, model and firmware.
         model: &'a dyn Display,
     },
-    /// The token's present SO PIN was offered once, before anything is dealt.
+    /// The token's current SO PIN was tried once, before anything is dealt.
     SoPinCheck,
-    /// Recovery: the backup is whole and signed.
+    /// Recovery: the backup is intact and signed.
     Backup {
         /// When it was made.
         created: &'a dyn Display,
@@ -46,16 +46,16 @@ pub enum Step<'a> {
         /// SHA-256 of the file.
         sha256: &'a dyn Display,
     },
-    /// Recovery: M domain holders gave the domain key.
+    /// Recovery: M domain holders reconstructed the domain key.
     DomainKey {
         names: &'a dyn Display,
     },
     /// Recovery: everything in the backup was opened.
     OpenBackup {
-        /// How many master keys.
+        /// The number of master keys.
         keys: &'a dyn Display,
     },
-    /// Recovery: what was opened was compared with what others know.
+    /// Recovery: the backup was compared with customers' pins and with the lost log's checkpoints.
     Compare {
         with: &'a dyn Display,
     },
@@ -63,23 +63,23 @@ pub enum Step<'a> {
     Authorise {
         names: &'a dyn Display,
     },
-    /// Dry pass: keys on the token, a throw-away secret dealt.
+    /// Dry pass: keys were created on the token, and a throw-away secret was dealt.
     DryDeal,
-    /// Dry pass: the shares sealed to the holders and, to be opened, to throw-away keys.
+    /// Dry pass: the shares were sealed to the holders, and also to throw-away keys so that they can be opened.
     DryShares,
     /// Dry pass: both locks opened, everything wiped.
     DryOpen,
-    /// The seal key was made.
+    /// The seal key was created.
     SealKey {
         /// Its label on the token.
         label: &'a dyn Display,
     },
-    /// The node key was made.
+    /// The node key was created.
     NodeKey {
         algorithm: &'a dyn Display,
         /// Its label on the token.
         label: &'a dyn Display,
-        /// Its public half, in hex.
+        /// The public key, in hex.
         public: &'a dyn Display,
     },
     /// The secret of a set was dealt.
@@ -112,11 +112,11 @@ pub enum Step<'a> {
         /// The state directory.
         state: &'a dyn Display,
     },
-    /// The SO PIN is that of the admin set.
+    /// The admin set now holds the SO PIN.
     SoPinSet,
     /// Rehearsal: M holders of the unlock set have opened their shares again.
     DrillShares,
-    /// Rehearsal: M holders of a further set have opened it again.
+    /// Rehearsal: M holders of the admin or domain set have opened it again.
     DrillSet {
         set: SetKind,
     },
@@ -125,7 +125,7 @@ pub enum Step<'a> {
 }
 
 impl Step<'_> {
-    /// Its name in a transcript.
+    /// The step's name in a transcript.
     #[must_use]
     pub fn name(&self) -> &'static str {
         match self {
@@ -159,7 +159,7 @@ impl Step<'_> {
         }
     }
 
-    /// The line that the screen shows when it is done.
+    /// The line shown when the step is done.
     #[must_use]
     pub fn line(&self, plan: &Plan) -> String {
         let threshold = plan.unlock.threshold;
@@ -318,7 +318,7 @@ impl Step<'_> {
     }
 }
 
-/// Every step of the ceremony for `plan`, in order, with blanks for what only the ceremony will know.
+/// Every step of the ceremony for `plan`, in order. Facts known only during the ceremony are blank.
 #[must_use]
 pub fn sequence(plan: &Plan) -> Vec<Step<'static>> {
     let mut steps = vec![Step::Plan];
@@ -370,7 +370,7 @@ pub fn sequence(plan: &Plan) -> Vec<Step<'static>> {
     steps
 }
 
-/// The names of the steps that stand in the transcript of a ceremony for `plan`: all before it is closed.
+/// The names of the steps that a ceremony's transcript records for `plan`: every step before it is closed.
 #[must_use]
 pub fn recorded(plan: &Plan) -> Vec<&'static str> {
     recorded_of(&sequence(plan))
@@ -384,7 +384,7 @@ fn recorded_of(steps: &[Step<'_>]) -> Vec<&'static str> {
         .collect()
 }
 
-/// Every step of a recovery for `plan`, in order, with blanks for what only the recovery will know.
+/// Every step of a recovery for `plan`, in order. Facts known only during the recovery are blank.
 #[must_use]
 pub fn recovery_sequence(plan: &Plan) -> Vec<Step<'static>> {
     let mut steps = Vec::new();
@@ -412,7 +412,7 @@ pub fn recovery_sequence(plan: &Plan) -> Vec<Step<'static>> {
     steps
 }
 
-/// The names of the steps that stand in the transcript of a recovery for `plan`.
+/// The names of the steps that a recovery's transcript records for `plan`.
 #[must_use]
 pub fn recovery_recorded(plan: &Plan) -> Vec<&'static str> {
     recorded_of(&recovery_sequence(plan))
@@ -439,7 +439,7 @@ fn sizes(plan: &Plan) -> String {
     plan.sets().map(size).collect::<Vec<_>>().join(", ")
 }
 
-/// M of N of a set; of the unlock set for one that the plan does not have, which no sequence asks for.
+/// M of N of a set. Falls back to the unlock set if the plan lacks that set, which no sequence asks for.
 fn threshold_of(plan: &Plan, set: SetKind) -> Threshold {
     plan.set(set).unwrap_or(&plan.unlock).threshold
 }

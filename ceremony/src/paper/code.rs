@@ -1,15 +1,15 @@
-//! Bytes as lines of words in which every mistake is found, and a single one located.
+//! Encodes bytes as lines of words, so that typing mistakes are detected and a single one is located.
 //!
-//! A line is eight words of the English BIP-39 list: six of data (66 bits) and two of check, a Reed-Solomon code over
-//! GF(2^11) (x^11 + x^2 + 1) with the line's number as a ninth symbol that is not written. With `a = x`:
+//! A line is eight words from the English BIP-39 list: six data words (66 bits) and two check words. It is a
+//! Reed-Solomon code over GF(2^11) (x^11 + x^2 + 1), with the line number as an unwritten ninth symbol. With `a = x`:
 //!
 //! ```text
 //! w0 + ... + w7 + n                    = 0
 //! w0 + w1 a + ... + w7 a^7 + n a^8     = 0        n the number of the line, from 1
 //! ```
 //!
-//! So one wrong word is named by its place, one or two are always noticed, and a line in the place of another is known as
-//! what it is. More than that, the checksum of the whole page finds.
+//! So the code locates one wrong word, always detects one or two, and recognises a line entered in place of another.
+//! The page's checksum catches anything worse.
 
 use bip39::Language;
 
@@ -26,7 +26,7 @@ pub(super) fn lines_for(bytes: usize) -> usize {
     (bytes * 8).div_ceil(DATA_WORDS * BITS)
 }
 
-/// The lines of `bytes`, the last one padded with zero bits.
+/// Encodes `bytes` as lines. The last line is padded with zero bits.
 pub(super) fn to_lines(bytes: &[u8]) -> Vec<String> {
     let bit = |at: usize| bytes.get(at / 8).map_or(0, |byte| byte >> (7 - at % 8) & 1);
     let symbol =
@@ -71,7 +71,7 @@ pub(super) fn from_line(number: usize, text: &str) -> Result<[u16; DATA_WORDS], 
     Ok(*data)
 }
 
-/// The bytes behind the symbols of all lines, with the padding.
+/// Decodes the symbols of all lines into bytes, including the padding.
 pub(super) fn to_bytes(symbols: impl Iterator<Item = u16>) -> Vec<u8> {
     let mut bytes = Vec::new();
     let (mut held, mut bits) = (0u32, 0);
@@ -94,7 +94,7 @@ fn check(number: usize, symbols: &[u16; WORDS]) -> Result<(), PaperError> {
     if sum == 0 && weighted == 0 {
         return Ok(());
     }
-    // One wrong symbol at place j, off by `sum`, makes `weighted` = sum * a^j.
+    // One wrong symbol at position j, off by `sum`, makes `weighted` = sum * a^j.
     match (0..=WORDS).find(|j| times(sum, power(*j)) == weighted) {
         Some(WORDS) => Err(PaperError::OtherLine {
             line: number,

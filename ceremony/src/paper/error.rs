@@ -1,9 +1,9 @@
-//! Why a page cannot be made or read.
+//! Errors from creating or reading a page.
 
 use crate::pin::PinError;
 use crate::sharefile::ShareFileError;
 
-/// Why a share on paper cannot be made or read. Lines and words count from 1.
+/// Why a share on paper cannot be created or read. Lines and words count from 1.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum PaperError {
@@ -13,12 +13,12 @@ pub enum PaperError {
         word: usize,
         text: String,
     },
-    /// All words are on the list, and one is not the word that was printed.
+    /// All words are on the list, but one differs from the printed word.
     #[error(
-        "line {line}, word {word}: this is a word of the list, but not the one that was printed"
+        "line {line}, word {word}: this word is on the list, but is not the one that was printed"
     )]
     WrongWord { line: usize, word: usize },
-    #[error("line {line}: more than one word is not the one that was printed")]
+    #[error("line {line}: more than one word differs from what was printed")]
     WrongLine { line: usize },
     #[error("line {line}: {have} words; every line has 8")]
     Count { line: usize, have: usize },
@@ -26,26 +26,26 @@ pub enum PaperError {
     OtherLine { line: usize, is: usize },
     #[error("line {line} is missing")]
     Missing { line: usize },
-    #[error("line {line} is there twice")]
+    #[error("line {line} appears twice")]
     Twice { line: usize },
-    #[error("every line is right, but they are not the lines of one page")]
+    #[error("every line is valid, but the lines are not all from the same page")]
     OtherPage,
-    #[error("there are no lines of words here, nor the text of a QR code")]
+    #[error("found neither lines of words nor the text of a QR code")]
     NotAPage,
     #[error("the text of the QR code is damaged")]
     QrText,
-    /// A page of a later version, or of a form that this tool does not know.
-    #[error("this page has a form that this version of dta does not know: {0}")]
+    /// A page with a newer version or an unknown form.
+    #[error("this version of dta does not support the page's form: {0}")]
     UnknownForm(u8),
     #[error("the page is not sealed to the key of {0}: it is another holder's share")]
     NotForThisHolder(String),
-    /// Shares of holders with a hardware key go onto paper under a passphrase alone.
-    #[error("a share on paper cannot be sealed to the key of an age plugin")]
+    /// A holder with a hardware key can protect a share on paper only with a passphrase.
+    #[error("a share on paper cannot be sealed to an age plugin's key")]
     PluginRecipient,
     /// Digits do not protect a page that anybody can photograph.
     #[error("digits alone do not protect a page")]
     DigitsAlone,
-    #[error("the page cannot be made: {0}")]
+    #[error("cannot create the page: {0}")]
     CannotMake(&'static str),
     #[error(transparent)]
     Pin(#[from] PinError),
@@ -54,7 +54,7 @@ pub enum PaperError {
 }
 
 impl PaperError {
-    /// The verdict in one word where it is the share that is refused.
+    /// The one-word verdict, if the error refuses the share itself.
     #[must_use]
     pub fn verdict(&self) -> Option<&'static str> {
         match self {
@@ -76,12 +76,12 @@ impl PaperError {
             | Self::Twice { .. } => Some("compare that line with the page, and enter it again"),
             Self::OtherPage => Some("check that all lines come from one page"),
             Self::NotAPage => {
-                Some("give the lines of the page, or what a scanner reads from its QR code")
+                Some("enter the page's lines, or the text scanned from its QR code")
             }
             Self::QrText => Some("scan it again, or use the words"),
             Self::UnknownForm(_) => Some("use the version of dta that printed it, or a newer one"),
-            Self::NotForThisHolder(_) => Some("use your own share; each holder enters only that"),
-            Self::PluginRecipient => Some("put it under a passphrase alone"),
+            Self::NotForThisHolder(_) => Some("use your own share; a holder cannot enter somebody else's"),
+            Self::PluginRecipient => Some("protect the page with a passphrase instead"),
             Self::DigitsAlone => Some("choose a passphrase of five or six unrelated words"),
             Self::CannotMake(_) => None,
             Self::Pin(error) => error.remedy(),
@@ -90,7 +90,7 @@ impl PaperError {
     }
 }
 
-/// For tests and callers that compare: what is wrong with the words, by value.
+/// Compares errors about the words by value, for tests and other callers.
 impl PartialEq for PaperError {
     fn eq(&self, other: &Self) -> bool {
         self.to_string() == other.to_string()

@@ -10,10 +10,10 @@ use crate::files::{self, Privacy};
 use crate::sharefile::ShareLabel;
 use crate::sharefile::{ShareFileError, ShareFileName};
 
-/// What the names of pages end with: as text, and as HTML.
+/// The file name endings of a page: text and HTML.
 pub const PAGE_ENDINGS: [&str; 2] = [".paper.txt", ".paper.html"];
 
-/// Which copy of which share a file is by its name, be it a share file or a page.
+/// Reads the share and copy number from the name of a share file or page.
 #[must_use]
 pub fn copy_of(file_name: &str) -> Option<ShareFileName> {
     let mut endings = PAGE_ENDINGS.iter();
@@ -35,7 +35,7 @@ impl PageFiles {
     /// Writes the page of the share that `header` describes into `dir`, both files or neither.
     ///
     /// # Errors
-    /// When a name is taken or the disk refuses.
+    /// When a file already exists or cannot be written.
     pub fn write(
         dir: &Path,
         label: &ShareLabel,
@@ -69,15 +69,15 @@ impl PageFiles {
         }
     }
 
-    /// Takes both files away again: what was not read back must not be taken for a copy.
+    /// Removes both files, so that nobody mistakes a page that was not read back for a valid copy.
     pub fn remove(&self) {
         for path in self.paths() {
-            // The reason for which they go is the one to tell.
+            // The caller reports the original error, not a failed removal.
             let _ = fs::remove_file(path);
         }
     }
 
-    /// Has both say in their titles that they are of a rehearsal, so that nobody keeps a print of them for a share.
+    /// Marks both titles as a rehearsal, so that nobody keeps a printout as a real share.
     pub(crate) fn mark_as_rehearsed(&self) -> Result<(), PaperError> {
         let titles = ["SHARE ON PAPER", "Share on paper</h1>"];
         for (path, title) in self.paths().into_iter().zip(titles) {
@@ -89,14 +89,14 @@ impl PageFiles {
         Ok(())
     }
 
-    /// Both, text first.
+    /// Both paths, the text file first.
     #[must_use]
     pub fn paths(&self) -> [&Path; 2] {
         [&self.text, &self.html]
     }
 }
 
-/// Reads a page from a file: its words, or what a scanner read from its QR code.
+/// Reads a page from a file that contains its words or the text scanned from its QR code.
 ///
 /// # Errors
 /// Names the line and the word, or says what is wrong with the file.

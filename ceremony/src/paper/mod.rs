@@ -1,7 +1,7 @@
 //! Shares on paper: the sealed share as words, each line with its own check, and as a QR code.
 //!
-//! What is printed is never the bare share: it is sealed to the holder's key, with or without a PIN, or under a passphrase.
-//! Paper replaces the share file, never the holder's signing key. Page data, version 1:
+//! The printed share is always encrypted: to the holder's key, with or without a PIN, or with a passphrase. Paper
+//! replaces the share file, never the holder's signing key. Page data, version 1:
 //!
 //! | offset | bytes | what |
 //! |---|---|---|
@@ -9,12 +9,14 @@
 //! | 1 | 1 | form: 1 sealed to the holder's key, 2 the same with a PIN inside, 3 under a passphrase alone |
 //! | 2 | 1 | copy, from 1 |
 //! | 3 | P | forms 1 and 2: HPKE `enc` (32) and ciphertext; form 3: a layer of [`crate::pin`] |
-//! | 3 + P | 4 | checksum: the first 4 bytes of SHA-256 over `dta share paper v1\n` and all before |
+//! | 3 + P | 4 | checksum: the first 4 bytes of SHA-256 over `dta share paper v1\n` and all preceding bytes |
 //!
-//! HPKE is RFC 9180 base mode, X25519, HKDF-SHA256, ChaCha20-Poly1305, to the X25519 key of the holder's age recipient;
-//! `info` = `dta share paper v1`, `aad` = the first three bytes; the plaintext is the share's encoding (form 1) or a layer of
-//! [`crate::pin`] (form 2). In words, two bytes of length (big endian) stand before the data; the QR code has
-//! `DTA-SHARE-PAPER:` and the data in upper-case hex.
+//! HPKE is RFC 9180 base mode (X25519, HKDF-SHA256, ChaCha20-Poly1305), to the X25519 key of the holder's age
+//! recipient. `info` is `dta share paper v1`, and `aad` is the first three bytes. The plaintext is the share's encoding
+//! (form 1) or a layer of [`crate::pin`] (form 2).
+//!
+//! The words encode a two-byte big-endian length, then the data. The QR code contains `DTA-SHARE-PAPER:`, then the data
+//! in upper-case hex.
 
 mod code;
 mod error;
@@ -43,28 +45,28 @@ const VERSION: u8 = 1;
 const HEAD_BYTES: usize = 3;
 const CHECKSUM_BYTES: usize = 4;
 const ENC_BYTES: usize = 32;
-/// A page file is never longer, in bytes.
+/// The maximum size of a page file, in bytes.
 pub const LONGEST_PAGE: u64 = 256 * 1024;
 
-/// What keeps others from reading a page.
+/// How to encrypt a page.
 #[derive(Clone, Copy, Debug)]
 pub enum Protection<'a> {
     /// The holder's key.
     Key(&'a ShareRecipient),
     /// The holder's key, and a PIN inside.
     KeyAndPin(&'a ShareRecipient, &'a SharePin),
-    /// A passphrase alone; digits are refused.
+    /// Only a passphrase. One that consists only of digits is refused.
     Passphrase(&'a SharePin),
 }
 
-/// How a page is protected, as it says itself.
+/// How a page is protected, according to its header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Form {
     /// Sealed to the holder's key.
     Key,
     /// Sealed to the holder's key, with a PIN inside.
     KeyAndPin,
-    /// Under a passphrase alone.
+    /// Encrypted with a passphrase only.
     Passphrase,
 }
 
@@ -77,7 +79,7 @@ impl Form {
         }
     }
 
-    /// In words, for screens and pages.
+    /// A description for screens and pages.
     #[must_use]
     pub fn describe(self) -> &'static str {
         match self {
@@ -88,7 +90,7 @@ impl Form {
     }
 }
 
-/// The data of a page, whole by its checksum. The share in it is sealed.
+/// A page's data, with a valid checksum. The share inside is still sealed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Page {
     form: Form,
@@ -101,7 +103,7 @@ impl Page {
         Self::seal_at(share, copy, protection, PinCost::STANDARD)
     }
 
-    /// As [`Page::seal`] with next to no work behind a PIN, so that tests do not wait. Release builds do not have it.
+    /// Like [`Page::seal`], but with minimal key derivation for the PIN to keep tests fast. Not in release builds.
     #[cfg(any(test, debug_assertions))]
     pub fn seal_weakly(
         share: &Share,
@@ -138,8 +140,8 @@ impl Page {
         Ok(Self { form, data })
     }
 
-    /// Reads a page from a text: its lines of words, numbered or not, wherever they stand in it, or what a scanner read from the QR
-    /// code.
+    /// Reads a page from the text scanned from its QR code, or from its lines of words. The lines may be numbered or
+    /// not, and may appear anywhere in the text.
     ///
     /// # Errors
     /// Names the line and the word.
@@ -160,7 +162,7 @@ impl Page {
 
     fn read_in_order(lines: &[&str]) -> Result<Self, PaperError> {
         let words = |line| words::split(line).collect::<Vec<_>>();
-        // Prose has few words of the list; a line with a slip has most.
+        // In prose, few words are on the list. In a page line with a typo, most are.
         let is_of_list = |line: &Vec<&str>| {
             3 * line
                 .iter()
@@ -237,13 +239,12 @@ impl Page {
         Ok(Self { form, data })
     }
 
-    /// How it is protected.
     #[must_use]
     pub fn form(&self) -> Form {
         self.form
     }
 
-    /// Which copy it is, from 1.
+    /// The copy number, from 1.
     #[must_use]
     pub fn copy(&self) -> u8 {
         self.data[HEAD_BYTES - 1]
@@ -256,13 +257,13 @@ impl Page {
         code::to_lines(&[&length.to_be_bytes(), self.data.as_slice()].concat())
     }
 
-    /// What its QR code says.
+    /// The text in the page's QR code.
     #[must_use]
     pub fn qr_text(&self) -> String {
         format!("{QR_PREFIX}{}", hex::encode_upper(&self.data))
     }
 
-    /// The last four bytes of its data as hex: the checksum that is printed, too.
+    /// The checksum printed on the page: the last four bytes of its data, in hex.
     #[must_use]
     pub fn checksum(&self) -> String {
         hex::encode(&self.data[self.data.len() - CHECKSUM_BYTES..])
@@ -303,14 +304,14 @@ impl Page {
     }
 }
 
-/// The lines of a page as they are typed in. A line that is refused changes nothing: it is entered again.
+/// Collects a page's lines as they are typed. A refused line changes nothing and can be entered again.
 #[derive(Clone, Debug, Default)]
 pub struct Entry {
     symbols: Vec<[u16; 6]>,
 }
 
 impl Entry {
-    /// The number of the line to enter next; `None` when all are there.
+    /// The number of the next line to enter. `None` when the page is complete.
     #[must_use]
     pub fn next_line(&self) -> Option<usize> {
         match self.of() {
@@ -319,7 +320,7 @@ impl Entry {
         }
     }
 
-    /// How many lines there are, once the first is there.
+    /// The total number of lines, known once the first is entered.
     #[must_use]
     pub fn of(&self) -> Option<usize> {
         let bytes = code::to_bytes(self.symbols.first()?.iter().copied());
@@ -330,7 +331,7 @@ impl Entry {
     /// Takes the next line, eight words.
     ///
     /// # Errors
-    /// Names the word; the lines before are kept.
+    /// Names the wrong word. Earlier lines are kept.
     pub fn enter(&mut self, words: &str) -> Result<(), PaperError> {
         if let Some(line) = self.next_line() {
             self.symbols.push(code::from_line(line, words)?);
@@ -338,7 +339,7 @@ impl Entry {
         Ok(())
     }
 
-    /// The page.
+    /// The completed page.
     pub fn finish(self) -> Result<Page, PaperError> {
         if let Some(line) = self.next_line() {
             return Err(PaperError::Missing { line });
@@ -374,7 +375,7 @@ fn seal_to(
     if recipient.is_hardware() {
         return Err(PaperError::PluginRecipient);
     }
-    let cannot = PaperError::CannotMake("the recipient is not a good X25519 key");
+    let cannot = PaperError::CannotMake("the recipient is not a valid X25519 key");
     let (_, point) = bech32::decode(&recipient.to_string())
         .map_err(|_| PaperError::CannotMake("the recipient is not Bech32"))?;
     let sealed = hpke::seal(&point, INFO, plaintext, aad).ok_or(cannot)?;

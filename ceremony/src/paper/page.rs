@@ -11,16 +11,16 @@ use super::{Page, PaperError};
 const INTO_A_STRING: &str = "writing into a string does not fail";
 
 const WHAT_TO_DO: &str = "\
-This page is one share of a secret of this D-TA. It is sealed: without what
-`form` names nobody can read it. Keep it as you would keep a key: dry, dark and
-locked away, never in one place with the holder's key file or passphrase. Do not
-photograph it. Two copies of one share are still one share.
+This page is one share of a secret of this D-TA. It is sealed: to read it, you
+need what `form` lists. Keep it as you would keep a key: dry, dark and locked
+away, never with the holder's key file or passphrase. Do not photograph it.
+Two copies of one share still count as one share.
 
 To unlock:    dta unlock --paper - --holder-key NAME.holder
-and type the words of each line. A mistyped word is named at once, and only that
-line is typed again. Or scan the QR code into a file and pass its name in place
-of the dash. A share of the admin or the domain set goes with --paper, too, to
-the command of its ceremony.";
+and type the words of each line. dta points out a mistyped word at once, and
+you retype only that line. Or scan the QR code into a file and pass its name
+instead of the dash. For a share of the admin or domain set, pass --paper to
+that ceremony's command in the same way.";
 
 /// The page as plain text of 80 columns, with the QR code in block characters.
 pub fn text(header: &ShareHeader, page: &Page) -> Result<String, PaperError> {
@@ -80,7 +80,7 @@ fn numbered_lines(page: &Page) -> String {
 
 fn qr(page: &Page) -> Result<QrCode, PaperError> {
     QrCode::with_error_correction_level(page.qr_text(), EcLevel::M)
-        .map_err(|_| PaperError::CannotMake("too much for a QR code"))
+        .map_err(|_| PaperError::CannotMake("too much data for a QR code"))
 }
 
 fn escaped(text: &str) -> String {

@@ -1,4 +1,4 @@
-//! Any change of a page is noticed, and named by its line.
+//! Any change to a page is detected, and the error names the line.
 
 use proptest::prelude::*;
 

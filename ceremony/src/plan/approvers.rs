@@ -12,7 +12,8 @@ use crate::holder::HolderName;
 /// More would not fit on one page of a script.
 const MOST_APPROVERS: usize = 16;
 
-/// Reads `[approval]`. The outer `None` goes with a mistake noted; the inner one is a plan without approvers.
+/// Reads `[approval]`. The outer `None` means that a mistake was recorded. The inner one means that the plan has no
+/// approvers.
 pub(super) fn read(
     reader: &mut Reader<'_>,
     root: &Section<'_>,
@@ -33,13 +34,13 @@ pub(super) fn read(
     if let Some(approvers) = &approvers {
         refuse_twins(reader, approvers);
         if sets.unlock.is_some() {
-            // The current holders are in the manifest that such a plan succeeds, not here.
+            // Such a plan does not list the current holders. They are in the manifest that it succeeds.
             let later = ["succeeds", "follows"];
             let succeeds = later.iter().any(|key| reader.present(root, key).is_some());
             check_rosters(reader, &section, (approvers, sets), (said, succeeds));
         }
         if approvers.len() > MOST_APPROVERS {
-            let message = format!("are {}; at most {MOST_APPROVERS} can be", approvers.len());
+            let message = format!("has {} entries; the maximum is {MOST_APPROVERS}", approvers.len());
             reader.mistake(section.line(), section.field("approvers"), message);
         }
         if let Some(m) = m {
@@ -69,7 +70,7 @@ fn read_approver(reader: &mut Reader<'_>, section: &Section<'_>) -> Option<Appro
 
 fn check_count(reader: &mut Reader<'_>, section: &Section<'_>, m: At<u64>, count: usize) {
     let message = if m.value < 2 {
-        format!("is {}; nobody approves alone: M is at least 2", m.value)
+        format!("is {}; nobody may approve alone, so M must be at least 2", m.value)
     } else if m.value > count as u64 {
         format!("is {}, more than the {count} approvers listed", m.value)
     } else {
@@ -78,7 +79,7 @@ fn check_count(reader: &mut Reader<'_>, section: &Section<'_>, m: At<u64>, count
     reader.mistake(m.line, section.field("m"), message);
 }
 
-/// The name and the key of somebody, each as it is compared.
+/// A person's name and key, normalised for comparison.
 fn traits(name: &HolderName, key: &HolderKey) -> [(&'static str, String); 2] {
     [
         ("name", name.as_str().to_lowercase()),
@@ -93,7 +94,7 @@ fn refuse_twins(reader: &mut Reader<'_>, approvers: &[(Option<Approver>, Section
         for (key, value) in traits(&approver.name, &approver.sign_key) {
             if let Some((first, name)) = seen.get(&(key, value.clone())) {
                 let message = format!(
-                    "is that of approver {first} ({name}) too; each approver needs an own one"
+                    "is the same as for approver {first} ({name}); each approver needs their own"
                 );
                 reader.mistake(section.line(), section.field(key), message);
             } else {
@@ -134,15 +135,15 @@ fn check_rosters(
             reader.mistake(said.line, section.field("holders_approve"), message);
         }
         Some(said) if both.is_empty() && !succeeds => {
-            let message = "belongs only to a plan in which a holder approves; remove it";
+            let message = "is allowed only if a holder is also an approver; remove it";
             reader.mistake(said.line, section.field("holders_approve"), message);
         }
         Some(_) => {}
         None => {
             for (table, key, holder, name) in both {
                 let message = format!(
-                    "is that of {holder} ({name}): a person in two rosters; name somebody else, or say \
-                     holders_approve = {HOLDERS_APPROVE:?} in [approval]"
+                    "is the same as for {holder} ({name}), so one person is in two rosters; name somebody else, or \
+                     add holders_approve = {HOLDERS_APPROVE:?} to [approval]"
                 );
                 reader.mistake(table.line(), table.field(key), message);
             }

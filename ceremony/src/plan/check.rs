@@ -1,4 +1,4 @@
-//! Reads a plan and names everything that is wrong with it, by line and field.
+//! Reads a plan and reports every mistake in it, by line and field.
 
 use std::collections::HashMap;
 
@@ -12,7 +12,7 @@ use super::sets::{self, Moment};
 use super::{AnyPlan, Plan, PlanHash, TokenChoice, approvers, check_hsm};
 use crate::holder::HolderName;
 
-/// Everything that is wrong with a plan, in the order of the lines; never empty.
+/// All mistakes in a plan, in line order. Never empty.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the plan has {}: {}", counted(.0.len()), .0.iter().map(Mistake::to_string).collect::<Vec<_>>().join("; "))]
 pub struct Mistakes(pub Vec<Mistake>);
@@ -20,7 +20,7 @@ pub struct Mistakes(pub Vec<Mistake>);
 impl Mistakes {
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
-        Some("correct the lines named and run `dta ceremony check` again")
+        Some("correct those lines and run `dta ceremony check` again")
     }
 }
 
@@ -40,7 +40,7 @@ fn counted(mistakes: usize) -> String {
 pub fn check(text: &str) -> Result<Plan, Mistakes> {
     check_with(text, |reader, root, text| {
         if let Some(line) = reader.present(root, "change") {
-            let message = "is in a plan for a change of HSMs, which `dta hsm add` and `dta hsm remove` carry out";
+            let message = "makes this an HSM change plan, for use with `dta hsm add` or `dta hsm remove`";
             reader.mistake(line, "change", message);
             return None;
         }
@@ -60,7 +60,7 @@ pub fn check_any(text: &str) -> Result<AnyPlan, Mistakes> {
     check(text).map(|plan| AnyPlan::Ceremony(Box::new(plan)))
 }
 
-/// Reads a document with `read` and names every mistake in it.
+/// Reads a document with `read` and reports every mistake in it.
 pub(super) fn check_with<T>(
     text: &str,
     read: impl FnOnce(&mut Reader<'_>, &Section<'_>, &str) -> Option<T>,
@@ -83,7 +83,7 @@ pub(super) fn check_with<T>(
     }
 }
 
-/// Reads every section before giving up, so that each mistake is found; `None` goes with a mistake noted.
+/// Reads every section before giving up, to find all mistakes. `None` means that a mistake was recorded.
 fn read(reader: &mut Reader<'_>, root: &Section<'_>, text: &str) -> Option<Plan> {
     reader.only(
         root,
@@ -112,7 +112,7 @@ fn read(reader: &mut Reader<'_>, root: &Section<'_>, text: &str) -> Option<Plan>
     if let Some(said) = &follows
         && reader.present(root, "admin").is_none()
     {
-        let message = "names the admin set that [admin] follows, and there is no [admin]";
+        let message = "names the admin set that [admin] follows, but the plan has no [admin]";
         reader.mistake(said.line, "follows", message);
     }
     let follows = follows.map(|set| parsed::<SetId>(reader, root.field("follows"), set));
@@ -151,7 +151,8 @@ fn read(reader: &mut Reader<'_>, root: &Section<'_>, text: &str) -> Option<Plan>
     Some(plan)
 }
 
-/// Two plain names, such as `burn` and `bum`, pass: plans that were carried out must stay valid.
+/// Refuses look-alike names. Two plain names, such as `burn` and `bum`, pass, because plans already carried out must
+/// stay valid.
 fn refuse_look_alikes<'p>(
     reader: &mut Reader<'_>,
     text: &str,
@@ -163,7 +164,7 @@ fn refuse_look_alikes<'p>(
         if first != name && !(first.is_plain() && name.is_plain()) {
             let at = text.rfind(&format!("\"{name}\"")).unwrap_or(0);
             let message = format!(
-                "{name} looks like {first}, in other letters; give one of them another name"
+                "{name} looks like {first} but uses different characters; rename one of them"
             );
             reader.mistake(reader.line_of(at..at), "name", message);
         }
@@ -178,7 +179,7 @@ pub(super) fn read_version(reader: &mut Reader<'_>, root: &Section<'_>) -> Optio
     reader.mistake(
         version.line,
         "plan",
-        format!("is version {}; this tool knows version 1", version.value),
+        format!("is version {}; this tool supports only version 1", version.value),
     );
     None
 }
@@ -195,7 +196,7 @@ fn read_suites(reader: &mut Reader<'_>, root: &Section<'_>) -> Option<Vec<Suite>
             Err(_) => reader.mistake(
                 line,
                 "suites",
-                format!("names {value:?}, which is unknown; there are RO, NU and MILAGRO"),
+                format!("names the unknown suite {value:?}; expected RO, NU or MILAGRO"),
             ),
         }
     }
@@ -206,7 +207,7 @@ pub(super) fn read_token(reader: &mut Reader<'_>, section: &Section<'_>) -> Opti
     let of_the_machine = ["pin", "pin_file", "so_pin", "slot", "module"];
     for secret in of_the_machine {
         if let Some(found) = reader.present(section, secret) {
-            let message = "belongs to hsm.toml on the machine, never to a plan that people review";
+            let message = "belongs in hsm.toml on the machine, never in a plan that people review";
             reader.mistake(found, section.field(secret), message);
         }
     }

@@ -19,24 +19,24 @@ use super::{
 use crate::holder::{HolderName, HolderPublic};
 use crate::session::SessionPurpose;
 
-/// What becomes of the HSM that a plan names.
+/// What to do with the HSM that a plan names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PlannedChange {
-    /// It comes.
+    /// Add it to the D-TA.
     Add,
-    /// It goes.
+    /// Remove it from the D-TA.
     Remove,
 }
 
-/// A plan of a change of HSMs in which nothing is wrong.
+/// A valid plan for an HSM change.
 #[derive(Clone, Debug)]
 pub struct HsmPlan {
     pub authority: Name,
     /// The manifest that the change succeeds.
     pub succeeds: ManifestHash,
-    /// Whether the HSM comes or goes.
+    /// Whether to add or remove the HSM.
     pub change: PlannedChange,
-    /// The HSM, by what does not change.
+    /// The HSM's label and serial number.
     pub token: TokenChoice,
     /// Who must sign this plan before it is carried out. `None` if it needs no approval.
     pub approval: Option<ApprovalPlan>,
@@ -45,7 +45,7 @@ pub struct HsmPlan {
 }
 
 impl PlannedChange {
-    /// The word in a plan and on the command line.
+    /// The keyword used in a plan and on the command line.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -54,7 +54,7 @@ impl PlannedChange {
         }
     }
 
-    /// What a session asks holders for.
+    /// The purpose of the session that holders take part in.
     #[must_use]
     pub fn purpose(self) -> SessionPurpose {
         match self {
@@ -71,7 +71,7 @@ impl fmt::Display for PlannedChange {
 }
 
 impl HsmPlan {
-    /// What a person should hear although nothing is wrong with it.
+    /// Warnings to show even though the plan is valid.
     #[must_use]
     pub fn notices(&self) -> Vec<String> {
         notice_of_approvers(self.approval.as_ref(), None)
@@ -80,7 +80,7 @@ impl HsmPlan {
             .collect()
     }
 
-    /// The approver who holds a share by this key, unless the plan says that holders may approve.
+    /// An approver whose key is one of these holders' keys. `None` if the plan allows holders to approve.
     #[must_use]
     pub fn approver_among(&self, keys: impl Iterator<Item = HolderKey>) -> Option<&str> {
         let both = self.approval.as_ref()?.approver_among(keys);
@@ -102,7 +102,7 @@ impl Approvable for HsmPlan {
     }
 }
 
-/// Reads the plan `text` of a change of HSMs.
+/// Reads the HSM change plan `text`.
 ///
 /// # Errors
 /// Every mistake in it, not only the first.
@@ -163,20 +163,20 @@ fn read(reader: &mut Reader<'_>, root: &Section<'_>, text: &str) -> Option<HsmPl
     })
 }
 
-/// What a template of such a plan is filled with.
+/// The values for an HSM change plan template.
 #[derive(Clone, Copy, Debug)]
 pub struct HsmTemplate<'a> {
     pub authority: &'a Name,
-    /// The manifest in force.
+    /// The current manifest.
     pub succeeds: &'a ManifestHash,
-    /// Whether the HSM comes or goes.
+    /// Whether to add or remove the HSM.
     pub change: PlannedChange,
     pub token: &'a TokenChoice,
     /// The plan's approvers: at least two, or empty if it needs no approval.
     pub approvers: &'a [HolderPublic],
 }
 
-/// A commented plan of a change of HSMs.
+/// Writes a commented plan for an HSM change.
 pub fn hsm_template(input: HsmTemplate<'_>) -> Result<String, TemplateError> {
     if input.approvers.len() == 1 {
         return Err(TemplateError::LoneApprover);
@@ -185,20 +185,25 @@ pub fn hsm_template(input: HsmTemplate<'_>) -> Result<String, TemplateError> {
     let change = input.change;
     writeln!(
         text,
-        "# The plan of a change of HSMs: everything but secrets. Read it, have others\n\
-         # read it, then\n\
+        "# The plan for an HSM change. It contains no secrets. Read it, have others\n\
+         # read it, then run\n\
          #   dta ceremony check hsm.toml\n\
          #   dta hsm {change} hsm.toml ...\n\
          # The SHA-256 of this file goes into the transcript.\n\
-         plan = 1\n\n\
-         # The D-TA, and the manifest in force: the plan is good for this moment only.\n\
+         plan = 1\n\
+         \n\
+         # The D-TA and its current manifest. The plan is valid only for this manifest.\n\
          authority = {authority}\n\
-         succeeds = {succeeds}\n\n\
-         # Whether the HSM comes (\"add\") or goes (\"remove\").\n\
-         change = {word}\n\n\
-         # The token, by what does not change. Compare it with what the vendor's tool\n\
-         # says. Slot, module and PIN stay in hsm.toml.\n\
-         [hsm]\ntoken_label = {label}\ntoken_serial = {serial}",
+         succeeds = {succeeds}\n\
+         \n\
+         # What to do with the HSM: \"add\" or \"remove\".\n\
+         change = {word}\n\
+         \n\
+         # The token's label and serial number. Compare them with what the vendor's tool\n\
+         # shows. Slot, module and PIN stay in hsm.toml.\n\
+         [hsm]\n\
+         token_label = {label}\n\
+         token_serial = {serial}",
         authority = quoted(input.authority.as_str()),
         succeeds = quoted(&input.succeeds.to_string()),
         word = quoted(change.as_str()),

@@ -30,38 +30,39 @@ pub use sets::HoldsTwo;
 pub(crate) use sets::who_open_both;
 pub use template::{Predecessor, TemplateError, TemplateInput, TemplateSet, template};
 
-/// The words that a plan must contain before one of several holders may open alone (`[unlock] one_alone`).
+/// The phrase that a plan must contain to let any one of several holders open a set alone (`[unlock] one_alone`).
 pub const ONE_ALONE: &str = "any one holder opens this alone";
-/// The words that a plan must contain before a holder may be an approver too (`[approval] holders_approve`).
+/// The phrase that a plan must contain to let a holder also be an approver (`[approval] holders_approve`).
 pub const HOLDERS_APPROVE: &str = "a holder may approve this plan too";
-/// The words that a plan must contain before a person may hold shares of two sets (`some_hold_two`).
+/// The phrase that a plan must contain to let a person hold shares of two sets (`some_hold_two`).
 pub const SOME_HOLD_TWO: &str = "some people hold shares of two sets";
-/// A plan is never longer, in bytes.
+/// The maximum size of a plan, in bytes.
 pub const LONGEST_PLAN: u64 = 256 * 1024;
 
-/// A plan in which nothing is wrong.
+/// A valid plan.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// What the D-TA is called, on screens and in the manifest.
+    /// The D-TA's name, on screens and in the manifest.
     pub authority: Name,
     /// The hash-to-curve suites that its customer keys may have.
     pub suites: Vec<Suite>,
     pub unlock: SetPlan,
-    /// Who holds the SO PIN of its HSM; `None` when it is not shared.
+    /// The holders of the HSM's SO PIN. `None` if the PIN is not split.
     pub admin: Option<SetPlan>,
-    /// Who recovers it without its HSM; `None` when nobody does, and in a later plan when the set stays as it is.
+    /// The holders who can recover the D-TA without its HSM. `None` if there are none, or if a later plan leaves the
+    /// set unchanged.
     pub domain: Option<SetPlan>,
-    /// Whether it says word by word that a person may hold shares of two sets.
+    /// Whether the plan explicitly allows a person to hold shares of two sets.
     pub some_hold_two: bool,
     /// Who must sign this plan before it is carried out. `None` if it needs no approval.
     pub approval: Option<ApprovalPlan>,
-    /// The token that it lives on.
+    /// The token that holds the D-TA's keys.
     pub token: TokenChoice,
-    /// The manifest that a reshare succeeds; a plan without it founds a D-TA, or deals a later admin set.
+    /// The manifest that a reshare succeeds. A plan without it founds a D-TA or deals a later admin set.
     pub succeeds: Option<ManifestHash>,
-    /// The admin set that the one of this plan follows; only a plan for `dta ceremony admin` has it.
+    /// The admin set that this plan replaces. Only a plan for `dta ceremony admin` has it.
     pub follows: Option<SetId>,
-    /// SHA-256 of the file, so that `sha256sum plan.toml` shows the same.
+    /// SHA-256 of the file, as `sha256sum plan.toml` prints it.
     pub hash: PlanHash,
 }
 
@@ -74,7 +75,7 @@ pub enum AnyPlan {
     Hsm(HsmPlan),
 }
 
-/// What approvers sign the hash of.
+/// A document whose hash approvers sign.
 pub trait Approvable {
     /// SHA-256 of the file.
     fn hash(&self) -> PlanHash;
@@ -129,7 +130,7 @@ pub struct SetPlan {
     pub threshold: Threshold,
     /// In order of their share index, from 1.
     pub holders: Vec<PlannedHolder>,
-    /// How many copies of each share the ceremony writes, 1 to 9: one set and its duplicates.
+    /// How many copies of each share the ceremony writes, 1 to 9, including the original.
     pub copies: u8,
 }
 
@@ -137,7 +138,7 @@ impl SetPlan {
     /// The set as a manifest describes it, once it is dealt.
     ///
     /// # Errors
-    /// When the commitments are not M.
+    /// When the number of commitments is not M.
     pub fn describe(
         &self,
         set_id: SetId,
@@ -158,7 +159,7 @@ impl SetPlan {
 /// Who approves the plan by signing its hash.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ApprovalPlan {
-    /// How many approvals are needed: 2 or more, for nobody approves alone.
+    /// How many approvals are needed. At least 2, because nobody may approve alone.
     pub m: u8,
     /// Who may approve.
     pub approvers: Vec<Approver>,
@@ -167,7 +168,7 @@ pub struct ApprovalPlan {
 }
 
 impl ApprovalPlan {
-    /// The approver who holds a share by one of these keys, unless the plan says that holders may approve.
+    /// An approver whose key is one of these holders' keys. `None` if the plan allows holders to approve.
     #[must_use]
     pub fn approver_among(&self, mut keys: impl Iterator<Item = HolderKey>) -> Option<&HolderName> {
         let both = keys.find_map(|key| self.approvers.iter().find(|a| a.sign_key == key))?;
@@ -179,7 +180,7 @@ impl ApprovalPlan {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Approver {
     pub name: HolderName,
-    /// The key that signs for this approver, made by `dta holder new`.
+    /// The approver's signing key, created by `dta holder new`.
     pub sign_key: HolderKey,
 }
 
@@ -191,7 +192,7 @@ pub struct PlannedHolder {
     pub recipient: ShareRecipient,
 }
 
-/// The token by what does not change: PKCS#11 slot numbers do.
+/// Identifies a token by label and serial number, because PKCS#11 slot numbers can change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TokenChoice {
     /// `CKA_LABEL` of the token.
@@ -203,17 +204,17 @@ pub struct TokenChoice {
 }
 
 impl TokenChoice {
-    /// What holders should know about a way other than AES-GCM.
+    /// A notice for holders if the seal key does not use AES-GCM.
     #[must_use]
     pub fn notice(&self) -> Option<String> {
         let hash = match self.seal {
             SealWay::AesGcm => return None,
             SealWay::RsaOaepSha256 => "SHA-256",
-            SealWay::RsaOaepSha1 => "SHA-1, because it has nothing better",
+            SealWay::RsaOaepSha1 => "SHA-1, because it supports nothing better",
         };
         Some(format!(
-            "The HSM opens its half of the lock by RSA-OAEP with {hash}. An older dta refuses such a manifest: every holder and \
-             auditor needs this release or a later one."
+            "The HSM opens its half of the lock using RSA-OAEP with {hash}. An older dta refuses such a manifest, so \
+             every holder and auditor needs this release or a later one."
         ))
     }
 }
@@ -247,19 +248,19 @@ impl PlanHash {
 }
 
 impl Plan {
-    /// The sets that it plans, in the order in which they are dealt.
+    /// The planned sets, in the order in which they are dealt.
     pub fn sets(&self) -> impl Iterator<Item = (SetKind, &SetPlan)> {
         SetKind::ALL
             .into_iter()
             .filter_map(|kind| Some((kind, self.set(kind)?)))
     }
 
-    /// The sets that it plans beside the unlock set.
+    /// The planned sets other than the unlock set.
     pub fn further(&self) -> impl Iterator<Item = (SetKind, &SetPlan)> {
         self.sets().filter(|(kind, _)| *kind != SetKind::Unlock)
     }
 
-    /// The set of this kind, if it plans one.
+    /// The planned set of this kind, if any.
     #[must_use]
     pub fn set(&self, kind: SetKind) -> Option<&SetPlan> {
         match kind {
@@ -290,12 +291,12 @@ impl Plan {
         }
     }
 
-    /// The suites as a manifest writes them.
+    /// The suites as a manifest stores them.
     #[must_use]
     pub fn suite_names(&self) -> Vec<Name> {
         let name = |suite: &Suite| suite.as_str().parse();
         let names: Result<_, _> = self.suites.iter().map(name).collect();
-        names.expect("a suite is called by a few capital letters")
+        names.expect("a suite name is a few capital letters")
     }
 
     /// All holders and approvers.
@@ -311,7 +312,7 @@ impl Plan {
         holders.chain(approvers.map(|approver| &approver.name))
     }
 
-    /// What a person should hear although nothing is wrong with it.
+    /// Warnings to show even though the plan is valid.
     #[must_use]
     pub fn notices(&self) -> Vec<String> {
         let mut notices: Vec<String> = self
@@ -320,7 +321,7 @@ impl Plan {
             .collect();
         if self.domain.is_none() && self.succeeds.is_none() && self.follows.is_none() {
             notices.push(
-                "No domain set: if the HSM is lost, nothing recovers this authority.".to_owned(),
+                "No domain set: if the HSM is lost, this authority cannot be recovered.".to_owned(),
             );
         }
         notices.extend(notice_of_approvers(self.approval.as_ref(), self.succeeds));
@@ -335,7 +336,7 @@ impl Plan {
     }
 }
 
-/// Says which names an older `dta` cannot read.
+/// A notice that lists the names which an older `dta` cannot read.
 pub fn notice_of_names<'a>(names: impl Iterator<Item = &'a HolderName>) -> Option<String> {
     let new: Vec<_> = names
         .filter(|name| !name.is_plain())
@@ -345,28 +346,28 @@ pub fn notice_of_names<'a>(names: impl Iterator<Item = &'a HolderName>) -> Optio
         "the authority, all holders and all approvers need this version of dta or a newer one";
     (!new.is_empty()).then(|| {
         format!(
-            "For names beyond A-Z a-z 0-9 . _ - @ ({}) {need}.",
+            "Some names have characters outside A-Z a-z 0-9 . _ - @ ({}), so {need}.",
             new.join(", ")
         )
     })
 }
 
-/// What a person should hear of who approves.
+/// A notice about the plan's approvers, if one is needed.
 fn notice_of_approvers(
     approval: Option<&ApprovalPlan>,
     succeeds: Option<ManifestHash>,
 ) -> Option<String> {
     match approval {
         None if succeeds.is_some() => Some(
-            "No approvers are named: whoever runs this plan is trusted to run the one that was reviewed, and approvers whom \
-             the plan before named have no say any more, neither here nor over customers' further keys."
+            "No approvers are named: the operator is trusted to run the plan that was reviewed. Any approvers in the \
+             previous plan lose their say, both over this plan and over customers' additional keys."
                 .to_owned(),
         ),
         None => Some(
-            "No approvers are named: whoever runs this plan is trusted to run the one that was reviewed.".to_owned(),
+            "No approvers are named: the operator is trusted to run the plan that was reviewed.".to_owned(),
         ),
         Some(approval) if usize::from(approval.m) == approval.approvers.len() => Some(format!(
-            "All {} approvers must approve: if one is away, the ceremony waits.",
+            "All {} approvers must approve: if one is away, the ceremony has to wait.",
             approval.m
         )),
         Some(_) => None,

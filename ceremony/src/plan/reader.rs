@@ -1,4 +1,4 @@
-//! Walks a TOML document and collects what is wrong with it instead of stopping at the first mistake.
+//! Walks a TOML document and collects all mistakes instead of stopping at the first.
 
 use std::fmt;
 use std::ops::Range;
@@ -6,7 +6,7 @@ use std::str::FromStr;
 
 use toml::de::{DeTable, DeValue};
 
-/// Keys that belong above the first table. TOML takes a line at the end of a file for a key of the last table.
+/// Keys that belong above the first table. TOML assigns a key at the end of a file to the last table.
 const AT_THE_TOP: [&str; 5] = [
     "authority",
     "succeeds",
@@ -21,7 +21,7 @@ pub(super) struct Reader<'t> {
     mistakes: Vec<Mistake>,
 }
 
-/// One table of the document, with the path that a person would call it by.
+/// One table of the document, with its path for error messages.
 pub(super) struct Section<'d> {
     path: String,
     line: usize,
@@ -43,7 +43,7 @@ impl<'t> Reader<'t> {
         }
     }
 
-    /// Notes a mistake in `field` on `line`.
+    /// Records a mistake in `field` on `line`.
     pub(super) fn mistake(
         &mut self,
         line: usize,
@@ -78,7 +78,7 @@ impl<'t> Reader<'t> {
         self.mistakes
     }
 
-    /// The table under `key`, which must be there.
+    /// The required table under `key`.
     pub(super) fn table<'d>(&mut self, section: &Section<'d>, key: &str) -> Option<Section<'d>> {
         let found = self.required(section, key, "a table")?;
         let path = section.field(key);
@@ -92,7 +92,7 @@ impl<'t> Reader<'t> {
         }
     }
 
-    /// The table under `key`, if the key is there.
+    /// The table under `key`, if present.
     pub(super) fn optional_table<'d>(
         &mut self,
         section: &Section<'d>,
@@ -102,7 +102,7 @@ impl<'t> Reader<'t> {
         self.table(section, key)
     }
 
-    /// The tables `[[key]]`, of which one at least must be there.
+    /// The tables `[[key]]`. At least one is required.
     pub(super) fn tables<'d>(
         &mut self,
         section: &Section<'d>,
@@ -125,13 +125,13 @@ impl<'t> Reader<'t> {
         Some(tables)
     }
 
-    /// The string under `key`, which must be there.
+    /// The required string under `key`.
     pub(super) fn string<'d>(&mut self, section: &Section<'d>, key: &str) -> Option<At<&'d str>> {
         let found = self.required(section, key, "a string")?;
         self.as_string(found, section.field(key))
     }
 
-    /// The string under `key`, if the key is there.
+    /// The string under `key`, if present.
     pub(super) fn optional_string<'d>(
         &mut self,
         section: &Section<'d>,
@@ -141,7 +141,7 @@ impl<'t> Reader<'t> {
         self.as_string(found, section.field(key))
     }
 
-    /// The strings of the array under `key`, which must be there and not be empty.
+    /// The required, non-empty array of strings under `key`.
     pub(super) fn strings<'d>(
         &mut self,
         section: &Section<'d>,
@@ -169,7 +169,7 @@ impl<'t> Reader<'t> {
             .collect()
     }
 
-    /// The whole number under `key`, which must be there.
+    /// The required whole number under `key`.
     pub(super) fn integer(&mut self, section: &Section<'_>, key: &str) -> Option<At<u64>> {
         let found = self.required(section, key, "a whole number")?;
         let path = section.field(key);
@@ -185,19 +185,19 @@ impl<'t> Reader<'t> {
                 self.mistake(
                     found.line,
                     path,
-                    format!("is {}; expected a whole number from 0", integer.as_str()),
+                    format!("is {}; expected a whole number, 0 or more", integer.as_str()),
                 );
                 None
             }
         }
     }
 
-    /// Notes every key of `section` that is not in `known`, with the nearest one that is.
+    /// Reports every key of `section` that is not in `known`, and suggests the nearest known key.
     pub(super) fn only(&mut self, section: &Section<'_>, known: &[&str]) {
         self.only_but(section, known, &[]);
     }
 
-    /// The same where the caller has its own words for the keys in `refused`.
+    /// The same, but skips the keys in `refused`, which the caller reports with its own message.
     pub(super) fn only_but(&mut self, section: &Section<'_>, known: &[&str], refused: &[&str]) {
         for key in section.table.keys() {
             let name = key.get_ref().as_ref();
@@ -205,11 +205,11 @@ impl<'t> Reader<'t> {
                 let line = self.line_of(key.span());
                 let hint = match nearest(name, known) {
                     _ if !section.path.is_empty() && AT_THE_TOP.contains(&name) => {
-                        "stands inside a table; move the line up, below `plan = 1`".to_owned()
+                        "is inside a table; move the line up to just below `plan = 1`".to_owned()
                     }
-                    Some(near) => format!("is not a key of a plan; did you mean `{near}`?"),
+                    Some(near) => format!("is not a known key; did you mean `{near}`?"),
                     None => format!(
-                        "is not a key of a plan; here there can be {}",
+                        "is not a known key; the keys allowed here are {}",
                         known.join(", ")
                     ),
                 };
@@ -297,7 +297,7 @@ impl<'d> Section<'d> {
     }
 }
 
-/// The known name that `name` is most likely a slip of.
+/// The known name that `name` is most likely a typo for.
 fn nearest<'k>(name: &str, known: &[&'k str]) -> Option<&'k str> {
     if name.len() > 64 {
         return None;
@@ -324,14 +324,14 @@ pub(super) fn read_parsed<T: FromStr<Err: fmt::Display>>(
     parsed(reader, section.field(key), text)
 }
 
-/// One thing that is wrong with a plan.
+/// One mistake in a plan.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mistake {
     /// The line, from 1. For something that is missing, the line of the table it is missing from.
     pub line: usize,
-    /// The field, such as `unlock.holders[2].name`; empty when the file is not TOML there.
+    /// The field, such as `unlock.holders[2].name`. Empty for a TOML syntax error.
     pub field: String,
-    /// What is wrong, to be read after the field.
+    /// What is wrong, worded to follow the field's name.
     pub message: String,
 }
 
@@ -352,7 +352,7 @@ pub(super) fn parsed<T: FromStr<Err: fmt::Display>>(
 ) -> Option<T> {
     text.value
         .parse()
-        .map_err(|error| reader.mistake(text.line, field, format!("is refused: {error}")))
+        .map_err(|error| reader.mistake(text.line, field, format!("is not valid: {error}")))
         .ok()
 }
 

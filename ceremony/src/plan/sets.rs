@@ -1,4 +1,4 @@
-//! The sets of a plan, `[unlock]`, `[admin]` and `[domain]`: M, N and the holders of each, and who holds shares of two.
+//! Reads a plan's `[unlock]`, `[admin]` and `[domain]` sets: M, N and the holders of each. Checks who is in two sets.
 
 use std::collections::HashMap;
 
@@ -8,12 +8,13 @@ use super::reader::{At, Reader, Section, read_parsed};
 use super::{ONE_ALONE, PlannedHolder, SOME_HOLD_TWO, SetPlan};
 use crate::holder::{HolderName, ShareRecipient};
 
-/// What was read of the sets. An outer `None` goes with a mistake noted; an inner one is a set that the plan does not have.
+/// The sets as read. An outer `None` means that a mistake was recorded. An inner one means that the plan has no such
+/// set.
 pub(super) struct Sets {
     pub(super) unlock: Option<SetPlan>,
     pub(super) admin: Option<Option<SetPlan>>,
     pub(super) domain: Option<Option<SetPlan>>,
-    /// Whether the plan says that a person may hold shares of two sets.
+    /// Whether the plan allows a person to hold shares of two sets.
     pub(super) some_hold_two: bool,
 }
 
@@ -29,10 +30,10 @@ impl Sets {
     }
 }
 
-/// Somebody would hold shares of two sets, and the plan does not say that this is meant.
+/// Somebody would hold shares of two sets, and the plan does not allow it.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{holder} of the planned {planned} set is in the {in_force} set in force: a person in two sets"
+    "{holder} would be in two sets: the planned {planned} set and the current {in_force} set"
 )]
 pub struct HoldsTwo {
     pub(super) holder: HolderName,
@@ -43,18 +44,18 @@ pub struct HoldsTwo {
 impl HoldsTwo {
     #[must_use]
     pub fn remedy(&self) -> &'static str {
-        "name somebody else, or say in the plan, above its first table, some_hold_two = \"some people hold shares of two sets\""
+        "name somebody else, or add some_hold_two = \"some people hold shares of two sets\" to the plan, above its first table"
     }
 }
 
-/// When a plan is carried out.
+/// The stage of a D-TA's life that a plan is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Moment {
-    /// It founds a D-TA: no set is but those it plans.
+    /// The plan founds a D-TA, so its sets are the only ones.
     Founding,
-    /// It succeeds a manifest, whose other sets may stay.
+    /// The plan succeeds a manifest, whose other sets may stay.
     Succession,
-    /// It deals an admin set that follows another one.
+    /// The plan replaces an admin set.
     AdminRenewal,
 }
 
@@ -64,7 +65,7 @@ pub(super) fn read(reader: &mut Reader<'_>, root: &Section<'_>, moment: Moment) 
     if moment == Moment::Succession
         && let Some(line) = reader.present(root, "admin")
     {
-        let message = "belongs only to a plan that founds a D-TA; `dta ceremony admin` deals a later admin set";
+        let message = "is allowed only in a plan that founds a D-TA; use `dta ceremony admin` to deal a later admin set";
         reader.mistake(line, "admin", message);
     }
     let unlock = reader.table(root, "unlock");
@@ -78,27 +79,27 @@ pub(super) fn read(reader: &mut Reader<'_>, root: &Section<'_>, moment: Moment) 
     sets
 }
 
-/// What a person should hear of a set although nothing is wrong with it.
+/// A warning about a set that is valid but risky.
 pub(super) fn notice(kind: SetKind, set: &SetPlan) -> Option<String> {
     let (m, n) = (set.threshold.m(), set.threshold.n());
     let (secret, power, prefix) = match kind {
-        SetKind::Unlock => ("unlock secret", "opens this authority", String::new()),
+        SetKind::Unlock => ("unlock secret", "can open this authority", String::new()),
         SetKind::Admin => (
             "SO PIN",
-            "is security officer of the HSM",
+            "can act as the HSM's security officer",
             "Admin set: ".into(),
         ),
         SetKind::Domain => (
             "domain key",
-            "recovers this authority from a backup",
+            "can recover this authority from a backup",
             "Domain set: ".into(),
         ),
     };
     if n == 1 {
         let only = &set.holders[0].name;
         Some(format!(
-            "{prefix}M = N = 1: the {secret} is not split. {only} alone {power}, and if the share of {only} is lost \
-             nobody does."
+            "{prefix}M = N = 1: the {secret} is not split. {only} alone {power}. If that one share is lost, nobody \
+             can."
         ))
     } else if m == 1 {
         Some(format!(
@@ -113,7 +114,7 @@ pub(super) fn notice(kind: SetKind, set: &SetPlan) -> Option<String> {
     }
 }
 
-/// The name, the key and the recipient of somebody, each as it is compared.
+/// A holder's name, key and recipient, normalised for comparison.
 pub(super) fn traits(holder: &PlannedHolder) -> [(&'static str, String); 3] {
     [
         ("name", holder.name.as_str().to_lowercase()),
@@ -172,9 +173,10 @@ fn check_people(
             let message = format!("must read exactly {SOME_HOLD_TWO:?}");
             reader.mistake(said.line, "some_hold_two", message);
         }
-        // Later the other set may be one in force, which only the D-TA's manifest and its chain of admin sets name.
+        // After the founding, the other set may be a current one. Only the D-TA's manifest and its chain of admin sets
+        // list those.
         Some(said) if twice.is_empty() && moment == Moment::Founding => {
-            let message = "belongs only to a plan in which a person is in two sets; remove it";
+            let message = "is allowed only if a person is in two sets; remove it";
             reader.mistake(said.line, "some_hold_two", message);
         }
         Some(_) => {}
@@ -182,8 +184,8 @@ fn check_people(
             for (kind, number, key, (other, first, name)) in twice {
                 let (line, path) = place(reader, root, kind, number);
                 let message = format!(
-                    "is that of {} ({name}): a person in two sets; name somebody else, or say some_hold_two = \
-                     {SOME_HOLD_TWO:?} above the first table",
+                    "is the same as for {} ({name}), so one person is in two sets; name somebody else, or add \
+                     some_hold_two = {SOME_HOLD_TWO:?} above the first table",
                     holder_of(other, first)
                 );
                 reader.mistake(line, format!("{path}.{key}"), message);
@@ -201,14 +203,14 @@ fn refuse_both(reader: &mut Reader<'_>, root: &Section<'_>, unlock: &SetPlan, ad
         let (m_unlock, m_admin) = (unlock.threshold.m(), admin.threshold.m());
         let line = reader.present(root, "admin").unwrap_or(1);
         let message = format!(
-            "has {overlap} holders of the unlock set: with M = {m_unlock} there and M = {m_admin} here they open both \
-             alone; nobody may"
+            "has {overlap} holders of the unlock set: with unlock M = {m_unlock} and admin M = {m_admin} they could \
+             open both sets alone, which is never allowed"
         );
         reader.mistake(line, "admin.holders", message);
     }
 }
 
-/// The first holder of `planned` who has a share of a set in force too, by name, signing key or recipient.
+/// The first holder in `planned` who is also in a current set, matched by name, signing key or recipient.
 pub(super) fn first_in_both<'p>(
     planned: &'p SetPlan,
     in_force: &SetDescription,
@@ -227,7 +229,7 @@ pub(super) fn first_in_both<'p>(
     Some(&planned.holders.iter().find(holds)?.name)
 }
 
-/// How many people of `admin` are in `unlock` too, where these few open both alone.
+/// How many people are in both `admin` and `unlock`, if they are enough to open both sets.
 pub(crate) fn who_open_both(unlock: &SetPlan, admin: &SetPlan) -> Option<usize> {
     let of_unlock: Vec<_> = unlock.holders.iter().flat_map(traits).collect();
     let in_both =
@@ -237,7 +239,7 @@ pub(crate) fn who_open_both(unlock: &SetPlan, admin: &SetPlan) -> Option<usize> 
     (overlap >= usize::from(enough)).then_some(overlap)
 }
 
-/// The line and the path of a holder that was read without a mistake.
+/// The line and field path of a holder that was read without a mistake.
 fn place(
     reader: &mut Reader<'_>,
     root: &Section<'_>,
@@ -293,7 +295,7 @@ fn read_copies(reader: &mut Reader<'_>, section: &Section<'_>) -> Option<u8> {
         Ok(few @ 1..=9) => Some(few),
         _ => {
             let message = format!(
-                "is {}; there can be 1 to 9 copies of each share",
+                "is {}; expected 1 to 9 copies of each share",
                 copies.value
             );
             reader.mistake(copies.line, section.field("copies"), message);
@@ -313,14 +315,14 @@ fn read_threshold(
         reader.mistake(
             n.line,
             section.field("n"),
-            format!("is {}; N is 1 to {most}", n.value),
+            format!("is {}; N must be 1 to {most}", n.value),
         );
     }
     if m.value == 0 {
         reader.mistake(
             m.line,
             section.field("m"),
-            "is 0; at least one holder must be needed",
+            "is 0; M must be at least 1",
         );
     } else if m.value > n.value {
         let message = format!(
@@ -343,7 +345,7 @@ fn check_one_alone(
     match said {
         None if needed => {
             let message = format!(
-                "is 1 of {}: say so with one_alone = {ONE_ALONE:?}, or raise m",
+                "is 1 of {}: confirm this with one_alone = {ONE_ALONE:?}, or raise m",
                 n.value
             );
             reader.mistake(m.line, section.field("m"), message);
@@ -352,7 +354,7 @@ fn check_one_alone(
             reader.mistake(
                 said.line,
                 section.field("one_alone"),
-                "belongs only to M = 1 with several holders; remove it",
+                "is allowed only if M = 1 and there are several holders; remove it",
             );
         }
         Some(said) if said.value != ONE_ALONE => {
@@ -378,7 +380,7 @@ fn read_holder(reader: &mut Reader<'_>, section: &Section<'_>) -> Option<Planned
     })
 }
 
-/// Two holders with one name, one signing key or one recipient are one person or one mistake.
+/// Refuses two holders with the same name, signing key or recipient. They are the same person, or a mistake.
 fn refuse_twins(
     reader: &mut Reader<'_>,
     tables: &[Section<'_>],
@@ -391,7 +393,7 @@ fn refuse_twins(
             match seen.get(&(key, value.clone())) {
                 Some((first, name)) => {
                     let message = format!(
-                        "is that of holder {first} ({name}) too; each holder needs an own one"
+                        "is the same as for holder {first} ({name}); each holder needs their own"
                     );
                     reader.mistake(tables[at].line(), tables[at].field(key), message);
                 }

@@ -1,4 +1,4 @@
-//! Writes a plan, with comments for those who review it.
+//! Writes a plan, with comments for its reviewers.
 
 use std::fmt::Write as _;
 
@@ -8,7 +8,7 @@ use quorum::{ManifestHash, Name, SetId, SetKind, Threshold, ThresholdError};
 use super::{ONE_ALONE, TokenChoice};
 use crate::holder::HolderPublic;
 
-/// What a template is filled with.
+/// The values for a plan template.
 #[derive(Clone, Copy, Debug)]
 pub struct TemplateInput<'a> {
     pub authority: &'a Name,
@@ -16,13 +16,13 @@ pub struct TemplateInput<'a> {
     pub m: u8,
     /// All holders, in the order of their share indexes.
     pub holders: &'a [HolderPublic],
-    /// Who holds the SO PIN of the HSM; none when it is not to be shared.
+    /// The holders of the HSM's SO PIN. `None` if the PIN is not split.
     pub admin: Option<TemplateSet<'a>>,
-    /// Who recovers without the HSM; none when nobody is to.
+    /// The holders who can recover the D-TA without its HSM, if any.
     pub domain: Option<TemplateSet<'a>>,
     /// The plan's approvers: at least two, or empty if it needs no approval.
     pub approvers: &'a [HolderPublic],
-    /// The token that is to be used.
+    /// The token to use.
     pub token: &'a TokenChoice,
 }
 
@@ -34,7 +34,7 @@ pub enum Predecessor {
 }
 
 impl Predecessor {
-    /// A [`template()`] with the line that names it.
+    /// Adds the line that names this predecessor to a [`template()`].
     #[must_use]
     pub fn named_in(self, template: &str) -> String {
         let line = match self {
@@ -45,7 +45,7 @@ impl Predecessor {
     }
 }
 
-/// A further set of a template.
+/// The admin or domain set of a template.
 #[derive(Clone, Copy, Debug)]
 pub struct TemplateSet<'a> {
     /// How many holders are needed.
@@ -54,17 +54,17 @@ pub struct TemplateSet<'a> {
     pub holders: &'a [HolderPublic],
 }
 
-/// Why no template can be written.
+/// Why a template cannot be written.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum TemplateError {
-    /// M and the number of public files do not go together.
+    /// M is not valid for the number of public files.
     #[error("the {kind} set: {source}")]
     Threshold {
         kind: SetKind,
         source: ThresholdError,
     },
-    #[error("one approver is named; nobody approves alone")]
+    #[error("only one approver is named; nobody may approve alone")]
     LoneApprover,
 }
 
@@ -75,21 +75,21 @@ impl TemplateError {
             Self::Threshold {
                 kind: SetKind::Unlock,
                 ..
-            } => Some("pass one --holder-pub for each holder and an --m that is not more"),
+            } => Some("pass one --holder-pub for each holder; --m must not exceed the number of holders"),
             Self::Threshold {
                 kind: SetKind::Admin,
                 ..
-            } => Some("pass one --admin-pub for each holder and an --admin-m that is not more"),
+            } => Some("pass one --admin-pub for each holder; --admin-m must not exceed the number of holders"),
             Self::Threshold {
                 kind: SetKind::Domain,
                 ..
-            } => Some("pass one --domain-pub for each holder and a --domain-m that is not more"),
+            } => Some("pass one --domain-pub for each holder; --domain-m must not exceed the number of holders"),
             Self::LoneApprover => Some("pass --approver-pub at least twice, or not at all"),
         }
     }
 }
 
-/// A commented plan. What [`super::check()`] still has to say about it (twins, say), it says.
+/// Writes a commented plan. [`super::check()`] may still find mistakes in it, such as duplicate holders.
 pub fn template(input: TemplateInput<'_>) -> Result<String, TemplateError> {
     if input.approvers.len() == 1 {
         return Err(TemplateError::LoneApprover);
@@ -97,14 +97,14 @@ pub fn template(input: TemplateInput<'_>) -> Result<String, TemplateError> {
     let mut text = String::new();
     writeln!(
         text,
-        "# The plan of a ceremony: everything but secrets. Read it, have others read it,
-# then
+        "# The plan for a ceremony. It contains no secrets. Read it, have others read it,
+# then run
 #   dta ceremony check plan.toml
 #   dta ceremony run plan.toml ...
 # The SHA-256 of this file goes into the transcript.
 plan = 1
 
-# What this D-TA is called, on screens and in its manifest, for ever.
+# The name of this D-TA, on screens and in its manifest. It is fixed for ever.
 authority = {authority}
 
 # The hash-to-curve suites its customer keys may have: \"RO\", \"NU\" and, for
@@ -129,7 +129,7 @@ suites = [\"RO\", \"NU\"]",
     write_approvers(&mut text, input.approvers);
     writeln!(
         text,
-        "\n# The token, by what does not change. Slot, module and PIN stay in hsm.toml.\n[hsm]\ntoken_label = {}\ntoken_serial = {}",
+        "\n# The token's label and serial number. Slot, module and PIN stay in hsm.toml.\n[hsm]\ntoken_label = {}\ntoken_serial = {}",
         quoted(&input.token.label),
         quoted(&input.token.serial),
     )
@@ -138,12 +138,12 @@ suites = [\"RO\", \"NU\"]",
     Ok(text)
 }
 
-/// Nothing for AES-GCM, so that an older `dta` still reads the plan.
+/// Writes nothing for AES-GCM, so that an older `dta` can still read the plan.
 pub(super) fn write_seal(text: &mut String, token: &TokenChoice) {
     if token.seal != SealWay::AesGcm {
         writeln!(
             text,
-            "# It has no usable AES-GCM. An older dta does not read this line.\nseal = \"{}\"",
+            "# The token has no usable AES-GCM. An older dta cannot read this line.\nseal = \"{}\"",
             token.seal
         )
         .expect(INTO_A_STRING);
@@ -156,14 +156,14 @@ fn write_set(text: &mut String, kind: SetKind, set: TemplateSet<'_>) -> Result<(
         Threshold::new(set.m, count).map_err(|source| TemplateError::Threshold { kind, source })?;
     let purpose = match kind {
         SetKind::Unlock => {
-            "Who unlocks it: any m of these n holders together, m - 1 learn nothing."
+            "Who unlocks the D-TA: any m of these n holders together; m - 1 learn nothing."
         }
         SetKind::Admin => {
             "Who holds the PIN of the HSM's security officer, which nobody knows: any m\n# of these n holders together."
         }
         SetKind::Domain => {
-            "Who recovers it from a backup when the HSM is lost: any m of these n holders\n# together, without any HSM. \
-             Choose them with care."
+            "Who recovers the D-TA from a backup if the HSM is lost: any m of these n\n\
+             # holders together, without any HSM. Choose them with care."
         }
     };
     let (m, n) = (threshold.m(), threshold.n());
@@ -171,7 +171,7 @@ fn write_set(text: &mut String, kind: SetKind, set: TemplateSet<'_>) -> Result<(
     if threshold.m() == 1 && threshold.n() > 1 {
         writeln!(
             text,
-            "# With m = 1 these words must stand here; better raise m.\none_alone = {}",
+            "# With m = 1 this line is required. It is safer to raise m.\none_alone = {}",
             quoted(ONE_ALONE)
         )
         .expect(INTO_A_STRING);
@@ -199,8 +199,11 @@ pub(super) fn write_approvers(text: &mut String, approvers: &[HolderPublic]) {
     }
     writeln!(
         text,
-        "\n# Who approves it: m of them sign the hash of this file with\n# `dta ceremony approve`. Nobody approves alone, and no holder approves.\n\
-         [approval]\nm = 2"
+        "\n\
+         # Who approves this plan: m of them sign the hash of this file with\n\
+         # `dta ceremony approve`. Nobody may approve alone, and no holder may approve.\n\
+         [approval]\n\
+         m = 2"
     )
     .expect(INTO_A_STRING);
     for approver in approvers {
@@ -216,7 +219,7 @@ pub(super) fn write_approvers(text: &mut String, approvers: &[HolderPublic]) {
 
 pub(super) const INTO_A_STRING: &str = "writing into a string does not fail";
 
-/// As a TOML string.
+/// Quotes `text` as a TOML string.
 pub(super) fn quoted(text: &str) -> String {
     toml::Value::String(text.to_owned()).to_string()
 }

@@ -1,4 +1,4 @@
-//! Plans: what is right, and every mistake by line and field.
+//! Valid plans, and every kind of mistake with its line and field.
 #![allow(clippy::unwrap_used)]
 
 use super::*;

@@ -16,40 +16,40 @@ use crate::plan::HoldsTwo;
 use crate::reshare::HOLDER_APPROVES_REMEDY;
 use crate::room::AskError;
 
-/// A recovery that stopped.
+/// A failed recovery.
 pub type RecoverFailure = Failure<RecoverError>;
 
-/// Why nothing was recovered.
+/// Why a recovery failed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RecoverError {
-    #[error("the plan has no `succeeds`: it founds a D-TA, it recovers none")]
+    #[error("the plan has no `succeeds`, so it is for a founding, not a recovery")]
     PlanOfAFounding,
     /// The plan is for another state of the D-TA, or for another D-TA.
-    #[error("the plan succeeds manifest {plan}, but manifest {backup} is in force in the backup")]
+    #[error("the plan succeeds manifest {plan}, but the backup's current manifest is {backup}")]
     OtherManifest {
         plan: ManifestHash,
         /// The hash of the backup's last manifest.
         backup: ManifestHash,
     },
-    #[error("the plan is for {plan}, the backup is of {backup}")]
+    #[error("the plan is for {plan}, but the backup is from {backup}")]
     OtherAuthority { plan: Name, backup: Name },
-    #[error("{0} is an approver of this plan and a holder in force by the backup")]
+    #[error("{0} is both an approver of this plan and a current holder in the backup")]
     HolderApproves(String),
     #[error(transparent)]
     HoldsTwo(#[from] HoldsTwo),
     #[error(
-        "token {serial} belongs to this D-TA: it knows a manifest, of epoch {epoch}, that the backup does not have"
+        "token {serial} belongs to this D-TA: it records a manifest of epoch {epoch} that is not in the backup"
     )]
     LaterToken {
-        /// Its serial number.
+        /// The token's serial number.
         serial: String,
-        /// The epoch of the manifest that it knows.
+        /// The epoch of the manifest in the token's anchor.
         epoch: Epoch,
     },
-    #[error("token {serial} has an anchor of this D-TA that cannot be used")]
+    #[error("token {serial} has an unusable anchor for this D-TA")]
     StrangeAnchor {
-        /// Its serial number.
+        /// The token's serial number.
         serial: String,
         #[source]
         source: AnchorError,
@@ -60,46 +60,46 @@ pub enum RecoverError {
     Admin(#[from] AdminError),
     #[error("the D-TA in the backup has no domain set: nobody can recover it without its HSM")]
     NoDomainSet,
-    #[error("token {0} is one that the D-TA in the backup lives on")]
+    #[error("the D-TA in the backup already uses token {0}")]
     SameToken(String),
     /// There is no epoch after this one.
-    #[error("the last epoch is reached")]
+    #[error("the limit on the number of epochs has been reached")]
     LastEpoch,
-    #[error("the backup's checkpoint is not one of this D-TA's audit log")]
+    #[error("the backup's checkpoint does not belong to this D-TA's audit log")]
     BackupCheckpoint(#[source] CheckpointFault),
-    #[error("the checkpoint given is not one of this D-TA's audit log")]
+    #[error("the checkpoint you passed does not belong to this D-TA's audit log")]
     Checkpoint(#[source] CheckpointFault),
-    #[error("the backup's checkpoint and the one given are of two different logs of {0} entries")]
+    #[error("the backup's checkpoint and the one you passed are from two different logs, both with {0} entries")]
     Forked(u64),
-    #[error("the copy of the lost log in {} does not fit", path.display())]
+    #[error("the copy of the lost log in {} is damaged or does not fit the known checkpoints", path.display())]
     Copy {
         path: PathBuf,
-        /// The first thing that is wrong with it.
+        /// The first error found in the copy.
         #[source]
         source: VerifyError,
     },
-    #[error("{have} of the {need} domain shares needed are there")]
+    #[error("only {have} of the {need} domain shares needed were entered")]
     TooFewShares { have: u8, need: u8 },
-    #[error("the domain shares do not combine")]
+    #[error("cannot combine the domain shares")]
     Combine(#[from] CombineError),
-    #[error("the domain shares give another key than the backup's manifest says")]
+    #[error("the key reconstructed from the domain shares does not match the backup's manifest")]
     OtherDomainKey,
     /// A customer has pinned something that the backup does not have.
     #[error("the backup has no master key {} with the commitment {} that a customer has pinned", .0.key, hex::encode(.0.commitment))]
     UnknownPin(Pin),
     #[error(
-        "the backup has no secret of any key that the customers have pinned: all of these are retired in it"
+        "every key that the customers have pinned is retired in the backup, so it has none of their secrets"
     )]
     RetiredPins,
     #[error(transparent)]
     Ask(#[from] AskError),
-    #[error("the backup does not open")]
+    #[error("cannot open the backup")]
     Backup(#[from] BackupError),
     #[error(transparent)]
     Manifest(#[from] DraftError),
     #[error(transparent)]
     Hsm(#[from] HsmError),
-    #[error("the HSM's half of the lock does not open again")]
+    #[error("cannot reopen the HSM's half of the lock")]
     KHsm(#[from] OpenKHsmError),
     #[error(transparent)]
     Seal(#[from] SealError),
@@ -114,41 +114,43 @@ impl RecoverError {
     pub fn remedy(&self) -> Option<&'static str> {
         Some(match self {
             Self::PlanOfAFounding | Self::OtherManifest { .. } => {
-                "put `succeeds` with the manifest hash that `dta backup inspect` shows into the plan, and have it reviewed"
+                "set `succeeds` in the plan to the manifest hash that `dta backup inspect` shows, then have the plan reviewed"
             }
-            Self::OtherAuthority { .. } => "use plan and backup of one D-TA",
+            Self::OtherAuthority { .. } => "use a plan and a backup of the same D-TA",
             Self::NewDomainSet => {
-                "remove [domain]; renew the domain set afterwards by a reshare with [domain] in its plan"
+                "remove [domain]; afterwards, renew the domain set with a reshare that has [domain] in its plan"
             }
             Self::HolderApproves(_) => HOLDER_APPROVES_REMEDY,
             Self::HoldsTwo(error) => error.remedy(),
             Self::LaterToken { .. } => {
-                "start the D-TA with that token, or restore onto it from a later backup; to give it up, plan for another token"
+                "start the D-TA with that token, or restore onto it from a later backup; to abandon that token, name \
+                 another one in the plan"
             }
-            Self::StrangeAnchor { .. } => "plan for another token, and find out who wrote that",
-            Self::NoDomainSet => "use `dta ceremony restore` if HSM and unlock set remain",
+            Self::StrangeAnchor { .. } => "name another token in the plan, and find out who wrote that anchor",
+            Self::NoDomainSet => "use `dta ceremony restore` if you still have the HSM and the unlock set",
             Self::SameToken(_) => {
-                "if that token is there, use `dta ceremony restore`; otherwise plan for another one. A new token whose serial number is \
-                 only zeros gets one of its own by `token_serial` in hsm.toml"
+                "if you still have that token, use `dta ceremony restore`; otherwise name another token in the plan. \
+                 If a new token's serial number is all zeros, give it its own with `token_serial` in hsm.toml"
             }
             Self::BackupCheckpoint(_) => {
-                "do not use this file; take another copy, or an earlier backup"
+                "do not use this file; use another copy, or an earlier backup"
             }
             Self::Checkpoint(_) => {
-                "give a signed note of this D-TA's own log, as a customer or a witness has kept it"
+                "pass a signed note from this D-TA's own log, as kept by a customer or a witness"
             }
             Self::Forked(_) => {
-                "stop: one of the two was made up; ask the witnesses, and look into who held the node key"
+                "stop: one of the two is forged; ask the witnesses, and find out who had access to the node key"
             }
             Self::Copy { source, .. } => return source.remedy(),
             Self::TooFewShares { .. } => {
                 "call more domain holders; each brings their own share and key"
             }
             Self::UnknownPin(_) => {
-                "take a later backup, or find out why the customer pins another key than this D-TA had"
+                "use a later backup, or find out why the customer pins a key that this D-TA did not have"
             }
             Self::RetiredPins => {
-                "give the customer.toml of a customer with a key in use; if there is none, this backup was made up or is too late"
+                "pass the customer.toml of a customer whose key is in use; if there is none, this backup is forged \
+                 or was made after the keys were retired"
             }
             Self::Admin(error) => return error.remedy(),
             Self::Ask(error) => return error.remedy(),
@@ -159,8 +161,8 @@ impl RecoverError {
             Self::Seal(error) => return error.remedy(),
             Self::Memory(error) => return Some(error.remedy()),
             Self::Step(InitError::DtaExists(_)) => {
-                "if a recovery that was killed at its end made it, it is whole: start the authority with it and another anchor_dir; \
-                 otherwise give another directory"
+                "if a recovery that was killed at its last step created it, it is complete: start the authority with \
+                 it and a new anchor_dir; otherwise name another directory"
             }
             Self::Step(error) => return error.remedy(),
             Self::LastEpoch | Self::Combine(_) | Self::OtherDomainKey => return None,

@@ -12,10 +12,10 @@ use super::error::RecoverError;
 use crate::files;
 use crate::logbook::verifier_of_all;
 
-/// A signed note is never longer, in bytes.
+/// The maximum size of a signed note, in bytes.
 pub const LONGEST_NOTE: u64 = 64 * 1024;
 
-/// What is known of the lost log.
+/// What is known about the lost log.
 pub(super) struct LostLog {
     pub(super) last: Checkpoint,
     source: Source,
@@ -25,16 +25,16 @@ pub(super) struct LostLog {
 #[derive(Clone, Copy)]
 enum Source {
     Backup,
-    /// Given, and of the same size as the backup's.
+    /// Passed by the operator, with the same size as the backup's.
     Same,
-    /// Given and later, with nothing to compare the two by.
+    /// Passed by the operator and later than the backup's, with no log to compare the two.
     Unproven,
-    /// A copy of the log was read: every checkpoint is of it.
+    /// A copy of the log was read, and every checkpoint matches it.
     Copy,
 }
 
 impl LostLog {
-    /// Compares all that is known: the backup's checkpoint, the note of a witness, a copy of the log.
+    /// Compares everything available: the backup's checkpoint, a witness's note and a copy of the log.
     pub(super) fn compare(
         backup: &Backup,
         witnessed: Option<&str>,
@@ -75,7 +75,7 @@ impl LostLog {
         Ok(known)
     }
 
-    /// In words, for the step that compares.
+    /// A description for the comparison step.
     pub(super) fn describe(&self) -> String {
         let size = self.last.head().size;
         match self.source {
@@ -96,7 +96,8 @@ impl LostLog {
     }
 }
 
-/// Verifies a copy of the log and that it contains what the checkpoints signed; its own checkpoint.
+/// Verifies a copy of the log and checks that it contains what the checkpoints signed. Returns the copy's own
+/// checkpoint.
 fn read_copy(
     copy: &Path,
     verifier: &VerifierKey,

@@ -45,38 +45,38 @@ use crate::room;
 use crate::room::Desk;
 use crate::transcript::{Authorisation, RecoveryRecord, SignedTranscript};
 
-/// What a recovery is run with.
+/// The inputs of a recovery.
 #[derive(Clone, Copy, Debug)]
 pub struct Recover<'a> {
-    /// The checked plan: its unlock set is dealt, its token is gone on with.
+    /// The checked plan. It names the new unlock set and the new token.
     pub plan: &'a Plan,
     /// The proof that the plan may be carried out.
     pub approved: &'a Approved,
     pub backup: &'a Backup,
-    /// A later checkpoint of the lost log than the backup's, as a witness has it: a signed note.
+    /// A witness's signed note: a checkpoint of the lost log that is later than the backup's.
     pub checkpoint: Option<&'a str>,
     /// A copy of the lost log, or what survives of it: the directory with `journal` and `checkpoint`. It is only read.
     pub log: Option<&'a Path>,
     /// Commitments that customers have pinned.
     pub pins: &'a Pins,
-    /// A client of the private `dta hsm` process with the new token.
+    /// A client of the private `dta hsm` process for the new token.
     pub hsm: &'a HsmClient,
-    /// The state directory to be made; missing or empty.
+    /// The state directory to create. It must be missing or empty.
     pub state_dir: &'a Path,
-    /// Where shares and public files go; made if missing.
+    /// The directory for shares and public files. Created if missing.
     pub out_dir: &'a Path,
     /// The program and its version, for the transcript.
     pub tool: &'a str,
 }
 
-/// What came of it.
+/// The result of a recovery.
 #[derive(Clone, Debug)]
 pub struct Recovered {
-    /// The D-TA, the same as before.
+    /// The authority id, which a recovery does not change.
     pub authority_id: AuthorityId,
-    /// The manifest in force from here on.
+    /// The new current manifest.
     pub manifest_hash: ManifestHash,
-    /// The set that opens it.
+    /// The new unlock set.
     pub set_id: SetId,
     pub epoch: Epoch,
     /// M of N.
@@ -84,15 +84,15 @@ pub struct Recovered {
     /// The new node, whose name is the label of its key on the token.
     pub node: Name,
     pub master_keys: usize,
-    /// The domain holders who authorised it.
+    /// The domain holders who authorised the recovery.
     pub authorised: Vec<Name>,
-    /// The last checkpoint known of the lost log.
+    /// The last known checkpoint of the lost log.
     pub before: TreeHead,
     /// The transcript's hash, as in the first entry of the new audit log.
     pub transcript_hash: Hex<32>,
     /// The share files, in the order of the roster.
     pub shares: Vec<PathBuf>,
-    /// The same, with whose they are.
+    /// The share files, by holder.
     pub dealt: Vec<Dealt>,
     /// `manifest.json`: the whole chain.
     pub manifest: PathBuf,
@@ -102,7 +102,7 @@ pub struct Recovered {
     pub transcript: PathBuf,
 }
 
-/// Recovers.
+/// Runs the recovery.
 ///
 /// # Errors
 /// [`RecoverFailure`]: why, and what is left behind.
@@ -135,7 +135,7 @@ struct Run<'a> {
     ceremony: Ceremony<'a>,
 }
 
-/// M domain holders, without the key that they have together.
+/// M domain holders, without the domain key that their shares reconstruct.
 struct Quorum {
     keys: Vec<HolderSecrets>,
     holders: Vec<Holder>,
@@ -159,7 +159,7 @@ impl Run<'_> {
         self.refuse_living_token(&info.serial)?;
         let (domain_key, quorum) = self.collect()?;
         let opened = self.open_backup(&domain_key)?;
-        // Everything is open; the handing out of shares may take hours.
+        // The key is no longer needed, and handing out shares may take hours.
         drop(domain_key);
         self.compare(&opened, &log)?;
         let before = log.last;
@@ -185,7 +185,7 @@ impl Run<'_> {
             epoch,
         };
         let wrap = wrap_k_hsm(self.recover.hsm, &token.key, &context, &k_hsm)?;
-        // What the authority will do at each unlock is done once now, with what was wrapped.
+        // Test the wrap now by opening it as the authority will at each unlock.
         let check = draft.manifest().check_value;
         let k_hsm = open_k_hsm(self.recover.hsm, &wrap, &context, &check)?;
         self.ceremony.done(Step::KHsm);
@@ -293,7 +293,7 @@ impl Run<'_> {
         Ok(false)
     }
 
-    /// M shares of the domain set. A wrong one is named and forgotten; the others stay.
+    /// Collects M shares of the domain set. A wrong share is reported and discarded; the others are kept.
     fn collect(&mut self) -> Result<(DomainSecretKey, Quorum), RecoverError> {
         let chain = self.recover.backup.chain();
         let domain = chain.current().domain.as_ref();
@@ -326,7 +326,7 @@ impl Run<'_> {
         Ok(opened)
     }
 
-    /// What was opened must be what customers have pinned.
+    /// Checks the opened keys against the commitments that customers have pinned.
     fn compare(&mut self, opened: &OpenedBackup, log: &LostLog) -> Result<(), RecoverError> {
         let Recover { pins, .. } = self.recover;
         let has = |pin: &Pin, served: bool| {

@@ -7,7 +7,7 @@ use quorum::AuthorityId;
 use state::{KeyVersion, MasterKey};
 use toml::Table;
 
-/// A `customer.toml` is never longer, in bytes.
+/// The maximum size of a `customer.toml`, in bytes.
 pub const LONGEST_PINS: u64 = 1024 * 1024;
 
 /// A commitment that a customer has pinned.
@@ -19,42 +19,42 @@ pub struct Pin {
 }
 
 impl Pin {
-    /// Whether it is a pin of this master key, whosever that is.
+    /// Whether this pin matches the master key, whichever customer owns it.
     pub(super) fn is_of(&self, key: &MasterKey) -> bool {
         key.version == self.key && key.commitment == self.commitment
     }
 }
 
-/// Commitments that customers have pinned, each once.
+/// Commitments that customers have pinned, without duplicates.
 #[derive(Clone, Debug, Default)]
 pub struct Pins(Vec<Pin>);
 
-/// Text that is no customer's configuration with pins.
+/// Why pins cannot be read from a customer's configuration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum BadPins {
-    #[error("it is not TOML: {0}")]
+    #[error("the file is not valid TOML: {0}")]
     Toml(String),
-    /// Something that is not as a customer's configuration has it.
+    /// A field is missing or malformed.
     #[error("{field} {problem}")]
     Field {
-        /// Where, such as `dta[2].keys.k1.commitment`.
+        /// The field's path, such as `dta[2].keys.k1.commitment`.
         field: String,
         problem: &'static str,
     },
-    #[error("it pins no key of authority {0}")]
+    #[error("the file pins no key of authority {0}")]
     OfOthers(AuthorityId),
 }
 
 impl BadPins {
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
-        Some("give the customer.toml of a customer of this D-TA")
+        Some("pass the customer.toml of one of this D-TA's customers")
     }
 }
 
 impl Pins {
-    /// Adds what a `customer.toml` pins of `authority`.
+    /// Adds the pins for `authority` from a `customer.toml`.
     ///
     /// # Errors
     /// [`BadPins`]: the first thing that is not as it should be.
@@ -81,7 +81,7 @@ impl Pins {
             let keys = keys.ok_or_else(|| wrong(format!("{path}.keys"), "is not a table"))?;
             for (version, key) in keys {
                 let pin = read_pin(version, key)
-                    .ok_or_else(|| wrong(format!("{path}.keys.{version}"), "is no pinned key"))?;
+                    .ok_or_else(|| wrong(format!("{path}.keys.{version}"), "is not a valid pinned key"))?;
                 found = true;
                 if !self.0.contains(&pin) {
                     self.0.push(pin);
@@ -95,7 +95,6 @@ impl Pins {
         }
     }
 
-    /// Each pin.
     pub fn iter(&self) -> impl Iterator<Item = &Pin> {
         self.0.iter()
     }
@@ -105,7 +104,6 @@ impl Pins {
         self.0.len()
     }
 
-    /// Whether there are none.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()

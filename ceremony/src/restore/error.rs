@@ -11,14 +11,14 @@ use state::{AnchorError, OpenKHsmError};
 use crate::failure::Failure;
 use crate::files::FileError;
 
-/// A restore that stopped.
+/// A failed restore.
 pub type RestoreFailure = Failure<RestoreError>;
 
-/// Why nothing was restored.
+/// Why a restore failed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RestoreError {
-    #[error("{} is not empty, and nothing is ever restored over anything", .0.display())]
+    #[error("{} is not empty, and a restore never overwrites anything", .0.display())]
     Used(PathBuf),
     #[error("cannot read {}", path.display())]
     Directory {
@@ -26,68 +26,70 @@ pub enum RestoreError {
         #[source]
         source: std::io::Error,
     },
-    #[error("a directory cannot be made")]
+    #[error("cannot create a directory")]
     File(#[from] FileError),
-    #[error("token {0} is none of those that the backup's manifest names")]
+    #[error("token {0} is not listed in the backup's manifest")]
     OtherToken(TokenId),
     #[error(
-        "the backup is of epoch {backup}, and the token knows epoch {token}: it was made before a reshare, and its seal key is destroyed"
+        "the backup is from epoch {backup}, but the token is at epoch {token}: the backup was made before a reshare, \
+         and its seal key has been destroyed"
     )]
     BeforeReshare { token: Epoch, backup: Epoch },
     #[error(
-        "the backup is of epoch {0}, as the token, which knows a later manifest: the backup was made before an HSM was added or removed"
+        "the backup and the token are both at epoch {0}, but the token records a later manifest: the backup was made \
+         before an HSM was added or removed"
     )]
     BeforeHsmChange(Epoch),
-    #[error("the backup's manifest names no node key on the token with serial {0}")]
+    #[error("the backup's manifest lists no node key for the token with serial {0}")]
     NoNode(Name),
     #[error(transparent)]
     Anchor(#[from] AnchorError),
-    #[error("the token's key {0} is not the node key that the backup's manifest names")]
+    #[error("the token's key {0} is not the node key listed in the backup's manifest")]
     OtherNodeKey(Name),
     #[error(transparent)]
     Hsm(#[from] HsmError),
-    #[error("the HSM's half of the lock does not open")]
+    #[error("cannot open the HSM's half of the lock")]
     KHsm(#[from] OpenKHsmError),
-    #[error("the backup's checkpoint is not one of this D-TA's audit log")]
+    #[error("the backup's checkpoint does not belong to this D-TA's audit log")]
     BackupCheckpoint(#[source] CheckpointFault),
     #[error("the audit log does not verify")]
     Verify(#[from] VerifyError),
-    #[error("the audit log cannot be put in place")]
+    #[error("cannot put the audit log in place")]
     Log(#[from] OpenError),
-    #[error("the entry cannot be written")]
+    #[error("cannot write the audit entry")]
     Append(#[from] AppendError),
-    #[error("the checkpoint over the entry cannot be made")]
+    #[error("cannot create the checkpoint over the audit entry")]
     Checkpoint(#[from] CheckpointError),
     #[error(
-        "the backup has generation {backup}, and the audit log knows only {log}: it is an older copy of the log"
+        "the backup is at generation {backup}, but the audit log only reaches {log}: this is an older copy of the log"
     )]
     LogIsOlder {
         backup: u64,
-        /// The last one in the log.
+        /// The last generation in the log.
         log: u64,
     },
-    /// Part of what happened since the backup is not in the log any more.
+    /// Some entries written after the backup are no longer in the log.
     #[error(
-        "the entries {from} to {} of the audit log came after the backup, and are in shards that were archived",
+        "entries {from} to {} of the audit log were written after the backup, but their shards have been archived",
         to - 1
     )]
     ShardsArchived {
         /// The first entry after the backup.
         from: u64,
-        /// The first entry that is there.
+        /// The first entry that the log still has.
         to: u64,
     },
     #[error(
-        "the backup has generation {backup}, and the audit log knows {log}; the changes after the backup would be lost:\n  {}",
+        "the backup is at generation {backup}, but the audit log is at {log}; these later changes would be lost:\n  {}",
         lost.join("\n  ")
     )]
     BackupIsOlder {
         backup: u64,
-        /// The last one in the log.
+        /// The last generation in the log.
         log: u64,
         lost: Vec<String>,
     },
-    #[error("the state directory cannot be made")]
+    #[error("cannot create the state directory")]
     State(#[from] StateRestoreError),
 }
 
@@ -96,34 +98,34 @@ impl RestoreError {
     pub fn remedy(&self) -> Option<&'static str> {
         Some(match self {
             Self::Used(_) => {
-                "give a directory that is missing or empty; what a killed restore left has no state.db and can be removed"
+                "name a directory that is missing or empty; an interrupted restore leaves one without state.db, which you can delete"
             }
             Self::OtherToken(_) | Self::OtherNodeKey(_) | Self::NoNode(_) => {
-                "check in hsm.toml that this is the token of this D-TA"
+                "check that hsm.toml points to this D-TA's token"
             }
-            Self::BeforeReshare { .. } => "take a backup that was made after the last reshare",
+            Self::BeforeReshare { .. } => "use a backup made after the last reshare",
             Self::BeforeHsmChange(_) => {
-                "take a backup that was made after the last `dta hsm add` or `dta hsm remove`"
+                "use a backup made after the last `dta hsm add` or `dta hsm remove`"
             }
             Self::LogIsOlder { .. }
             | Self::Log(OpenError::Shorter { .. } | OpenError::Differs { .. }) => {
-                "find the newest copy of the log; if it is lost, `--log-is-lost`"
+                "find the newest copy of the log; if it is lost, pass `--log-is-lost`"
             }
             Self::ShardsArchived { .. } => {
-                "copy the archived shards back into the log's folder `shards`, or take a later backup"
+                "copy the archived shards back into the log's `shards` folder, or use a later backup"
             }
             Self::BackupIsOlder { .. } => {
-                "take a later backup; or accept the loss with `--accept-older` and make the changes again"
+                "use a later backup, or accept the loss with `--accept-older` and make the changes again"
             }
             Self::BackupCheckpoint(_) => {
-                "do not use this file; take another copy, or an earlier backup"
+                "do not use this file; use another copy, or an earlier backup"
             }
             // Everything created is removed, so the log's advice for an authority's operator does not apply.
             Self::Log(OpenError::FirstCheckpoint(CheckpointError::Signer(_)))
-            | Self::Checkpoint(CheckpointError::Signer(_)) => "see to the HSM, and run it again",
+            | Self::Checkpoint(CheckpointError::Signer(_)) => "fix the HSM, then run this command again",
             Self::Log(OpenError::Append(AppendError::Blocked { .. }))
             | Self::Append(AppendError::Blocked { .. }) => {
-                "see to the disk of the state directory, and run it again"
+                "fix the disk that holds the state directory, then run this command again"
             }
             Self::File(error) => return error.remedy(),
             Self::Anchor(error) => return error.remedy(),

@@ -28,47 +28,47 @@ use crate::logbook::{AUDIT_DIR, audit_set, verifier_of_all};
 pub use self::error::{RestoreError, RestoreFailure};
 pub use self::steps::RestoreStep;
 
-/// What a restore is run with.
+/// The inputs of a restore.
 #[derive(Clone, Copy, Debug)]
 pub struct Restore<'a> {
     pub backup: &'a Backup,
     /// A client of the private `dta hsm` process.
     pub hsm: &'a HsmClient,
-    /// The state directory to be made; missing or empty.
+    /// The state directory to create. It must be missing or empty.
     pub state_dir: &'a Path,
-    /// What became of the audit log.
+    /// Whether the audit log survived.
     pub log: LogFate<'a>,
     /// The directory with the copy of the log's last checkpoint.
     pub anchor_dir: Option<&'a Path>,
-    /// Whether changes that the log knows and the backup does not may be lost.
+    /// Whether to accept losing changes that are in the log but not in the backup.
     pub later_changes: LaterChanges,
 }
 
-/// What became of the audit log.
+/// Whether the audit log survived.
 #[derive(Clone, Copy, Debug)]
 pub enum LogFate<'a> {
-    /// It is in this directory.
+    /// The log is in this directory.
     Survives(&'a Path),
-    /// It is lost with the disk.
+    /// The log was lost with the disk.
     Lost,
 }
 
-/// Changes that were made after the backup.
+/// What to do about changes made after the backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LaterChanges {
-    /// If there are any, nothing is restored.
+    /// Refuse to restore if there are any.
     Keep,
     GiveUp,
 }
 
-/// What came of it.
+/// The result of a restore.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Restored {
     /// The registry's generation.
     pub generation: u64,
-    /// The changes that are lost, a line each, the oldest first.
+    /// The lost changes, one per line, oldest first.
     pub lost: Vec<String>,
-    /// The last checkpoint that is known of a lost log.
+    /// The last known checkpoint of the log, if the log was lost.
     pub before: Option<TreeHead>,
 }
 
@@ -102,21 +102,21 @@ struct Run<'a> {
     leftovers: Leftovers,
 }
 
-/// What the entry `restored` says of the log up to then.
+/// What the `restored` entry records about the earlier log.
 #[derive(Default)]
 struct Before {
-    /// How many entries it had when the backup was made.
+    /// How many entries the log had when the backup was made.
     since: Option<u64>,
-    /// The generation that it knows, if the backup lacks changes.
+    /// The log's last generation, if the backup lacks changes.
     lost: Option<u64>,
-    /// Its last checkpoint, if it is lost.
+    /// The log's last checkpoint, if the log is lost.
     note: Option<String>,
 }
 
-/// The node of the token that is there.
+/// The node whose token is connected.
 struct Signer<'a> {
     node: &'a Name,
-    /// Its key first, then those of the other nodes.
+    /// This node's key first, then the other nodes' keys.
     verifier: VerifierKey,
 }
 
@@ -126,7 +126,7 @@ impl Run<'_> {
             backup, state_dir, ..
         } = self.restore;
         let chain = backup.chain();
-        // Whichever node made the backup or was in use since, the log is one.
+        // All nodes share one log, whichever of them made the backup or ran since.
         let verifier = |first| verifier_of_all(chain, first);
         let at_backup = Checkpoint::open(backup.checkpoint(), &verifier(backup.node_key()))
             .map_err(RestoreError::BackupCheckpoint)?;
@@ -165,8 +165,8 @@ impl Run<'_> {
         Ok(restored)
     }
 
-    /// The token must be one of the manifest's, know no later manifest, and hold the key of its node, which need not be the one
-    /// that made the backup.
+    /// Checks that the token is listed in the manifest, records no later manifest, and holds its node's key. That node
+    /// need not be the one that made the backup.
     fn check_token<'c>(
         &self,
         chain: &'c ManifestChain,
@@ -198,7 +198,7 @@ impl Run<'_> {
         Ok((key, node))
     }
 
-    /// What every unlock will do is done once now.
+    /// Tests the wrap by opening it as every unlock will.
     fn check_wrap(&self, key: &HsmKey) -> Result<(), RestoreError> {
         let Restore { backup, hsm, .. } = self.restore;
         let mut wraps = backup.wraps().iter();
@@ -218,7 +218,7 @@ impl Run<'_> {
         StateDir::restore(state_dir, backup)
             .map(drop)
             .map_err(|error| {
-                // What is there already is somebody else's.
+                // After a conflict, the existing files are not ours to clean up.
                 if !error.is_conflict() {
                     STATE_FILES
                         .iter()
@@ -228,7 +228,7 @@ impl Run<'_> {
             })
     }
 
-    /// Puts the log beside the state and says in it what happened.
+    /// Puts the log in the state directory and records the restore in it.
     fn place_log(
         &mut self,
         own: &Signer<'_>,
@@ -249,7 +249,8 @@ impl Run<'_> {
         placed
     }
 
-    /// The surviving log goes on: it must be whole, and contain what backup, anchor and token know of it.
+    /// Continues the surviving log. It must be intact and contain the checkpoints from the backup, the anchor and the
+    /// token.
     fn take_over(
         &self,
         from: &Path,
@@ -269,7 +270,7 @@ impl Run<'_> {
         };
         let since = options.known[0].1.head().size;
         let report = audit::verify(to, &own.verifier, options)?;
-        // What was revoked meanwhile would be served again.
+        // Without those entries, anything revoked since the backup would be served again.
         if report.begin > since {
             return Err(RestoreError::ShardsArchived {
                 from: since,
@@ -317,7 +318,7 @@ impl Run<'_> {
         Ok((restored, report.size))
     }
 
-    /// A new log, whose first entry commits to the last checkpoint that anybody here knows.
+    /// Starts a new log, whose first entry commits to the latest available checkpoint.
     fn begin_anew(
         &self,
         directory: &Path,
@@ -344,7 +345,7 @@ impl Run<'_> {
         Ok((restored, head.size))
     }
 
-    /// The entry, and a checkpoint over it, without which it does not count.
+    /// Writes the `restored` entry and a checkpoint over it. The entry does not count without the checkpoint.
     fn say(&self, own: &Signer<'_>, log: &Log, before: Before) -> Result<(), RestoreError> {
         let backup = self.restore.backup;
         let manifest = backup.chain().current();
@@ -374,7 +375,7 @@ impl Run<'_> {
     }
 }
 
-/// Refuses a directory that holds anything; one that does not exist is fine.
+/// Refuses a directory that is not empty. A missing directory is fine.
 fn refuse_used(directory: &Path) -> Result<(), RestoreError> {
     match std::fs::read_dir(directory) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
@@ -389,7 +390,8 @@ fn refuse_used(directory: &Path) -> Result<(), RestoreError> {
     }
 }
 
-/// The changes of the registry that a backup lacks, a line each. It has `generation`, and the log had `since` entries then.
+/// The registry changes that a backup lacks, one per line. The backup is at `generation` and was made when the log had
+/// `since` entries.
 fn changes_after(log: &Path, generation: u64, since: u64) -> Result<Vec<String>, RestoreError> {
     let (mut changes, mut renumbered) = (Vec::new(), false);
     audit::show(log, &Filter::default(), |entry| {

@@ -1,4 +1,4 @@
-//! The steps of a restore, as the screen shows them: one definition for the command and for the printed script.
+//! The on-screen steps of a restore. The command and the printed script share this definition.
 
 use std::fmt::Display;
 
@@ -6,10 +6,10 @@ use quorum::Manifest;
 
 use crate::words::BLANK;
 
-/// A step that is done, with the facts that were not known before.
+/// A completed step, with the facts that it established.
 #[derive(Clone, Copy)]
 pub enum RestoreStep<'a> {
-    /// The backup is what its node signed.
+    /// The backup's signature verifies.
     Backup {
         made: &'a dyn Display,
         authority: &'a dyn Display,
@@ -17,25 +17,25 @@ pub enum RestoreStep<'a> {
     },
     /// The state directory is missing or empty.
     NothingInTheWay { directory: &'a dyn Display },
-    /// The token is the one of the manifest.
+    /// The token matches the manifest.
     Token {
         label: &'a dyn Display,
         /// Its serial number.
         serial: &'a dyn Display,
     },
-    /// The seal key opens the wrap of the backup.
+    /// The seal key opens the backup's wrap.
     SealKey {
         /// Its label.
         key: &'a dyn Display,
     },
-    /// The log that survived is taken over.
+    /// The surviving log is continued.
     LogGoesOn { entries: &'a dyn Display },
-    /// A log is begun in place of the one that is lost.
+    /// A new log replaces the lost one.
     LogBegins {
-        /// How many entries the lost one had at its last known checkpoint.
+        /// How many entries the lost log had at its last known checkpoint.
         entries: &'a dyn Display,
     },
-    /// `state.db` is there.
+    /// `state.db` was created.
     Done {
         directory: &'a dyn Display,
         /// The registry's generation.
@@ -46,7 +46,7 @@ pub enum RestoreStep<'a> {
 impl RestoreStep<'_> {
     pub const COUNT: u32 = 6;
 
-    /// The line that the screen shows when it is done.
+    /// The line shown when the step is done.
     #[must_use]
     pub fn line(&self) -> String {
         match self {
@@ -54,29 +54,29 @@ impl RestoreStep<'_> {
                 made,
                 authority,
                 node,
-            } => format!("the backup of {made} of {authority} is whole and signed by {node}"),
-            Self::NothingInTheWay { directory } => format!("nothing is in the way in {directory}"),
+            } => format!("backup of {authority} from {made} is intact and signed by {node}"),
+            Self::NothingInTheWay { directory } => format!("{directory} is empty or new"),
             Self::Token { label, serial } => format!(
-                "token {label}, serial {serial}, knows no later manifest and holds the node key"
+                "token {label}, serial {serial}, has the node key and no later manifest"
             ),
             Self::SealKey { key } => format!("seal key {key} opens the HSM's half of the lock"),
             Self::LogGoesOn { entries } => format!(
-                "the audit log has {entries} good entries and goes on; `restored` is in it, signed"
+                "continued the audit log ({entries} valid entries) with a signed `restored` entry"
             ),
             Self::LogBegins { entries } => format!(
-                "a new audit log is begun; its first entry, `restored`, names the last checkpoint known of the lost one: \
+                "started a new audit log; its first entry, `restored`, names the lost log's last known checkpoint: \
                  {entries} entries"
             ),
             Self::Done {
                 directory,
                 generation,
-            } => format!("the D-TA stands in {directory} at generation {generation}, sealed"),
+            } => format!("restored the D-TA in {directory} at generation {generation}, sealed"),
         }
     }
 }
 
 impl<'a> RestoreStep<'a> {
-    /// Every step where the log survives, in order, with blanks for what only the restore will know.
+    /// Every step of a restore with a surviving log, in order. Facts known only during the restore are blank.
     #[must_use]
     pub fn sequence(in_backup: &'a Manifest) -> Vec<Self> {
         // With several HSMs any one of them will do.

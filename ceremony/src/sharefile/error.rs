@@ -12,42 +12,42 @@ use crate::pin::PinError;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ShareFileError {
-    #[error("the share file cannot be used")]
+    #[error("cannot use the share file")]
     File(#[from] FileError),
     #[error("{} is not a share file", .0.display())]
     NotAShareFile(PathBuf),
-    /// An age file under a passphrase, such as a holder's key file.
-    #[error("{} is sealed to a passphrase, not to a holder: it is not a share file (a holder key file, perhaps)", .0.display())]
+    /// An age file encrypted with a passphrase, such as a holder's key file.
+    #[error("{} is not a share file: it is sealed to a passphrase, not to a holder (it may be a holder key file)", .0.display())]
     SealedToAPassphrase(PathBuf),
     #[error("{} is not sealed to the key of {holder}: it is another holder's share", path.display())]
     NotForThisHolder { path: PathBuf, holder: String },
-    /// The age plugin that the holder's key needs is not here.
+    /// The age plugin that the holder's key needs is not installed.
     #[error(transparent)]
     NoPlugin(#[from] MissingPlugin),
-    #[error("the age plugin of the holder's key failed: {0}")]
+    #[error("the age plugin for the holder's key failed: {0}")]
     Plugin(String),
-    /// Its bytes changed, or some are missing.
+    /// The file was changed or truncated.
     #[error("{} is damaged: {reason}", path.display())]
     Damaged { path: PathBuf, reason: &'static str },
-    /// It is under a PIN, and none was given.
-    #[error("{} is under a PIN, and no PIN was given", .0.display())]
+    /// The share needs a PIN, but none was given.
+    #[error("{} needs a PIN, but none was given", .0.display())]
     PinNeeded(PathBuf),
     #[error("wrong PIN for {}; the share is unharmed", .0.display())]
     WrongPin(PathBuf),
-    #[error("the PIN of {} cannot be used", path.display())]
+    #[error("cannot use the PIN for {}", path.display())]
     Pin {
         path: PathBuf,
         #[source]
         source: PinError,
     },
-    /// A share file of a later version, or of a form that this tool does not know.
-    #[error("{} has a form that this version of dta does not know: {form}", path.display())]
+    /// A share file with a newer version or an unknown form.
+    #[error("{} has a form that this version of dta does not support: {form}", path.display())]
     UnknownForm {
         path: PathBuf,
         /// The words after `dta share file`.
         form: String,
     },
-    #[error("{} opens, but what is in it is not a share", path.display())]
+    #[error("{} opens, but does not contain a share", path.display())]
     Share {
         path: PathBuf,
         #[source]
@@ -62,7 +62,7 @@ pub enum ShareFileError {
 }
 
 impl ShareFileError {
-    /// The verdict in one word where it is the share, not its file, that is refused.
+    /// The one-word verdict, if the error refuses the share rather than its file.
     #[must_use]
     pub fn verdict(&self) -> Option<&'static str> {
         match self {
@@ -80,16 +80,16 @@ impl ShareFileError {
                 Some("pass the file that ends in .share")
             }
             Self::NotForThisHolder { .. } => {
-                Some("use your own share; each holder enters only that")
+                Some("use your own share; a holder cannot enter somebody else's")
             }
             Self::NoPlugin(_) => Some("install the plugin, or use the machine that has it"),
             Self::Plugin(_) => Some("plug in the hardware key and try again"),
             Self::Damaged { .. } | Self::Share { .. } => {
-                Some("use another copy of this share, or let another holder enter one")
+                Some("use another copy of this share, or let another holder enter theirs")
             }
-            Self::PinNeeded(_) => Some("run it on a terminal, or pass --pin-file"),
+            Self::PinNeeded(_) => Some("run this command on a terminal, or pass --pin-file"),
             Self::WrongPin(_) => {
-                Some("enter the PIN of this very copy; copies may have other ones")
+                Some("enter the PIN for this copy; other copies may have different PINs")
             }
             Self::Pin { source, .. } => source.remedy(),
             Self::UnknownForm { .. } => {

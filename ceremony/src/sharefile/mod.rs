@@ -1,9 +1,9 @@
 //! Share files: one share, sealed to its holder.
 //!
-//! `LABEL-SETID-EPOCH-INDEX-COPY.share` is an armored age file for the holder's recipient. Its plaintext is the line
-//! `dta share file v1 plain\n` and then the encoding of [`quorum::Share`], or the line `dta share file v1 pin\n` and then
-//! that encoding under a PIN ([`crate::pin`]). A share has one or more copies, each with a PIN of its own or none. This
-//! module neither judges a share nor decides who gets it.
+//! `LABEL-SETID-EPOCH-INDEX-COPY.share` is an armoured age file for the holder's recipient. Its plaintext is either the
+//! line `dta share file v1 plain\n` followed by an encoded [`quorum::Share`], or the line `dta share file v1 pin\n`
+//! followed by that encoding encrypted with a PIN ([`crate::pin`]). A share has one or more copies, and each may have
+//! its own PIN. This module neither verifies a share nor decides who gets it.
 
 mod error;
 mod name;
@@ -50,7 +50,7 @@ impl From<u8> for ShareCopy<'_> {
 }
 
 impl<'a> ShareCopy<'a> {
-    /// Copy `number`, from 1, under `pin` if there is one.
+    /// Copy `number`, from 1, protected by `pin` if given.
     #[must_use]
     pub fn new(number: u8, pin: Option<&'a SharePin>) -> Self {
         Self {
@@ -60,7 +60,7 @@ impl<'a> ShareCopy<'a> {
         }
     }
 
-    /// The same in a file whose name begins with `label`.
+    /// Prefixes the file name with `label`.
     #[must_use]
     pub fn labelled(self, label: &'a ShareLabel) -> Self {
         Self {
@@ -69,7 +69,7 @@ impl<'a> ShareCopy<'a> {
         }
     }
 
-    /// As [`ShareCopy::new`] with next to no work behind the PIN, so that tests do not wait. Release builds do not have it.
+    /// Like [`ShareCopy::new`], but with minimal key derivation for the PIN to keep tests fast. Not in release builds.
     #[cfg(any(test, debug_assertions))]
     #[must_use]
     pub fn weakly(number: u8, pin: &'a SharePin) -> Self {
@@ -81,7 +81,7 @@ impl<'a> ShareCopy<'a> {
     }
 }
 
-/// A share as its holder opened it. Zeroised on drop.
+/// A decrypted share. Zeroised on drop.
 #[derive(Debug)]
 pub struct OpenedShare {
     share: Share,
@@ -99,36 +99,35 @@ impl OpenedShare {
         }
     }
 
-    /// Where it belongs.
+    /// The decoded share.
     #[must_use]
     pub fn share(&self) -> &Share {
         &self.share
     }
 
-    /// Its encoding, as it is offered to a [`quorum::Collector`].
+    /// The encoded share, as a [`quorum::Collector`] takes it.
     #[must_use]
     pub fn encoded(&self) -> &[u8] {
         &self.encoded
     }
 
-    /// The encoding alone.
     #[must_use]
     pub fn into_encoded(self) -> Zeroizing<Vec<u8>> {
         self.encoded
     }
 }
 
-/// A share file that its holder's key has opened, and whose share may still be under a PIN.
+/// A share file decrypted with its holder's key. The share may still need a PIN.
 #[derive(Debug)]
 pub enum Unsealed {
     /// The share has no PIN.
     Plain(OpenedShare),
-    /// The share is under a PIN.
+    /// The share needs a PIN.
     UnderPin(UnderPin),
 }
 
 impl Unsealed {
-    /// What the share says of itself; a PIN is not needed for it.
+    /// The share's header, which can be read without the PIN.
     #[must_use]
     pub fn header(&self) -> ShareHeader {
         match self {
@@ -137,7 +136,7 @@ impl Unsealed {
         }
     }
 
-    /// The share, without a PIN.
+    /// The share, if it needs no PIN.
     pub fn without_pin(self) -> Result<OpenedShare, ShareFileError> {
         match self {
             Self::Plain(opened) => Ok(opened),
@@ -145,7 +144,7 @@ impl Unsealed {
         }
     }
 
-    /// The share; `pin` is for one that is under a PIN.
+    /// The share, opened with `pin` if it needs one.
     pub fn with_pin(self, pin: Option<&SharePin>) -> Result<OpenedShare, ShareFileError> {
         match (self, pin) {
             (Self::UnderPin(closed), Some(pin)) => closed.open(pin),
@@ -153,7 +152,7 @@ impl Unsealed {
         }
     }
 
-    /// Reads what was inside the seal. `path` is what errors call it.
+    /// Parses the decrypted contents. `path` names the file in errors.
     pub(crate) fn parse(plaintext: &[u8], path: &Path) -> Result<Self, ShareFileError> {
         if let Some(encoded) = plaintext.strip_prefix(PLAIN) {
             let encoded = Zeroizing::new(encoded.to_vec());
@@ -166,7 +165,7 @@ impl Unsealed {
     }
 }
 
-/// A share under a PIN. A wrong PIN leaves it as it is.
+/// A share protected by a PIN. A wrong PIN leaves it unchanged.
 #[derive(Debug)]
 pub struct UnderPin {
     pinned: PinnedShare,
@@ -207,10 +206,11 @@ impl UnderPin {
     }
 }
 
-/// Seals `share` to `recipient` and writes it into `dir`; returns its path. `copy` may be a bare number: without a PIN.
+/// Seals `share` to `recipient`, writes it into `dir` and returns its path. `copy` may be a bare number, which means no
+/// PIN.
 ///
 /// # Errors
-/// [`ShareFileError::File`], also when the file exists; [`ShareFileError::Seal`].
+/// [`ShareFileError::File`], including when the file exists, or [`ShareFileError::Seal`].
 pub fn write<'a>(
     dir: &Path,
     copy: impl Into<ShareCopy<'a>>,
@@ -238,7 +238,7 @@ pub fn write<'a>(
     Ok(path)
 }
 
-/// What goes inside the seal. `path` is what errors call it.
+/// The plaintext to seal. `path` names the file in errors.
 pub(crate) fn plaintext(
     copy: ShareCopy<'_>,
     share: &Share,
@@ -266,7 +266,8 @@ pub(crate) fn plaintext(
 /// Opens the share file at `path` with a holder's key. The share must have no PIN.
 ///
 /// # Errors
-/// Says whether the file, its kind, its holder or its contents are wrong; [`ShareFileError::PinNeeded`].
+/// When the file is unreadable, damaged, not a share file or sealed to another holder. [`ShareFileError::PinNeeded`] if
+/// the share has a PIN.
 pub fn open(path: &Path, holder: &HolderSecrets) -> Result<OpenedShare, ShareFileError> {
     unseal(path, holder)?.without_pin()
 }
@@ -274,13 +275,13 @@ pub fn open(path: &Path, holder: &HolderSecrets) -> Result<OpenedShare, ShareFil
 /// Opens the share file at `path` with a holder's key, except for any PIN layer.
 ///
 /// # Errors
-/// Says whether the file, its kind, its holder or its contents are wrong.
+/// When the file is unreadable, damaged, not a share file or sealed to another holder.
 pub fn unseal(path: &Path, holder: &HolderSecrets) -> Result<Unsealed, ShareFileError> {
     let sealed = files::read_age(path, LONGEST_FILE)?;
     Unsealed::parse(&decrypt(path, &sealed, holder)?, path)
 }
 
-/// As [`open`], for a share file that came as text, with other things. `called` is what errors call it.
+/// Like [`open`], for a share file that arrived as part of a text. `called` names it in errors.
 pub fn open_text(
     text: &str,
     called: &str,
@@ -293,10 +294,10 @@ pub fn open_text(
     Unsealed::parse(&decrypt(path, text.as_bytes(), holder)?, path)?.without_pin()
 }
 
-/// What can be told of a share file without its holder's key.
+/// What a share file reveals without its holder's key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outside {
-    /// What its name says; `None` when it was given another name.
+    /// The parsed file name. `None` if the file was renamed.
     pub name: Option<ShareFileName>,
 }
 
@@ -360,12 +361,12 @@ fn decrypt_once(
         .read_to_end(&mut plaintext)
         .map_err(|_| ShareFileError::Damaged {
             path: path(),
-            reason: "its contents were changed or cut",
+            reason: "its contents were changed or truncated",
         })?;
     Ok(plaintext)
 }
 
-/// Tells a share file from other files.
+/// Distinguishes a share file from other files.
 fn decryptor<'s>(
     path: &Path,
     sealed: &'s [u8],
@@ -375,7 +376,7 @@ fn decryptor<'s>(
         match sealed.starts_with(ARMOR_BEGINS) {
             true => ShareFileError::Damaged {
                 path: path(),
-                reason: "its text was changed or cut",
+                reason: "its text was changed or truncated",
             },
             false => ShareFileError::NotAShareFile(path()),
         }

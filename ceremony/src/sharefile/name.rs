@@ -13,7 +13,8 @@ use unicode_normalization::UnicodeNormalization;
 pub struct ShareLabel(String);
 
 impl ShareLabel {
-    /// Accents are dropped and other signs become `_`, so that any keyboard types it and no shell needs quotes.
+    /// Drops accents and replaces other special characters with `_`, so that the name can be typed on any keyboard and
+    /// needs no shell quoting.
     #[must_use]
     pub fn new(authority: &Name, set: SetKind, holder: &Name) -> Self {
         let plain = |c: char| match c.nfd().next() {
@@ -31,7 +32,7 @@ impl ShareLabel {
         )
     }
 
-    /// What stands before the set id in the name of a share file or a page.
+    /// The part before the set id in the name of a share file or page.
     #[must_use]
     pub fn of(path: &Path, set_id: SetId) -> Self {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
@@ -56,7 +57,7 @@ pub struct ShareFileName {
     pub epoch: Epoch,
     /// Which share, 1 to 16.
     pub index: ShareIndex,
-    /// Which copy of it, from 1: duplicate sets have 2 and more.
+    /// The copy number, from 1. Duplicates have 2 or more.
     pub copy: u8,
 }
 
@@ -70,9 +71,9 @@ impl fmt::Display for ShareFileName {
     }
 }
 
-/// A text that is not the name of a share file.
+/// A string that is not a share file name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("not the name of a share file: SETID-EPOCH-INDEX-COPY.share")]
+#[error("not a share file name; expected SETID-EPOCH-INDEX-COPY.share")]
 pub struct BadShareFileName;
 
 impl FromStr for ShareFileName {
@@ -95,7 +96,7 @@ impl FromStr for ShareFileName {
                 .ok_or(BadShareFileName)?,
             copy: copy.parse().map_err(|_| BadShareFileName)?,
         };
-        // One name, one spelling: leading zeros and signs do not print the same.
+        // Accept only the canonical spelling, without leading zeros or signs.
         if text.ends_with(&name.to_string()) {
             Ok(name)
         } else {

@@ -1,4 +1,4 @@
-//! Share files round trip, and every other file is told apart from them.
+//! Share files round-trip, and other files are recognised as not being share files.
 
 use std::os::unix::fs::MetadataExt;
 
@@ -121,7 +121,7 @@ fn a_share_under_a_pin_opens_with_it_alone_and_is_unharmed_by_another() {
         .with_pin(Some(&pin("2468")))
         .unwrap();
     assert_eq!(opened.encoded(), share.encode().as_slice());
-    // The PIN alone is worth nothing: a colleague does not get as far as being asked for it.
+    // The PIN alone is useless: another holder fails before being asked for it.
     assert!(matches!(
         unseal(&path, &dealt.holders[0]),
         Err(ShareFileError::NotForThisHolder { .. })
