@@ -10,11 +10,12 @@ use super::{Page, PaperError};
 
 const INTO_A_STRING: &str = "writing into a string does not fail";
 
+/// At most two thirds of the words in each line may be on the word list, or `Page::read` takes the line for data.
 const WHAT_TO_DO: &str = "\
 This page is one share of a secret of this D-TA. It is sealed: to read it, you
 need what `form` lists. Keep it as you would keep a key: dry, dark and locked
-away, never with the holder's key file or passphrase. Do not photograph it.
-Two copies of one share still count as one share.
+away, never with the holder's key file or passphrase. Do not
+photograph it. Two copies of one share are still one share.
 
 To unlock:    dta unlock --paper - --holder-key NAME.holder
 and type the words of each line. dta points out a mistyped word at once, and
