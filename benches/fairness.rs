@@ -21,13 +21,13 @@ use common::Dta;
 use common::customer::{Customer, Draft, head, new_identity};
 use common::http::Connection;
 
-/// Connections of a flood.
+/// The number of connections in a flood.
 const FLOOD: usize = 64;
 /// Requests measured in one turn.
 const REQUESTS: usize = 250;
-/// Turns of each kind, unless `DTA_BENCH_ROUNDS` says otherwise.
+/// Turns of each kind, unless `DTA_BENCH_ROUNDS` overrides it.
 const ROUNDS: usize = 4;
-/// Between two requests.
+/// The pause between two measured requests.
 const PAUSE: Duration = Duration::from_millis(8);
 
 fn main() {
@@ -36,7 +36,7 @@ fn main() {
     let one = Customer::of(&[&dta], "one");
     let flood = Customer::of(&[&dta], "flood");
     for customer in [&one, &flood] {
-        // The flood is of shares that are issued, and not of refusals to issue more.
+        // Lift the rate limit, so that the flood gets shares and not refusals.
         customer.lift_rate(&dta);
     }
     let rounds = std::env::var("DTA_BENCH_ROUNDS").map_or(ROUNDS, |text| text.parse().unwrap());
@@ -92,7 +92,7 @@ impl Kind {
         }
     }
 
-    /// Does something while this flood goes on; how many answers the flood got.
+    /// Runs `measured` during this flood, and returns how many replies the flood got.
     fn during(self, dta: &Dta, customer: &Customer, measured: impl FnOnce()) -> usize {
         let over = Arc::new(AtomicBool::new(false));
         let answered = AtomicUsize::new(0);
@@ -109,7 +109,7 @@ impl Kind {
                         let draft = draft(dta, customer);
                         let mut fields = customer.sign(&draft);
                         if matches!(self, Self::Strangers) {
-                            // A signature of the right shape, that has to be checked to be found wrong.
+                            // Use a well-formed but wrong signature, which only a full check can reject.
                             fields.retain(|(name, _)| name != "signature");
                             fields.push(("signature".to_owned(), wrong_signature(customer, dta)));
                         }
@@ -121,7 +121,7 @@ impl Kind {
                 });
             }
             if connections > 0 {
-                // The handshakes are part of no measurement.
+                // Keep the handshakes out of the measurement.
                 std::thread::sleep(Duration::from_secs(1));
             }
             answered.store(0, Ordering::Relaxed);
@@ -160,7 +160,7 @@ fn measure(dta: &Dta, customer: &Customer, times: &mut Times) {
     }
 }
 
-/// The disk's own time for what an entry of the log is: some bytes more, durable.
+/// Times the disk alone on the equivalent of a log entry: a small append and a sync.
 fn sync_disk(dta: &Dta, times: &mut Times) {
     let mut file = File::create(dta.path("bench-sync")).unwrap();
     for _ in 0..REQUESTS {

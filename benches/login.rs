@@ -1,4 +1,4 @@
-//! The CPU time of a whole login at verifier and portal, beside the product of two pairings that is its core.
+//! Compares the CPU time of a whole login, at verifier and portal, with the product of two pairings at its core.
 #![allow(clippy::print_stdout, clippy::unwrap_used, unreachable_pub)]
 
 #[path = "../tests/system/common/mod.rs"]
@@ -12,7 +12,7 @@ use mpin::MasterSecret;
 
 const LOGINS: u32 = 2_000;
 
-/// In microseconds, with the kernel's part. Linux counts it in hundredths of a second.
+/// In microseconds, including kernel time. Linux counts in hundredths of a second.
 fn cpu_of(process: u32) -> f64 {
     let stat = std::fs::read_to_string(format!("/proc/{process}/stat")).unwrap();
     stat.split(' ')

@@ -29,7 +29,7 @@ pub fn customers(stand: &mut Stand, count: usize) -> Value {
     let key = sealing_key(dta, &state);
     let change = state.add_customers(&key, (1..count).map(customer)).unwrap();
     drop(state);
-    // A start believes only a registry whose root is in the log.
+    // At startup the authority trusts a registry only if its root is in the log.
     let mut entry = last(dta, &["policy-changed"]);
     entry["generation"] = change.generation.into();
     entry["registry_before"] = hex::encode(change.roots.before).into();
@@ -44,7 +44,7 @@ pub fn shares(stand: &mut Stand, count: usize) -> Value {
     entries(stand, Operation::SHARE, count)
 }
 
-/// Each is for today and for another device, so a start must remember them all.
+/// Each permit is for today and for a different device, so the authority must load them all at startup.
 pub fn permits(stand: &mut Stand, count: usize) -> Value {
     entries(stand, Operation::PERMIT, count)
 }
@@ -136,7 +136,7 @@ fn sealing_key(dta: &Dta, state: &StateDir) -> SealingKey {
     SealingKey::derive(&k_hsm.unwrap(), &k_quorum, context).unwrap()
 }
 
-/// The event of the last entry that is of one of these kinds.
+/// The event of the last entry of any of these kinds.
 fn last(dta: &Dta, events: &[&str]) -> Value {
     let mut entry = dta
         .audit_entries()

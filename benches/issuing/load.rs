@@ -1,4 +1,4 @@
-//! A D-TA under a bounded load on loopback, and what its processes use meanwhile.
+//! Puts a D-TA on loopback under a bounded load, and measures what its processes use.
 
 use std::collections::HashMap;
 use std::ffi::OsString;
@@ -25,13 +25,13 @@ pub struct Stand {
     pub customer: Customer,
 }
 
-/// Rate and CPU count shares or permits; the latencies are those of requests.
+/// Rate and CPU time are per share or permit. Latencies are per request.
 #[derive(Clone, Copy, Serialize)]
 pub struct Cost {
     pub per_second: f64,
     proxy_us: f64,
     authority_us: f64,
-    /// The part of the authority's time that the log's threads take.
+    /// The part of the authority's CPU time that the log's threads use.
     log_us: f64,
     arithmetic_us: f64,
     ratio: f64,
@@ -71,7 +71,7 @@ impl Stand {
         Self { dta, customer }
     }
 
-    /// One round. Handshakes and the customer's signatures are made before it begins.
+    /// Measures one round. Handshakes and the customer's signatures are done beforehand.
     pub fn measure(&self, operation: Operation, connections: usize) -> Cost {
         let callers = connections.min(if operation.items() > 1 {
             MOST_BULK_AT_ONCE
@@ -131,7 +131,7 @@ impl Stand {
         }
     }
 
-    /// The proxy keeps a connection once a signed request came over it.
+    /// The proxy keeps a connection open once it has carried a signed request.
     fn connect(&self) -> Connection {
         let mut open = [Connection::open(&self.dta.ca_pem, self.dta.port).unwrap()];
         call(&mut open, &[self.signed(Operation::SHARE)]);
@@ -146,7 +146,7 @@ impl Stand {
     }
 }
 
-/// Returns the milliseconds of each request.
+/// Returns each request's latency in milliseconds.
 fn call(open: &mut [Connection], requests: &[(String, Vec<u8>)]) -> Vec<f64> {
     let turns = (0..open.len()).cycle();
     requests
@@ -161,7 +161,7 @@ fn call(open: &mut [Connection], requests: &[(String, Vec<u8>)]) -> Vec<f64> {
         .collect()
 }
 
-/// User and system time of each thread whose name begins with `threads`. Idle threads end, so no sum would do.
+/// User and system time of each thread whose name begins with `threads`. Idle threads exit, so a total would be wrong.
 fn cpu_us(process: u32, threads: &str) -> HashMap<OsString, f64> {
     let tasks = fs::read_dir(format!("/proc/{process}/task")).unwrap();
     tasks

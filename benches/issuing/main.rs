@@ -19,18 +19,18 @@ const LOADED: usize = 32;
 
 #[derive(Parser)]
 struct Args {
-    /// Only the rows whose names contain one of these.
+    /// Run only the rows whose names contain one of these.
     only: Vec<String>,
-    /// Another `dta`, to take turns with this one.
+    /// Another `dta` to compare with; the two take turns.
     #[arg(long, value_name = "PROGRAM")]
     against: Option<PathBuf>,
-    /// Each row is the median of so many rounds.
+    /// The number of rounds; each row shows their median.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..))]
     rounds: u8,
-    /// One JSON object a row.
+    /// Print one JSON object per row.
     #[arg(long)]
     json: bool,
-    /// Cargo passes it.
+    /// Cargo passes this flag.
     #[arg(long, hide = true)]
     bench: bool,
 }
@@ -90,7 +90,7 @@ impl Args {
         }
     }
 
-    /// The programs take turns, so that a machine whose speed drifts treats them alike.
+    /// The programs take turns, so that drift in the machine's speed affects them equally.
     fn row(
         &self,
         name: &str,

@@ -65,7 +65,7 @@ impl Operation {
         }
     }
 
-    /// Path and body, for new identities.
+    /// The path and body of a request for new identities.
     pub fn request(self) -> (&'static str, Value) {
         let proof = self.proof;
         let (path, mut body) = match self.kind {
@@ -89,7 +89,8 @@ impl Operation {
         (path, body)
     }
 
-    /// Microseconds an item: hash to the curve, multiplication, and its part of one signature check. Proof and seal are not in it.
+    /// Microseconds per item: hash to the curve, multiplication, and its part of one signature check. Excludes the
+    /// proof and sealing.
     pub fn arithmetic(self) -> f64 {
         let (secret, identity) = (
             <MasterSecret>::random().unwrap(),

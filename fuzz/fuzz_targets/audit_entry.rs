@@ -1,4 +1,4 @@
-//! Entries: what passes the check reads as JSON and is spelled as serde_json would spell it.
+//! Any entry that passes the check is valid JSON, written exactly as serde_json would write it.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

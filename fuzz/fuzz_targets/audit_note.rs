@@ -19,7 +19,7 @@ fuzz_target!(|text: &str| {
         Ok(key) => {
             assert_eq!(key.to_string().parse(), Ok(key.clone()));
             assert_eq!(VerifierKey::from_file(&key.to_file()), Ok(key.clone()));
-            // No key but the vector's signed anything.
+            // Only the test vector's key has signed anything.
             assert!(key == SIGNED.0 || Checkpoint::open(SIGNED.1.note(), &key).is_err());
         }
         Err(error) => dta_fuzz::say(&error),

@@ -1,5 +1,5 @@
-//! Opening a log after anything happened to its journal: it is refused, or what is left after the
-//! repair verifies and has every entry that was signed.
+//! Opens a log with an arbitrarily damaged journal. Either it is refused, or the repaired log verifies and has every
+//! signed entry.
 #![no_main]
 
 use std::fs;
@@ -11,7 +11,7 @@ use libfuzzer_sys::fuzz_target;
 
 const WHOLE: &[u8] = include_bytes!("../../audit/tests/vectors/log/journal");
 
-/// A clock that stands still, some hours after the vectors were made.
+/// A clock stopped a few hours after the vectors were made.
 struct Still;
 
 impl Clock for Still {

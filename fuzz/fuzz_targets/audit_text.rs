@@ -1,4 +1,4 @@
-//! Times, names of logs and hexadecimal in entries have one spelling.
+//! Times, log names and hexadecimal values in entries have only one spelling.
 #![no_main]
 
 use std::error::Error;

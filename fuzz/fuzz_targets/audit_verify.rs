@@ -1,5 +1,5 @@
-//! The promise of the log: whatever was done to a journal, if it verifies against the signed
-//! checkpoint, then the entries that the checkpoint covers are those that were signed.
+//! The log's guarantee: if a tampered journal verifies against the signed checkpoint, the entries that the checkpoint
+//! covers are unchanged.
 #![no_main]
 
 use std::ops::ControlFlow;

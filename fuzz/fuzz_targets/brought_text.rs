@@ -1,4 +1,4 @@
-//! The reader of texts that people hand over, and lists of identities.
+//! Fuzzes the readers for user-supplied texts and for lists of identities.
 #![no_main]
 
 #[allow(dead_code)]
@@ -15,7 +15,7 @@ fuzz_target!(|bytes: &[u8]| {
     let Ok(decoded) = text::decode(bytes) else {
         return;
     };
-    // No buffer grows, which would leave a copy of a secret behind.
+    // The buffer must not grow: reallocating would leave a copy of a secret behind.
     assert!(text::tidy(&decoded).len() <= decoded.len() + 1);
     assert!(text::unwrapped_json(&decoded).len() <= decoded.len() + 1);
     for block in text::blocks(&decoded) {

@@ -16,7 +16,7 @@ fuzz_target!(|bytes: &[u8]| {
             }
             Err(error) => dta_fuzz::say(&error),
         }
-        // Whatever the bytes are, in good armour they get past the checksum to the parsers of documents.
+        // Wrap the bytes in valid armour, so that they get past the checksum and reach the document parsers.
         let armoured = kind.write(bytes);
         assert_eq!(kind.read(armoured.as_bytes()).as_deref(), Ok(bytes));
         if let Err(error) = SessionRequest::from_armour(armoured.as_bytes()) {

@@ -1,4 +1,4 @@
-//! Reports of drills of the domain set: reading never panics, and what is read survives being written.
+//! Drill reports of the domain set: parsing never panics, and parsed reports round-trip.
 #![no_main]
 
 use std::sync::LazyLock;

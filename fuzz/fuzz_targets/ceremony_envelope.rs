@@ -7,7 +7,7 @@ use ceremony::session::{Envelope, SignedSession};
 use libfuzzer_sys::fuzz_target;
 use quorum::ManifestChain;
 
-/// The session of the demo that the seeds answer.
+/// The demo session that the seed inputs answer.
 static SESSION: LazyLock<SignedSession> = LazyLock::new(|| {
     SignedSession::parse(include_bytes!("../seeds/ceremony_session/session"))
         .expect("the seed is a session")

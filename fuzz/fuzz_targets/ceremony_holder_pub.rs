@@ -1,4 +1,4 @@
-//! A `.holder.pub` file either fails with an error, or is canonical JSON of what it says.
+//! A `.holder.pub` file either fails to parse, or is the canonical JSON of its content.
 #![no_main]
 
 use ceremony::holder::HolderPublic;

@@ -1,5 +1,4 @@
-//! Customers' pinned values, as a recovery reads them: refused with a reason, or accepted. Reading them twice adds
-//! nothing.
+//! A recovery either accepts customers' pinned values or refuses them with a reason. Reading them twice adds nothing.
 #![no_main]
 
 use ceremony::recover::Pins;

@@ -1,4 +1,5 @@
-//! Whatever a plan file holds, `check` names mistakes and never panics; what it accepts has a sound threshold, or is of one HSM.
+//! For any plan file, `check` reports mistakes and never panics. An accepted plan has a sound threshold, or names one
+//! HSM to add or remove.
 #![no_main]
 
 use ceremony::plan::{AnyPlan, check_any};

@@ -1,4 +1,4 @@
-//! The file in which a holder's tool remembers epochs is read or refused, and survives being written.
+//! The file in which a holder's tool records epochs either fails to parse or round-trips.
 #![no_main]
 
 use ceremony::session::Seen;

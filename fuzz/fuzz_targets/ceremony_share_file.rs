@@ -27,7 +27,7 @@ fuzz_target!(|bytes: &[u8]| {
         _ => dta_fuzz::file("fuzz.share", bytes),
     };
     match sharefile::unseal(&path, &HOLDER) {
-        // The work behind a PIN is not done here.
+        // Skip the PIN's slow key derivation.
         Ok(Unsealed::UnderPin(under_pin)) => {
             let header = Unsealed::UnderPin(under_pin).header();
             assert!(header.index.get() <= header.threshold.n());

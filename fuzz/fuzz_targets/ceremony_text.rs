@@ -1,4 +1,4 @@
-//! What people type: names of holders and purposes are written in one spelling, passphrases are judged.
+//! Typed input: holder names and purposes have only one spelling, and any passphrase can be checked.
 #![no_main]
 
 use std::error::Error;

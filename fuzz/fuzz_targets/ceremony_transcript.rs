@@ -1,4 +1,4 @@
-//! A transcript that parses, of a founding, of a reshare or of a change of HSMs, is the canonical JSON of what it says.
+//! Any transcript that parses (founding, reshare or change of HSMs) is the canonical JSON of its content.
 #![no_main]
 
 use ceremony::hsms::HsmTranscript;

@@ -1,4 +1,4 @@
-//! The PEM file with the certificates that a customer trusts is read or refused.
+//! Parsing a customer's PEM file of trusted certificates never panics.
 #![no_main]
 
 use std::sync::Once;

@@ -1,4 +1,4 @@
-//! Addresses of D-TAs and `mpin_id`s are read or refused, never a panic.
+//! Parsing D-TA addresses and `mpin_id`s never panics.
 #![no_main]
 
 use client::config::Endpoint;

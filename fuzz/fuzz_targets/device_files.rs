@@ -1,5 +1,4 @@
-//! The test device's file and the server-share file are read or refused; a device file that is read
-//! survives being written.
+//! Parsing the test device's file and the server-share file never panics. Parsed device files round-trip.
 #![no_main]
 #![allow(dead_code, reason = "the files of the binary are used in part")]
 

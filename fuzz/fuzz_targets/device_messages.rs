@@ -1,5 +1,4 @@
-//! Lines between the test device and the test M-Pin server are read or refused, and what is read
-//! comes back the same after it is written.
+//! Lines between the test device and the test M-Pin server either fail to parse or round-trip.
 #![no_main]
 #![allow(dead_code, reason = "the file of the binary is used in part")]
 

@@ -1,4 +1,4 @@
-//! The lane between proxy and authority: a message that is read is written and read again unchanged.
+//! Messages on the lane between proxy and authority either fail to parse or round-trip.
 #![no_main]
 
 #[allow(dead_code)]

@@ -1,5 +1,5 @@
-//! The server's side of a login: `U` and `V` (48 bytes each), `y` (32) and the `mpin_id`, from anybody.
-//! Both backends decide alike, and what is accepted is accepted for nobody else.
+//! The server's side of a login, with arbitrary `U` and `V` (48 bytes each), `y` (32) and `mpin_id`. Both backends
+//! agree, and an accepted login is valid for no other identity.
 #![no_main]
 
 use std::sync::LazyLock;

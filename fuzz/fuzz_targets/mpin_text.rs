@@ -1,4 +1,4 @@
-//! Identities, suites, encodings and PINs as people and files write them.
+//! Parses identities, suites, encodings and PINs from text.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

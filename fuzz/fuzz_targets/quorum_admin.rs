@@ -1,5 +1,5 @@
-//! Admin records and the notes on tokens, which anybody can write there: parsing never panics, canonical JSON is a fixed
-//! point, and a record that follows still does so after it is written.
+//! Admin records and notes on tokens, where anybody can write. Parsing never panics, canonical JSON is a fixed point,
+//! and a valid successor record stays valid after a round trip.
 #![no_main]
 
 use std::sync::LazyLock;

@@ -32,7 +32,7 @@ static WORLD: LazyLock<World> = LazyLock::new(|| {
     }
 });
 
-// Each offer: the signer, the number of bytes, the bytes; an even number of bytes gets a right checksum.
+// Each offer is a signer, a length and that many bytes. An even length gets a valid checksum.
 fuzz_target!(|bytes: &[u8]| {
     let world = &*WORLD;
     let mut collector = Collector::new(&world.chain);

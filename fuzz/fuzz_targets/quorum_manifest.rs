@@ -1,5 +1,5 @@
-//! JSON of manifests: parsing never panics, canonical JSON is a fixed point, and a chain that verifies
-//! still does so after it is written.
+//! Manifest JSON: parsing never panics, canonical JSON is a fixed point, and a valid chain stays valid after a round
+//! trip.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

@@ -1,4 +1,4 @@
-//! Names, ids, keys and times of manifests have one spelling, and names hold nothing that deceives.
+//! Names, ids, keys and times in manifests have only one spelling, and names contain no deceptive characters.
 #![no_main]
 
 use std::error::Error;

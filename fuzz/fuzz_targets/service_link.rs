@@ -1,4 +1,4 @@
-//! What authority and proxy tell each other: snapshots of the registry, and counters of refusals.
+//! Messages between authority and proxy: registry snapshots and refusal counts.
 #![no_main]
 #![allow(dead_code, reason = "the file of the binary is used in part")]
 

@@ -1,4 +1,4 @@
-//! Backups: reading never panics; what is accepted is spelt in one way only, and says the same when it is read again.
+//! Backups: parsing never panics. An accepted backup has only one spelling, and round-trips.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

@@ -1,5 +1,5 @@
-//! The promise of the state directory: whatever was written over parts of `state.db`, it is refused,
-//! or its manifest chain and its registry are those of the D-TA. SQLite itself is not instrumented.
+//! The state directory's guarantee: if parts of `state.db` are overwritten, either it is refused or its manifest chain
+//! and registry are unchanged. SQLite itself is not instrumented.
 #![no_main]
 
 use std::fs;
@@ -75,7 +75,7 @@ static WORLD: LazyLock<World> = LazyLock::new(|| {
     }
 });
 
-// Patches one after another: three bytes where, one byte how many, and what is written there.
+// The input is a series of patches, each with three bytes of offset, one byte of length, and the data.
 fuzz_target!(|patches: &[u8]| {
     let world = &*WORLD;
     let mut database = world.database.clone();

@@ -1,4 +1,4 @@
-//! The object of a token that names the seal key of a reshare: another authority's is refused, canonical bytes are a
+//! The token object that names a reshare's seal key: another authority's object is refused, and canonical bytes are a
 //! fixed point.
 #![no_main]
 

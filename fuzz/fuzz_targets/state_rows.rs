@@ -1,5 +1,4 @@
-//! Rows of the registry as JSON, policies among them: reading never panics, and what is read survives
-//! being written.
+//! Registry rows as JSON, including policies: parsing never panics, and parsed rows round-trip.
 #![no_main]
 
 use std::fmt::Debug;

@@ -1,4 +1,5 @@
-//! Names of customers, key ids, versions, roles, operations and origins have one spelling; so have ranges once read.
+//! Customer names, key ids, versions, roles, operations and origins have only one spelling. So do IP ranges, once
+//! parsed.
 #![no_main]
 
 use std::error::Error;
@@ -27,7 +28,7 @@ fuzz_target!(|text: &str| {
         Ok(range) => one_spelling::<IpRange>(&range.to_string()),
         Err(error) => dta_fuzz::say(&error),
     }
-    // Both rooms know key versions: neither may take what the other refuses.
+    // Both crates parse key versions, and must accept the same ones.
     assert_eq!(
         text.parse::<KeyVersion>().is_ok(),
         text.parse::<wire::api::KeyVersion>().is_ok()

@@ -1,4 +1,4 @@
-//! Certificates of response keys: only the statement that the node key signed is believed.
+//! Certificates of response keys: only the statement that the node key signed verifies.
 #![no_main]
 
 use std::sync::LazyLock;
@@ -8,7 +8,7 @@ use wire::api::AuthorityInfo;
 use wire::keys::VerifyingKey;
 use wire::signature::ResponseCertificate;
 
-/// What the demo's D-TA said of itself.
+/// The demo D-TA's description of itself.
 static INFO: LazyLock<AuthorityInfo> = LazyLock::new(|| {
     AuthorityInfo::parse(include_bytes!("../seeds/wire_replies/authority"))
         .expect("the seed is a reply")

@@ -1,5 +1,5 @@
-//! Keys in PEM, DER, hex and C2SP form are read or refused; one that is read is written as it was
-//! meant, and none that is read makes signing or verifying panic.
+//! Keys in PEM, DER, hex and C2SP form either fail to parse or round-trip. No parsed key makes signing or verifying
+//! panic.
 #![no_main]
 
 use base64::prelude::*;
@@ -13,7 +13,7 @@ fn public(read: Result<VerifyingKey, KeyError>) {
             assert_eq!(VerifyingKey::from_pem(&key.to_pem()), Ok(key.clone()));
             assert_eq!(VerifyingKey::from_hex(&key.to_hex()), Ok(key.clone()));
             assert_eq!(key.keyid().len(), 22);
-            // Nobody knows a secret to a key that the fuzzer made up.
+            // Nobody knows the private half of a key that the fuzzer made up.
             assert!(key.verify(b"message", &[0; 64]).is_err());
         }
         Err(error) => dta_fuzz::say(&error),

@@ -1,4 +1,4 @@
-//! Problem documents are read or refused; one that is read is written in one form only.
+//! Problem documents either fail to parse or are written back in one canonical form.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

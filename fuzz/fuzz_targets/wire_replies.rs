@@ -1,4 +1,4 @@
-//! Bodies of replies are read or refused, and what is read comes back the same after it is written.
+//! Reply bodies either fail to parse or round-trip.
 #![no_main]
 
 use std::sync::LazyLock;
@@ -49,7 +49,7 @@ fuzz_target!(|bytes: &[u8]| {
     }
     match SealedReply::parse(bytes) {
         Ok(reply) => {
-            // Nothing that was not sealed to this key opens, whatever point `enc` is.
+            // Only data sealed to this key opens, whatever point `enc` is.
             let context = ReplyContext::of_signed(AuthorityIdHex::from_bytes([0; 32]), "base");
             assert!(
                 reply

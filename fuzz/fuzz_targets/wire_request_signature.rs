@@ -11,7 +11,7 @@ use wire::signature::{
     Expected, RequestParts, SKEW_SECONDS, WINDOW_SECONDS, request_keyid, verify_request,
 };
 
-/// Who verifies, and when: as in the vectors, so that their requests are the seeds.
+/// The verifier and the time match the test vectors, so that their requests can serve as seeds.
 #[derive(Deserialize)]
 struct World {
     now: u64,

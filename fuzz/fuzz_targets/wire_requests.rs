@@ -1,4 +1,4 @@
-//! Bodies of requests are read or refused, and what is read comes back the same after it is written.
+//! Request bodies either fail to parse or round-trip.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

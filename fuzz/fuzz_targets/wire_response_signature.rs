@@ -1,5 +1,4 @@
-//! Whatever a D-TA, or somebody in its place, answers: it is verified or refused, never a panic. What
-//! is accepted carries the body that was signed.
+//! No reply from a D-TA or an impostor causes a panic. An accepted reply carries the body that was signed.
 #![no_main]
 
 use std::sync::LazyLock;
@@ -9,7 +8,7 @@ use libfuzzer_sys::fuzz_target;
 use wire::keys::VerifyingKey;
 use wire::signature::{Credential, RequestBinding, ResponseParts, content_digest, verify_response};
 
-/// The response key with the seed `02`, 32 times, and the second in which it signed the seed file.
+/// The response key whose seed is 32 bytes of `02`, and the time at which it signed the seed file.
 static KEY: LazyLock<VerifyingKey> = LazyLock::new(|| {
     VerifyingKey::from_hex("8139770ea87d175f56a35466c34c7ecccb8d8a91b4ee37a25df60f5b8fc9b394")
         .expect("that is a key")
@@ -44,6 +43,6 @@ fuzz_target!(|bytes: &[u8]| {
             );
         }
     }
-    // No signature of this key over a signed request was ever given out.
+    // This key has never published a signature that is bound to a signed request.
     assert!(verify_response(&parts, message.body, &signed, &KEY, NOW).is_err());
 });

@@ -1,5 +1,4 @@
-//! The small values of the API: whatever text is taken as one has one spelling (hexadecimal has two,
-//! by its case).
+//! The API's small value types each have only one spelling, except that hexadecimal may be upper or lower case.
 #![no_main]
 
 use std::fmt::Display;

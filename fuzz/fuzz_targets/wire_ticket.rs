@@ -18,7 +18,7 @@ static KEY: LazyLock<SigningKey> = LazyLock::new(|| {
     SigningKey::generate(Algorithm::Ed25519).expect("the system has random numbers")
 });
 
-/// A first line is the header, the rest the claims; `KEYID` becomes the key's.
+/// The first line is the header, and the rest is the claims. `KEYID` is replaced with the key's id.
 fn signed(text: &str) -> String {
     let (header, claims) = text.split_once('\n').unwrap_or((text, ""));
     let header = header.replace("KEYID", &KEY.verifying_key().keyid());

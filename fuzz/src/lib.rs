@@ -20,7 +20,7 @@ static SCRATCH: LazyLock<PathBuf> = LazyLock::new(|| {
     path
 });
 
-/// A directory of this process alone, in `TMPDIR`.
+/// A directory in `TMPDIR` that only this process uses.
 pub fn scratch() -> &'static Path {
     &SCRATCH
 }
@@ -40,10 +40,10 @@ pub fn file(name: &str, bytes: &[u8]) -> PathBuf {
     path
 }
 
-/// What opens [`key_file`].
+/// The passphrase of [`key_file`].
 pub const PASSPHRASE: &str = "only for fuzzing";
 
-/// A holder's key file with this plaintext, at the least work that scrypt can do.
+/// A holder's key file with this plaintext, using scrypt's lowest work factor.
 pub fn key_file(plaintext: &[u8]) -> PathBuf {
     let mut recipient = age::scrypt::Recipient::new(SecretString::from(PASSPHRASE));
     recipient.set_work_factor(1);
@@ -58,7 +58,7 @@ pub fn key_file(plaintext: &[u8]) -> PathBuf {
     file("fuzz.holder", &sealed)
 }
 
-/// Formats an error and its causes: what builds a message is code too, and none may be empty.
+/// Formats an error and its causes, to exercise that code too. No message may be empty.
 pub fn say(error: &dyn Error) {
     let mut error = Some(error);
     while let Some(said) = error {
@@ -71,14 +71,14 @@ pub fn say(error: &dyn Error) {
 pub struct Message<'a> {
     /// `POST /v1/client-shares`, or the status.
     pub first: &'a str,
-    /// In order, as they stand.
+    /// In their original order.
     pub headers: Vec<(&'a str, &'a [u8])>,
-    /// What follows the empty line.
+    /// Everything after the empty line.
     pub body: &'a [u8],
 }
 
 impl<'a> Message<'a> {
-    /// Splits the text; whatever is missing is empty.
+    /// Splits the text. Missing parts are empty.
     pub fn read(bytes: &'a [u8]) -> Self {
         let (first, mut rest) = line(bytes);
         let mut headers = Vec::new();

@@ -8,11 +8,11 @@ use wire::Problem;
 use super::desk::Desk;
 use super::problems::audit_unavailable;
 
-/// They are logged in their order, each once.
+/// The events are logged in order, once each.
 #[derive(Debug, Default)]
 pub(super) struct Backlog {
     events: VecDeque<Event>,
-    /// The first of them, while it waits for a disk that did not answer in time: it is written as soon as that does.
+    /// The first event, if its append timed out. It stays queued and is written once the disk responds.
     handed: Option<Handed>,
 }
 

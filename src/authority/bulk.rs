@@ -37,15 +37,15 @@ use crate::service::routes::Call;
 
 /// How long a reader may take over one chunk.
 const READER_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long a stream may take in all.
+/// The total time limit for a stream.
 const STREAM_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// How a chunk is to be written.
+/// The output format of a chunk.
 #[derive(Clone, Copy)]
 enum Form {
-    /// As a part of a document, signed whole.
+    /// Part of a document that is signed as a whole.
     Part,
-    /// As a line, signed by itself.
+    /// A line with its own signature.
     Line,
 }
 
@@ -79,7 +79,7 @@ impl Issuer {
     }
 }
 
-/// Permits in the making.
+/// Permits that are being computed.
 struct Work {
     issuer: Arc<Issuer>,
     order: Arc<PermitOrder>,
@@ -117,7 +117,7 @@ impl Work {
                 .await
                 .is_err()
             {
-                tracing::debug!("a stream of permits took too long and is cut off");
+                tracing::debug!("cut off a permit stream that took too long");
             }
         });
         let body = StreamBody::new(frames(receiver));
@@ -129,13 +129,13 @@ impl Work {
     async fn send_lines(&self, rest: Range<u32>, sender: &Sender<Zeroizing<Vec<u8>>>) {
         for number in rest {
             let Ok(Ok(room)) = timeout(READER_TIMEOUT, sender.reserve()).await else {
-                tracing::debug!(chunk = number, "nobody reads a stream of permits any more");
+                tracing::debug!(chunk = number, "the client stopped reading a permit stream");
                 return;
             };
             match self.chunk(number, Form::Line).await {
                 Ok(line) => room.send(line),
                 Err(problem) => {
-                    tracing::debug!(problem = problem.kind().name(), "a stream of permits ends");
+                    tracing::debug!(problem = problem.kind().name(), "a permit stream ended early");
                     let problem = self.log_end(problem).await;
                     room.send(Zeroizing::new(broken_line(&problem)));
                     return;
@@ -144,7 +144,7 @@ impl Work {
         }
     }
 
-    /// Logs why a stream ends early, and returns what its last line says.
+    /// Logs why a stream ends early, and returns the problem for its last line.
     async fn log_end(&self, problem: Problem) -> Problem {
         if problem.kind().is_failure() {
             self.issuer.refusals.count(problem.kind());
@@ -157,7 +157,7 @@ impl Work {
         logged.await.err().unwrap_or(problem)
     }
 
-    /// One chunk, its entry durable.
+    /// Computes one chunk, and returns it once its entry is durable.
     async fn chunk(&self, number: u32, form: Form) -> Result<Zeroizing<Vec<u8>>, Problem> {
         self.issuer.check_issuing()?;
         let turn = self.place.turn().await;
@@ -174,8 +174,8 @@ impl Work {
                 computed
             });
             work.await.map_err(|panic| {
-                tracing::error!(%panic, "a request failed within");
-                let detail = "the request failed within the authority";
+                tracing::error!(%panic, "a request failed with an internal error");
+                let detail = "the request failed with an internal error in the authority";
                 Problem::new(ProblemType::Internal, detail)
             })??
         };
@@ -202,7 +202,7 @@ impl Issuer {
         self.vault().with(|keyring| {
             let now = unix_seconds();
             let Issued { body, event } = order.chunk(number, keyring, now)?;
-            // A revocation that comes now counts these permits as issued.
+            // From here on, a revocation counts these permits as issued.
             if let Some(promise) = Promise::of(&event) {
                 self.ledger().promise(&promise, now);
             }

@@ -18,7 +18,7 @@ use crate::operator::Op;
 use crate::service::http::request_parts;
 use crate::service::routes::Call;
 
-/// An office whose customer may ask for as much as anybody.
+/// An office whose customer has the largest batch size and a 31-day permit window.
 fn office() -> Office {
     let mut world = World::new();
     let acme = "acme".parse().unwrap();
@@ -165,7 +165,7 @@ async fn a_revocation_between_two_chunks_holds_for_the_second() {
     let office = office();
     let body = body(17, "");
     let (reply, context) = stream(&office, &body).await;
-    // The first chunk is there, the second is computed when the first is read.
+    // The first chunk is ready. The second is computed once the first is read.
     assert_eq!(office.logged(), ["time-permits"]);
     let late = format!("{:064x}", 16);
     let revoke = format!(r#"{{"identity":"{late}"}}"#).into_bytes();
@@ -237,7 +237,7 @@ async fn more_than_fits_a_document_goes_on_in_the_next_and_only_what_it_holds_is
         let reply = ask(&office, head(&office, &body, None), &body).await;
         assert_eq!(reply.status(), 200);
         if first == 0 {
-            // 16 chunks of 248; what is paid for the next one comes back meanwhile.
+            // 16 chunks of 248. Any charge for the next chunk is refilled meanwhile.
             assert_eq!(reply.headers()["ratelimit"], "\"time-permit\";r=27032;t=1");
         }
         let text = reply.into_body().collect().await.unwrap().to_bytes();
@@ -263,7 +263,7 @@ async fn a_customer_has_its_share_of_the_streams_and_gives_it_back() {
     }
     assert_eq!(open.len(), 16, "half of all, while it is alone");
     open.clear();
-    // Each gives its place back when it is told that its reader is gone.
+    // Each stream frees its place when it finds that its reader is gone.
     let begun = Instant::now();
     let reply = loop {
         let (reply, _) = stream(&office, &body).await;

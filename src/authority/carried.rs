@@ -20,27 +20,27 @@ use super::keyring::Keyring;
 use super::problems::problem;
 use super::revoke::Order;
 
-/// The entries that tell which revocations are in force, and which of them a restore lost.
+/// The events that show which revocations are in force, and which of them a restore lost.
 pub(super) const NOTED: [&str; 3] = ["identity-revoked", "revocation-lifted", "restored"];
 
-/// What the log knows of revocations.
+/// The revocations recorded in the log.
 #[derive(Debug, Default)]
 pub(super) struct RevocationBook {
     /// Revocations in the registry, by customer and identity tags.
     kept: BTreeMap<Whose, Logged>,
     /// Revocations that the registry lacks because it was restored from an older backup.
     lost: BTreeMap<Whose, Logged>,
-    /// The first entry that was read.
+    /// The index of the first entry read.
     first: Option<u64>,
-    /// How many entries the log had when the backup was made that was restored last.
+    /// The size of the log when the most recently restored backup was made.
     since: Option<u64>,
-    /// The last entry `restored`.
+    /// The index of the last `restored` entry.
     restored: Option<u64>,
 }
 
 type Whose = (String, Vec<[u8; 32]>);
 
-/// A revocation as the log has it.
+/// A revocation as recorded in the log.
 #[derive(Clone, Debug)]
 struct Logged {
     request: SignedRequest,
@@ -49,12 +49,12 @@ struct Logged {
     effective: PermitDate,
     at: u64,
     generation: u64,
-    /// The last entry `restored` before it.
+    /// The index of the last `restored` entry before this revocation.
     after_restore: Option<u64>,
 }
 
 impl RevocationBook {
-    /// Takes note of the log's next entry. One that is unsigned may only revoke, or revoke earlier.
+    /// Processes the log's next entry. An unsigned entry can only add a revocation or bring one forward.
     pub(super) fn read(&mut self, entry: &Entry<'_>, weight: Weight) {
         self.first.get_or_insert(entry.index);
         if NOTED.contains(&entry.event)
@@ -116,7 +116,8 @@ impl RevocationBook {
                 generation, since, ..
             } => {
                 (self.since, self.restored) = (since, Some(entry.index));
-                // A restore after the backup was made has given its generations out again.
+                // A restore since the backup reuses generation numbers, so revocations after such a restore are lost
+                // too.
                 let is_lost = |_: &Whose, logged: &mut Logged| {
                     logged.generation > generation
                         || (since.is_some() && logged.after_restore >= since)
@@ -149,7 +150,7 @@ impl Desk {
         while let Some((whose, logged)) = desk.revocation_book.lost.pop_first() {
             let entered = self.take_over(desk, key, keyring, &logged);
             if let Err(problem) = entered {
-                // It is tried again with the next share.
+                // The next submitted share retries this.
                 desk.revocation_book.lost.insert(whose, logged);
                 return Err(problem);
             }
@@ -159,7 +160,7 @@ impl Desk {
         if taken > 0 {
             tracing::warn!(
                 taken,
-                "identities that were revoked after the backup was made stay revoked: the audit log has them"
+                "recovered revocations newer than the backup from the audit log; those identities stay revoked"
             );
         }
         Ok(())
@@ -206,7 +207,7 @@ impl Desk {
     }
 }
 
-/// From which day on the device with this point is revoked by its tag.
+/// The first day on which the device with this tag is revoked.
 pub(super) fn revoked_from(
     revocations: &Revocations,
     customer: &CustomerId,
@@ -215,12 +216,13 @@ pub(super) fn revoked_from(
     revocations.revoked_from(customer, &mark_of_tag(tag))
 }
 
-/// The name under which a revocation is kept that was taken over.
+/// The registry name of a revocation that was recovered from the log.
 pub(super) fn name_for(order: &Order) -> [u8; 32] {
     name(&order.tags)
 }
 
-/// Whether a revocation was taken over. The first point of any other is no part of its identity, which is a hash.
+/// Whether a revocation was recovered from the log. Only then is its first point a prefix of its name, which is
+/// otherwise an identity hash.
 pub(super) fn is_carried(identity: &[u8; 32], revocation: &Revocation) -> bool {
     identity[..16] == revocation.points[0]
 }

@@ -1,4 +1,4 @@
-//! The authority's configuration, `authority.toml`. It names no secret at all.
+//! The authority's configuration, `authority.toml`. It contains no secrets.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use serde::Deserialize;
 
 use crate::service::config::{Loopback, PublicAuthority};
 
-/// `authority.toml`; `docs/samples/authority.toml` says what each key is for.
+/// The contents of `authority.toml`. `docs/samples/authority.toml` explains each key.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Config {
@@ -16,31 +16,31 @@ pub(crate) struct Config {
     pub(crate) state_dir: PathBuf,
     /// The socket of `dta hsm`.
     pub(crate) hsm_socket: PathBuf,
-    /// The sockets of the `dta hsm` processes in front of this D-TA's further HSMs.
+    /// The sockets of the `dta hsm` processes for this D-TA's other HSMs.
     #[serde(default)]
     pub(crate) other_hsm_sockets: Vec<PathBuf>,
     /// Where operators and holders connect.
     pub(crate) operator_socket: PathBuf,
     /// Where the proxies connect.
     pub(crate) proxy_socket: PathBuf,
-    /// Address and port where proxies on other hosts connect; without it there are none.
+    /// The address and port where proxies on other hosts connect. If absent, only local proxies can connect.
     pub(crate) proxy_listen: Option<std::net::SocketAddr>,
     /// The authority's certificate chain, leaf first, and the leaf's private key. Both PEM.
     pub(crate) proxy_tls_cert: Option<PathBuf>,
     pub(crate) proxy_tls_key: Option<PathBuf>,
     /// The CA of the link, PEM. Any peer with a certificate from this CA counts as a proxy.
     pub(crate) proxy_ca: Option<PathBuf>,
-    /// A directory on another disk, in which the last checkpoint is kept as well.
+    /// A directory on another disk that keeps a copy of the last checkpoint.
     pub(crate) anchor_dir: PathBuf,
     /// `host[:port]` as customers sign it in `@authority`.
     pub(crate) public_authority: PublicAuthority,
     /// Users that may use the operator socket, besides root and this process's user.
     #[serde(default)]
     pub(crate) operator_users: Vec<hsm::User>,
-    /// Users that may ask for the status, and for nothing else.
+    /// Users that may only ask for the status.
     #[serde(default)]
     pub(crate) monitor_users: Vec<hsm::User>,
-    /// Where `/health` and `/metrics` are served, unless systemd hands a listener over.
+    /// Where `/health` and `/metrics` are served, unless systemd passes in a listener.
     pub(crate) monitor_listen: Option<Loopback>,
     /// Users that may act as the proxy, besides root and this process's user.
     #[serde(default)]
@@ -48,10 +48,10 @@ pub(crate) struct Config {
     /// How long an unlock session stays open.
     #[serde(default)]
     pub(crate) session_minutes: SessionMinutes,
-    /// How long issuing goes on while the HSM signs no checkpoint, in seconds.
+    /// How long issuing continues while the HSM signs no checkpoint, in seconds.
     #[serde(default = "default_max_unsigned_seconds")]
     pub(crate) max_unsigned_seconds: u32,
-    /// How often each set shall prove that it opens a backup, in days; 0 is never.
+    /// Days between the drills in which each set proves that it can open a backup. 0 means never.
     #[serde(default = "default_drill_days")]
     pub(crate) drill_days: u16,
     /// How often the audit log starts a new shard.
@@ -82,7 +82,7 @@ impl Config {
         }
     }
 
-    /// How long issuing goes on while the HSM signs no checkpoint.
+    /// How long issuing continues while the HSM signs no checkpoint.
     pub(super) fn unsigned_time(&self) -> Duration {
         Duration::from_secs(self.max_unsigned_seconds.into())
     }
@@ -96,11 +96,11 @@ pub(crate) enum ShardPeriod {
     #[default]
     Month,
     Year,
-    /// By size alone.
+    /// Only the size limit starts a new shard.
     Never,
 }
 
-/// 1 MiB to 64 GiB; 1 GiB unless the configuration says otherwise. A start reads the whole shard.
+/// 1 MiB to 64 GiB, by default 1 GiB. The authority reads the whole shard at startup.
 #[derive(Clone, Copy, Debug, Deserialize)]
 #[serde(try_from = "u32")]
 pub(crate) struct ShardMib(u32);
@@ -112,7 +112,7 @@ impl TryFrom<u32> for ShardMib {
         if (1..=65_536).contains(&mib) {
             Ok(Self(mib))
         } else {
-            Err(format!("a shard has 1 to 65536 MiB, not {mib}"))
+            Err(format!("the shard size must be 1 to 65536 MiB, not {mib}"))
         }
     }
 }
@@ -123,13 +123,12 @@ impl Default for ShardMib {
     }
 }
 
-/// 1 minute to a day; 10 minutes unless the configuration says otherwise.
+/// 1 minute to a day, by default 10 minutes.
 #[derive(Clone, Copy, Debug, Deserialize)]
 #[serde(try_from = "u16")]
 pub(crate) struct SessionMinutes(u16);
 
 impl SessionMinutes {
-    /// The same as a duration.
     pub(super) fn duration(self) -> Duration {
         Duration::from_secs(u64::from(self.0) * 60)
     }
@@ -143,7 +142,7 @@ impl TryFrom<u16> for SessionMinutes {
             Ok(Self(minutes))
         } else {
             Err(format!(
-                "a session stays open for 1 to 1440 minutes, not {minutes}"
+                "a session must last 1 to 1440 minutes, not {minutes}"
             ))
         }
     }

@@ -1,4 +1,5 @@
-//! Guards what a request costs. It counts instructions, because seconds are noise on a shared machine.
+//! Guards against regressions in the cost of a request. It counts instructions, because timings are noisy on a shared
+//! machine.
 #![allow(clippy::unwrap_used)]
 
 use std::collections::BTreeMap;
@@ -28,7 +29,7 @@ const REQUESTS: [(&str, Call, u8); 3] = [
     ("one-permit", Call::TimePermits, 1),
     ("ten-permits", Call::TimePermits, 10),
 ];
-/// The least count of so many is taken. The others may fill a table or seed a generator.
+/// The test takes the lowest count of this many rounds. The other rounds may fill a table or seed a generator.
 const ROUNDS: usize = 4;
 
 #[test]
@@ -54,7 +55,7 @@ fn no_request_takes_three_percent_more_instructions_than_recorded() {
     }
 }
 
-/// The curve's code depends on it.
+/// The curve library picks its code by processor.
 fn processor() -> String {
     let has_adx = fs::read_to_string("/proc/cpuinfo")
         .unwrap()
@@ -173,7 +174,7 @@ impl Clock for Stopped {
     }
 }
 
-/// Valgrind writes its count after each call of this, and begins a new one.
+/// After each call, Valgrind writes its count and starts a new one.
 #[inline(never)]
 fn dump() {
     std::hint::black_box(module_path!());

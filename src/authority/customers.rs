@@ -43,7 +43,7 @@ impl Author {
     }
 }
 
-/// The registry's roots as an entry has them.
+/// The registry's roots in the form that log entries use.
 pub(super) fn roots(roots: state::Roots) -> Roots {
     Roots {
         registry: Some(Hex(roots.after)),
@@ -52,7 +52,7 @@ pub(super) fn roots(roots: state::Roots) -> Roots {
 }
 
 impl Desk {
-    /// Performs one of the operations on customers for the user `uid`.
+    /// Performs a customer operation for the user `uid`.
     pub(super) fn manage_customers(
         &self,
         desk: &mut DeskState,
@@ -101,7 +101,7 @@ impl Desk {
             Op::KeyRevoke { name, keyid } => self.revoke_key(desk, &author(&name)?, &keyid),
             _ => Err(Problem::new(
                 ProblemType::NotFound,
-                "there is no such operation here",
+                "unknown operation",
             )),
         };
         done.map_err(|problem| match desk.unlogged.is_empty() {
@@ -254,7 +254,7 @@ impl Desk {
         self.log_all(&mut desk.unlogged)
     }
 
-    /// Logs what an earlier change left unlogged, and then serves it.
+    /// Logs any earlier change that is still unlogged, then applies it.
     pub(super) fn settle(&self, desk: &mut DeskState) -> Result<(), Problem> {
         if desk.unlogged.is_empty() {
             return Ok(());
@@ -296,7 +296,7 @@ impl Desk {
         served
     }
 
-    /// Lets a change take effect, here and at the proxies.
+    /// Applies a change, here and at the proxies.
     pub(super) fn serve(
         &self,
         registry: Registry,
@@ -310,7 +310,7 @@ impl Desk {
             Ok(())
         })?;
         served.map_err(|error: wire::keys::KeyError| {
-            Problem::new(ProblemType::Internal, format!("a registered key: {error}"))
+            Problem::new(ProblemType::Internal, format!("a registered key is invalid: {error}"))
         })?;
         self.publish();
         Ok(())
@@ -340,14 +340,14 @@ impl Desk {
     }
 }
 
-/// Says that the change was made: repeating the command would make a second one.
+/// Tells the operator that the change was made, because repeating the command would make it twice.
 fn made_and_not_logged(problem: &Problem) -> Problem {
-    let detail = "the change is made, but the audit log did not take its entry";
+    let detail = "the change was made, but could not be written to the audit log";
     with_remedy(
         Problem::new(problem.kind(), detail),
         Some(
-            "do what `dta status` says: the change is logged once the log goes on; look at it with \
-             `dta customer show` instead of giving the command again",
+            "follow the advice of `dta status`; the change is logged once the audit log works again. Do not repeat \
+             the command: check the change with `dta customer show`",
         ),
     )
 }
@@ -363,7 +363,7 @@ fn report_key(key: &SigningKey) -> SigningKeyReport {
     }
 }
 
-/// One of the keys with which a customer begins.
+/// The event for one of a new customer's initial keys.
 fn key_added(change: CustomerChange, key: &NewSigningKey) -> Event {
     Event::KeyAdded {
         change,
@@ -405,10 +405,10 @@ pub(super) fn master_created(
 /// A key's default roles. They exclude lifting revocations and signing tickets.
 const USUAL_ROLES: [Role; 4] = [Role::Enrol, Role::Permit, Role::ServerShare, Role::Revoke];
 
-/// A signing key as an operator brings it; without roles it gets the usual ones.
+/// Parses a signing key that an operator supplies. Without roles, it gets the default ones.
 fn new_signing_key(pem: &str, roles: &[Role]) -> Result<NewSigningKey, Problem> {
     let key = VerifyingKey::from_pem(pem).map_err(|error| {
-        let detail = format!("the public key: {error}");
+        let detail = format!("invalid public key: {error}");
         with_remedy(Problem::new(ProblemType::Malformed, detail), error.remedy())
     })?;
     let roles = if roles.is_empty() {
@@ -419,7 +419,7 @@ fn new_signing_key(pem: &str, roles: &[Role]) -> Result<NewSigningKey, Problem> 
     new_key(&key, roles)
 }
 
-/// A signing key as it is registered, without an end.
+/// A signing key in the registry's form, with no expiry.
 pub(super) fn new_key(key: &VerifyingKey, roles: &[Role]) -> Result<NewSigningKey, Problem> {
     Ok(NewSigningKey {
         keyid: key.keyid().parse().map_err(malformed)?,
@@ -441,10 +441,10 @@ pub(super) fn allowed(manifest: &Manifest, suite: Suite) -> Result<(), Problem> 
     }
     let names: Vec<_> = manifest.suites.iter().flatten().map(Name::as_str).collect();
     let detail = format!(
-        "suite {suite} is not among those that this D-TA's manifest allows: {}",
+        "this D-TA's manifest does not allow suite {suite}; it allows: {}",
         names.join(", ")
     );
-    let remedy = "choose one of them; a reshare under a plan with other `suites` changes them";
+    let remedy = "choose one of these suites, or reshare with a plan that lists other `suites`";
     Err(with_remedy(
         Problem::new(ProblemType::NotPermitted, detail),
         Some(remedy),

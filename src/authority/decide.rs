@@ -33,7 +33,7 @@ use super::window;
 use crate::service::http::{is_signed, request_parts};
 use crate::service::routes::{Call, Claim};
 
-/// The authority's own names, never taken from a request.
+/// The authority's own names. They are never taken from a request.
 #[derive(Clone, Debug)]
 pub(super) struct Names {
     pub(super) public_authority: String,
@@ -41,7 +41,7 @@ pub(super) struct Names {
     pub(super) authority_id_hex: String,
 }
 
-/// A request as it arrived, and when.
+/// A request and its arrival time.
 pub(super) struct Arrived<'a> {
     pub(super) call: Call,
     pub(super) head: &'a Parts,
@@ -72,33 +72,33 @@ impl Arrived<'_> {
     }
 }
 
-/// What is to be done about a request.
+/// What to do with a request.
 pub(super) enum Decision {
     /// Refused without a valid signature, or possibly a replay. Counted, not logged, so that a sender without a key can
     /// neither fill the log nor keep the disk busy.
     Unproven(Problem),
-    /// Refused after one: the event is logged first.
+    /// Refused despite a valid signature. The event is logged first.
     Refused(Problem, Event),
     /// Validly signed, but refused by a rate limit or refused too often to log each time. The refusal is signed and
     /// counted, not logged. The nonce is not logged either: a replay after a restart amounts to a delayed request.
     Limited(Problem),
-    /// Failed on this side: nothing is issued, nothing is logged.
+    /// An internal failure. Nothing is issued or logged.
     Failed(Problem),
-    /// To be sent once the event is durable.
+    /// Send this once its event is durable.
     Issue(Issued),
-    /// To be computed and sent chunk by chunk.
+    /// Compute and send these permits chunk by chunk.
     Permits(Box<PermitOrder>),
-    /// To be answered with this; nothing is issued, nothing is logged.
+    /// Reply with this body. Nothing is issued or logged.
     Answer(Vec<u8>),
-    /// To be done at the desk, which logs it.
+    /// Pass this change to the desk, which logs it.
     Change(Box<Order>),
-    /// Asked who the caller is; nothing is issued, nothing is logged.
+    /// The caller asked for its own details. Nothing is issued or logged.
     Introduce(Box<CustomerInfo>),
-    /// Asked, without a signature, who this authority is.
+    /// An unsigned request for this authority's details.
     Greet,
 }
 
-/// What is remembered from one request to the next.
+/// The state that is kept between requests.
 #[derive(Debug, Default)]
 pub(super) struct Memory {
     pub(super) replay: Mutex<ReplayCache>,
@@ -164,9 +164,9 @@ pub(super) struct Case<'a> {
     memory: &'a Memory,
     pub(super) caller: Caller<'a>,
     pub(super) credential: Credential,
-    /// The master key it means, once that is known; for the entry of a refusal.
+    /// The requested master key, once known. A refusal's entry records it.
     version: Option<KeyVersion>,
-    /// The point because of which it is refused.
+    /// The tag of the identity that caused the refusal.
     pub(super) identity: Option<IdentityTag>,
     standing: Option<Standing>,
 }
@@ -216,7 +216,7 @@ impl<'a> Case<'a> {
                 let last = request.last_day();
                 ticket.check(Grant::TimePermit { last }, &request.identities, recipient)
             }
-            // The role of tickets is for nothing else.
+            // The role check refuses tickets for any other call.
             _ => Ok(()),
         }
     }
@@ -234,14 +234,14 @@ impl<'a> Case<'a> {
         let deadline = expires.saturating_add(SKEW_SECONDS);
         let replayed = || {
             let detail = match once.ticket {
-                None => format!("the nonce {nonce} was used before with this key"),
+                None => format!("the nonce {nonce} was already used with this key"),
                 Some(_) => {
-                    format!("the ticket {nonce} was used before, for another request or too often")
+                    format!("the ticket {nonce} was already used for another request, or too many times")
                 }
             };
             Problem::new(ProblemType::Replayed, detail)
         };
-        // The cache is whole at every moment, whatever panicked meanwhile.
+        // The cache stays consistent, so a poisoned lock is safe to use.
         let replay = self.memory.replay.lock();
         let mut replay = replay.unwrap_or_else(PoisonError::into_inner);
         match replay.burn(once, deadline, self.arrived.now) {
@@ -249,12 +249,12 @@ impl<'a> Case<'a> {
             Burn::Replayed => Err(replayed()),
             Burn::ReplayedAgain => Ok(Some(Decision::Unproven(replayed()))),
             Burn::Late => {
-                let detail = format!("`expires` was {expires}, and it is later here by now");
+                let detail = format!("`expires` was {expires}, which has already passed on the authority's clock");
                 let problem = Problem::new(ProblemType::Expired, detail);
                 Ok(Some(Decision::Unproven(problem)))
             }
             Burn::Full => {
-                let detail = "too many nonces are kept at the moment";
+                let detail = "the nonce cache is full at the moment";
                 Err(Problem::new(ProblemType::Overloaded, detail).with_retry_after(5))
             }
         }
@@ -270,7 +270,7 @@ impl<'a> Case<'a> {
         }
     }
 
-    /// The key must have the role, and the customer's policy must allow what it is for.
+    /// Checks that the key has the role and that the customer's policy allows the operation.
     fn require(&self, role: Role, operation: Operation) -> Result<(), Problem> {
         self.require_role(&[self.credential.role(role)])?;
         if self.caller.customer.policy.allows(operation) {
@@ -287,7 +287,7 @@ impl<'a> Case<'a> {
             return Ok(());
         }
         let names: Vec<_> = roles.iter().map(Role::to_string).collect();
-        let detail = format!("this signing key has not the role {}", names.join(" or "));
+        let detail = format!("this signing key does not have the role {}", names.join(" or "));
         Err(Problem::new(ProblemType::NotPermitted, detail))
     }
 
@@ -306,7 +306,7 @@ impl<'a> Case<'a> {
         result
     }
 
-    /// The customer's policy may have this issued sealed only.
+    /// Requires a recipient if the customer's policy allows only sealed replies for this operation.
     fn require_recipient(
         &self,
         operation: Operation,
@@ -316,7 +316,7 @@ impl<'a> Case<'a> {
             return Ok(());
         }
         let detail =
-            format!("the customer's policy has {operation} issued sealed only: name `recipient`");
+            format!("the customer's policy requires sealed replies for {operation}: set `recipient`");
         Err(Problem::new(ProblemType::RecipientRequired, detail))
     }
 
@@ -376,7 +376,7 @@ impl<'a> Case<'a> {
         let permits = request.identities.len() * usize::from(request.days);
         let most = policy.max_batch as usize;
         if permits > most {
-            let detail = format!("{permits} permits; at most {most} are given at a time");
+            let detail = format!("{permits} permits requested; the limit is {most} per request");
             return Err(Problem::new(ProblemType::TooLarge, detail));
         }
         window::check_now(self.arrived.now, policy, request)
@@ -442,7 +442,8 @@ impl<'a> Case<'a> {
     }
 }
 
-/// What allows a request: the customer's signature, or a ticket that the customer signed for a device. Nothing is burnt yet.
+/// What authorises a request: the customer's signature, or a ticket that the customer signed for a device. Nothing is
+/// burnt yet.
 pub(super) enum Credential {
     /// The request itself is signed.
     Signature(Box<VerifiedRequest>),
@@ -492,7 +493,7 @@ impl Credential {
         }
     }
 
-    /// What is burnt under that key: a nonce or a ticket's id.
+    /// The nonce or ticket id to burn under that key.
     pub(super) fn nonce(&self) -> &Nonce {
         match self {
             Self::Signature(request) => &request.nonce,
@@ -500,7 +501,7 @@ impl Credential {
         }
     }
 
-    /// Until when it holds: unix seconds.
+    /// The expiry time, in Unix seconds.
     pub(super) fn expires(&self) -> u64 {
         match self {
             Self::Signature(request) => request.expires,
@@ -525,7 +526,7 @@ impl Credential {
         }
     }
 
-    /// The role that the key must have, `role` if the request itself is signed.
+    /// The role that the key needs: `role` for a signed request, the ticket role for a ticket.
     pub(super) fn role(&self, role: Role) -> Role {
         match self {
             Self::Signature(_) => role,

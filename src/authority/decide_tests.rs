@@ -1,4 +1,4 @@
-//! One request at a time through the decision, with a real registry and real secrets.
+//! Tests decisions on single requests, with a real registry and real secrets.
 #![allow(clippy::unwrap_used)]
 
 use std::time::Duration;
@@ -16,7 +16,7 @@ use super::*;
 
 const IDENTITY: &str = "abababababababababababababababababababababababababababababababab";
 
-/// An open authority, and the customer that asks it.
+/// An unlocked authority, and a customer that calls it.
 struct Open {
     keyring: Keyring,
     names: Names,
@@ -462,7 +462,7 @@ fn a_customer_with_its_part_of_the_revocations_gets_no_more_and_others_have_room
         detail,
         "customer acme has 50000 revocations, and may have no more as things are"
     );
-    // One that it has already is changed all the same.
+    // An existing revocation can still be changed.
     let known = format!(r#"{{"identity":"{}"}}"#, "00".repeat(32));
     assert_eq!(name(&open.ask(Call::Revoke, &known)), "a change");
 }

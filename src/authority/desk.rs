@@ -37,7 +37,7 @@ use super::vault::Vault;
 use crate::operator::{Answer, ClockReply, Hindrance, ManifestChainReply, Op, StatusReport};
 use crate::service::link::{PublicKeyRow, Snapshot};
 
-/// What the desk works with.
+/// The components that the desk uses.
 pub(super) struct Equipment {
     pub(super) token: Token,
     pub(super) notary: Arc<Notary>,
@@ -55,13 +55,13 @@ pub(super) struct Equipment {
     pub(super) digests: Digests,
 }
 
-/// How long an operator waits until the proxies know of a change, so that the first request finds it.
+/// How long an operator waits for a change to reach the proxies, so that the very next request sees it.
 const PROXIES_PATIENCE: Duration = Duration::from_secs(2);
 
-/// How often who does not wait for ever looks whether the desk is free.
+/// How often a caller with a deadline checks whether the desk is free.
 const LOOK_AGAIN: Duration = Duration::from_millis(5);
 
-/// How long an HSM that did not destroy a key is left alone.
+/// How long to wait before retrying an HSM that failed to destroy a key.
 pub(super) const RETIRE_PAUSE: Duration = Duration::from_secs(30);
 
 /// The desk. One operation at a time.
@@ -70,12 +70,12 @@ pub(super) struct Desk {
     state: Mutex<DeskState>,
 }
 
-/// What only one operation at a time may see or change.
+/// The state that only one operation at a time may access.
 pub(super) struct DeskState {
     pub(super) state: StateDir,
     pub(super) phase: Phase,
-    /// Events of a change that is durable in the state directory and could not be logged yet. At most
-    /// one change: the next one is not made before they are.
+    /// Events of a change that is durable in the state directory but not logged yet. There is at most one such change,
+    /// because the next must wait until they are logged.
     pub(super) unlogged: Backlog,
     /// Whether a change to the revocations failed and the disk has been unreadable since.
     pub(super) unread: bool,
@@ -83,20 +83,20 @@ pub(super) struct DeskState {
     pub(super) recovered: Option<Unlogged>,
     /// The log's revocations after a restore. Any that the registry lacks are added before anything is issued.
     pub(super) revocation_book: RevocationBook,
-    /// A reshare that waits for its holders; only while unlocked.
+    /// A reshare that is waiting for its holders. Exists only while unlocked.
     pub(super) resharing: Option<Box<Resharing>>,
-    /// A change of the HSMs that waits for its holders; only while unlocked.
+    /// A change of HSMs that is waiting for its holders. Exists only while unlocked.
     pub(super) changing: Option<Box<Changing>>,
-    /// When to look again for seal keys that must not exist any more.
+    /// When to check again for seal keys to destroy.
     pub(super) retire_again: Option<Instant>,
     /// The seal key of the last reshare that this process opened. It stands in for the note that a token without data objects cannot keep.
     pub(super) newest_key: Option<quorum::Name>,
-    /// An open drill, or a backup that was given for one.
+    /// An open drill, or a backup that was uploaded for one.
     pub(super) drills: Drills,
 }
 
 impl Desk {
-    /// A desk in front of a sealed authority, with the changes that are not logged.
+    /// A desk for a sealed authority. `recovered` has the changes that are not logged yet.
     pub(super) fn new(equipment: Equipment, state: StateDir, recovered: Option<Unlogged>) -> Self {
         let phase = Phase::Sealed(Sealed);
         Self {
@@ -110,7 +110,7 @@ impl Desk {
                 revocation_book: RevocationBook::default(),
                 resharing: None,
                 changing: None,
-                // A reshare may have been cut short by the end of the process before.
+                // The previous process may have died during a reshare.
                 retire_again: Some(Instant::now()),
                 newest_key: None,
                 drills: Drills::default(),
@@ -118,7 +118,7 @@ impl Desk {
         }
     }
 
-    /// With what the log knows of revocations.
+    /// Adds the revocations recorded in the log.
     pub(super) fn with_revocation_book(self, book: RevocationBook) -> Self {
         self.occupy().revocation_book = book;
         self
@@ -127,7 +127,7 @@ impl Desk {
     /// Performs an operation for the user `uid`.
     ///
     /// # Errors
-    /// The problem, as it goes to the operator.
+    /// The problem to send to the operator.
     pub(super) fn perform(&self, op: Op, uid: u32) -> Result<Answer, Problem> {
         let waits = matches!(
             op,
@@ -148,10 +148,10 @@ impl Desk {
             Effect::Other => {}
         }
         if waits {
-            // The desk is free meanwhile.
+            // The desk stays free during this wait.
             let number = self.equipment.snapshots.borrow().number;
             if !self.equipment.seen.wait(number, PROXIES_PATIENCE) {
-                tracing::warn!("a proxy has not said yet that it knows of the change");
+                tracing::warn!("a proxy has not acknowledged the change yet");
             }
         }
         Ok(done)
@@ -162,7 +162,7 @@ impl Desk {
             // An urgent lock must not wait behind an operation that is stuck on a slow HSM.
             self.equipment.vault.seal();
         }
-        // Not at the desk, where a suspension would wait behind it for an HSM that hangs.
+        // Check before taking the desk, so that a hanging HSM does not delay a suspension queued behind this.
         if Effect::of(&op) == Effect::Gives && self.equipment.vault.with(|_| ()).is_ok() {
             self.equipment.notary.check_ready()?;
         }
@@ -226,7 +226,7 @@ impl Desk {
             | Op::HsmAbort {}) => self.manage_hsms(&mut desk, op, uid),
             op => self.manage_customers(&mut desk, op, uid),
         };
-        // Notes how long the files are now.
+        // Record the files' new lengths.
         let _ = self.check_files(&mut desk);
         answer
     }
@@ -238,7 +238,7 @@ impl Desk {
             .status
             .note_state_displaced(displaced.is_some());
         let Some(file) = displaced else { return Ok(()) };
-        tracing::error!(file = %file.display(), "removed, moved or cut");
+        tracing::error!(file = %file.display(), "file was removed, moved or truncated");
         Err(hindered(Hindrance::StateDisplaced))
     }
 
@@ -257,7 +257,7 @@ impl Desk {
     /// Ends an expired session, and destroys keys left over from a reshare.
     pub(super) fn tick(&self) {
         let mut desk = self.occupy();
-        // After its end nothing more is logged.
+        // Nothing may be logged after shutdown.
         if matches!(desk.phase, Phase::Stopping) {
             return;
         }
@@ -270,24 +270,24 @@ impl Desk {
         }
         self.look_after_drills(&mut desk);
         let due = |time: &Instant| *time <= Instant::now();
-        // An HSM that was removed while unreachable.
+        // Keys are still owed on an HSM that was removed while unreachable.
         if desk.retire_again.is_none() && !self.equipment.status.owed_keys().is_empty() {
             desk.retire_again = Some(Instant::now() + RETIRE_PAUSE);
         }
-        // While a reshare or a change of the HSMs is open its new keys are there by right.
+        // The new keys of an open reshare or change of HSMs are not leftovers.
         let open = desk.resharing.is_some() || desk.changing.is_some();
         if desk.retire_again.as_ref().is_some_and(due) && !open {
             self.retire_keys(&mut desk);
         }
     }
 
-    /// Wipes everything and closes the desk, for the end of the process.
+    /// Wipes everything and closes the desk at shutdown.
     pub(super) fn close(&self) {
         let mut desk = self.occupy();
         self.seal(&mut desk, "stop", None);
         desk.phase = Phase::Stopping;
         if let Err(problem) = self.log_rest(&mut desk) {
-            tracing::error!(%problem, "the last change is not logged; the next start will say so");
+            tracing::error!(%problem, "the last change is not logged; the next start will report it");
         }
     }
 
@@ -296,7 +296,7 @@ impl Desk {
         self.equipment.status.report()
     }
 
-    /// Wipes first and logs afterwards: a log that cannot be written must not keep secrets open.
+    /// Wipes first and logs afterwards, so that a failing log cannot keep secrets in memory.
     pub(super) fn seal(&self, desk: &mut DeskState, reason: &str, operator: Option<u32>) {
         self.equipment.vault.seal();
         self.close_drill(desk, if operator.is_some() { "locked" } else { reason });
@@ -317,7 +317,7 @@ impl Desk {
         self.publish();
         tracing::info!(reason, "sealed");
         if let Err(error) = self.equipment.log.append_blocking(event) {
-            tracing::error!(%error, "the secrets are wiped, but the log did not take the entry");
+            tracing::error!(%error, "wiped the secrets, but could not write the audit entry");
         }
         let why = if operator.is_some() { "locked" } else { reason };
         self.undo_change(desk, why);
@@ -345,13 +345,13 @@ impl Desk {
         };
         desk.phase = Phase::Sealed(Sealed);
         self.note(&desk.phase);
-        tracing::info!("the unlock session expired; the shares it held are wiped");
+        tracing::info!("the unlock session expired; wiped its shares");
         if let Err(error) = self.equipment.log.append_blocking(event) {
-            tracing::error!(%error, "the log did not take the end of the session");
+            tracing::error!(%error, "could not write the end of the session to the audit log");
         }
     }
 
-    /// Makes an event durable before whatever follows.
+    /// Logs an event, and waits until it is durable.
     pub(super) fn log(&self, event: Event) -> Result<(), Problem> {
         let log = &self.equipment.log;
         log.append_blocking(event.clone())
@@ -360,7 +360,7 @@ impl Desk {
         Ok(())
     }
 
-    /// Remembers what an entry says for as long as the process runs.
+    /// Updates the in-memory records with an event that was just logged.
     pub(super) fn note_logged(&self, event: &Event) {
         self.equipment.status.note_key(event);
         self.equipment.plans.note(event);
@@ -371,7 +371,7 @@ impl Desk {
         self.equipment.status.note(phase);
     }
 
-    /// Tells the proxies what they need to know now.
+    /// Sends the proxies a current snapshot.
     pub(super) fn publish(&self) {
         let rows = |keyring: &Keyring| {
             keyring
@@ -393,12 +393,12 @@ impl Desk {
         }));
     }
 
-    /// Everything on the desk is valid between two operations, whatever panicked within one.
+    /// Takes the desk. Its state stays consistent, so a poisoned lock is safe to use.
     pub(super) fn occupy(&self) -> MutexGuard<'_, DeskState> {
         lock(&self.state)
     }
 
-    /// The same with a deadline, for callers that cannot wait for the HSM. `None` if the desk is still busy then.
+    /// Takes the desk with a deadline, for callers that cannot wait for the HSM. `None` if the desk is still busy then.
     pub(super) fn occupy_by(&self, deadline: Instant) -> Option<MutexGuard<'_, DeskState>> {
         loop {
             match self.state.try_lock() {
@@ -414,13 +414,13 @@ impl Desk {
 /// What an operation does to people's rights. That decides whether its answer waits for a checkpoint.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Effect {
-    /// A change of the registry that may give something.
+    /// A registry change that may grant something.
     Gives,
-    /// It settles something that was owed.
+    /// Waives the destruction of an owed key.
     Forgives,
     Restricts,
     Locks,
-    /// Nothing of these, or a ceremony that waits for its checkpoint itself.
+    /// None of the above, or a ceremony that waits for its own checkpoint.
     Other,
 }
 
@@ -444,10 +444,10 @@ impl Effect {
 
 pub(super) fn now() -> Result<Timestamp, Problem> {
     Timestamp::from_unix_seconds(unix_seconds())
-        .ok_or_else(|| Problem::new(ProblemType::Internal, "the clock is outside the calendar"))
+        .ok_or_else(|| Problem::new(ProblemType::Internal, "the clock is outside the supported date range"))
 }
 
-/// Approvals that came over the socket, each under the name by which a refusal calls it.
+/// Numbers the approvals from the socket, so that a refusal can name each one.
 pub(super) fn numbered(approvals: &[SignedApproval]) -> Vec<(String, SignedApproval)> {
     let names = (1..).map(|number| format!("approval {number}"));
     names.zip(approvals.iter().cloned()).collect()

@@ -37,7 +37,7 @@ fn a_suspension_takes_effect_before_the_log_has_it_and_a_resumption_after() {
     );
     assert_eq!(status(&office.vault), CustomerStatus::Suspended);
     drop(held);
-    // What waited for the log is settled by the next operation.
+    // The next operation logs the pending entries.
     office.desk.perform(Op::CustomerList {}, UID).unwrap();
     let held = office.clock.hold();
     let refused = office.desk.perform(resume(), UID).unwrap_err();

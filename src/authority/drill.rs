@@ -31,7 +31,7 @@ use crate::operator::{
 
 /// Unused input is dropped after this time.
 const KEPT: Duration = Duration::from_secs(600);
-/// How far the clock of a machine where a drill was held may be ahead, in seconds.
+/// How many seconds the clock of the machine that ran a drill may be ahead.
 const CLOCK_TOLERANCE: u64 = 120;
 
 /// The desk's drill state.
@@ -41,7 +41,7 @@ pub(super) struct Drills {
     open: Option<Box<Drilling>>,
 }
 
-/// The text of a backup or of a report, as far as it was given.
+/// The text of a backup or report, as uploaded so far.
 struct Loaded {
     text: Vec<u8>,
     since: Instant,
@@ -54,7 +54,7 @@ struct Drilling {
 }
 
 impl Desk {
-    /// Performs one of the operations of drills for the user `uid`.
+    /// Performs a drill operation for the user `uid`.
     pub(super) fn drill(&self, desk: &mut DeskState, op: Op) -> Result<Answer, Problem> {
         match op {
             Op::DrillLoad { offset, text } => load(desk, offset, &text).map(Answer::from),
@@ -84,9 +84,9 @@ impl Desk {
             reason: reason.to_owned(),
         };
         drop(drilling);
-        tracing::info!(reason, "the drill is ended; the shares it held are wiped");
+        tracing::info!(reason, "ended the drill and wiped its shares");
         if let Err(error) = self.equipment.log.append_blocking(event) {
-            tracing::error!(%error, "the log did not take the end of the drill");
+            tracing::error!(%error, "could not write the end of the drill to the audit log");
         }
     }
 
@@ -123,43 +123,43 @@ impl Desk {
             Phase::Stopping => return conflict("the authority is stopping"),
         }
         if desk.drills.open.is_some() {
-            let problem = Problem::new(ProblemType::Conflict, "a drill is open already");
+            let problem = Problem::new(ProblemType::Conflict, "a drill is already open");
             let remedy =
                 "leave out --backup to join it, or end it with `dta ceremony drill --close`";
             return Err(with_remedy(problem, Some(remedy)));
         }
         let lifetime = self.lifetime(minutes)?;
         let loaded = desk.drills.loaded.take().ok_or_else(|| {
-            Problem::new(ProblemType::NotFound, "no backup was given for the drill")
+            Problem::new(ProblemType::NotFound, "no backup was supplied for the drill")
         })?;
         let backup = Backup::parse(&loaded.text).map_err(|error| {
-            let problem = Problem::new(ProblemType::Malformed, format!("the backup: {error}"));
+            let problem = Problem::new(ProblemType::Malformed, format!("invalid backup: {error}"));
             with_remedy(problem, error.remedy())
         })?;
         let chain = desk.state.chain();
         let (theirs, ours) = (&backup.chain().current().unlock, &chain.current().unlock);
         if backup.chain().authority_id() != chain.authority_id() {
-            return conflict("the backup is of another authority");
+            return conflict("the backup belongs to another authority");
         }
         if theirs.set_id() != ours.set_id() {
             let detail = format!(
-                "the backup is of epoch {}, and epoch {} is in force: nothing opens it any more but the domain set",
+                "the backup is from epoch {}, but the current epoch is {}: only the domain set can still open it",
                 theirs.epoch(),
                 ours.epoch()
             );
             let problem = Problem::new(ProblemType::Conflict, detail);
             return Err(with_remedy(
                 problem,
-                Some("take a backup that was made after the last reshare"),
+                Some("use a backup made after the last reshare"),
             ));
         }
         if backup.chain().current().hash() != chain.current().hash() {
             let problem = Problem::new(
                 ProblemType::Conflict,
-                "the backup was made before an HSM was added or removed: it cannot be restored any more",
+                "the backup was made before an HSM was added or removed, so it can no longer be restored",
             );
             let remedy =
-                "take a backup that was made after the last `dta hsm add` or `dta hsm remove`";
+                "use a backup made after the last `dta hsm add` or `dta hsm remove`";
             return Err(with_remedy(problem, Some(remedy)));
         }
         let token = &self.equipment.token;
@@ -220,18 +220,18 @@ impl Desk {
         drop(drilling);
         self.log(event.clone())?;
         self.equipment.status.note_drill(&event, unix_seconds());
-        tracing::info!(good = held.is_ok(), "a drill was held");
+        tracing::info!(good = held.is_ok(), "finished a drill");
         if held.is_ok() {
             self.equipment.notary.cover_done()?;
         }
         held.map_err(|reason| {
             let detail = format!("the drill failed: {reason}; nothing was changed");
             let problem = Problem::new(ProblemType::Conflict, detail);
-            with_remedy(problem, Some("if the HSM is well, this backup cannot be relied on: make another and drill again"))
+            with_remedy(problem, Some("if the HSM is working, do not rely on this backup: make a new one and repeat the drill"))
         })
     }
 
-    /// Both locks of the backup, everything in it, and each commitment beside the running registry's.
+    /// Opens both locks and the whole backup, and compares each commitment with the running registry's.
     fn hold(&self, desk: &DeskState, drilling: &Drilling) -> Result<DrillOutcome, String> {
         let backup = &drilling.backup;
         let token = &self.equipment.token;
@@ -260,7 +260,7 @@ impl Desk {
         })
     }
 
-    /// Checks and logs the report of a drill of the domain set, which was given in pieces.
+    /// Checks and logs the domain set's drill report, which was uploaded in pieces.
     fn record(&self, desk: &mut DeskState) -> Result<StatusReport, Problem> {
         let refused = |error: ceremony::drill::DrillError| {
             let problem = Problem::new(ProblemType::ShareRefused, error.to_string());
@@ -269,7 +269,7 @@ impl Desk {
         let conflict = |detail: String| Problem::new(ProblemType::Conflict, detail);
         let given = desk.drills.loaded.take();
         let given = given
-            .ok_or_else(|| Problem::new(ProblemType::NotFound, "no report of a drill was given"))?;
+            .ok_or_else(|| Problem::new(ProblemType::NotFound, "no drill report was supplied"))?;
         let signed = SignedReport::parse(&given.text).map_err(refused)?;
         let chain = desk.state.chain();
         let holders = signed.check(chain).map_err(refused)?;
@@ -277,14 +277,14 @@ impl Desk {
         let held = report.time.unix_seconds();
         if held > now.saturating_add(CLOCK_TOLERANCE) {
             return Err(conflict(format!(
-                "the drill was held at {}, which is yet to come",
+                "the drill is dated {}, which is in the future",
                 report.time
             )));
         }
         let set_id = report.domain_set.to_string();
         if self.equipment.status.last_drill(&set_id) >= Some(held) {
             return Err(conflict(
-                "a drill of that time or a later one is recorded already".to_owned(),
+                "a drill from that time or later is already recorded".to_owned(),
             ));
         }
         self.equipment
@@ -314,11 +314,11 @@ impl Desk {
     }
 }
 
-/// Adds a piece to the backup or report that is being given.
+/// Appends a piece to the backup or report that is being uploaded.
 fn load(desk: &mut DeskState, offset: u64, text: &str) -> Result<DrillLoaded, Problem> {
     if text.len() > PIECE {
         let detail = format!(
-            "the piece has {} bytes; at most {PIECE} are taken",
+            "the piece has {} bytes; the limit is {PIECE}",
             text.len()
         );
         return Err(Problem::new(ProblemType::TooLarge, detail));
@@ -332,11 +332,11 @@ fn load(desk: &mut DeskState, offset: u64, text: &str) -> Result<DrillLoaded, Pr
     let loaded = desk.drills.loaded.as_mut();
     let loaded = loaded.filter(|loaded| loaded.text.len() as u64 == offset);
     let loaded = loaded.ok_or_else(|| {
-        let detail = "the piece does not follow the one before; somebody else gives something too";
+        let detail = "the piece does not follow the previous one; somebody else is uploading at the same time";
         Problem::new(ProblemType::Conflict, detail)
     })?;
     if loaded.text.len() + text.len() > LONGEST_BACKUP {
-        let detail = format!("a backup has at most {LONGEST_BACKUP} bytes");
+        let detail = format!("a backup may have at most {LONGEST_BACKUP} bytes");
         return Err(Problem::new(ProblemType::TooLarge, detail));
     }
     loaded.text.extend_from_slice(text.as_bytes());
@@ -368,7 +368,7 @@ fn describe(drilling: &Drilling) -> DrillReply {
     }
 }
 
-/// How many keys of the backup the running registry has too; each must have the same commitment.
+/// Counts the backup's keys that are also in the running registry. Their commitments must match.
 fn compare(backup: &Registry, running: &Registry) -> Result<u64, String> {
     let mut compared = 0;
     for key in backup.master_keys().filter(|key| key.is_served()) {
@@ -397,12 +397,12 @@ fn check_proven(report: &DrillReport, running: &Registry) -> Result<(), String> 
         match proven.get(&(customer, version)) {
             Some(commitment) if *commitment.as_bytes() != known.commitment => {
                 return Err(format!(
-                    "the report proves another commitment of {what} than this D-TA has"
+                    "the report's commitment for {what} does not match this D-TA's"
                 ));
             }
             None if known.is_served() && known.created < report.made => {
                 return Err(format!(
-                    "the report passes over {what}, which was served when the backup was made"
+                    "the report omits {what}, which was in service when the backup was made"
                 ));
             }
             _ => {}

@@ -9,14 +9,14 @@ use crate::operator::DrillStatus;
 
 const DAY: u64 = 24 * 60 * 60;
 
-/// What is known of drills. Made from the log at the start, so it survives a restart.
+/// The drill history. It is rebuilt from the log at startup, so it survives a restart.
 #[derive(Clone, Debug, Default)]
 pub(super) struct DrillBook {
-    /// How often, in days; 0 is never.
+    /// Days between drills. 0 means never.
     days: u16,
-    /// The last good one of each set, by set id; unix seconds.
+    /// Each set's last successful drill in Unix seconds, by set id.
     last: BTreeMap<String, u64>,
-    /// When the log last said that one is overdue.
+    /// When an overdue drill was last logged.
     warned: u64,
 }
 
@@ -28,7 +28,7 @@ impl DrillBook {
         }
     }
 
-    /// Takes note of an entry of the log, with its time.
+    /// Records a log entry and its time.
     pub(super) fn note(&mut self, event: &Event, time: u64) {
         match event {
             Event::Drill {
@@ -44,7 +44,7 @@ impl DrillBook {
         }
     }
 
-    /// The last good drill of a set, unix seconds.
+    /// A set's last successful drill, in Unix seconds.
     pub(super) fn last(&self, set_id: &str) -> Option<u64> {
         self.last.get(set_id).copied()
     }
@@ -97,7 +97,7 @@ impl DrillBook {
     }
 }
 
-/// The outcome of a drill that counts.
+/// The outcome of a successful drill.
 pub(super) const GOOD: &str = "good";
 
 /// When the first manifest with this set was made.

@@ -7,7 +7,7 @@ use std::sync::{Arc, Weak};
 
 use state::{CustomerId, PointMark};
 
-/// One identity that is held back, until this is dropped.
+/// Blocks permits for one identity until it is dropped.
 #[derive(Debug)]
 pub(super) struct Hold {
     pub(super) customer: CustomerId,
@@ -17,12 +17,12 @@ pub(super) struct Hold {
     pub(super) from: u32,
 }
 
-/// All of them: no more than there are orders at the desk.
+/// All holds. There is at most one per order waiting for the desk.
 #[derive(Debug, Default)]
 pub(super) struct Holds(Vec<Weak<Hold>>);
 
 impl Holds {
-    /// Holds an identity back.
+    /// Blocks permits for an identity.
     pub(super) fn add(&mut self, hold: Hold) -> Arc<Hold> {
         let hold = Arc::new(hold);
         self.0.retain(|other| other.strong_count() > 0);
@@ -30,7 +30,7 @@ impl Holds {
         hold
     }
 
-    /// From which day on this customer's devices with this point are held back.
+    /// The first day for which this customer's devices with this point get no permits.
     pub(super) fn held_from(&self, customer: &CustomerId, point: &PointMark) -> Option<u32> {
         let held = self.0.iter().filter_map(Weak::upgrade);
         held.filter(|hold| hold.customer == *customer && hold.points.contains(point))

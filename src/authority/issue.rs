@@ -15,14 +15,14 @@ use zeroize::Zeroizing;
 
 use super::keyring::{Master, identity};
 
-/// Something to be issued, once its event is durable.
+/// A reply to send once its event is durable.
 pub(super) struct Issued {
     /// The reply's body, sealed if a recipient was named.
     pub(super) body: Zeroizing<Vec<u8>>,
     pub(super) event: Event,
 }
 
-/// What is issued under which key, for which request.
+/// The key and the request that an issuance is for.
 pub(super) struct Issuance<'a> {
     pub(super) authority_id: &'a AuthorityIdHex,
     pub(super) master: &'a Master,
@@ -33,7 +33,7 @@ pub(super) struct Issuance<'a> {
 }
 
 impl Issuance<'_> {
-    /// `s * A`. The point `A` is the caller's, who needed it for the log before.
+    /// `s * A`. The caller passes `A`, having already computed it for the log.
     pub(super) fn client_share(
         self,
         request: &ClientShareRequest,
@@ -143,7 +143,7 @@ impl Issuance<'_> {
         Ok(Issued { body, event })
     }
 
-    /// The body as it leaves: sealed for this request, if a recipient is named.
+    /// The body to send, sealed for this request if it names a recipient.
     fn sealed(
         &self,
         recipient: Option<&RecipientHex>,
@@ -175,7 +175,7 @@ fn encoding(wanted: Option<Encoding>) -> mpin::Encoding {
     }
 }
 
-/// Random bytes that make the digest of an unsealed reply useless for guessing what is in it.
+/// Random bytes, so that nobody can use the digest of an unsealed reply to guess its content.
 fn blind() -> Result<Blind, Problem> {
     let mut bytes = [0; 32];
     getrandom::fill(&mut bytes).map_err(|error| internal(&error))?;
@@ -183,10 +183,10 @@ fn blind() -> Result<Blind, Problem> {
 }
 
 pub(super) fn internal(error: &dyn std::error::Error) -> Problem {
-    tracing::error!(%error, "a reply could not be made");
+    tracing::error!(%error, "could not build a reply");
     Problem::new(
         ProblemType::Internal,
-        "the reply could not be made; the log says why",
+        "the reply could not be built; see the authority's log for the cause",
     )
 }
 

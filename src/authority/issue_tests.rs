@@ -19,7 +19,7 @@ fn text<'a>(record: &'a Value, name: &str) -> &'a str {
     record[name].as_str().unwrap()
 }
 
-/// A master key of the legacy suite with a secret of Milagro's: 48 bytes, of which 16 are zero.
+/// A legacy-suite master key from one of Milagro's secrets: 48 bytes, 16 of them zero.
 fn master(secret: &str) -> Master {
     let bytes: [u8; 48] = hex::decode(secret).unwrap().try_into().unwrap();
     let secret = MasterSecret::from_be_bytes(bytes[16..].try_into().unwrap()).unwrap();
@@ -92,7 +92,7 @@ fn permits_leave_as_milagro_makes_them() {
     let mut compared = 0;
     for record in &records("milagro_bls381_time_permits.json") {
         let day = u32::try_from(record["DATE"].as_u64().unwrap()).unwrap();
-        // One is of a day that no calendar has.
+        // One vector has a day outside the supported date range.
         let Some(from) = PermitDate::from_day_number(day) else {
             continue;
         };

@@ -54,29 +54,29 @@ use crate::service::routes::{Call, Claim};
 
 /// Limit on concurrent requests: one batch of the log.
 const MAX_REQUESTS: u32 = 512;
-/// Time for the body of one request to arrive; a proxy has it whole before it forwards it.
+/// Time limit for a request body to arrive. A proxy reads the whole body before forwarding it.
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Limit on running and queued bulk requests, streams included. Each chunk takes a core for tens of milliseconds.
 const MAX_BULK: u32 = 32;
-/// Changes of the state directory that wait for the desk or are in work there, one after another.
+/// Limit on changes to the state directory that are queued or running at the desk. They run one at a time.
 const MAX_CHANGES: u32 = 32;
-/// How long a change waits for the desk: less than a proxy waits for its reply, so that the sender is told.
+/// How long a change waits for the desk. This is shorter than the proxy's timeout, so that the sender gets an answer.
 const CHANGE_PATIENCE: Duration = Duration::from_secs(10);
-/// A request for permits with a longer body than this is for many.
+/// A permit request with a longer body counts as bulk work.
 const BULK_BODY: usize = 1_024;
 
-/// What is public about this authority.
+/// This authority's public details.
 #[derive(Clone, Debug)]
 pub(super) struct Identification {
     pub(super) name: String,
     pub(super) node: ThisNode,
 }
 
-/// What an issuer is set up with.
+/// The components that an issuer needs.
 pub(super) struct Setup {
     pub(super) names: Names,
     pub(super) identification: Identification,
-    /// Makes the changes that customers ask for. Vault, log and ledger are shared with it.
+    /// Makes the changes that customers ask for. It shares the vault, log and ledger with the issuer.
     pub(super) desk: Arc<Desk>,
 }
 
@@ -86,29 +86,29 @@ pub(super) struct Setup {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Party {
     Customer(CustomerId),
-    /// All devices with tickets of that customer: however many they are, they wait behind themselves, and its servers do not.
+    /// All devices that use this customer's tickets. They share one queue, so they cannot delay the customer's servers.
     Tickets(CustomerId),
     /// Any sender that names no known key.
     Stranger,
 }
 
-/// Everything that answering needs.
+/// Everything needed to answer requests.
 pub(super) struct Issuer {
     setup: Setup,
     memory: Memory,
     pub(super) refusals: RefusalCounter,
     pub(super) meters: RequestMeters,
     pub(super) issued: IntCounterVec,
-    /// A turn is a core to compute with.
+    /// Each turn grants one core.
     requests: Arc<Fair<Party>>,
-    /// A turn is one of the few cores that are given to work of many milliseconds.
+    /// Each turn grants one of the few cores allowed for work that takes many milliseconds.
     bulk: Arc<Fair<Party>>,
-    /// A turn is the desk.
+    /// Each turn grants the desk.
     changes: Arc<Fair<Party>>,
 }
 
 impl Issuer {
-    /// An issuer that refuses the nonces that were burnt before the start.
+    /// An issuer that refuses nonces burnt before this process started.
     pub(super) fn new<'a>(setup: Setup, burnt: impl Iterator<Item = &'a BurntNonce>) -> Self {
         let mut memory = Memory::default();
         let replay = memory.replay.get_mut().expect("nobody else has it yet");
@@ -135,7 +135,7 @@ impl Issuer {
         }
     }
 
-    /// Finds the call that a forwarded request is for, and answers it.
+    /// Routes a forwarded request to its call, and answers it.
     pub(super) async fn answer_request<B>(
         self: &Arc<Self>,
         request: Request<B>,
@@ -160,7 +160,7 @@ impl Issuer {
         }
     }
 
-    /// Answers one request with a reply, whatever happens.
+    /// Answers one request. Always returns a reply, even on failure.
     pub(super) async fn answer<B>(
         self: &Arc<Self>,
         call: Call,
@@ -198,7 +198,7 @@ impl Issuer {
                 }
             })?;
         if !all_fit {
-            return Err("there are more than the memory for nonces holds".into());
+            return Err("they do not all fit in the nonce cache".into());
         }
         let mut replay = lock(&self.memory.replay);
         if replay.horizon() == horizon {
@@ -207,7 +207,7 @@ impl Issuer {
         Ok(())
     }
 
-    /// Refuses without a signature, and counts it.
+    /// Builds an unsigned refusal, and counts it.
     pub(super) fn refuse_unsigned(&self, problem: &Problem) -> Reply {
         self.refusals.count(problem.kind());
         tracing::debug!(problem = problem.kind().name(), "refused");
@@ -222,14 +222,14 @@ impl Issuer {
     pub(super) fn take_refusals(&self, report: RefusalReport) -> Result<(), Problem> {
         let unknown = |name: &&String| ProblemType::from_name(name).is_none();
         if let Some(name) = report.counts.keys().find(unknown) {
-            let detail = format!("{name:?} is no problem type");
+            let detail = format!("{name:?} is not a problem type");
             return Err(Problem::new(ProblemType::Malformed, detail));
         }
         self.refusals.add(report);
         Ok(())
     }
 
-    /// Logs the minutes that are over.
+    /// Logs the refusal counts of completed minutes.
     pub(super) async fn log_refusals(&self) {
         for report in self.refusals.take_finished() {
             let event = refusal_event(report.clone());
@@ -237,7 +237,7 @@ impl Issuer {
                 // An entry that timed out is still queued, and is written when the disk recovers.
                 Ok(_) | Err(AppendError::TimedOut { .. }) => {}
                 Err(error) => {
-                    tracing::warn!(%error, "the counters of a minute are not logged yet");
+                    tracing::warn!(%error, "could not log a minute's refusal counts yet");
                     self.refusals.put_back(report);
                 }
             }
@@ -301,12 +301,12 @@ impl Issuer {
         let held = desk.hold_back(&order)?;
         let deadline = Instant::now() + CHANGE_PATIENCE;
         if matches!(order.what, What::Lift) {
-            // Before its turn: no revocation waits behind it for an HSM that hangs.
+            // Check before taking a turn, so that a hanging HSM does not delay revocations queued behind this.
             let desk = Arc::clone(&desk);
             let ready = tokio::task::spawn_blocking(move || desk.equipment.notary.check_ready());
             let ready = tokio::time::timeout_at(deadline.into(), ready).await;
             if !matches!(ready, Ok(Ok(Ok(())))) {
-                let detail = "nothing was lifted, as the audit log cannot be signed at present";
+                let detail = "the revocation was not lifted, because the audit log cannot be signed at the moment";
                 let problem = Problem::new(ProblemType::AuditUnavailable, detail);
                 return self.refuse_late(arrived, request, problem).await;
             }
@@ -320,10 +320,10 @@ impl Issuer {
             outcome.and_then(|info| desk.cover_order(&order).map(|()| info))
         });
         let outcome = work.await.map_err(|panic| {
-            tracing::error!(%panic, "a change failed within");
+            tracing::error!(%panic, "a change failed with an internal error");
             Problem::new(
                 ProblemType::Internal,
-                "the change failed within the authority",
+                "the change failed with an internal error in the authority",
             )
         })?;
         match outcome {
@@ -332,7 +332,7 @@ impl Issuer {
         }
     }
 
-    /// Whether one more refusal of this customer is logged by itself.
+    /// Whether this customer's next refusal gets its own log entry.
     pub(super) fn logs_refusal(&self, customer: &CustomerId) -> bool {
         self.memory.rates.logs_refusal(customer, Instant::now())
     }
@@ -341,7 +341,7 @@ impl Issuer {
         self.changes.enter(party.clone(), 1).map_err(overloaded)
     }
 
-    /// A place for work of many milliseconds.
+    /// Takes a place in the queue for bulk work.
     fn enter_bulk(&self, party: &Party) -> Result<Place<Party>, Problem> {
         self.bulk.enter(party.clone(), 1).map_err(overloaded)
     }
@@ -389,7 +389,8 @@ impl Issuer {
             // Revoking a device must not wait for the HSM or the clock.
             Call::Revoke | Call::Revocations => Ok(()),
             Call::Authority => match self.status().hindrance() {
-                // Nor does the response key that a client needs for that. The crate `client` fetches it without any header field.
+                // Nor must fetching the response key, which a client needs in order to revoke. The `client` crate
+                // fetches it without any headers.
                 Some(Hindrance::Unsigned | Hindrance::ClockFault | Hindrance::Stalled)
                     if head.headers.is_empty() || is_signed(head) =>
                 {
@@ -404,7 +405,7 @@ impl Issuer {
 
     pub(super) fn check_issuing(&self) -> Result<(), Problem> {
         match self.status().hindrance() {
-            // The vault refuses by itself while it is sealed, and a slow disk gets its two seconds.
+            // A sealed vault refuses requests itself, and a slow disk gets two seconds to respond.
             None | Some(Hindrance::Sealed | Hindrance::Stalled) => Ok(()),
             Some(blocked) => Err(hindered(blocked)),
         }
@@ -506,7 +507,7 @@ impl Issuer {
     }
 }
 
-/// Burns a nonce from the log. Says whether there was room.
+/// Burns a nonce from the log. Returns whether there was room.
 fn recall(replay: &mut ReplayCache, one: &BurntNonce) -> bool {
     let once = Once {
         keyid: &one.keyid,
@@ -540,11 +541,11 @@ pub(super) type Appended = Result<Receipt, AppendError>;
 struct Places {
     party: Party,
     place: Place<Party>,
-    /// Among the changes or the bulk work, where the call showed in advance that it belongs there.
+    /// A place in the queue for changes or bulk work, if the call is known in advance to need one.
     further: Option<Place<Party>>,
 }
 
-/// What is left of a request once it is decided.
+/// The work that remains once a request is decided.
 type Rest<'a> = BoxFuture<'a, Result<Response<ReplyBody>, Problem>>;
 
 /// Keeps `place` taken until `work` is done.

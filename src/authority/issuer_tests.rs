@@ -105,7 +105,7 @@ async fn strangers_that_fill_their_places_keep_no_customer_out() {
     assert_eq!(reply.status(), 200);
 }
 
-/// The customer's signed request, answered: status and body.
+/// Sends a signed request as the customer, and returns the reply's status and body.
 async fn ask(office: &Office, call: Call, body: &Value) -> (u16, Value) {
     let body = body.to_string().into_bytes();
     let key = &office.customer_key;
@@ -168,7 +168,7 @@ async fn a_revocation_takes_effect_before_the_log_has_it_and_a_lifted_one_after(
         (403, &"/problems/revoked".into())
     );
 
-    // Asked again: it is revoked already, and what waited for the log is there now.
+    // A second request finds the identity already revoked, and the pending entry is now in the log.
     assert_eq!(ask(&office, Call::Revoke, &named).await.0, 200);
     let held = office.clock.hold();
     assert_eq!(ask(&office, Call::Lift, &named).await.0, 503);
@@ -185,7 +185,7 @@ async fn a_revocation_takes_effect_before_the_log_has_it_and_a_lifted_one_after(
     assert!(office.logged().contains(&"revocation-lifted".to_owned()));
 }
 
-/// How many places a party can have of these.
+/// How many places a party can take in this queue.
 fn places(fair: &Arc<Fair<Party>>, party: &Party) -> usize {
     let held: Vec<_> = std::iter::from_fn(|| fair.enter(party.clone(), 1).ok()).collect();
     held.len()
@@ -252,14 +252,14 @@ async fn a_change_that_nobody_waits_for_any_more_keeps_its_turn_and_its_place() 
     drop(busy);
     drop(next.turn().await);
     drop(next);
-    // The turn is free a moment before the place.
+    // The turn is released just before the place.
     while places(changes, &acme) != MAX_CHANGES as usize / 2 {
         tokio::task::yield_now().await;
     }
     assert_eq!(office.logged(), ["identity-revoked"]);
 }
 
-/// The order in a signed request to revoke.
+/// The order from a signed revocation request.
 fn order(office: &Office, identity: &str) -> Box<Order> {
     let body = serde_json::json!({ "identity": identity }).to_string();
     let key = &office.customer_key;
@@ -275,7 +275,7 @@ fn order(office: &Office, identity: &str) -> Box<Order> {
     }
 }
 
-/// Long enough for a desk that is free.
+/// A deadline that is long enough if the desk is free.
 fn soon() -> Instant {
     Instant::now() + Duration::from_millis(50)
 }
@@ -357,7 +357,7 @@ async fn devices_with_tickets_keep_neither_the_servers_of_their_customer_nor_oth
     while waiting.next().now_or_never().is_some() {}
     let body = serde_json::json!({ "identity": "ab".repeat(32) });
     assert_eq!(ask(&office, Call::ClientShare, &body).await.0, 200);
-    // A stranger who carries something that is no ticket is in the strangers' line.
+    // A request with a bogus ticket goes into the strangers' queue.
     let request = hyper::Request::post("/v1/client-shares").header("authorization", "DTA-Ticket x");
     let stranger = request.body(()).unwrap().into_parts().0;
     assert_eq!(

@@ -24,8 +24,9 @@ use super::token::with_remedy;
 use crate::operator::{Answer, OrderApproval, malformed};
 
 /// The remedy for an order that nobody authorised.
-const HOW: &str = "the customer signs an order with `dta request sign-key` for --signed-by; or `dta customer key order` \
-                   writes one, approvers run `dta ceremony approve` on it, and each gives an --approval";
+const HOW: &str = "either the customer signs an order with `dta request sign-key`, and you pass it with --signed-by; \
+ or write an order with `dta customer key order`, have approvers run `dta ceremony approve` on it, and pass each \
+ approval with --approval";
 
 /// Who authorised a key.
 struct Word {
@@ -35,7 +36,7 @@ struct Word {
 }
 
 impl Desk {
-    /// Registers the key of an order.
+    /// Registers the key that an order names.
     pub(super) fn add_key(
         &self,
         desk: &mut DeskState,
@@ -74,11 +75,11 @@ impl Desk {
         self.show(desk, &author.customer)
     }
 
-    /// By one of the customer's own keys.
+    /// Checks an order that is signed by one of the customer's own keys.
     fn signed(&self, author: &Author, text: &str, now: Timestamp) -> Result<Word, Problem> {
         if KeyOrder::parse(text.as_bytes()).is_ok() {
-            let detail = "nobody has signed the order: a further key needs a signature by one of the customer's keys, \
-                          or approvals";
+            let detail = "the order is not signed: an additional key needs approvals, or a signature by one of the \
+             customer's keys";
             return Err(refused(detail.to_owned(), HOW));
         }
         let signed =
@@ -92,7 +93,7 @@ impl Desk {
             .filter(|key| key.customer == author.customer)
             .ok_or_else(|| {
                 let detail = format!(
-                    "{keyid}, which signs the order, is no key of {}",
+                    "the order is signed by {keyid}, which is not a key of {}",
                     author.customer
                 );
                 refused(detail, HOW)
@@ -100,13 +101,13 @@ impl Desk {
         match signer.validity(now) {
             KeyValidity::Valid => {}
             KeyValidity::NotYet => return Err(invalid(keyid, "is not valid yet")),
-            KeyValidity::Expired => return Err(invalid(keyid, "is not valid any more")),
+            KeyValidity::Expired => return Err(invalid(keyid, "has expired")),
             KeyValidity::Revoked => return Err(invalid(keyid, "was revoked")),
         }
         let public = VerifyingKey::from_raw(&signer.public_key).map_err(malformed)?;
         if !signed.is_signed_by(&public) {
             let detail =
-                "the signature of the order does not hold: it was changed after it was signed";
+                "the order's signature is invalid: the order was changed after it was signed";
             let kind = ProblemType::BadSignature;
             return Err(with_remedy(
                 Problem::new(kind, detail),
@@ -125,16 +126,16 @@ impl Desk {
         let order = KeyOrder::parse(text.as_bytes()).map_err(|error| order_problem(&error))?;
         let plan = self.plan_in_force(approval)?;
         if plan.approval.is_none() {
-            let remedy = "have one of the customer's keys sign the order; a reshare under a plan with [approval] names approvers";
+            let remedy = "have one of the customer's keys sign the order; to name approvers, reshare with a plan that has [approval]";
             return Err(refused(
-                "the plan of this D-TA names no approvers".to_owned(),
+                "this D-TA's plan names no approvers".to_owned(),
                 remedy,
             ));
         }
         let given = numbered(&approval.approvals);
         let paper = Paper::new(&plan, text.as_bytes());
         let approved = Approved::check(&paper, given).map_err(|error| {
-            let remedy = "approvers run `dta ceremony approve ORDER --of PLAN`; pass each file by --approval";
+            let remedy = "have approvers run `dta ceremony approve ORDER --of PLAN`, then pass each file with --approval";
             refused(error.to_string().replacen("the plan", "the order", 1), remedy)
         })?;
         let names = approved.approvals().iter();
@@ -146,34 +147,34 @@ impl Desk {
         })
     }
 
-    /// The plan that the operator brings, if it is the one by which this D-TA was last founded, recovered or reshared.
+    /// Returns the operator's plan, if it is the plan of this D-TA's last founding, recovery or reshare.
     fn plan_in_force(&self, approval: &OrderApproval) -> Result<Plan, Problem> {
         let Some(latest) = self.equipment.plans.transcript() else {
             let detail =
-                "the audit log of this D-TA names no transcript, so its approvers are not known";
-            let remedy = "have one of the customer's keys sign the order; after the next reshare approvers are known again";
+                "this D-TA's audit log names no transcript, so its approvers are unknown";
+            let remedy = "have one of the customer's keys sign the order; approvals work again after the next reshare";
             return Err(refused(detail.to_owned(), remedy));
         };
         let chain = self.equipment.status.manifests();
         let held = HeldBy::of_transcript(approval.transcript.as_bytes(), &chain)
-            .map_err(|error| malformed(format!("the transcript: {error}")))?;
+            .map_err(|error| malformed(format!("invalid transcript: {error}")))?;
         if held.transcript != latest {
             let detail = format!(
-                "the transcript is {}, and the audit log names {latest} as the latest",
+                "the transcript's hash is {}, but the latest one in the audit log is {latest}",
                 held.transcript
             );
             let remedy =
-                "bring the transcript of the last founding, recovery or reshare, and its plan";
+                "pass the transcript and plan of the last founding, recovery or reshare";
             return Err(refused(detail, remedy));
         }
         if !held.is_signed {
             let detail = "the transcript is not signed by a node key of this D-TA".to_owned();
             return Err(refused(
                 detail,
-                "bring the very file that the ceremony wrote",
+                "pass the exact file that the ceremony wrote",
             ));
         }
-        // A crash may have taken the entry of a later reshare, and its approvers may be others.
+        // A crash may have lost the entry of a later reshare, which may have different approvers.
         if held.set_id != chain.current().unlock.set_id() {
             let detail = "the transcript is from before the last reshare".to_owned();
             return Err(refused(
@@ -184,31 +185,31 @@ impl Desk {
         let plan = plan::check(&approval.plan).map_err(malformed)?;
         if *plan.hash.as_bytes() != held.plan.0 {
             let detail = format!(
-                "the plan is {}, and the transcript names {}",
+                "the plan's hash is {}, but the transcript names {}",
                 plan.hash, held.plan
             );
-            return Err(refused(detail, "bring the very file of that ceremony"));
+            return Err(refused(detail, "pass the exact plan file that the ceremony used"));
         }
         Ok(plan)
     }
 }
 
-/// An order is for one customer of one D-TA.
+/// Checks that the order is for this D-TA and this customer.
 fn check_place(here: &[u8; 32], author: &Author, order: &KeyOrder) -> Result<(), Problem> {
     if order.authority.as_bytes() != here {
         let here = hex::encode(here);
         let detail = format!(
-            "the order is for the D-TA {}, and this is {here}",
+            "the order is for D-TA {}, but this is {here}",
             order.authority
         );
-        return Err(refused(detail, "sign one for this D-TA"));
+        return Err(refused(detail, "sign an order for this D-TA"));
     }
     if order.customer != author.customer.as_str() {
         let detail = format!(
-            "the order is for the customer {}, and not for {}",
+            "the order is for customer {}, not {}",
             order.customer, author.customer
         );
-        return Err(refused(detail, "name the customer whose key it is"));
+        return Err(refused(detail, "name the customer that the key belongs to"));
     }
     Ok(())
 }
@@ -232,13 +233,13 @@ fn check_roles(order: &KeyOrder, signer: &SigningKey) -> Result<(), Problem> {
         return Ok(());
     }
     let detail = format!(
-        "the order is for the role {}, which {}, the key that signs it, has not itself",
+        "the order grants the role {}, which its signing key {} does not have",
         beyond.join(", "),
         signer.keyid
     );
     Err(refused(
         detail,
-        "have it signed with a key that has these roles, or approved",
+        "sign the order with a key that has these roles, or have it approved",
     ))
 }
 
@@ -246,7 +247,7 @@ fn ordered_key(order: &KeyOrder) -> Result<NewSigningKey, Problem> {
     let time = |seconds: Option<u64>| {
         let time = seconds.map(|seconds| {
             Timestamp::from_unix_seconds(seconds)
-                .ok_or_else(|| malformed("a time beyond the year 9999"))
+                .ok_or_else(|| malformed("the time is after the year 9999"))
         });
         time.transpose()
     };
@@ -266,7 +267,7 @@ fn refused(detail: String, remedy: &str) -> Problem {
 }
 
 fn invalid(keyid: &str, why: &str) -> Problem {
-    refused(format!("{keyid}, which signs the order, {why}"), HOW)
+    refused(format!("the order is signed by {keyid}, which {why}"), HOW)
 }
 
 fn order_problem(error: &KeyOrderError) -> Problem {

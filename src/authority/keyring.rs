@@ -26,17 +26,17 @@ use crate::operator::{MasterKeyReport, MasterKeyState};
 /// The unlocked secrets and the verified registry.
 pub(super) struct Keyring {
     registry: Registry,
-    /// By key id: the keys that have not been revoked, ready to verify.
+    /// The unrevoked signing keys by key id, parsed and ready for verifying.
     verifying: HashMap<String, VerifyingKey>,
     masters: HashMap<CustomerId, BTreeMap<KeyVersion, Master>>,
-    /// To whom no permits are issued.
+    /// The identities that get no permits.
     pub(super) revocations: Revocations,
     pub(super) holds: Holds,
     pub(super) log_key: LogKey,
     pub(super) response: ResponseKey,
 }
 
-/// A master secret that is served.
+/// A master secret in service.
 pub(super) struct Master {
     pub(super) info: MasterKeyInfo,
     pub(super) suite: mpin::Suite,
@@ -58,10 +58,10 @@ pub(super) struct Caller<'a> {
 }
 
 impl Keyring {
-    /// The keyring of a verified registry, with the secrets of all master keys that are served.
+    /// Builds the keyring from a verified registry and the secrets of all master keys in service.
     ///
     /// # Errors
-    /// When a registered signing key is no point of its curve.
+    /// If a registered signing key is not a point on its curve.
     pub(super) fn new(
         registry: Registry,
         masters: impl IntoIterator<Item = (MasterKey, MasterSecret)>,
@@ -85,10 +85,10 @@ impl Keyring {
         Ok(keyring)
     }
 
-    /// Takes over the registry as it is after a change.
+    /// Replaces the registry after a change.
     ///
     /// # Errors
-    /// As [`Keyring::new`]; nothing is changed then.
+    /// As for [`Keyring::new`]. The keyring is then unchanged.
     pub(super) fn replace_registry(&mut self, registry: Registry) -> Result<(), KeyError> {
         self.verifying = verifying_keys(&registry)?;
         self.registry = registry;
@@ -104,7 +104,7 @@ impl Keyring {
         Ok(())
     }
 
-    /// With the revocations as they were verified.
+    /// Adds the verified revocations.
     pub(super) fn with_revocations(self, revocations: Revocations) -> Self {
         Self {
             revocations,
@@ -125,7 +125,7 @@ impl Keyring {
             .insert(master.info.key, master);
     }
 
-    /// Whether the secret of this master key is here.
+    /// Whether the keyring has this master key's secret.
     pub(super) fn has_master(&self, key: &MasterKey) -> bool {
         let version = describe_master(key).key;
         self.masters
@@ -157,7 +157,7 @@ impl Keyring {
         }
     }
 
-    /// Who signs with this key.
+    /// The customer that owns this signing key.
     pub(super) fn caller(&self, keyid: &str) -> Option<Caller<'_>> {
         static NONE: BTreeMap<KeyVersion, Master> = BTreeMap::new();
         let signing_key = self.registry.signing_key(&keyid.parse().ok()?)?;
@@ -172,7 +172,7 @@ impl Keyring {
 }
 
 impl<'a> Caller<'a> {
-    /// The master key that a request means.
+    /// Selects the master key for a request.
     ///
     /// # Errors
     /// `key-unknown` for a version that is not served, `key-required` when several are.
@@ -184,7 +184,7 @@ impl<'a> Caller<'a> {
         let mut masters = self.masters.values();
         match (wanted, masters.next(), masters.next()) {
             (Some(version), _, _) => self.masters.get(&version).ok_or_else(|| {
-                let detail = format!("there is no master key {version}; there are {}", served());
+                let detail = format!("there is no master key {version}; available keys: {}", served());
                 Problem::new(ProblemType::KeyUnknown, detail)
             }),
             (None, Some(only), None) => Ok(only),
@@ -193,7 +193,7 @@ impl<'a> Caller<'a> {
                 "there is no master key",
             )),
             (None, Some(_), Some(_)) => {
-                let detail = format!("name one of the master keys {} in `key`", served());
+                let detail = format!("set `key` to one of the master keys {}", served());
                 Err(Problem::new(ProblemType::KeyRequired, detail))
             }
         }
@@ -209,7 +209,7 @@ impl<'a> Caller<'a> {
         }
     }
 
-    /// What the caller is told about itself.
+    /// The caller's own details, as the API reports them.
     pub(super) fn describe(&self) -> CustomerInfo {
         CustomerInfo {
             id: self.customer.id.to_string(),
@@ -229,7 +229,7 @@ impl<'a> Caller<'a> {
     }
 }
 
-/// How many permits one request may ask for: more than the burst could never be paid.
+/// The most permits that one request may ask for. The rate limit would never allow more than the burst.
 fn most_permits(policy: &Policy) -> u32 {
     let rate = Meter::Operation(Operation::TimePermit).rate(policy);
     policy.max_batch.min(rate.burst())
@@ -274,7 +274,7 @@ pub(super) fn describe_status(status: state::CustomerStatus) -> wire::api::Custo
     }
 }
 
-/// The roles that the API knows.
+/// The key's roles that exist in the API.
 pub(super) fn describe_roles(key: &state::SigningKey) -> Vec<Role> {
     key.roles
         .iter()
@@ -282,7 +282,7 @@ pub(super) fn describe_roles(key: &state::SigningKey) -> Vec<Role> {
         .collect()
 }
 
-/// The identity as the mathematics takes it.
+/// Converts an identity to the type that `mpin` uses.
 pub(super) fn identity(hex: IdentityHex) -> mpin::Identity {
     mpin::Identity::from_bytes(*hex.as_bytes())
 }

@@ -1,5 +1,4 @@
-//! The authority's end of the [lane](crate::service::lane). It trusts a lane no more than any other connection of a
-//! proxy.
+//! The authority's end of the [lane](crate::service::lane). It trusts a lane no more than any other proxy connection.
 
 use std::convert::Infallible;
 use std::io;
@@ -19,7 +18,7 @@ use super::issuer::Issuer;
 use crate::service::lane::{End, GREETING, Message, Reader, is_short};
 use crate::service::process::Shutdown;
 
-/// Waits for the first byte of a connection, and leaves it there.
+/// Peeks at a connection's first byte to see whether the proxy wants a lane.
 pub(super) async fn is_asked_for(stream: &UnixStream) -> bool {
     let mut first = [0];
     let peek = || Ok(recv(stream, &mut first[..], RecvFlags::PEEK)?.0);

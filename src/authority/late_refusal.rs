@@ -16,7 +16,7 @@ use super::reply::Draft;
 use crate::service::http::Reply;
 use crate::service::routes::Call;
 
-/// Who asked for permits.
+/// The sender of a permit request.
 pub(super) fn of_permits(request: &LoggedRequest) -> RefusedRequest {
     RefusedRequest {
         customer: request.customer.clone(),
@@ -28,7 +28,7 @@ pub(super) fn of_permits(request: &LoggedRequest) -> RefusedRequest {
     }
 }
 
-/// Who asked for a change.
+/// The sender of a change request.
 pub(super) fn of_change(request: &SignedRequest) -> RefusedRequest {
     RefusedRequest {
         customer: request.customer.clone(),
@@ -41,10 +41,11 @@ pub(super) fn of_change(request: &SignedRequest) -> RefusedRequest {
 }
 
 impl Issuer {
-    /// The signed refusal, once its entry is durable.
+    /// Returns the signed refusal once its entry is durable.
     ///
     /// # Errors
-    /// The problem itself where it is a failure on this side, which is answered without a signature; `audit-unavailable`.
+    /// The problem itself if it is an internal failure, which is answered unsigned. `audit-unavailable` if logging
+    /// fails.
     pub(super) async fn refuse_late(
         &self,
         arrived: &Arrived<'_>,

@@ -18,21 +18,21 @@ use audit::{Event, IdentityTag, Weight};
 use base::sync::lock;
 use wire::api::{MAX_DAYS, PermitDate};
 
-/// For how many days counts are kept, today among them.
+/// How many days of counts are kept, including today.
 const KEPT_DAYS: u32 = 32;
-/// Seconds of a day.
+/// Seconds in a day.
 const DAY: u64 = 86_400;
 
-/// How many devices of all customers are known one by one, and how many of one customer.
+/// How many devices are tracked individually, in total and per customer.
 const MOST: Bounds = Bounds {
     all: 4_000_000,
     each: 1_000_000,
 };
 
-/// The first 128 bits of a tag, which is a MAC. Two devices of one customer with the same count as one.
+/// The first 128 bits of a tag, which is a MAC. If two of a customer's devices collide, they count as one.
 type Mark = [u8; 16];
 
-/// How much is remembered.
+/// Limits on the number of tracked devices.
 #[derive(Clone, Copy, Debug)]
 struct Bounds {
     all: usize,
@@ -46,14 +46,14 @@ pub(super) struct Ledger(Mutex<Book>);
 #[derive(Debug)]
 struct Book {
     most: Bounds,
-    /// How many devices are known one by one.
+    /// How many devices are tracked individually.
     known: usize,
     devices: BTreeMap<String, Devices>,
-    /// Before this day anybody may have a permit that this log does not know of.
+    /// For days before this one, any device may have a permit that this log does not record.
     unknown_before: u32,
     /// The day up to which `until` was cleared.
     cleared: u32,
-    /// The last day for which an unsigned entry says that a permit was issued, by customer and device. A crash leaves few.
+    /// The last day for which an unsigned entry records a permit, by customer and device. A crash leaves only a few.
     rumours: BTreeMap<String, HashMap<Mark, u32>>,
     counts: BTreeMap<String, BTreeMap<u32, Counts>>,
 }
@@ -61,9 +61,9 @@ struct Book {
 /// The devices of one customer.
 #[derive(Debug, Default)]
 struct Devices {
-    /// The last day for which a permit was issued; days that are over are dropped.
+    /// The last day for which each device got a permit. Past days are dropped.
     until: HashMap<Mark, u32>,
-    /// The last day for which a permit was issued to any of those that are not in `until`.
+    /// The last day for which any device that is not in `until` got a permit.
     others_until: Option<u32>,
 }
 
@@ -134,7 +134,7 @@ impl Ledger {
         if written + u64::from(KEPT_DAYS) * DAY < now {
             return;
         }
-        // No policy reaches further.
+        // No policy allows permits further ahead.
         let furthest = day(written).saturating_add(u32::from(MAX_DAYS));
         let mut more = Counts::default();
         match entry.event {
@@ -146,7 +146,7 @@ impl Ledger {
                     return;
                 };
                 match last_day(permits.from, permits.days) {
-                    // No authority wrote it.
+                    // No authority could have written this entry.
                     Some(last) if last > furthest => return,
                     Some(last) if weight.is_signed() => {
                         lock(&self.0).promise(customer, permits.tags(), last, day(now));
@@ -177,13 +177,13 @@ impl Ledger {
         }
     }
 
-    /// Takes note of permits before they are issued.
+    /// Records permits before they are issued.
     pub(super) fn promise(&self, promise: &Promise<'_>, now: u64) {
         let tags = promise.identities.iter().copied();
         lock(&self.0).promise(promise.customer, tags, promise.last, day(now));
     }
 
-    /// The first day from today on for which no permit of this device can have left.
+    /// The first day, today or later, for which this device cannot hold a permit.
     pub(super) fn free_from(&self, customer: &str, tags: &[IdentityTag], now: u64) -> u32 {
         let book = lock(&self.0);
         let last = book.devices.get(customer).and_then(|devices| {
@@ -200,7 +200,7 @@ impl Ledger {
         after.max(book.unknown_before).max(day(now))
     }
 
-    /// The last day for which an unsigned entry says that this device got a permit.
+    /// The last day for which an unsigned entry records a permit for this device.
     pub(super) fn rumoured_until(&self, customer: &str, tags: &[IdentityTag]) -> Option<u32> {
         let book = lock(&self.0);
         let devices = book.rumours.get(customer)?;
@@ -216,7 +216,7 @@ impl Ledger {
         }
     }
 
-    /// What a customer got, day by day, the last days first.
+    /// A customer's daily counts, latest first.
     pub(super) fn counts_of(&self, customer: &str) -> Vec<(PermitDate, Counts)> {
         let book = lock(&self.0);
         let days = book.counts.get(customer).into_iter().flatten().rev();
@@ -244,7 +244,7 @@ impl Book {
             match devices.until.entry(mark(&tag)) {
                 Entry::Occupied(mut until) => *until.get_mut() = last.max(*until.get()),
                 Entry::Vacant(place) if held < most.each && held < most.all - self.known => {
-                    // It may have been one of the others until there was room for it.
+                    // The device may have been covered by `others_until` before there was room for it.
                     place.insert(last.max(devices.others_until.unwrap_or(0)));
                     self.known += 1;
                 }
@@ -300,12 +300,12 @@ impl Book {
 pub(super) struct Promise<'a> {
     customer: &'a str,
     identities: &'a [IdentityTag],
-    /// The last of their days.
+    /// The last day that they cover.
     last: u32,
 }
 
 impl<'a> Promise<'a> {
-    /// What an event says is issued.
+    /// The permits that an event records.
     pub(super) fn of(event: &'a Event) -> Option<Self> {
         let Event::TimePermits {
             request,
@@ -425,18 +425,18 @@ mod tests {
         for unknown in [4, 99, 100, 200] {
             assert_eq!(free("acme", unknown), TODAY + 5, "as late as any of them");
         }
-        // One that is known stays exact, and another customer has a place of its own.
+        // A tracked device stays exact, and another customer still has room.
         issue("acme", 3, "2026-11-20", 2, NOW);
         assert_eq!(free("acme", 3), TODAY + 2);
         issue("beta", 1, "2026-11-20", 1, NOW);
         assert_eq!((free("beta", 1), free("beta", 2)), (TODAY + 1, TODAY));
-        // Nobody takes more than is still free: 4 of 10 are acme's, so beta gets 3.
+        // No customer takes more than is still free: acme has 4 of 10, so beta gets 3.
         for tag in 2..9 {
             issue("beta", tag, "2026-11-20", 1, NOW);
         }
         assert_eq!(lock(&ledger.0).devices["beta"].until.len(), 3);
         assert_eq!(free("beta", 8), TODAY + 1);
-        // With their day they are gone, and there is room again.
+        // The records expire with their day, which frees room.
         issue("gamma", 1, "2026-11-26", 1, NOW + 6 * DAY);
         let book = lock(&ledger.0);
         assert_eq!(book.devices.keys().collect::<Vec<_>>(), ["gamma"]);
@@ -453,7 +453,8 @@ mod tests {
         };
         issue(1, "2026-11-20", 1, NOW);
         issue(2, "2026-11-20", 5, NOW);
-        // The first one's day is over, and there is room for the second, which asks for less than it has.
+        // The first device's day has passed, which makes room for the second. The second asks for fewer days than it
+        // already has.
         issue(2, "2026-11-21", 1, NOW + DAY);
         assert_eq!(lock(&ledger.0).devices["acme"].until.len(), 1);
         let free = ledger.free_from("acme", &[Hex([2; 32])], NOW + DAY);

@@ -1,8 +1,7 @@
-//! The proxies' side of the authority: HTTP/2 over a Unix socket from a permitted user, and over mutual TLS
-//! from other hosts.
+//! The authority's interface to proxies: HTTP/2 over a Unix socket from a permitted user, and over mutual TLS from
+//! other hosts.
 //!
-//! This file moves requests and replies; what is answered is decided in [`Issuer`], which knows
-//! nothing of sockets.
+//! This module only transports requests and replies. [`Issuer`] decides the answers, and does not deal with sockets.
 
 use std::convert::Infallible;
 use std::sync::{Arc, OnceLock};
@@ -39,16 +38,17 @@ use crate::service::unix::{AllowedUsers, BoundSocket};
 
 const KEEP_ALIVE: Duration = Duration::from_secs(20);
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
-/// The most connections at once, local and remote each. A remote proxy has one, and a local proxy two.
+/// Limit on concurrent connections, counted separately for local and remote ones. A remote proxy uses one, and a local
+/// proxy two.
 const MAX_CONNECTIONS: usize = 64;
-/// The most streams of snapshots on one connection; a proxy reads one.
+/// Limit on snapshot streams per connection. A proxy needs one.
 const MAX_SNAPSHOT_STREAMS: usize = 2;
 const MAX_STREAMS: u32 = 1_024;
 /// Flow-control windows in bytes, per body and per connection.
 const BODY_WINDOW: u32 = 256 * 1024;
 const LINK_WINDOW: u32 = 1024 * 1024;
 const MAX_HEADER_BYTES: u32 = 32 * 1024;
-/// A report of one minute names each problem type at most once.
+/// A minute's report lists each problem type at most once.
 const REPORT_LIMIT: usize = 4 * 1024;
 
 /// What every connection needs.
@@ -61,8 +61,8 @@ pub(crate) struct Proxies {
 }
 
 impl Proxies {
-    /// Serves proxies on this host and, where there is a listener for them, on others, until shutdown is
-    /// requested; then lets what is in flight finish.
+    /// Serves local proxies, and remote ones if there is a listener for them. At shutdown, lets requests in flight
+    /// finish.
     pub(crate) async fn serve(
         self,
         socket: BoundSocket,
@@ -81,7 +81,7 @@ impl Proxies {
             .await
             .is_err()
         {
-            tracing::warn!("some requests did not finish in time and are cut off");
+            tracing::warn!("cut off requests that did not finish in time");
         }
     }
 
@@ -98,7 +98,7 @@ impl Proxies {
                 () = self.shutdown.requested() => return,
             };
             if let Err(error) = users.admit(&stream) {
-                tracing::warn!(%error, "a proxy's connection is refused");
+                tracing::warn!(%error, "refused a proxy connection");
                 continue;
             }
             if let Some(place) = places.take() {
@@ -108,7 +108,7 @@ impl Proxies {
         }
     }
 
-    /// A connection that has its place, until its time is over.
+    /// A connection that occupies `place` and ends at `until`.
     pub(super) fn connection(
         &self,
         place: OwnedSemaphorePermit,
@@ -132,11 +132,11 @@ impl Places {
         Self(Arc::new(Semaphore::new(MAX_CONNECTIONS)))
     }
 
-    /// One, if one is free.
+    /// Takes a place, if one is free.
     pub(super) fn take(&self) -> Option<OwnedSemaphorePermit> {
         let place = Arc::clone(&self.0).try_acquire_owned().ok();
         if place.is_none() {
-            tracing::warn!("a connection is refused: there are {MAX_CONNECTIONS} of proxies");
+            tracing::warn!("refused a connection: {MAX_CONNECTIONS} proxy connections are already open");
         }
         place
     }
@@ -145,11 +145,11 @@ impl Places {
 /// One proxy's connection.
 pub(super) struct Connection {
     proxies: Proxies,
-    /// When it ends, whatever is in flight.
+    /// When the connection ends, even with requests in flight.
     until: Option<Instant>,
-    /// One for each stream of snapshots.
+    /// One permit per snapshot stream.
     watchers: Arc<Semaphore>,
-    /// There once it follows the snapshots.
+    /// Set once the proxy subscribes to snapshots.
     follower: OnceLock<Follower>,
     _place: OwnedSemaphorePermit,
 }
@@ -167,13 +167,13 @@ impl Connection {
         if !is_lane {
             return self.run(stream, watcher).await;
         }
-        // A stop waits until `watcher` is dropped.
+        // Shutdown waits until `watcher` is dropped.
         if let Err(error) = lane::serve(issuer, stream, shutdown).await {
             tracing::debug!(%error, "a proxy's lane ended");
         }
     }
 
-    /// Answers requests until the other side goes or the process is to stop.
+    /// Answers requests until the proxy disconnects or the process stops.
     pub(super) async fn run(
         self,
         stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
@@ -201,7 +201,7 @@ impl Connection {
                 }
             }
             () = moment(until) => {
-                tracing::info!("a proxy's connection ends, so that it shows its certificate anew");
+                tracing::info!("closing a proxy connection, so that the proxy presents its certificate again");
             }
         }
     }
@@ -249,11 +249,11 @@ impl Connection {
         }
     }
 
-    /// The stream of snapshots. Each holds a line of all keys, so there are few.
+    /// Opens a snapshot stream. Streams are limited, because each buffers a line that lists all keys.
     fn snapshots(&self) -> Result<Frames, Problem> {
         let watcher = Arc::clone(&self.watchers).try_acquire_owned();
         let watcher = watcher.map_err(|_| {
-            let detail = "this connection has its streams of snapshots";
+            let detail = "this connection has reached its limit of snapshot streams";
             Problem::new(ProblemType::Overloaded, detail)
         })?;
         let seen = &self.proxies.seen;
@@ -295,7 +295,7 @@ async fn take<T: DeserializeOwned>(
     reply.map(Either::Left)
 }
 
-/// Waits for a moment; for ever without one.
+/// Waits until `at`, or for ever if it is `None`.
 async fn moment(at: Option<Instant>) {
     match at {
         Some(at) => tokio::time::sleep_until(at.into()).await,
@@ -303,7 +303,8 @@ async fn moment(at: Option<Instant>) {
     }
 }
 
-/// The present snapshot at once, then one line after each change. The permit goes with the stream.
+/// Sends the current snapshot at once, then one line after each change. The stream holds the permit until it is
+/// dropped.
 fn snapshot_lines(
     mut snapshots: watch::Receiver<Arc<Snapshot>>,
     permit: OwnedSemaphorePermit,

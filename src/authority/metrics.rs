@@ -1,4 +1,4 @@
-//! What the authority tells Prometheus. No figure names a customer, a holder or an identity.
+//! The authority's Prometheus metrics. No metric names a customer, a holder or an identity.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -20,9 +20,9 @@ use crate::service::link::Health;
 use crate::service::monitor::{Monitored, Scrape};
 use crate::service::process::free_bytes;
 
-/// Handshakes, proxies, operators and the log's files, with room to spare.
+/// File descriptors for handshakes, proxies, operators and the log, with room to spare.
 pub(crate) const NEEDED_FILES: u64 = 1_024;
-/// Sealing keys in locked memory: the one in force, the next one, and that of a backup in a drill.
+/// Sealing keys in locked memory: the current one, the next one, and a backup's key during a drill.
 const NEEDED_KEYS: usize = 3;
 /// If the disk takes longer to report its usage, the metric is omitted.
 const DISK_PATIENCE: Duration = Duration::from_secs(1);
@@ -30,7 +30,7 @@ const DISK_PATIENCE: Duration = Duration::from_secs(1);
 pub(super) struct Metrics {
     issuer: Arc<Issuer>,
     other_hsms: Vec<Probe>,
-    /// Each with a permit to ask it: a disk that hangs holds one thread, not one for every scrape.
+    /// Each disk has one permit, so that a hanging disk blocks one thread and not one per scrape.
     disks: [(&'static str, PathBuf, Arc<Semaphore>); 3],
     link: Option<Arc<Renewed<TlsAcceptor>>>,
     lacks_memory: bool,
@@ -46,7 +46,7 @@ impl Metrics {
         let memory = state::try_locking(NEEDED_KEYS).inspect_err(|error| {
             tracing::warn!(
                 remedy = error.remedy(),
-                "too little memory can be locked for a reshare or a drill"
+                "cannot lock enough memory for a reshare or a drill"
             )
         });
         let disks = [
@@ -89,7 +89,7 @@ impl Metrics {
             if let Some(took) = took {
                 scrape.labelled(
                     "dta_hsm_latency_seconds",
-                    "How long it took for that.",
+                    "How long the HSM took to answer.",
                     &labels,
                     took.as_secs_f64(),
                 );
@@ -142,7 +142,7 @@ impl Monitored for Metrics {
         );
         scrape.gauge(
             "dta_audit_unsigned_seconds",
-            "How long the oldest of them has waited.",
+            "Age of the oldest entry that no checkpoint covers.",
             self.issuer.log().unsigned_for().as_secs_f64(),
         );
         scrape.gauge(
@@ -162,7 +162,7 @@ impl Monitored for Metrics {
     }
 }
 
-/// What people are doing, or have to do.
+/// Metrics for open sessions and for tasks that people must carry out.
 fn measure_duties(scrape: &mut Scrape, report: &StatusReport) {
     let age = |time: Option<u64>| {
         time.map_or(f64::INFINITY, |time| {
@@ -183,20 +183,20 @@ fn measure_duties(scrape: &mut Scrape, report: &StatusReport) {
         let labels = [("purpose", purpose)];
         scrape.labelled(
             "dta_session_open",
-            "Whether a session waits for shares.",
+            "Whether a session is waiting for shares.",
             &labels,
             shares.is_some(),
         );
         scrape.labelled(
             "dta_session_shares",
-            "Shares that it has accepted.",
+            "Shares that the open session has accepted.",
             &labels,
             shares.unwrap_or(0) as f64,
         );
     }
     scrape.gauge(
         "dta_session_shares_needed",
-        "M of the unlock set.",
+        "Shares needed to unlock (M).",
         report.set.m,
     );
     scrape.gauge(
@@ -208,13 +208,13 @@ fn measure_duties(scrape: &mut Scrape, report: &StatusReport) {
         let labels = [("set", drill.kind.as_str())];
         scrape.labelled(
             "dta_drill_age_seconds",
-            "Time since the last good drill.",
+            "Time since the last successful drill.",
             &labels,
             age(drill.last),
         );
         scrape.labelled(
             "dta_drill_overdue",
-            "Whether the next one is overdue.",
+            "Whether a drill is overdue.",
             &labels,
             drill.overdue,
         );

@@ -1,19 +1,19 @@
-//! The process `dta authority`: holds the master secrets while unlocked, and issues.
+//! The `dta authority` process: holds the master secrets while unlocked, and issues shares and permits.
 //!
-//! | file | what |
+//! | file | purpose |
 //! |---|---|
-//! | `start` | what must agree on the disk before anything else |
-//! | `phase`, `vault`, `keyring` | the states as types; what is open, and who may borrow it |
-//! | `operator`, `desk`, `shares`, `unlock`, `customers`, `rotate`, `pins` | the operator socket and what is done there |
-//! | `reshare`, `retire`, `owed` | new holders for this D-TA, the end of old seal keys, and those that are still to be destroyed |
+//! | `start` | consistency checks on the disk at startup |
+//! | `phase`, `vault`, `keyring` | the states as types; the unlocked secrets, and access to them |
+//! | `operator`, `desk`, `shares`, `unlock`, `customers`, `rotate`, `pins` | the operator socket and its operations |
+//! | `reshare`, `retire`, `owed` | new holders, destroying old seal keys, and tracking the keys still to be destroyed |
 //! | `backup` | the whole state in one file |
 //! | `drill`, `drill_book` | proof that a set opens a backup, and when it is due |
 //! | `link`, `lane`, `remote`, `issuer`, `decide`, `issue`, `permits`, `bulk`, `reply` | the proxies' sockets, and one request from arrival to reply |
 //! | `replay`, `window` | pure rules |
-//! | `token`, `node`, `other_hsms`, `notary`, `status`, `probe`, `metrics`, `upkeep` | the HSM and the further ones, checkpoints, `dta status`, and what happens by the clock |
+//! | `token`, `node`, `other_hsms`, `notary`, `status`, `probe`, `metrics`, `upkeep` | the HSMs, checkpoints, `dta status`, and periodic work |
 //!
-//! It speaks to nobody but operators on its own machine and proxies, loads no vendor code, and writes no
-//! secret anywhere but sealed into the state directory.
+//! The authority talks only to local operators and to proxies, and loads no vendor code. It writes secrets only to the
+//! state directory, and only sealed.
 
 mod backlog;
 mod backup;
@@ -119,7 +119,7 @@ pub(crate) struct AuthorityArgs {
     pub(crate) config: PathBuf,
 }
 
-/// Runs the process until it is told to stop.
+/// Runs the process until it is asked to stop.
 pub(crate) fn run(args: AuthorityArgs) -> CliResult {
     let inherited = Inherited::take();
     process::begin(process::carry_on)?;
@@ -134,12 +134,12 @@ pub(crate) fn run(args: AuthorityArgs) -> CliResult {
     let found = start::open(&config, start::digests(&args.config)?)?;
     let runtime = process::runtime().map_err(|error| CliError::new(Exit::Failed, error))?;
     let served = runtime.block_on(serve(config, remote, found, inherited));
-    // A thread may still wait for a disk that hangs.
+    // A thread may still be waiting for a hanging disk.
     runtime.shutdown_timeout(Duration::from_secs(5));
     served
 }
 
-/// Reads the files of the link to proxies on other hosts, as a start does.
+/// Reads the TLS files of the link to remote proxies, as at startup.
 pub(crate) fn certificates(config: &Config) -> CliResult<Vec<Certificate>> {
     Ok(remote::Setup::configured(config)?
         .map(|setup| setup.tls.certificates())
@@ -205,18 +205,18 @@ async fn serve(
     process::notify_stopping();
     for task in [upkeep, operators] {
         if let Err(error) = task.await {
-            tracing::error!(%error, "a task failed within");
+            tracing::error!(%error, "a task failed with an internal error");
         }
     }
     let upkeep = parts.upkeep;
     if let Err(error) = tokio::task::spawn_blocking(move || upkeep.finish()).await {
-        tracing::error!(%error, "the end failed within");
+        tracing::error!(%error, "the cleanup at the end of the run failed with an internal error");
     }
     tracing::info!("stopped");
     Ok(())
 }
 
-/// Everything that runs, put together.
+/// The components of a running authority.
 struct Parts {
     desk: Arc<Desk>,
     issuer: Arc<Issuer>,

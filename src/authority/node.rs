@@ -9,7 +9,7 @@ use std::sync::{Arc, OnceLock};
 use hsm::{HsmClient, HsmError};
 use quorum::{ManifestChain, NodeKey};
 
-/// The node that this process is. Clones learn it together.
+/// The node that this process runs as. Clones share the answer.
 #[derive(Clone, Debug)]
 pub(super) struct ThisNode {
     candidates: Arc<[NodeKey]>,
@@ -17,7 +17,7 @@ pub(super) struct ThisNode {
 }
 
 impl ThisNode {
-    /// One of those in force.
+    /// Starts with the nodes of the current manifest as candidates.
     pub(super) fn of(chain: &ManifestChain) -> Self {
         match chain.current().node_keys.as_slice() {
             [only] => Self::known(only.clone()),
@@ -38,7 +38,7 @@ impl ThisNode {
     /// Asks the HSM in use which node key it holds, unless that is known.
     ///
     /// # Errors
-    /// If it does not answer. An HSM with none of the keys is not an error here: the comparison with the manifest
+    /// If the HSM does not answer. An HSM with none of the keys is not an error here: the comparison with the manifest
     /// catches that.
     pub(super) fn find_out(&self, client: &HsmClient) -> Result<(), HsmError> {
         if self.known.get().is_some() {
@@ -48,7 +48,7 @@ impl ThisNode {
             match client.find_node_key(candidate.node.as_str()) {
                 Ok(found) if found.public_key == candidate.public_key() => {
                     let node = self.known.get_or_init(|| candidate.clone());
-                    tracing::info!(node = %node.node, "the HSM in use says which node this is");
+                    tracing::info!(node = %node.node, "identified this node from the HSM in use");
                     return Ok(());
                 }
                 Ok(_) | Err(HsmError::KeyMissing { .. }) => {}

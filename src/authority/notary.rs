@@ -17,24 +17,24 @@ use wire::{Problem, ProblemType};
 use super::status::StatusSource;
 use super::token::{Token, TokenError, with_remedy};
 
-/// How long a change that gives something waits for a checkpoint that is under way.
+/// How long a change that grants something waits for a checkpoint in progress.
 const PATIENCE: Duration = Duration::from_secs(20);
-/// The same for a change that takes something away.
+/// How long a restriction waits for a checkpoint in progress.
 const HASTE: Duration = Duration::from_secs(2);
-/// The log is signed every second. Entries this old wait for an HSM or a disk that is in trouble.
+/// The log is signed every second, so unsigned entries this old mean trouble with the HSM or the disk.
 const OVERDUE: Duration = Duration::from_secs(4);
 
 const MINUTE: Duration = Duration::from_secs(60);
 const DAY: Duration = Duration::from_secs(24 * 3_600);
 
-/// The one way to a checkpoint in a running authority.
+/// A running authority makes every checkpoint through this.
 pub(super) struct Notary {
     log: Arc<Log>,
     status: Arc<StatusSource>,
-    /// A connection of its own: a checkpoint does not wait for an operation at the desk.
+    /// A separate connection, so that a checkpoint never waits for an operation at the desk.
     patient: Token,
     hasty: Token,
-    /// The HSM signs nothing until it was compared with the disk, since it may know of a later one.
+    /// The HSM signs nothing until it has been compared with the disk, because it may show that the disk is stale.
     compared: AtomicBool,
     schedule: Mutex<Schedule>,
     /// Held while the token is written, so that an older checkpoint never overtakes a newer one.
@@ -42,7 +42,7 @@ pub(super) struct Notary {
 }
 
 impl Notary {
-    /// `compared` says whether the start could compare HSM and disk.
+    /// `compared` is true if the HSM and the disk were compared at startup.
     pub(super) fn new(
         log: Arc<Log>,
         status: Arc<StatusSource>,
@@ -82,34 +82,35 @@ impl Notary {
         ready.map_err(|error| problem("nothing was changed", &error))
     }
 
-    /// Returns once a checkpoint covers everything that is in the log now.
+    /// Waits until a checkpoint covers everything that is in the log now.
     pub(super) fn cover(&self) -> Result<(), Problem> {
         self.cover_by(&self.patient, PATIENCE)
             .map_err(|error| problem("no checkpoint covers the audit log yet", &error))
     }
 
-    /// The same for something that is done already, and must not be asked for again.
+    /// Like `cover`, for an operation that is already done and must not be repeated.
     pub(super) fn cover_done(&self) -> Result<(), Problem> {
         self.cover().map_err(|problem| {
-            let detail = format!("it is done, but {}", problem.detail());
-            let remedy = "do not repeat it; `dta status` says what keeps the log from being signed, which then happens by itself";
+            let detail = format!("the operation succeeded, but {}", problem.detail());
+            let remedy = "do not repeat it; `dta status` shows why the log cannot be signed, and signing resumes \
+             automatically once that is fixed";
             with_remedy(Problem::new(problem.kind(), detail), Some(remedy))
         })
     }
 
-    /// After a revocation or a suspension, which an older disk would undo.
+    /// Call after a revocation or a suspension, which a rolled-back disk would undo.
     pub(super) fn after_restriction(&self) {
         lock(&self.schedule).soon = Some(self.log.tree_head().size);
         self.cover_and_keep_in_haste();
     }
 
-    /// After `dta lock`.
+    /// Call after `dta lock`.
     pub(super) fn after_lock(&self) {
         lock(&self.schedule).at_once = Some(self.log.tree_head().size);
         self.cover_and_keep_in_haste();
     }
 
-    /// After the last entry of the process.
+    /// Call after the process logs its last entry.
     pub(super) fn after_stop(&self) -> Result<(), CheckpointError> {
         let size = self.checkpoint()?.head().size;
         *lock(&self.schedule) = Schedule::starting_at(size);
@@ -139,7 +140,7 @@ impl Notary {
                     .replace(Instant::now())
                     .is_none()
                 {
-                    tracing::warn!(%error, "the HSM does not keep the last checkpoint; only the anchor directory does");
+                    tracing::warn!(%error, "could not store the last checkpoint on the HSM; only the anchor directory has it");
                 }
             }
         }
@@ -153,7 +154,7 @@ impl Notary {
             Ok(()) => self.keep(),
             Err(error) => tracing::warn!(
                 error = causes(&error),
-                "a restriction is in force, and no checkpoint covers it yet"
+                "a restriction has taken effect, but no checkpoint covers it yet"
             ),
         }
     }
@@ -188,12 +189,12 @@ fn problem(what: &str, error: &CheckpointError) -> Problem {
     )
 }
 
-/// When the token gets the last checkpoint. Its flash memory would not survive a write a second.
+/// When to store the last checkpoint on the token. One write per second would wear out its flash memory.
 #[derive(Debug, Default)]
 struct Schedule {
-    /// As soon as a checkpoint covers so many entries.
+    /// Write as soon as a checkpoint covers this many entries.
     at_once: Option<u64>,
-    /// The same, but at most once a minute.
+    /// Like `at_once`, but at most once a minute.
     soon: Option<u64>,
     written: Option<Instant>,
     written_for_soon: Option<Instant>,
@@ -201,7 +202,8 @@ struct Schedule {
 }
 
 impl Schedule {
-    /// The first write waits for a checkpoint of this process: the one on the disk may be older than the token's.
+    /// The first write waits for a checkpoint made by this process, because the one on the disk may be older than the
+    /// token's.
     fn starting_at(size: u64) -> Self {
         Self {
             at_once: Some(size),

@@ -21,15 +21,15 @@ use crate::operator::{Answer, MAX_LINE, Op, Reply, Request};
 use crate::service::process::Shutdown;
 use crate::service::unix::{AllowedUsers, BoundSocket};
 
-/// The most connections of one user at once. One more ends that user's oldest idle one.
+/// Limit on concurrent connections per user. A further one closes that user's oldest idle connection.
 const MAX_CONNECTIONS: usize = 64;
 /// An idle connection is closed after this time.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
-/// Time for the caller to take a reply.
+/// How long the caller has to read a reply.
 const SEND_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// The place of one connection.
+/// One connection's slot.
 #[derive(Default)]
 struct Seat {
     is_working: AtomicBool,
@@ -43,7 +43,7 @@ pub(crate) struct OperatorSocket {
     pub(crate) issuer: Arc<Issuer>,
     /// Who may connect.
     pub(crate) users: AllowedUsers,
-    /// Which of them may do more than look.
+    /// The users who may do more than read the status.
     pub(crate) operators: AllowedUsers,
 }
 
@@ -59,7 +59,7 @@ impl OperatorSocket {
             let uid = match self.users.admit(&stream) {
                 Ok(uid) => uid,
                 Err(error) => {
-                    tracing::warn!(%error, "an operator's connection is refused");
+                    tracing::warn!(%error, "refused an operator connection");
                     continue;
                 }
             };
@@ -67,7 +67,7 @@ impl OperatorSocket {
                 tokio::spawn(self.clone().converse(stream, uid, seat));
                 continue;
             }
-            let detail = format!("user {uid} has {MAX_CONNECTIONS} operations under way");
+            let detail = format!("user {uid} already has {MAX_CONNECTIONS} operations in progress");
             tracing::warn!("{detail}");
             let refusal = Reply::<Answer> {
                 id: 0,
@@ -116,7 +116,8 @@ impl OperatorSocket {
         let may_act = self.operators.has(uid);
         let work = tokio::task::spawn_blocking(move || match op {
             Op::Status {} => Ok(issuer.status().report().into()),
-            // So the first request after the answer is served. If this fails, upkeep tries again and says why.
+            // Reload the nonces now, so that the very next request is served. If this fails, upkeep retries and logs
+            // the cause.
             Op::ClockConfirm {} if may_act => desk
                 .perform(op, uid)
                 .inspect(|_| drop(issuer.follow_clock())),
@@ -130,10 +131,10 @@ impl OperatorSocket {
             )),
         });
         let result = work.await.unwrap_or_else(|panic| {
-            tracing::error!(%panic, "an operation failed within");
+            tracing::error!(%panic, "an operation failed with an internal error");
             Err(Problem::new(
                 ProblemType::Internal,
-                "the operation failed; the log says where",
+                "the operation failed with an internal error; see the authority's log for details",
             ))
         });
         Reply { id, result }
@@ -157,7 +158,7 @@ fn take_seat(seats: &mut Vec<Weak<Seat>>) -> Option<Arc<Seat>> {
     Some(seat)
 }
 
-/// The next line, `None` at the end; a line beyond the limit ends the connection after its refusal.
+/// Reads the next line, or `None` at the end. An overlong line is refused, and ends the connection.
 async fn next_line(lines: &mut BufReader<OwnedReadHalf>) -> Option<Result<Vec<u8>, Problem>> {
     let mut line = Vec::new();
     let mut limited = lines.take(MAX_LINE as u64 + 1);
@@ -168,7 +169,7 @@ async fn next_line(lines: &mut BufReader<OwnedReadHalf>) -> Option<Result<Vec<u8
             let detail = format!("the line is longer than {MAX_LINE} bytes");
             Some(Err(Problem::new(ProblemType::TooLarge, detail)))
         }
-        // Closed, closed within a line, or silent for too long.
+        // The connection was closed, possibly in mid-line, or was idle for too long.
         _ => None,
     }
 }

@@ -15,7 +15,7 @@ use wire::{Problem, ProblemType};
 use super::node::ThisNode;
 use super::token::{PATIENCE, Token, TokenError, with_remedy};
 
-/// What the node key of an HSM signs to prove that it is there; the message is 32 random bytes, never used again.
+/// The purpose under which an HSM's node key signs to prove its presence. The message is 32 fresh random bytes.
 const CHALLENGE: Purpose = Purpose::new("dta hsm challenge v1");
 
 /// An HSM as a manifest describes it.
@@ -27,7 +27,7 @@ pub(super) struct Member {
 }
 
 impl Member {
-    /// The HSMs of the manifest in force, in its order.
+    /// The current manifest's HSMs, in order.
     pub(super) fn all(chain: &ManifestChain) -> Vec<Self> {
         let manifest = chain.current();
         let member = |key: &HsmKey| {
@@ -41,21 +41,21 @@ impl Member {
     }
 }
 
-/// The way to the further HSMs.
+/// Access to this D-TA's other HSMs.
 #[derive(Clone, Debug, Default)]
 pub(super) struct OtherHsms {
     sockets: Vec<PathBuf>,
 }
 
 impl OtherHsms {
-    /// Behind these sockets, in any order.
+    /// The sockets may be in any order.
     pub(super) fn new(sockets: &[PathBuf]) -> Self {
         Self {
             sockets: sockets.to_vec(),
         }
     }
 
-    /// With one more socket, which is asked first.
+    /// Adds one more socket, which is tried first.
     pub(super) fn with(&self, socket: Option<&Path>) -> Self {
         let more = socket.map(Path::to_owned).into_iter();
         Self {
@@ -63,10 +63,10 @@ impl OtherHsms {
         }
     }
 
-    /// A client of the HSM that is `member`, which has proved it just now.
+    /// Returns a client for `member`, once the HSM has proved its identity.
     ///
     /// # Errors
-    /// [`OtherHsmError`] names the HSM by token label and serial number, and says what answered instead.
+    /// [`OtherHsmError`] names the HSM by token label and serial number, and reports what answered instead.
     pub(super) fn find(&self, member: &Member) -> Result<HsmClient, OtherHsmError> {
         let (mut answers, mut stranger) = (Vec::new(), None);
         for socket in &self.sockets {
@@ -83,7 +83,7 @@ impl OtherHsms {
                         Err(error) => error.to_string(),
                     }
                 }
-                Ok(info) => format!("token {} answers", info.id()),
+                Ok(info) => format!("found token {}", info.id()),
                 Err(error) => error.to_string(),
             };
             answers.push(format!("{}: {found}", socket.display()));
@@ -149,10 +149,10 @@ fn what_is_there(client: &HsmClient, member: &Member) -> Result<String, String> 
         Ok(info) if info.serial != member.key.hsm.as_str() => {
             Ok(format!("token {} answers", info.id()))
         }
-        // It was initialised anew, or is another with the serial number: only the key counts.
+        // The token may have been reinitialised, or be another with the same serial number. Only the key matters.
         Ok(_) => match client.seal_key_exists(member.key.key_label.as_str()) {
             Ok(false) => Ok("it answers, and has no such seal key any more".to_owned()),
-            Ok(true) => Err("it answers, and has the seal key".to_owned()),
+            Ok(true) => Err("it answers, and still has the seal key".to_owned()),
             Err(error) => Err(error.to_string()),
         },
         Err(
@@ -166,7 +166,7 @@ fn what_is_there(client: &HsmClient, member: &Member) -> Result<String, String> 
 
 /// An HSM being declared gone still answers, or might.
 #[derive(Debug, Error)]
-#[error("HSM {hsm} may well be behind {}: {found}", socket.display())]
+#[error("HSM {hsm} may still be behind {}: {found}", socket.display())]
 pub(super) struct MayBeThere {
     hsm: String,
     socket: PathBuf,
@@ -177,7 +177,8 @@ impl MayBeThere {
     /// The error as a problem for the operator socket.
     pub(super) fn problem(&self) -> Problem {
         let problem = Problem::new(ProblemType::Conflict, self.to_string());
-        let remedy = "see to the `dta hsm` there; once the HSM answers, `dta hsm remove --finish` destroys what is owed on it";
+        let remedy = "fix the `dta hsm` on that socket; once the HSM answers, run `dta hsm remove --finish` to \
+         destroy its remaining keys";
         with_remedy(problem, Some(remedy))
     }
 }
@@ -219,22 +220,22 @@ fn prove(client: &HsmClient, member: &Member) -> Result<bool, HsmError> {
     }
 }
 
-/// One of the further HSMs cannot be used.
+/// One of the other HSMs cannot be used.
 #[derive(Debug, Error)]
 pub(super) enum OtherHsmError {
     #[error(
-        "HSM {label}, serial {hsm}, is not reached: authority.toml names no `other_hsm_sockets`"
+        "cannot reach HSM {label}, serial {hsm}: authority.toml has no `other_hsm_sockets`"
     )]
     NoSocket { label: String, hsm: String },
-    #[error("HSM {label}, serial {hsm}, is not reached ({answers})")]
+    #[error("cannot reach HSM {label}, serial {hsm} ({answers})")]
     Away {
         label: String,
         hsm: String,
         answers: String,
     },
-    /// It has the serial number and not the key.
+    /// The token has the right serial number, but not the node key.
     #[error(
-        "what answers on {} as HSM {label}, serial {hsm}, does not have its node key: it is another one", socket.display()
+        "the token on {} claims to be HSM {label}, serial {hsm}, but lacks its node key: it is a different HSM", socket.display()
     )]
     Stranger {
         label: String,
@@ -247,14 +248,14 @@ impl OtherHsmError {
     pub(super) fn remedy(&self) -> &'static str {
         match self {
             Self::NoSocket { .. } => {
-                "add the socket of its `dta hsm` to `other_hsm_sockets` and start the authority again, or take the HSM out \
+                "add the socket of its `dta hsm` to `other_hsm_sockets` and restart the authority, or remove the HSM \
                  with `dta hsm remove`"
             }
             Self::Away { .. } => {
-                "start its `dta hsm` and see to its token, or take the HSM out with `dta hsm remove`"
+                "start its `dta hsm` and check its token, or remove the HSM with `dta hsm remove`"
             }
             Self::Stranger { .. } => {
-                "find out whose token that is; put the right one in its place, or take the HSM out with `dta hsm remove`"
+                "find out whose token that is; replace it with the right one, or remove the HSM with `dta hsm remove`"
             }
         }
     }

@@ -14,27 +14,27 @@ use quorum::{HsmKey, Manifest, ManifestChain, SetKind};
 use super::other_hsms::Member;
 use crate::operator::OwedKey;
 
-/// Serial number of the HSM, and label of the seal key.
+/// The HSM's serial number and the seal key's label.
 type KeyOn = (String, String);
 
-/// Why a seal key is destroyed: it is of an earlier epoch.
+/// The reason logged for destroying a seal key of an earlier epoch.
 pub(super) const SUPERSEDED: &str = "superseded";
 
-/// What the log knows of seal keys that were destroyed. Made from the log at the start, so it survives a restart.
+/// The destroyed seal keys. It is rebuilt from the log at startup, so it survives a restart.
 #[derive(Clone, Debug, Default)]
 pub(super) struct KeyBook {
-    /// Each with the reason that the log gives.
+    /// Each key with its logged reason.
     destroyed: BTreeMap<KeyOn, String>,
     /// Keys on an HSM that was declared gone. They are no longer owed, but their destruction is unconfirmed.
     given_up: BTreeSet<KeyOn>,
     /// Keys whose destruction appears only in unsigned entries. They stay owed, but no manifest may have them in force.
     said: BTreeMap<KeyOn, String>,
-    /// Why nothing could be destroyed on an HSM the last time, by serial number; not in the log.
+    /// Why the last attempt to destroy keys on an HSM failed, by serial number. Kept only in memory.
     reasons: BTreeMap<String, String>,
 }
 
 impl KeyBook {
-    /// Takes note of an entry of the log.
+    /// Records a log entry.
     pub(super) fn note(&mut self, event: &Event) {
         match event {
             Event::SealKeyDestroyed { hsm, key, reason } => {
@@ -45,14 +45,14 @@ impl KeyBook {
                 let keys = keys.iter().map(|key| (hsm.clone(), key.clone()));
                 self.given_up.extend(keys);
             }
-            // Taken out and added again within one epoch an HSM gets a key of the same label.
+            // An HSM that is removed and added back within one epoch gets a key with the same label.
             Event::HsmAdded(added) => {
                 let on = (added.hsm.clone(), added.key.clone());
                 self.destroyed.remove(&on);
                 self.said.remove(&on);
                 self.given_up.remove(&on);
             }
-            // The key in force opened then, or the backup says which it is.
+            // An unlock proves that the current key works, and after a restore the backup names the current key.
             Event::Unlocked { .. } | Event::Restored { .. } => self.said.clear(),
             // Carried over from the closed shards.
             Event::ShardOpened {
@@ -70,15 +70,15 @@ impl KeyBook {
         }
     }
 
-    /// Takes note of an entry that no checkpoint covered.
+    /// Records an entry that no checkpoint covered.
     pub(super) fn note_unsigned(&mut self, event: &Event) {
         if let Event::SealKeyDestroyed { hsm, key, reason } = event {
             self.said.insert((hsm.clone(), key.clone()), reason.clone());
         }
     }
 
-    /// Records why destruction failed on the HSM with this serial number, or `None` on success. Returns whether that is
-    /// news.
+    /// Records why destruction failed on the HSM with this serial number, or `None` on success. Returns whether the
+    /// reason changed.
     pub(super) fn note_reason(&mut self, hsm: &str, reason: Option<&str>) -> bool {
         let before = match reason {
             Some(reason) => self.reasons.insert(hsm.to_owned(), reason.to_owned()),
@@ -118,7 +118,7 @@ impl KeyBook {
         self.left_after(&manifests.collect::<Vec<_>>())
     }
 
-    /// Whether the HSM that this key is on was declared gone.
+    /// Whether this key's HSM was declared gone.
     pub(super) fn is_given_up(&self, key: &HsmKey) -> bool {
         self.given_up.contains(&key_on(key))
     }
@@ -179,7 +179,7 @@ mod tests {
     use super::super::testing::World;
     use super::*;
 
-    /// A manifest with these seal keys, each `HSM key`.
+    /// A manifest with these seal keys, each written as `HSM key`.
     fn manifest(keys: &[&str]) -> Manifest {
         let key = |text: &&str| {
             let (hsm, label) = text.split_once(' ').unwrap();

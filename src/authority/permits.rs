@@ -25,17 +25,17 @@ use super::revocations::{Marks, revoked_for};
 use super::revoke::date;
 use super::window;
 
-/// So many permits are computed at once and among the other requests: it takes a few milliseconds.
+/// Up to this many permits take only a few milliseconds, so they are computed at once, like an ordinary request.
 pub(super) const FEW: usize = 16;
 
-/// Permits that are paid for.
+/// Permits that are already charged against the rate limit.
 pub(super) struct PermitOrder {
     pub(super) request: TimePermitRequest,
-    /// The numbers of the chunks that the reply holds.
+    /// The numbers of the chunks in this reply.
     pub(super) chunks: Range<u32>,
-    /// The marks of its identity, if it has only one.
+    /// The identity's marks, if the request has only one identity.
     pub(super) only: Option<Marks>,
-    /// The master key that was meant.
+    /// The requested master key.
     pub(super) version: KeyVersion,
     pub(super) authority_id: AuthorityIdHex,
     pub(super) logged: LoggedRequest,
@@ -43,27 +43,27 @@ pub(super) struct PermitOrder {
 }
 
 impl PermitOrder {
-    /// How many permits are wanted of one chunk.
+    /// How many permits the request asks for in this chunk.
     pub(super) fn permits_in(&self, number: u32) -> usize {
         self.request.permits_in(&(number..number + 1))
     }
 
-    /// The chunk that the next document begins with; none when this one holds the last.
+    /// The first chunk of the next document, or `None` if this document has the last chunk.
     pub(super) fn next_chunk(&self) -> Option<u32> {
         let next = self.chunks.end;
         (next < self.request.chunk_count()).then_some(next)
     }
 
-    /// Whether all of them are computed in a few milliseconds.
+    /// Whether computing all the permits takes only a few milliseconds.
     pub(super) fn are_few(&self) -> bool {
         self.request.permits_in(&self.chunks) <= FEW
     }
 
-    /// One chunk, to leave once its event is durable.
+    /// Computes one chunk, to be sent once its event is durable.
     ///
     /// # Errors
-    /// `unknown-key`, `suspended`, `not-permitted`, `recipient-required`, `wrong-day` or `key-unknown` for what has changed
-    /// since.
+    /// `unknown-key`, `suspended`, `not-permitted`, `recipient-required`, `wrong-day` or `key-unknown` if something has
+    /// changed since the request was approved.
     pub(super) fn chunk(
         &self,
         number: u32,
@@ -71,7 +71,7 @@ impl PermitOrder {
         now: u64,
     ) -> Result<Issued, Problem> {
         let gone = || {
-            let detail = "the signing key was revoked, or its time is over";
+            let detail = "the signing key was revoked or has expired";
             Problem::new(ProblemType::UnknownKey, detail)
         };
         let keyid = &self.logged.keyid;
@@ -111,11 +111,11 @@ impl PermitOrder {
     fn check_policy(&self, policy: &Policy, now: u64) -> Result<(), Problem> {
         let operation = Operation::TimePermit;
         if !policy.allows(operation) {
-            let detail = "the customer's policy does not allow this any more";
+            let detail = "the customer's policy no longer allows this";
             return Err(Problem::new(ProblemType::NotPermitted, detail));
         }
         if policy.requires_sealed(operation) && self.request.recipient.is_none() {
-            let detail = "the customer's policy has permits issued sealed only by now";
+            let detail = "the customer's policy now requires permits to be sealed";
             return Err(Problem::new(ProblemType::RecipientRequired, detail));
         }
         window::check_now(now, policy, &self.request)

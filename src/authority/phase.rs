@@ -1,4 +1,4 @@
-//! The states of an authority, as types: what exists in one state cannot be asked for in another.
+//! The authority's states, as types, so that code can reach a state's data only in that state.
 //!
 //! | from | to | by |
 //! |---|---|---|
@@ -6,7 +6,7 @@
 //! | [`Phase::Unlocking`] | [`Sealed`] | the session expires or is closed, or `lock` |
 //! | [`Phase::Unlocking`] | [`Unlocked`] | M shares and the HSM |
 //! | [`Unlocked`] | [`Sealed`] | `lock` |
-//! | any | [`Phase::Stopping`] | the end of the process |
+//! | any | [`Phase::Stopping`] | shutdown |
 
 use state::SealingKey;
 use wire::{Problem, ProblemType};
@@ -21,11 +21,11 @@ pub(super) enum Phase {
     Sealed(Sealed),
     Unlocking(Collecting),
     Unlocked(Unlocked),
-    /// The process ends; nothing begins any more.
+    /// The process is shutting down, and starts nothing new.
     Stopping,
 }
 
-/// Nothing is there that anybody could steal.
+/// No secrets are in memory.
 pub(super) struct Sealed;
 
 /// The vault is open. Changing the registry requires this value.
@@ -34,7 +34,7 @@ pub(super) struct Unlocked {
 }
 
 impl Phase {
-    /// The word in `dta status`.
+    /// The state as `dta status` shows it.
     pub(super) fn state(&self) -> AuthorityState {
         match self {
             Self::Sealed(_) | Self::Stopping => AuthorityState::Sealed,
@@ -51,12 +51,12 @@ impl Phase {
         let (detail, remedy) = match self {
             Self::Sealed(sealed) => return Ok(sealed),
             Self::Unlocking(_) => (
-                "an unlock session is open already",
-                "`dta unlock` joins it, `dta session show` says who is in it, `dta session close` ends it",
+                "an unlock session is already open",
+                "join it with `dta unlock`, see who has answered with `dta session show`, or end it with `dta session close`",
             ),
             Self::Unlocked(_) => (
-                "the authority is unlocked already",
-                "nobody else is needed; `dta lock` seals it",
+                "the authority is already unlocked",
+                "no more holders are needed; to seal it, run `dta lock`",
             ),
             Self::Stopping => ("the authority is stopping", "start it again"),
         };
@@ -73,13 +73,14 @@ impl Phase {
             Self::Unlocking(unlocking) => Ok(unlocking),
             Self::Sealed(_) | Self::Unlocked(_) | Self::Stopping => {
                 let problem = Problem::new(ProblemType::NotFound, "no unlock session is open");
-                let remedy = "`dta status` says whether it is sealed; the first `dta unlock` opens one, and so does `dta session open`";
+                let remedy = "`dta status` shows whether the authority is sealed; open a session with `dta unlock` \
+                 or `dta session open`";
                 Err(with_remedy(problem, Some(remedy)))
             }
         }
     }
 
-    /// The permission to change the registry.
+    /// Proof that the registry may be changed.
     ///
     /// # Errors
     /// `sealed`.

@@ -15,7 +15,7 @@ pub(super) struct ThisDta<'a> {
 }
 
 impl ThisDta<'_> {
-    /// One `[[dta]]` table, ready to be put into customer.toml.
+    /// One `[[dta]]` table, ready to paste into customer.toml.
     pub(super) fn customer_toml<'k>(&self, masters: impl Iterator<Item = &'k MasterKey>) -> String {
         let mut keys = toml::Table::new();
         for master in masters {
@@ -56,7 +56,7 @@ impl ThisDta<'_> {
             .to_string()
     }
 
-    /// The key of customer.toml and its value: a C2SP verifier key, or PEM for P-256, which C2SP lacks.
+    /// The key and value for customer.toml: a C2SP verifier key, or PEM for P-256, which C2SP does not support.
     fn node_key(&self, node: &NodeKey) -> (&'static str, String) {
         let key = VerifyingKey::from_raw(node.public_key())
             .expect("the node key has signed, so it is a point");

@@ -14,7 +14,7 @@ use base::sync::lock;
 pub(super) struct PlanBook(Mutex<Option<Hash>>);
 
 impl PlanBook {
-    /// The events that it takes note of.
+    /// The events that the book records.
     pub(super) const NOTED: [&str; 4] = [
         "ceremony-init",
         "ceremony-recover",
@@ -22,7 +22,7 @@ impl PlanBook {
         "shard-opened",
     ];
 
-    /// Takes note of an entry of the log.
+    /// Records a log entry.
     pub(super) fn note(&self, event: &Event) {
         let now = match event {
             Event::CeremonyInit { transcript, .. }

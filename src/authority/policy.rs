@@ -1,4 +1,4 @@
-//! A customer's policy, replaced whole.
+//! Replaces a customer's whole policy.
 
 use audit::Event;
 use base::Hex;

@@ -8,7 +8,7 @@ use quorum::ManifestChain;
 
 use super::token::Token;
 
-/// `dta status` gives up soon after this.
+/// `dta status` gives up shortly after this timeout.
 const PATIENCE: Duration = Duration::from_secs(2);
 
 pub(super) struct Probe {
@@ -34,7 +34,7 @@ impl Probe {
         self.token.client().socket().display().to_string()
     }
 
-    /// Has the HSM use its seal key. Does not wait.
+    /// Asks the HSM to use its seal key. Does not block.
     pub(super) fn ask(&self, chain: ManifestChain) -> Arc<Question> {
         let mut last = lock(&self.last);
         if let Some(open) = last.as_ref().filter(|last| lock(&last.answer).is_none()) {

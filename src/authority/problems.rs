@@ -1,4 +1,4 @@
-//! Turns the errors of log and state directory into problems for operators and customers.
+//! Turns errors from the log and the state directory into problems for operators and customers.
 
 use audit::AppendError;
 use state::{ChangeError, StateError};
@@ -10,17 +10,17 @@ use crate::service::fair::NoPlace;
 
 /// An operation that cannot be logged is refused.
 pub(super) fn audit_unavailable(error: AppendError) -> Problem {
-    // Upkeep says once why the log is blocked.
+    // Upkeep reports a blocked log once, so do not repeat it here.
     if matches!(
         error,
         AppendError::TooLong { .. } | AppendError::NotRepresentable
     ) {
-        tracing::error!(%error, "nothing is issued: the audit log did not take an entry");
+        tracing::error!(%error, "nothing is issued: could not write an entry to the audit log");
     }
     match error {
         AppendError::QueueFull { .. } => overloaded(NoPlace),
         error => {
-            let detail = "the audit log did not take the entry, so nothing was issued";
+            let detail = "the entry could not be written to the audit log, so nothing was issued";
             let problem = Problem::new(ProblemType::AuditUnavailable, detail);
             if matches!(error, AppendError::TimedOut { .. }) {
                 problem.with_retry_after(2)
@@ -62,7 +62,7 @@ pub(super) fn state_problem(error: StateError) -> Problem {
     problem(error.into())
 }
 
-/// What a caller is told while nothing is issued.
+/// The problem that callers get while issuing is blocked.
 pub(super) fn hindered(hindrance: Hindrance) -> Problem {
     match hindrance {
         Hindrance::Sealed => super::vault::sealed(),

@@ -15,26 +15,27 @@ use wire::{Problem, ProblemType};
 
 /// How many of a customer's refusals are logged individually. The rest are counted.
 const REFUSALS: (u64, u64) = (600, 600);
-/// Shares of a token that a bucket counts in: a rate of so many a minute adds that many each millisecond.
+/// Buckets count in fractions of a token, this many per token. A rate of N per minute then adds N each millisecond.
 const TOKEN: u64 = 60_000;
 
-/// How fast revocations may be changed, which the disk has to bear each by itself; and how fast a customer may ask who it is.
+/// The rate limit for changes to revocations, which each cost a disk write, and for a customer's requests for its own
+/// details.
 const CHANGES: (u32, u32) = (600, 1_000);
 
-/// What is counted in a bucket of its own.
+/// The kinds of request that have their own bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Meter {
-    /// What is issued.
+    /// Issuing shares or permits.
     Operation(Operation),
     /// Revoking and lifting.
     Revocations,
-    /// Signed questions of who the caller is.
+    /// Signed requests for the caller's own details.
     Introductions,
     Refusals,
 }
 
 impl Meter {
-    /// The rate that a policy gives.
+    /// The rate that applies under a policy.
     pub(super) fn rate(self, policy: &Policy) -> Rate {
         match self {
             Self::Operation(operation) => policy.rate(operation),
@@ -66,7 +67,7 @@ pub(super) struct Standing {
     rate: Rate,
     /// Whole tokens that are left.
     left: u64,
-    /// Seconds until one more is there; after a refusal, until all that was asked for is.
+    /// Seconds until the next token. After a refusal, seconds until the bucket has enough for the request.
     more_in: u64,
 }
 
@@ -85,7 +86,7 @@ impl Rates {
         let (fill, burst) = (u64::from(rate.per_minute()), u64::from(rate.burst()));
         let tokens = u64::from(tokens);
         if tokens > burst {
-            let detail = format!("{tokens} at once; the rate of this customer allows {burst}");
+            let detail = format!("{tokens} requested at once; this customer's rate limit allows {burst}");
             return Err((Problem::new(ProblemType::TooLarge, detail), None));
         }
         self.with(customer, meter, (fill, burst), now, |bucket| {
@@ -105,7 +106,7 @@ impl Rates {
                 return Ok(standing);
             }
             let detail = format!(
-                "{meter}: {} a minute and {burst} at once are allowed, {} are left now",
+                "{meter}: the limit is {} a minute and {burst} at once; {} are left now",
                 rate.per_minute(),
                 standing.left
             );
@@ -115,7 +116,7 @@ impl Rates {
         })
     }
 
-    /// Whether one more refusal of this customer is logged by itself.
+    /// Whether this customer's next refusal gets its own log entry.
     pub(super) fn logs_refusal(&self, customer: &CustomerId, now: Instant) -> bool {
         self.with(customer, Meter::Refusals, REFUSALS, now, |bucket| {
             bucket.take(1)
@@ -130,7 +131,7 @@ impl Rates {
         now: Instant,
         ask: impl FnOnce(&mut Bucket) -> T,
     ) -> T {
-        // The buckets are whole at every moment, whatever panicked meanwhile.
+        // The buckets stay consistent, so a poisoned lock is safe to use.
         let mut buckets = lock(&self.0);
         if !buckets.contains_key(customer) {
             buckets.insert(customer.clone(), HashMap::new());
@@ -146,8 +147,8 @@ impl Rates {
 }
 
 impl Standing {
-    /// The fields `RateLimit-Policy` and `RateLimit` (draft-ietf-httpapi-ratelimit-headers-10): the quota is the burst, the
-    /// window is the time in which an empty bucket fills. They are not signed; nothing is decided by them.
+    /// The fields `RateLimit-Policy` and `RateLimit` (draft-ietf-httpapi-ratelimit-headers-10). The quota is the burst,
+    /// and the window is the time that an empty bucket takes to fill. They are unsigned, and only informative.
     pub(super) fn fields(&self) -> [(&'static str, String); 2] {
         let (name, rate) = (self.meter, self.rate);
         let window = u64::from(rate.burst()) * 60;
@@ -167,9 +168,9 @@ impl Standing {
 
 #[derive(Debug)]
 struct Bucket {
-    /// In shares of a token.
+    /// In fractions of a token.
     content: u64,
-    /// When it held that much.
+    /// When `content` was last updated.
     at: Instant,
 }
 

@@ -35,20 +35,20 @@ const HANDSHAKES: Limits = Limits {
     places_each: 32,
     turns: 1,
 };
-/// The longest time of a connection: a day.
+/// A connection lasts at most a day.
 const LONGEST: Duration = Duration::from_secs(86_400);
 
-/// What the configuration says of proxies on other hosts.
+/// The settings for proxies on other hosts.
 pub(super) struct Setup {
     listen: SocketAddr,
     pub(super) tls: Arc<Renewed<TlsAcceptor>>,
 }
 
 impl Setup {
-    /// Reads the files that the configuration names; nothing where it names none.
+    /// Reads the files that the configuration names. Returns `None` if it names none.
     ///
     /// # Errors
-    /// When it names some and not all, or they cannot be used.
+    /// If only some of the files are configured, or one cannot be used.
     pub(super) fn configured(config: &Config) -> Result<Option<Self>, SetupError> {
         let files: [(&'static str, &Option<PathBuf>); 3] = [
             ("proxy_tls_cert", &config.proxy_tls_cert),
@@ -118,7 +118,7 @@ impl RemoteProxies {
             let (tls, refused) = (self.tls.get(), Arc::clone(&self.refused));
             let Ok(shaking) = handshakes.enter(peer.ip(), 1) else {
                 if let Some(count) = refused.count() {
-                    tracing::warn!(%peer, count, "a proxy's connection is refused: too many are shaking hands");
+                    tracing::warn!(%peer, count, "refused a proxy connection: too many handshakes are in progress");
                 }
                 continue;
             };
@@ -137,9 +137,9 @@ impl RemoteProxies {
                     }
                     Err(error) => match refused.count() {
                         Some(count) => {
-                            tracing::warn!(%peer, count, "a proxy's connection is refused: {error}");
+                            tracing::warn!(%peer, count, "refused a proxy connection: {error}");
                         }
-                        None => tracing::debug!(%peer, "a proxy's connection is refused: {error}"),
+                        None => tracing::debug!(%peer, "refused a proxy connection: {error}"),
                     },
                 }
             });
@@ -147,11 +147,11 @@ impl RemoteProxies {
     }
 }
 
-/// What the other side showed.
+/// The certificate that the peer presented.
 struct Shown {
-    /// SHA-256 of its certificate, in hex, as `openssl x509 -fingerprint -sha256` prints it but for the colons.
+    /// SHA-256 of the certificate in hex, as `openssl x509 -fingerprint -sha256` prints it but without colons.
     fingerprint: String,
-    /// For how long it may stay.
+    /// How long the connection may stay open.
     valid: Duration,
 }
 
@@ -166,7 +166,7 @@ async fn handshake(
             Ok((stream, shown))
         }
         Ok(Err(error)) => Err(PeerError::of(&error)),
-        Err(_) => Err(PeerError::Other("it took too long".to_owned())),
+        Err(_) => Err(PeerError::Other("the handshake timed out".to_owned())),
     }
 }
 
@@ -182,11 +182,11 @@ impl Shown {
     }
 }
 
-/// Until a certificate (DER) ends.
+/// The time until a certificate (DER) expires.
 fn remaining(certificate: &[u8], now: u64) -> Result<Duration, PeerError> {
     let (_, certificate) = X509Certificate::from_der(certificate)
         .map_err(|error| PeerError::Other(format!("its certificate cannot be read: {error}")))?;
-    // `notAfter` is the last second of it.
+    // `notAfter` is inclusive.
     let end = certificate
         .validity()
         .not_after
@@ -202,9 +202,9 @@ fn remaining(certificate: &[u8], now: u64) -> Result<Duration, PeerError> {
 /// Why proxies on other hosts cannot be served.
 #[derive(Debug, Error)]
 pub(super) enum SetupError {
-    #[error("`proxy_listen` is set and `{0}` is not")]
+    #[error("`proxy_listen` is set, but `{0}` is not")]
     Missing(&'static str),
-    #[error("`{0}` is set and `proxy_listen` is not")]
+    #[error("`{0}` is set, but `proxy_listen` is not")]
     NotListening(&'static str),
     #[error("cannot listen for proxies on {address}")]
     Listen {
@@ -225,7 +225,7 @@ impl From<SetupError> for CliError {
             ),
             SetupError::Listen { .. } => (
                 Exit::Failed,
-                "check that `proxy_listen` is an address of this host, and free",
+                "check that `proxy_listen` is an address of this host and is not in use",
             ),
         };
         Self::new(exit, error).with_remedy(Some(remedy))

@@ -14,20 +14,20 @@ use std::collections::{BTreeMap, HashMap};
 
 use sha2::{Digest, Sha256};
 
-/// The most nonces kept: over two minutes of 15,000 requests a second, 150 MB at the worst.
+/// Limit on cached nonces: over two minutes at 15,000 requests a second, and at most 150 MB.
 const CAPACITY: usize = 2_000_000;
 
 /// How often one ticket request may be answered. This limits how much a replay can add to the log.
 const MAX_USES: u8 = 8;
 
-/// What is to be burnt.
+/// A nonce or ticket to burn.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Once<'a> {
     /// The signing key.
     pub(super) keyid: &'a str,
     /// The nonce, or the ticket's id.
     pub(super) nonce: &'a str,
-    /// The one request that a ticket is for from now on.
+    /// The request that a ticket is bound to from now on.
     pub(super) ticket: Option<&'a [u8; 32]>,
     /// The customer whose quota it uses. `None` for nonces reloaded at startup, while the registry is sealed.
     pub(super) customer: Option<&'a str>,
@@ -38,7 +38,7 @@ pub(super) struct Once<'a> {
 pub(super) enum Burn {
     /// Seen for the first time, and burnt by this call.
     Fresh,
-    /// A ticket that was burnt by this very request: it may be answered again.
+    /// A ticket that this same request burnt earlier. The request may be answered again.
     Repeated,
     /// The first replay.
     Replayed,
@@ -47,7 +47,8 @@ pub(super) enum Burn {
     /// The cache has already seen a time past the deadline, from a later request or before the clock was set back. The
     /// nonce may have been burnt and forgotten.
     Late,
-    /// There is no room, at all or for this customer: nothing may be answered, since a replay would not be noticed.
+    /// The cache, or this customer's share of it, is full. The request must be refused, because a replay would go
+    /// unnoticed.
     Full,
 }
 
@@ -59,7 +60,7 @@ pub(super) struct ReplayCache {
     by_deadline: BTreeMap<u64, Vec<Mark>>,
     /// Customers are numbered from 1. Zero means no customer.
     numbers: HashMap<String, u32>,
-    /// How many each holds, by number.
+    /// How many nonces each customer holds, by number.
     held: Vec<usize>,
     /// Nonces with an earlier deadline are forgotten. Unix seconds; never decreases.
     forgotten_before: u64,
@@ -83,7 +84,7 @@ impl Default for ReplayCache {
 struct Seen {
     /// The customer whose quota it uses.
     number: u32,
-    /// The request that a ticket is for.
+    /// The request that a ticket is bound to.
     ticket: Option<[u8; 32]>,
     uses: u8,
     refused: bool,
@@ -108,7 +109,7 @@ impl Seen {
 type Mark = [u8; 16];
 
 impl ReplayCache {
-    /// Burns it until `deadline`. Times are Unix seconds.
+    /// Burns a nonce until `deadline`. Times are Unix seconds.
     pub(super) fn burn(&mut self, once: Once<'_>, deadline: u64, now: u64) -> Burn {
         self.forget_before(now);
         if deadline < self.forgotten_before {
@@ -137,12 +138,12 @@ impl ReplayCache {
         }
     }
 
-    /// Up to which time nonces were forgotten.
+    /// Nonces with a deadline before this time have been forgotten.
     pub(super) fn horizon(&self) -> u64 {
         self.forgotten_before
     }
 
-    /// After the clock went back: takes a forgotten nonce in again. Says whether there was room.
+    /// Restores a forgotten nonce after the clock went back. Returns whether there was room.
     pub(super) fn recall(&mut self, once: Once<'_>, deadline: u64) -> bool {
         let horizon = std::mem::take(&mut self.forgotten_before);
         let burnt = self.burn(once, deadline, 0);
@@ -150,7 +151,7 @@ impl ReplayCache {
         burnt != Burn::Full
     }
 
-    /// Accepts deadlines from `now` on again. Every nonce that was used with one must have been recalled.
+    /// Accepts deadlines from `now` onwards again. Recall every used nonce with such a deadline first.
     pub(super) fn rewind(&mut self, now: u64) {
         self.forgotten_before = now;
     }
@@ -174,7 +175,7 @@ impl ReplayCache {
         if let Some(number) = self.numbers.get(customer) {
             return *number;
         }
-        let number = u32::try_from(self.held.len()).expect("fewer customers than that");
+        let number = u32::try_from(self.held.len()).expect("the number of customers fits in a u32");
         self.numbers.insert(customer.to_owned(), number);
         self.held.push(0);
         number
@@ -182,7 +183,7 @@ impl ReplayCache {
 }
 
 fn mark(keyid: &str, nonce: &str) -> Mark {
-    // Neither a key id nor a nonce contains a line feed, so the pair is framed.
+    // Neither a key id nor a nonce contains a line feed, so the separator is unambiguous.
     let digest = Sha256::new_with_prefix(keyid)
         .chain_update(b"\n")
         .chain_update(nonce)
@@ -250,11 +251,11 @@ mod tests {
     fn a_replay_that_raced_the_clock_is_not_taken_for_fresh() {
         let mut cache = ReplayCache::default();
         assert_eq!(burn(&mut cache, "key", "nonce", 100, 40), Burn::Fresh);
-        // Two requests are verified at second 100; the other one is slower, and comes to burn its nonce
-        // after a third has come at 101.
+        // Two requests are verified at second 100. The slower one burns its nonce only after a third has arrived at
+        // 101.
         assert_eq!(burn(&mut cache, "key", "other", 166, 101), Burn::Fresh);
         assert_eq!(burn(&mut cache, "key", "nonce", 100, 100), Burn::Late);
-        // So is one of an hour ago after the clock was set back by that hour.
+        // The same applies to an hour-old nonce after the clock is set back by an hour.
         assert_eq!(burn(&mut cache, "key", "nonce", 100, 40), Burn::Late);
     }
 
@@ -302,7 +303,7 @@ mod tests {
         let flood: Vec<_> = (0..200).map(|n| burn(Some("flood"), n, 0)).collect();
         assert_eq!(fresh(&flood), 50);
         assert_eq!(flood[50], Burn::Full);
-        // What it has burnt is refused as before.
+        // Nonces that it has already burnt are still refused.
         assert_eq!(burn(Some("flood"), 7, 0), Burn::Replayed);
         let other: Vec<_> = (0..25).map(|n| burn(Some("other"), n, 0)).collect();
         assert_eq!(fresh(&other), 25);
@@ -310,7 +311,7 @@ mod tests {
             .map(|n| burn(Some("flood"), 1_000 + n, 66))
             .collect();
         assert_eq!(fresh(&again), 50, "what has expired takes no room");
-        // At the start the log is read back whole.
+        // At startup, all nonces in the log are reloaded.
         let read: Vec<_> = (0..60).map(|n| burn(None, n, 200)).collect();
         assert_eq!(fresh(&read), 60);
     }

@@ -1,5 +1,5 @@
-//! From a decision to bytes: the reply with the response key's signature, and the event that must be durable
-//! before it leaves.
+//! Turns a decision into a reply signed by the response key, and the event that must be durable before the reply is
+//! sent.
 
 use audit::{Checkpoint, Event};
 use bytes::Bytes;
@@ -42,7 +42,7 @@ impl Draft {
         }
     }
 
-    /// Permits in one document, whose events are durable already.
+    /// A document of permits whose events are already durable.
     pub(super) fn permits(body: Zeroizing<Vec<u8>>) -> Self {
         Self {
             status: 200,
@@ -54,7 +54,7 @@ impl Draft {
         }
     }
 
-    /// The refusal of a correctly signed request, with its event if it is logged by itself.
+    /// The refusal of a correctly signed request, with its event if it gets its own log entry.
     pub(super) fn refusal(problem: &Problem, event: Option<Event>) -> Self {
         let body = Zeroizing::new(problem.to_json());
         Self {
@@ -96,7 +96,8 @@ impl Draft {
         Self { standing, ..self }
     }
 
-    /// Signs the reply, bound to the request; it names the log's latest checkpoint. The event must be durable before it leaves.
+    /// Signs the reply, which is bound to the request and names the log's latest checkpoint. The event must be durable
+    /// before the reply is sent.
     pub(super) fn sign(
         self,
         request: &Arrived<'_>,
@@ -116,7 +117,7 @@ impl Draft {
             credential: request.claim(),
         };
         let fields = sign_response(&response, &binding, key).map_err(|error| {
-            tracing::error!(%error, "a reply could not be signed");
+            tracing::error!(%error, "could not sign a reply");
             Problem::new(ProblemType::Internal, "the reply could not be signed")
         })?;
         // Wiped when the last reference to the body is dropped.
@@ -137,7 +138,7 @@ impl Draft {
     }
 }
 
-/// The head of a reply in lines, each of which is signed by itself.
+/// The head of a streamed reply, in which each line has its own signature.
 pub(super) fn head_of_lines(standing: Option<&Standing>) -> Response<()> {
     let mut reply = Response::new(());
     let headers = reply.headers_mut();

@@ -23,11 +23,11 @@ use crate::operator::DestroyedKey;
 /// The result of destroying obsolete keys.
 #[derive(Default)]
 pub(super) struct Retired {
-    /// Each verified to be gone, and logged.
+    /// Keys whose destruction is verified and logged.
     pub(super) destroyed: Vec<DestroyedKey>,
-    /// Why not, for each HSM of the manifest on which something may be left.
+    /// The failure on each HSM of the manifest that may still have obsolete keys.
     pub(super) left: Vec<Problem>,
-    /// The same for HSMs that were removed.
+    /// The same for removed HSMs.
     pub(super) left_on_removed: Vec<Problem>,
 }
 
@@ -38,7 +38,7 @@ impl Desk {
         desk.retire_again = None;
         match desk.state.settle() {
             Ok(()) => self.retire_each(desk, &mut retired),
-            // The key of an epoch that the next start may find is none to destroy.
+            // Never destroy the key of an epoch that the next start may find on the disk.
             Err(doubt) => {
                 let problem = Problem::new(ProblemType::Conflict, doubt.to_string());
                 retired.left.push(with_remedy(problem, doubt.remedy()));
@@ -93,7 +93,8 @@ impl Desk {
                 let token = Token::behind(client, &ThisNode::known(member.node.clone()));
                 self.retire_on_removed(&token, &member, chain, &mut retired.destroyed)
             });
-            // Nobody waits for an HSM that was declared gone; should it answer after all, it was cleared just now.
+            // Nothing waits for an HSM that was declared gone. If it answered after all, its keys have just been
+            // destroyed.
             if self.equipment.status.is_given_up(&member) {
                 continue;
             }
@@ -109,9 +110,9 @@ impl Desk {
         if status.note_reason(hsm.as_str(), reason) {
             match reason {
                 Some(reason) => {
-                    tracing::warn!(%hsm, reason, "no seal key is destroyed on an HSM until it is reached")
+                    tracing::warn!(%hsm, reason, "cannot destroy seal keys on an HSM until it is reachable")
                 }
-                None => tracing::info!(%hsm, "an HSM is reached again"),
+                None => tracing::info!(%hsm, "an HSM is reachable again"),
             }
         }
     }
@@ -134,7 +135,7 @@ impl Desk {
         retired.map_err(|Retiring(problem)| problem)
     }
 
-    /// The HSM is in the manifest no more, and neither is its node.
+    /// Destroys the keys on an HSM that has left the manifest, along with its node.
     fn retire_on_removed(
         &self,
         token: &Token,
@@ -159,13 +160,13 @@ impl Desk {
         if others.iter().all(|other| other.node != member.node) {
             let node = token.client().destroy_key(member.node.node.as_str());
             if let Err(error) = node {
-                tracing::warn!(%error, "the node key of an HSM that was removed is left on it");
+                tracing::warn!(%error, "could not destroy the node key on a removed HSM");
             }
         }
         Ok(())
     }
 
-    /// The way to an HSM that is not the one in use, which has proved who it is.
+    /// Connects to an HSM other than the one in use, and has it prove its identity.
     pub(super) fn find_member(&self, member: &Member) -> Result<Token, Problem> {
         let found = self.equipment.other_hsms.find(member);
         let client = found.map_err(|error| error.problem())?;
@@ -217,7 +218,7 @@ impl Token {
         let mut retire = |label: &Name, reason: &str| -> Result<(), E> {
             self.destroy(label)?;
             log(gone(&current.hsm, label, reason))?;
-            tracing::info!(hsm = %current.hsm, key = %label, reason, "a seal key is destroyed");
+            tracing::info!(hsm = %current.hsm, key = %label, reason, "destroyed a seal key");
             destroyed.push(DestroyedKey {
                 hsm: current.hsm.to_string(),
                 key: label.to_string(),
@@ -242,7 +243,7 @@ impl Token {
         Ok(())
     }
 
-    /// Destroys and asks again.
+    /// Destroys a seal key, then checks that it is gone.
     fn destroy(&self, label: &Name) -> Result<(), TokenError> {
         self.client().destroy_key(label.as_str())?;
         if self.has(label)? {
@@ -256,7 +257,7 @@ impl Token {
     }
 }
 
-/// What the closure that logs may fail with, beside the HSM.
+/// An error from the HSM or from the logging closure.
 struct Retiring(Problem);
 
 impl From<TokenError> for Retiring {
@@ -273,7 +274,7 @@ fn gone(hsm: &Name, key: &Name, reason: &str) -> Event {
     }
 }
 
-/// The seal keys that earlier manifests name on the HSM of `current`, the latest first.
+/// The seal keys that earlier manifests list on the HSM of `current`, latest first.
 fn left_behind<'a>(
     chain: &'a ManifestChain,
     current: &'a HsmKey,

@@ -19,7 +19,8 @@ use super::rates::Meter;
 use super::revoke::{Order, What, date, not_revoked};
 use crate::operator::{Answer, REVOCATIONS_AT_ONCE};
 
-/// How revocations and the log name an identity. It costs a hash to the curve, so it is made once and passed along.
+/// An identity as revocations and the log name it. Computing it costs a hash to the curve, so it is done once and
+/// passed along.
 #[derive(Clone, Copy)]
 pub(super) struct Marks {
     point: PointMark,
@@ -36,7 +37,7 @@ impl Marks {
     }
 }
 
-/// From which day on an identity is revoked, if that is one of the days asked for or before them.
+/// The first day on which an identity is revoked, if that is no later than the last requested day.
 pub(super) fn revoked_for(
     keyring: &Keyring,
     customer: &CustomerId,
@@ -54,7 +55,7 @@ pub(super) fn revoked_for(
 }
 
 impl Case<'_> {
-    /// Refuses the request of one identity when it is revoked for one of the days.
+    /// Refuses a request for a single identity that is revoked on any of the requested days.
     pub(super) fn refuse_revoked(
         &mut self,
         hex: IdentityHex,
@@ -67,7 +68,7 @@ impl Case<'_> {
             return Ok(marks);
         };
         self.identity = Some(marks.tag);
-        let detail = format!("identity {hex} is revoked from {} on", date(from)?);
+        let detail = format!("identity {hex} is revoked as of {}", date(from)?);
         let names = Value::from(vec![hex.to_string()]);
         Err(Problem::new(ProblemType::Revoked, detail).with("revoked", names))
     }

@@ -29,7 +29,7 @@ use super::holds::Hold;
 use super::keyring::Keyring;
 use super::problems::{problem, state_problem};
 
-/// A request that was found good, to be carried out at the desk.
+/// An approved request for the desk to carry out.
 pub(super) struct Order {
     pub(super) customer: CustomerId,
     pub(super) identity: IdentityHex,
@@ -42,19 +42,19 @@ pub(super) struct Order {
     pub(super) not_enforced_against: Vec<Role>,
 }
 
-/// A change of the registry that is durable, as its entry says it.
+/// A durable registry change, as its log entry records it.
 #[derive(Clone, Copy, Debug)]
 struct Made {
     generation: u64,
     roots: Roots,
 }
 
-/// What is asked for.
+/// The requested action.
 #[derive(Clone, Copy)]
 pub(super) enum What {
-    /// To issue no permits from this day on.
+    /// Stop issuing permits from this day on.
     Revoke(PermitDate),
-    /// To issue them again.
+    /// Resume issuing permits.
     Lift,
 }
 
@@ -129,7 +129,7 @@ impl Desk {
         })
     }
 
-    /// It waited for the desk; an operator may have been there before.
+    /// Repeats the checks, because an operator may have changed something while the order waited for the desk.
     fn still_allowed(&self, order: &Order) -> Result<(), Problem> {
         self.equipment.vault.with(|keyring| {
             let keyid = order.request.keyid.as_str();
@@ -156,7 +156,8 @@ impl Desk {
     ) -> Result<RevocationInfo, Problem> {
         let identity = *order.identity.as_bytes();
         let (step, now) = self.equipment.vault.change(|keyring| {
-            // Read here: before midnight, a permit of the day after may leave until this moment.
+            // Read the clock under the lock: midnight may have passed, and a permit for the new day may have just been
+            // issued.
             let at = unix_seconds();
             let new = Revocation {
                 from: self.first_day(order, from, at),
@@ -166,7 +167,7 @@ impl Desk {
             let revocations = &mut keyring.revocations;
             let known = |name| revocations.get(&order.customer, &name).copied();
             let (known, carried) = (known(identity), known(carried::name_for(order)));
-            // Never postponed but by lifting it.
+            // The earliest date wins. Only lifting a revocation can postpone it.
             let all = [known, carried, Some(new)].into_iter().flatten();
             let earliest = all.min_by_key(|found| found.from).unwrap_or(new);
             if known == Some(earliest) {
@@ -194,7 +195,8 @@ impl Desk {
             roots: made.map(|made| made.roots).unwrap_or_default(),
         };
         self.log_change(desk, vec![event(made)])?;
-        // It has its name again, if it was taken over from the log without one.
+        // If this revocation was recovered from the log under its tag, drop that copy: it is now stored under its
+        // identity.
         let carried = carried::name_for(order);
         self.remove(desk, order, carried, |made| event(Some(made)))?;
         // The reported day may be later than the enforced one, because an unsigned entry may record a real permit.
@@ -209,7 +211,7 @@ impl Desk {
         let key = &desk.phase.unlocked()?.key;
         let before = desk.state.root().ok();
         let made = desk.state.change_revocation(key, step);
-        // If a lock has come in between, the next unlock reads what is on the disk.
+        // If the authority was locked meanwhile, the next unlock reads the state from the disk.
         let _ = self.equipment.vault.change(|keyring| match &made {
             Ok(made) => keyring.revocations.settle(made),
             Err(_) => keyring.revocations.undo(step),
@@ -252,7 +254,7 @@ impl Desk {
         if !made {
             return Err(state_problem(error));
         }
-        tracing::warn!(%error, generation, "a change was said to have failed, and is on the disk");
+        tracing::warn!(%error, generation, "a change reached the disk although its write reported a failure");
         Ok(Made {
             generation,
             roots: Roots {
@@ -300,14 +302,14 @@ impl Desk {
             return Ok(None);
         };
         let made = self.make_durable(desk, &step)?;
-        // If the log does not take it, the next change at this desk logs it first, and serves it then.
+        // If logging fails, the desk logs and applies this before the next change.
         self.log_change(desk, vec![event(made)])?;
         vault.change(|keyring| keyring.revocations.apply(&step))?;
         Ok(Some(before))
     }
 }
 
-/// What is on the disk.
+/// Reads the revocations from the disk.
 fn read(desk: &DeskState) -> Result<Revocations, Problem> {
     let key = &desk.phase.unlocked()?.key;
     desk.state.revocations(key).map_err(state_problem)
@@ -315,7 +317,8 @@ fn read(desk: &DeskState) -> Result<Revocations, Problem> {
 
 /// The order timed out while waiting for the desk.
 pub(super) fn desk_is_busy() -> Problem {
-    let detail = "other changes are being made, which may wait for the HSM; nothing was changed, and nothing is held back any more";
+    let detail = "other changes are in progress and may be waiting for the HSM; nothing was changed, and permits are \
+     no longer held back";
     Problem::new(ProblemType::Overloaded, detail).with_retry_after(2)
 }
 
@@ -325,7 +328,7 @@ fn in_time(order: &Order) -> Result<(), Problem> {
     if now <= expires.saturating_add(SKEW_SECONDS) {
         return Ok(());
     }
-    let detail = format!("`expires` was {expires}, and it was {now} when its turn came");
+    let detail = format!("`expires` was {expires}, but the request's turn did not come until {now}");
     Err(Problem::new(ProblemType::Expired, detail))
 }
 
@@ -338,13 +341,13 @@ fn info(order: &Order, revocation: &Revocation) -> Result<RevocationInfo, Proble
     })
 }
 
-/// A day of a revocation as the API says it.
+/// Converts a revocation's day number to the API's date.
 pub(super) fn date(day: u32) -> Result<PermitDate, Problem> {
     PermitDate::from_day_number(day)
-        .ok_or_else(|| Problem::new(ProblemType::Internal, "a day beyond the calendar"))
+        .ok_or_else(|| Problem::new(ProblemType::Internal, "the day is outside the supported date range"))
 }
 
-/// Nothing to lift.
+/// The refusal when there is no revocation to lift.
 pub(super) fn not_revoked() -> Problem {
     Problem::new(ProblemType::NotFound, "this identity is not revoked")
 }

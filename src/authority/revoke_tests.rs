@@ -10,7 +10,7 @@ fn office() -> (Office, CustomerId) {
     (World::new().into_office(), "acme".parse().unwrap())
 }
 
-/// The step that revokes, in effect in memory already.
+/// A revocation step that is already applied in memory.
 fn applied(office: &Office, acme: &CustomerId) -> RevocationStep {
     let new = Revocation {
         from: 20_777,
@@ -63,7 +63,7 @@ fn a_change_that_the_disk_took_although_it_said_no_is_made_and_the_next_one_can_
     assert_eq!(said.generation, generation);
     assert!(revoked(&office, &acme));
 
-    // Lifted in the same way: on the disk, and in effect once it is logged.
+    // Lifting works the same way: it reaches the disk, and takes effect once it is logged.
     let lift = |keyring: &Keyring| keyring.revocations.step(&acme, IDENTITY, None);
     let step = office.vault.with(lift).unwrap();
     on_the_disk(&mut held, &step);
@@ -74,7 +74,7 @@ fn a_change_that_the_disk_took_although_it_said_no_is_made_and_the_next_one_can_
     office.vault.change(apply).unwrap();
     assert!(!revoked(&office, &acme));
 
-    // The memory knows the disk again.
+    // Memory and disk agree again.
     let step = applied(&office, &acme);
     let said = desk.make_durable(&mut held, &step).unwrap();
     assert_eq!(said.generation, generation + 2);

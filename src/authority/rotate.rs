@@ -13,7 +13,8 @@ use super::problems::problem;
 use crate::operator::{Answer, malformed};
 
 impl Desk {
-    /// Makes the next master key; it is served once it is logged. From then on requests must name theirs.
+    /// Makes the next master key, which is served once it is logged. From then on, requests must name the key they
+    /// want.
     pub(super) fn rotate(
         &self,
         desk: &mut DeskState,
@@ -25,7 +26,7 @@ impl Desk {
             let served = keyring.registry().served_keys_of(&author.customer);
             served.last().map(|key| describe_master(key).suite)
         })?;
-        // A reshare since then may have forbidden the one that is in use.
+        // A reshare may since have disallowed the suite in use.
         if let Some(next) = suite.or(in_use) {
             allowed(desk.state.chain().current(), next)?;
         }
@@ -42,7 +43,7 @@ impl Desk {
         self.show(desk, &author.customer)
     }
 
-    /// Takes a master key out of service; nothing is issued with it any more when its entry is written.
+    /// Takes a master key out of service. Issuing with it stops before the entry is written.
     pub(super) fn retire(
         &self,
         desk: &mut DeskState,

@@ -1,4 +1,4 @@
-//! Which changes the connected proxies know of.
+//! Tracks which changes the connected proxies have acknowledged.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
@@ -20,7 +20,7 @@ struct Book {
 }
 
 impl Seen {
-    /// A proxy that follows from now on, and has seen nothing yet.
+    /// Registers a proxy that has not seen any snapshot yet.
     pub(super) fn follow(self: &Arc<Self>) -> Follower {
         let mut book = lock(&self.book);
         book.next += 1;
@@ -50,7 +50,7 @@ impl Seen {
     }
 }
 
-/// A proxy that follows the snapshots, until it is dropped.
+/// A proxy's subscription to snapshots. Dropping it unsubscribes.
 #[derive(Debug)]
 pub(super) struct Follower {
     seen: Arc<Seen>,
@@ -98,7 +98,7 @@ mod tests {
             assert!(waiting.join().unwrap());
         });
         assert!(!seen.wait(3, SHORT));
-        // One that is gone is not waited for.
+        // Nothing waits for a proxy that has disconnected.
         first.note(3);
         std::thread::scope(|scope| {
             let waiting = scope.spawn(|| seen.wait(3, LONG));

@@ -21,7 +21,7 @@ use crate::operator::SessionReply;
 
 pub(super) struct Collecting {
     pub(super) session: Box<QuorumSession>,
-    /// How many answers were refused unopened.
+    /// How many answers were refused without being opened.
     refused: u64,
 }
 
@@ -42,7 +42,7 @@ impl Collecting {
         self.refused += 1;
         if self.refused.is_power_of_two() {
             let (count, reason) = (self.refused, refused.as_str());
-            tracing::warn!(holder, reason, count, "an answer is refused");
+            tracing::warn!(holder, reason, count, "refused an answer");
         }
     }
 
@@ -69,7 +69,7 @@ impl Desk {
         })
     }
 
-    /// Judges the answer to `asked`, and logs the verdict once however often the answer comes.
+    /// Checks an answer to `asked`. Logs the verdict only once, however often the answer is submitted.
     pub(super) fn judge(
         &self,
         open: &mut Collecting,
@@ -96,13 +96,13 @@ impl Desk {
             })?;
         }
         match &outcome {
-            Ok(_) => tracing::info!(holder, verdict, "a share was judged"),
+            Ok(_) => tracing::info!(holder, verdict, "checked a share"),
             Err(refused) => open.warn_of(refused, holder),
         }
         outcome.map_err(|refused| refused_problem(&refused))
     }
 
-    /// How long a session lives: what the operator says, or what the configuration says.
+    /// A session's lifetime: the operator's value, or else the configured one.
     pub(super) fn lifetime(&self, minutes: Option<u16>) -> Result<Duration, Problem> {
         match minutes.map(SessionMinutes::try_from) {
             None => Ok(self.equipment.session_time),

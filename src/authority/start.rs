@@ -1,8 +1,8 @@
-//! The start of an authority: everything on the disk is checked before any socket exists.
+//! Starts an authority: checks everything on the disk before any socket is opened.
 //!
-//! State directory, manifest chain, audit log, anchor directory, registry generation and, if the HSM
-//! answers, the token's own record must agree. An older copy of anything is refused; a change that was
-//! committed and not logged when the process died is logged as recovered once its MACs could be checked.
+//! The state directory, manifest chain, audit log, anchor directory and registry generation must agree. So must the
+//! token's own record, if the HSM answers. An older copy of any of them is refused. A change that was committed but not
+//! logged when the process died is logged as recovered, once its MACs are verified.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -38,19 +38,19 @@ pub(super) struct Found {
     pub(super) recovered: Recovered,
     /// Changes that no signed entry records.
     pub(super) unlogged: Option<Unlogged>,
-    /// Whether the HSM was there, and agrees.
+    /// Whether the HSM answered and agrees with the disk.
     pub(super) compared: bool,
     pub(super) node: ThisNode,
     pub(super) digests: Digests,
-    /// What was issued lately.
+    /// Recent issuance.
     pub(super) ledger: Arc<Ledger>,
-    /// What the log knows of drills.
+    /// The drills recorded in the log.
     pub(super) drills: DrillBook,
-    /// What it knows of seal keys that were destroyed.
+    /// The destroyed seal keys recorded in the log.
     pub(super) keys: KeyBook,
-    /// By which plan it was founded, recovered or reshared.
+    /// Identifies the plan of the last founding, recovery or reshare.
     pub(super) plans: PlanBook,
-    /// What the log knows of revocations, if there was a restore lately.
+    /// The revocations recorded in the log, if there was a recent restore.
     pub(super) revocations: RevocationBook,
     /// Unix seconds.
     pub(super) last_backup: Option<u64>,
@@ -61,11 +61,11 @@ pub(super) struct Found {
 pub(super) struct Unlogged {
     pub(super) first: u64,
     pub(super) last: u64,
-    /// The last root that the log knows.
+    /// The last root recorded in the log.
     pub(super) root_before: Option<Hash>,
 }
 
-/// The entries of which something is remembered while it runs.
+/// The events that the running authority keeps track of.
 const NOTED: [&str; 8] = [
     "drill",
     "drill-overdue",
@@ -133,16 +133,16 @@ pub(super) fn open(config: &Config, digests: Digests) -> Result<Found, StartErro
         tracing::warn!(
             first,
             size = recovered.size,
-            "no checkpoint covers the last entries of the audit log: they give nothing"
+            "no checkpoint covers the last entries of the audit log, so they grant nothing"
         );
     }
     if let Some(repair) = recovered.repaired {
         tracing::warn!(
             removed = repair.removed,
-            "the audit log's torn end was cut off"
+            "removed an incomplete write from the end of the audit log"
         );
     }
-    // Until it was unlocked since, there is something to take over, however long ago the restore was.
+    // Revocations still need recovering until the first unlock after a restore, however long ago the restore was.
     let was_unlocked = recovered.registry.session.is_some();
     let revocations = match is_restored || !was_unlocked {
         true => read_revocations(&log, was_unlocked)?,
@@ -183,14 +183,14 @@ pub(super) fn open(config: &Config, digests: Digests) -> Result<Found, StartErro
     })
 }
 
-/// Reads the whole log, however old: what was revoked after a backup was made may have been revoked long ago.
+/// Reads the whole log, because a revocation that is newer than the backup may still be very old.
 fn read_revocations(log: &Log, was_unlocked: bool) -> Result<RevocationBook, StartError> {
     let (mut book, mut patience) = (RevocationBook::default(), Patience::default());
     log.read_back(|entry, weight| {
         patience.ask(entry);
         book.read(entry, weight);
     })?;
-    // Archived shards matter only until the first unlock has taken their revocations over.
+    // Archived shards matter only until the first unlock has recovered their revocations.
     match book.lacks().filter(|_| !was_unlocked) {
         None => Ok(book),
         Some(since) => Err(StartError::RevocationsMissing { since }),
@@ -205,7 +205,7 @@ struct Patience {
 impl Patience {
     const EVERY: Duration = Duration::from_secs(10);
 
-    /// At each entry that is read.
+    /// Call for each entry read.
     fn ask(&mut self, entry: &Entry<'_>) {
         // Reading the clock for every entry would slow the start down.
         if entry.index.is_multiple_of(64) && self.asked.elapsed() >= Self::EVERY {
@@ -224,13 +224,14 @@ impl Default for Patience {
     }
 }
 
-/// An HSM that is away is no reason not to start; one that knows better than the disk is. Says whether it agrees.
+/// Returns whether the HSM agrees with the disk. An unreachable HSM does not prevent startup, but one that is ahead of
+/// the disk does.
 fn is_compared(outcome: Result<(), TokenError>) -> Result<bool, StartError> {
     match outcome {
         Ok(()) => Ok(true),
         Err(error @ (TokenError::Anchor(_) | TokenError::Log(_))) => Err(error.into()),
         Err(error) => {
-            tracing::warn!(%error, "the HSM is not ready; it is compared before it signs anything");
+            tracing::warn!(%error, "the HSM is not ready; it will be compared with the disk before it signs anything");
             Ok(false)
         }
     }
@@ -261,7 +262,7 @@ fn compare_registry(
             tracing::warn!(
                 first,
                 last,
-                "changes of the registry were committed and not logged, or not under a checkpoint"
+                "found committed registry changes that are not logged, or not covered by a checkpoint"
             );
             Ok(Some(Unlogged {
                 first,
@@ -273,7 +274,8 @@ fn compare_registry(
     }
 }
 
-/// A change of the HSMs keeps the epoch's key, so the registry's MACs also hold beside the manifest before it.
+/// Refuses a manifest that is older than the log. A change of HSMs keeps the epoch's key, so the registry's MACs also
+/// verify with the previous manifest.
 fn refuse_older_manifest(chain: &ManifestChain, recovered: &Recovered) -> Result<(), StartError> {
     let mut hashes = chain
         .manifests()
@@ -331,18 +333,18 @@ pub(super) enum StartError {
     Token(#[from] TokenError),
     #[error(transparent)]
     Log(#[from] audit::OpenError),
-    #[error("the start cannot be logged")]
+    #[error("cannot write the start to the audit log")]
     Append(#[from] audit::AppendError),
     #[error(
-        "seal key {key} on HSM {hsm} is in force by the manifest on the disk, and the audit log says that it was destroyed: \
-         state.db is an older copy"
+        "state.db is an older copy: its manifest uses seal key {key} on HSM {hsm}, which the audit log records as \
+         destroyed"
     )]
     Destroyed { hsm: Name, key: Name },
-    #[error("state.db lacks manifest {manifest}, which the audit log says came into force")]
+    #[error("state.db lacks manifest {manifest}, which took effect according to the audit log")]
     ManifestMissing { manifest: Hash },
     #[error(
-        "the state directory was restored, and the audit log's entries from {since} on are not all there: identities that were revoked after \
-         the backup would be served again"
+        "the state directory was restored, but some audit log entries from {since} onwards are missing: identities \
+         revoked after the backup would be served again"
     )]
     RevocationsMissing { since: u64 },
     #[error("cannot read {}", path.display())]
@@ -375,7 +377,7 @@ impl From<StartError> for CliError {
             StartError::Destroyed { .. } | StartError::ManifestMissing { .. } => (
                 Exit::Conflict,
                 Some(
-                    "put the newest state.db in its place; if it is lost, `dta ceremony restore` makes it anew from the latest backup",
+                    "put the newest state.db back; if it is lost, rebuild it from the latest backup with `dta ceremony restore`",
                 ),
             ),
             StartError::RevocationsMissing { .. } => (
@@ -388,7 +390,7 @@ impl From<StartError> for CliError {
     }
 }
 
-/// What the process says of itself: SHA-256 of binary and configuration.
+/// SHA-256 of this process's binary and configuration.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Digests {
     pub(super) binary: [u8; 32],

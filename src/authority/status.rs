@@ -26,22 +26,22 @@ use crate::operator::{
 };
 use crate::service::link::{ClockReport, Health};
 
-/// A proxy reports the customers' time every second, for as long as it knows it.
+/// How long a clock report stays valid. A proxy reports the customers' time every second while it has an estimate.
 const CLOCK_REPORT_LASTS: Duration = Duration::from_secs(3);
 
-/// What the desk last wrote down.
+/// The state that the desk last published.
 #[derive(Clone, Debug)]
 struct Board {
     state: AuthorityState,
     session: Option<Session>,
 }
 
-/// Where a status comes from.
+/// The source of status reports.
 pub(super) struct StatusSource {
     chain: Mutex<ManifestChain>,
     pub(super) hsm: Probe,
     log: Arc<Log>,
-    /// For how long entries may be without a checkpoint before nothing more is issued.
+    /// How long entries may go without a checkpoint before issuing stops.
     max_unsigned: Duration,
     board: Mutex<Board>,
     drills: Mutex<DrillBook>,
@@ -50,11 +50,11 @@ pub(super) struct StatusSource {
     state_displaced: AtomicBool,
     /// Unix seconds.
     last_backup: Mutex<Option<u64>>,
-    /// How far a clock here is ahead of the customers', and when a proxy said so.
+    /// How far a clock of this D-TA is ahead of the customers' clocks, and when a proxy reported it.
     clock_difference: Mutex<Option<(i64, Instant)>>,
 }
 
-/// Whose shares an open session has, and its deadline by the monotonic clock.
+/// An open session's accepted shares, and its deadline on the monotonic clock.
 #[derive(Clone, Debug)]
 struct Session {
     accepted: Vec<AcceptedShare>,
@@ -117,7 +117,7 @@ impl StatusSource {
         }
     }
 
-    /// With what the log knows of drills, and of seal keys that were destroyed.
+    /// Adds the drills and the destroyed seal keys recorded in the log.
     pub(super) fn with_books(self, drills: DrillBook, keys: KeyBook) -> Self {
         Self {
             drills: Mutex::new(drills),
@@ -126,12 +126,12 @@ impl StatusSource {
         }
     }
 
-    /// Takes note of an event that is about HSMs or their keys and was just logged.
+    /// Records a newly logged event about HSMs or their keys.
     pub(super) fn note_key(&self, event: &Event) {
         lock(&self.keys).note(event);
     }
 
-    /// Records why destruction failed on an HSM, or `None` on success. Returns whether that is news.
+    /// Records why destruction failed on an HSM, or `None` on success. Returns whether the reason changed.
     pub(super) fn note_reason(&self, hsm: &str, reason: Option<&str>) -> bool {
         lock(&self.keys).note_reason(hsm, reason)
     }
@@ -142,7 +142,7 @@ impl StatusSource {
         lock(&self.keys).owed(&chain)
     }
 
-    /// The same, with those on HSMs that were declared gone.
+    /// Like `owed_keys`, but includes HSMs that were declared gone.
     pub(super) fn left_keys(&self) -> Vec<Member> {
         let chain = lock(&self.chain).clone();
         lock(&self.keys).left(&chain)
@@ -153,12 +153,12 @@ impl StatusSource {
         lock(&self.keys).is_given_up(&member.key)
     }
 
-    /// Takes note of an event that is about drills and was just logged.
+    /// Records a newly logged event about drills.
     pub(super) fn note_drill(&self, event: &Event, time: u64) {
         lock(&self.drills).note(event, time);
     }
 
-    /// The last good drill of a set, unix seconds.
+    /// A set's last successful drill, in Unix seconds.
     pub(super) fn last_drill(&self, set_id: &str) -> Option<u64> {
         lock(&self.drills).last(set_id)
     }
@@ -198,7 +198,7 @@ impl StatusSource {
         *lock(&self.last_backup) = time;
     }
 
-    /// Of this clock and those of the proxies, the one that is furthest off counts.
+    /// Records the largest clock error among this host and the proxies.
     pub(super) fn note_clocks(&self, report: ClockReport) {
         let [own, proxy] = [unix_seconds().cast_signed(), report.proxy]
             .map(|now| now.saturating_sub(report.customers));
@@ -216,12 +216,12 @@ impl StatusSource {
         (said.elapsed() < CLOCK_REPORT_LASTS).then_some(ahead)
     }
 
-    /// The status now. Waits two seconds at most for the HSM.
+    /// The current status. Waits at most two seconds for the HSM.
     pub(super) fn report(&self) -> StatusReport {
         self.with_hsm(self.hsm.ask(self.manifests()).wait().err())
     }
 
-    /// The same for a caller that has asked the HSM.
+    /// The current status, for a caller that has already asked the HSM.
     pub(super) fn with_hsm(&self, hsm_reason: Option<String>) -> StatusReport {
         let blocked = self.hindrance().filter(|one| *one != Hindrance::Sealed);
         let chain = lock(&self.chain).clone();
@@ -280,17 +280,17 @@ impl StatusSource {
         };
     }
 
-    /// Writes down which drill is open now.
+    /// Records which drill is open.
     pub(super) fn note_open_drill(&self, session: Option<&QuorumSession>) {
         *lock(&self.drilling) = session.map(Session::of);
     }
 
-    /// Goes over to the manifests after a reshare.
+    /// Switches to the new manifest chain after a reshare or a change of HSMs.
     pub(super) fn go_over(&self, chain: ManifestChain) {
         *lock(&self.chain) = chain;
     }
 
-    /// The manifests as they are now.
+    /// The current manifest chain.
     pub(super) fn manifests(&self) -> ManifestChain {
         lock(&self.chain).clone()
     }

@@ -1,5 +1,5 @@
-//! What the tests of this process share: a real state directory with a quorum of one, opened without an
-//! HSM, and customers in it that sign requests.
+//! Shared test fixtures: a real state directory with a quorum of one, opened without an HSM, and customers that sign
+//! requests.
 
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -41,7 +41,7 @@ use super::vault::Vault;
 use crate::service::link::Snapshot;
 use crate::service::routes::Call;
 
-/// Unix seconds of all tests: 2026-11-20T18:48:00Z.
+/// The time in all tests, in Unix seconds: 2026-11-20T18:48:00Z.
 pub(super) const NOW: u64 = 1_795_200_480;
 
 /// An unlocked D-TA with one customer, `acme`, whose key has every role of the API.
@@ -110,7 +110,7 @@ impl World {
         self.registry = change(&mut self.state, &self.key).registry;
     }
 
-    /// The registry as it is now.
+    /// The current registry.
     pub(super) fn registry(&self) -> Registry {
         self.registry.clone()
     }
@@ -131,7 +131,7 @@ impl World {
         self.masters.push((change.made.key, change.made.secret));
     }
 
-    /// What is open.
+    /// The unlocked keyring, with the authority's names and the customer's signing key.
     pub(super) fn into_keyring(self) -> (Keyring, Names, SigningKey, tempfile::TempDir) {
         let keyring = keyring(&self.state, &self.key, self.registry, self.masters);
         (keyring, self.names, self.customer_key, self._directory)
@@ -143,7 +143,7 @@ impl World {
         self.into_office_that_waits(Duration::from_secs(60))
     }
 
-    /// The same with a log that gives up soon, for a test that keeps it from writing.
+    /// Like `into_office`, with a short log timeout, for tests that block the log.
     pub(super) fn into_impatient_office(self) -> Office {
         self.into_office_that_waits(Duration::from_secs(3))
     }
@@ -232,7 +232,7 @@ pub(super) struct Office {
     pub(super) desk: Arc<Desk>,
     pub(super) vault: Arc<Vault>,
     pub(super) log: Arc<Log>,
-    /// While it is held, the log writes nothing.
+    /// The log writes nothing while this is locked.
     pub(super) clock: Arc<Held>,
     pub(super) names: Names,
     pub(super) customer_key: SigningKey,
@@ -254,7 +254,7 @@ impl Office {
     }
 }
 
-/// The system's clock, for which the log's writer waits while it is held.
+/// The system clock behind a lock. Holding the lock blocks the log's writer.
 #[derive(Default)]
 pub(super) struct Held(Mutex<()>);
 
@@ -330,7 +330,7 @@ pub(super) fn signed(
     builder.body(()).unwrap().into_parts().0
 }
 
-/// A signing key as the registry takes it.
+/// A signing key in the registry's form.
 pub(super) fn registration(
     key: &SigningKey,
     roles: impl IntoIterator<Item = Role>,

@@ -8,7 +8,7 @@ use wire::ticket::{Confirmation, Grant, SCHEME, Thumbprint, Ticket, TicketDigest
 
 use super::*;
 
-/// An open authority, a key with the role `ticket`, and a device with its own.
+/// An unlocked authority, a key with the role `ticket`, and a device with its own key.
 struct Room {
     open: Open,
     device: RecipientKey,
@@ -135,7 +135,7 @@ fn a_ticket_is_used_up_by_one_request_which_may_come_again() {
     let expected =
         "the ticket BwcHBwcHBwcHBwcHBwcHBw was used before, for another request or too often";
     assert_eq!(again, (ProblemType::Replayed, expected.to_owned()));
-    // ECDSA can be signed again, and is another text then; the id is the same.
+    // Signing again with ECDSA gives a different text, but the same ticket id.
     let resigned = head_of(&room.sign(&room.ticket()));
     let kind = room.open.unproven(Call::ClientShare, &resigned, &body);
     assert_eq!(kind, ProblemType::Replayed);
@@ -179,7 +179,7 @@ fn what_a_ticket_is_not_for_is_refused() {
     };
     let (kind, _) = refusal(&for_permits, Call::TimePermits, &two);
     assert_eq!(kind, ProblemType::NotPermitted);
-    // Tomorrow's permit, which the policy gives and the ticket does not.
+    // Tomorrow's permit, which the policy allows but the ticket does not.
     let tomorrow = |room: &Room| {
         let recipient = room.device.public();
         format!(
@@ -222,7 +222,7 @@ fn a_key_without_the_role_makes_no_tickets_and_a_ticket_signs_no_request() {
     let (kind, detail) = refused(enrolling.open.decide(Call::ClientShare, &head, &body));
     assert_eq!(kind, ProblemType::NotPermitted);
     assert_eq!(detail, "this signing key has not the role ticket");
-    // It is of another D-TA as well.
+    // The first ticket is also for a different D-TA.
     let kind = enrolling
         .open
         .unproven(Call::ClientShare, &head_of(&text), &body);

@@ -1,4 +1,4 @@
-//! The authority's use of its HSM: is it the right token, and the node key's signatures.
+//! The authority's use of its HSM: checks that it is the right token, and signs with the node key.
 //!
 //! Everything here waits for the HSM and belongs on a blocking thread.
 
@@ -23,7 +23,7 @@ pub(super) const PATIENCE: Timeouts = Timeouts {
     request: Duration::from_secs(3),
 };
 
-/// A way to the HSM. It connects when it is first used, and again after the process was restarted.
+/// A connection to the HSM. It connects on first use, and reconnects after `dta hsm` restarts.
 #[derive(Clone, Debug)]
 pub(super) struct Token {
     client: HsmClient,
@@ -31,17 +31,17 @@ pub(super) struct Token {
 }
 
 impl Token {
-    /// For work that may take its time. `node` is the one whose key is on it; its name is the label of that key.
+    /// For work that may be slow. `node` is the node whose key is on the token, and its name is that key's label.
     pub(super) fn new(socket: &Path, node: &ThisNode) -> Self {
         Self::behind(HsmClient::new(socket, Timeouts::default()), node)
     }
 
-    /// For a question that must be answered soon.
+    /// For requests that need a quick answer.
     pub(super) fn impatient(socket: &Path, node: &ThisNode) -> Self {
         Self::behind(HsmClient::new(socket, PATIENCE), node)
     }
 
-    /// That which `client` leads to.
+    /// The token that `client` connects to.
     pub(super) fn behind(client: HsmClient, node: &ThisNode) -> Self {
         Self {
             client,
@@ -54,7 +54,7 @@ impl Token {
         &self.node
     }
 
-    /// The client, for opening what only the HSM opens.
+    /// The client, for unwrapping secrets inside the HSM.
     pub(super) fn client(&self) -> &HsmClient {
         &self.client
     }
@@ -65,7 +65,7 @@ impl Token {
         self.client.sign(self.node.node.as_str(), message)
     }
 
-    /// Checks that the token is one of the manifest's and its seal key works; returns which.
+    /// Checks that the manifest lists the token and that its seal key works. Returns the manifest's entry for it.
     pub(super) fn check_key<'a>(&self, chain: &'a ManifestChain) -> Result<&'a HsmKey, TokenError> {
         let token = self.client.token_info()?.id();
         let keys = &chain.current().hsm_keys;
@@ -91,8 +91,8 @@ impl Token {
         Ok(compare_anchor(&self.client, chain, key)??)
     }
 
-    /// Checks that the disk is not older than what the token has seen, that the token is one of the
-    /// manifest's, and that it holds the node key of the manifest.
+    /// Checks that the disk is not older than the token's anchor, that the manifest lists the token, and that the token
+    /// holds the manifest's node key.
     pub(super) fn compare<'a>(&self, chain: &'a ManifestChain) -> Result<&'a HsmKey, TokenError> {
         let key = self.check_key(chain)?;
         if self.refuse_older(chain, key)? == AnchorCheck::TokenBehind {
@@ -131,14 +131,14 @@ pub(super) enum TokenError {
     Anchor(#[from] AnchorError),
     #[error(transparent)]
     Log(#[from] Box<audit::OpenError>),
-    #[error("token {0} is none of those that the manifest names")]
+    #[error("token {0} is not listed in the manifest")]
     NotListed(TokenId),
-    #[error("the token's key {0} is not the node key of the manifest")]
+    #[error("the token's key {0} is not the manifest's node key")]
     OtherNodeKey(Name),
-    /// The token's note of a pending seal key names something that is not one.
-    #[error("the token says that a seal key {0} is in the making, and that is no seal key's label")]
+    /// The token's note of a pending seal key names something other than a seal key.
+    #[error("the token lists {0} as a pending seal key, but that is not a seal key's label")]
     NoSealKey(Name),
-    #[error("seal key {0} was destroyed, and the token still has it")]
+    #[error("the token still has seal key {0} after being told to destroy it")]
     StillThere(Name),
 }
 
@@ -148,14 +148,14 @@ impl TokenError {
             Self::Hsm(error) => error.remedy(),
             Self::Anchor(error) => error.remedy(),
             Self::Log(_) => Some(
-                "put the newest state directory in its place; if it is lost, `dta ceremony restore` makes it anew from the latest backup",
+                "put the newest state directory back; if it is lost, rebuild it from the latest backup with `dta ceremony restore`",
             ),
             Self::StillThere(_) => Some(
-                "destroy it with the vendor's tool; with it old shares and old backups still open",
+                "destroy it with the vendor's tool; while it exists, old shares can still open old backups",
             ),
             Self::NoSealKey(_) => Some(
-                "nothing is destroyed; whoever wrote that has the HSM's user PIN: give it another one, and have the vendor's tool delete the \
-                 object `dta-reshare-...`",
+                "nothing was destroyed; whoever wrote that note knows the HSM's user PIN, so change the PIN, then \
+                 delete the object `dta-reshare-...` with the vendor's tool",
             ),
             Self::NotListed(_) | Self::OtherNodeKey(_) => {
                 Some("check in hsm.toml that this is the right token for this D-TA")
@@ -177,13 +177,13 @@ impl TokenError {
     }
 }
 
-/// `k_hsm` does not open.
+/// The problem to report when `k_hsm` cannot be opened.
 pub(super) fn k_hsm_problem(error: &OpenKHsmError) -> Problem {
     let problem = Problem::new(ProblemType::HsmUnavailable, error.to_string());
     with_remedy(problem, error.remedy())
 }
 
-/// Adds what a person can do, where it is more than the problem type's own advice.
+/// Adds a remedy that goes beyond the problem type's standard advice.
 pub(super) fn with_remedy(problem: Problem, remedy: Option<&str>) -> Problem {
     match remedy {
         Some(remedy) => problem.with("remedy", remedy.into()),

@@ -48,7 +48,7 @@ impl Desk {
             .parse()
             .map_err(|error| Problem::new(ProblemType::Malformed, format!("{error}")))?;
         if purpose != SessionPurpose::Unlock {
-            let detail = "a sealed authority opens sessions for the purpose unlock only";
+            let detail = "a sealed authority opens only unlock sessions";
             return Err(Problem::new(ProblemType::Conflict, detail));
         }
         let lifetime = self.lifetime(minutes)?;
@@ -56,7 +56,7 @@ impl Desk {
         token
             .compare(desk.state.chain())
             .map_err(|error| error.problem())?;
-        // An older disk with an HSM that is behind as well: another one may know better.
+        // The disk and this HSM may both be stale. Another HSM would reveal that.
         let others = &self.equipment.other_hsms;
         others
             .refuse_older(desk.state.chain(), token)
@@ -100,7 +100,7 @@ impl Desk {
         Ok(self.equipment.status.report())
     }
 
-    /// Judges one answer; with the M-th share, opens everything.
+    /// Checks one answer. The M-th share opens everything.
     pub(super) fn submit(
         &self,
         desk: &mut DeskState,
@@ -111,7 +111,7 @@ impl Desk {
         let verdict = self.judge(unlocking, session, envelope)?;
         let complete = unlocking.session.is_complete();
         self.note(&desk.phase);
-        // Not only after a new share: an earlier attempt may have failed at the HSM.
+        // Try even if the share is not new, because an earlier attempt may have failed at the HSM.
         if complete {
             self.finish(desk)?;
         } else if !verdict.is_accepted() {
@@ -124,7 +124,7 @@ impl Desk {
         })
     }
 
-    /// Opens everything with the shares that are there.
+    /// Opens everything with the collected shares.
     fn finish(&self, desk: &mut DeskState) -> Result<(), Problem> {
         let unlocking = desk.phase.unlocking()?;
         let session = unlocking.id();
@@ -140,7 +140,7 @@ impl Desk {
             Ok(opened) => opened,
             Err(error) => {
                 let reason = causes(&error);
-                tracing::error!(reason, "M shares are there, but it did not open");
+                tracing::error!(reason, "collected M shares, but could not unlock");
                 self.log(Event::UnlockFailed {
                     session,
                     reason: reason.clone(),
@@ -198,7 +198,7 @@ fn recovered(state: &StateDir, unlogged: Unlogged) -> Result<Vec<Event>, StateEr
     };
     let told = |generation| {
         let kept = state.transcript_of(generation).ok().flatten()?;
-        // The roots in between are gone: the last entry spans all these changes.
+        // The intermediate roots are lost, so the last entry spans all these changes.
         let roots = if generation == unlogged.last {
             roots
         } else {
@@ -235,7 +235,7 @@ fn unlocked(
 }
 
 fn still_sealed(problem: Problem, reason: &str) -> Problem {
-    let detail = format!("the share is accepted and kept, but it is still sealed: {reason}");
+    let detail = format!("the share is accepted and kept, but the authority is still sealed: {reason}");
     let remedy = problem.extension("remedy").cloned();
     let problem = Problem::new(problem.kind(), detail);
     remedy
@@ -260,7 +260,7 @@ fn open_keyring(
     Ok((key, keyring))
 }
 
-/// The secrets of all master keys that are served, each compared with its commitment.
+/// Opens the secrets of all master keys in service, and checks each against its commitment.
 fn open_masters(
     registry: &Registry,
     key: &SealingKey,
@@ -307,12 +307,12 @@ fn make_response_key(
     Ok(ResponseKey { key, certificate })
 }
 
-/// Why it is still sealed although M shares are there.
+/// Why the authority is still sealed despite having M shares.
 #[derive(Debug, Error)]
 enum UnlockError {
     #[error(transparent)]
     Token(#[from] TokenError),
-    /// `k_hsm` does not open.
+    /// `k_hsm` cannot be opened.
     #[error(transparent)]
     KHsm(#[from] OpenKHsmError),
     #[error(transparent)]

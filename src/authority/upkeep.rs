@@ -13,21 +13,21 @@ use super::notary::Notary;
 use crate::operator::Hindrance;
 use crate::service::process::Shutdown;
 
-/// How often it looks whether a checkpoint is due; the log itself says when one is.
+/// How often to ask the log whether a checkpoint is due.
 const CHECKPOINT_TICK: Duration = Duration::from_millis(250);
-/// How long it waits after closing a shard of the log, or trying to: each time the whole shard is read.
+/// The pause after each attempt to close a shard of the log, because every attempt reads the whole shard.
 const ROTATION_PAUSE: Duration = Duration::from_secs(60);
-/// How often it looks whether a session has expired.
+/// How often to check whether a session has expired.
 const DESK_TICK: Duration = Duration::from_secs(1);
-/// How often finished minutes of refusals are logged; no flood makes it more often.
+/// How often the refusal counts of completed minutes are logged, even during a flood.
 const REFUSALS_TICK: Duration = Duration::from_secs(60);
 
-/// A disk that is slow for less than this makes no entry `outage`.
+/// A disk stall shorter than this gets no `outage` entry.
 const LONG_STALL: Duration = Duration::from_secs(10);
-/// How long it waits after nonces could not be read back: each try reads whole shards.
+/// The pause after failing to reload nonces, because every attempt reads whole shards.
 const RECALL_PAUSE: Duration = Duration::from_secs(60);
 
-/// What is looked after.
+/// The components that need periodic work.
 #[derive(Clone)]
 pub(super) struct Upkeep {
     pub(super) log: Arc<Log>,
@@ -49,7 +49,7 @@ impl Upkeep {
         }
     }
 
-    /// The end: secrets wiped, the last entries written and, if the HSM answers, signed. Blocks.
+    /// Shuts down: wipes the secrets, writes the last entries, and signs them if the HSM answers. Blocks.
     pub(super) fn finish(&self) {
         self.desk.close();
         let refusals = self.issuer.last_refusals();
@@ -59,12 +59,12 @@ impl Upkeep {
         let reason = "signal".to_owned();
         outcomes.push(self.log.append_last(&Event::Stop { reason }));
         for error in outcomes.into_iter().filter_map(Result::err) {
-            tracing::error!(%error, "the log did not take one of the last entries");
+            tracing::error!(%error, "could not write one of the final entries to the audit log");
         }
         if let Err(error) = self.notary.after_stop() {
             tracing::warn!(
                 error = causes(&error),
-                "the last entries are not under a checkpoint"
+                "no checkpoint covers the final entries"
             );
         }
     }
@@ -86,11 +86,11 @@ impl Upkeep {
                     failing = true;
                     let remedy = error.remedy();
                     let error = causes(&error);
-                    tracing::warn!(error, remedy, "no checkpoint was made");
+                    tracing::warn!(error, remedy, "could not make a checkpoint");
                 }
                 Some(Ok(_)) if failing => {
                     failing = false;
-                    tracing::info!("checkpoints are made again");
+                    tracing::info!("checkpoints have resumed");
                 }
                 Some(_) | None => {}
             }
@@ -105,12 +105,12 @@ impl Upkeep {
         match self.notary.rotate() {
             Ok(checkpoint) => {
                 let entries = checkpoint.head().size;
-                tracing::info!(entries, "the audit log goes on in a new shard");
+                tracing::info!(entries, "started a new shard of the audit log");
             }
             Err(error) => {
                 let remedy = error.remedy();
                 let error = causes(&error);
-                tracing::warn!(error, remedy, "the audit log goes on in the same shard");
+                tracing::warn!(error, remedy, "could not start a new shard of the audit log; continuing in the current one");
             }
         }
     }
@@ -159,7 +159,7 @@ impl Upkeep {
         match blocked {
             Hindrance::StateDisplaced | Hindrance::Unsigned => {}
             Hindrance::Stalled if seconds >= LONG_STALL.as_secs() => {}
-            // The log tells of the others by itself.
+            // The log records the other outages itself.
             _ => return,
         }
         let outage = Event::Outage {
@@ -168,7 +168,7 @@ impl Upkeep {
             seconds,
         };
         if let Err(error) = self.log.append(outage).await {
-            tracing::warn!(%error, "an outage is not in the audit log");
+            tracing::warn!(%error, "could not write an outage to the audit log");
         }
     }
 
@@ -177,7 +177,8 @@ impl Upkeep {
             if let Some(Err(error)) =
                 in_background(self.clone(), |this| this.issuer.follow_clock()).await
             {
-                tracing::error!(%error, "the clock went back and the nonces of that time cannot be read; requests are refused as expired");
+                tracing::error!(%error, "the clock went back, and the nonces from that period cannot be reloaded; \
+                 refusing requests as expired");
                 tokio::time::sleep(RECALL_PAUSE).await;
             }
             tokio::time::sleep(CHECKPOINT_TICK).await;
@@ -203,12 +204,12 @@ impl Upkeep {
     }
 }
 
-/// Runs what waits for disk or HSM on a thread that may block; `None` if it panicked.
+/// Runs disk or HSM work on a blocking thread. Returns `None` if it panicked.
 async fn in_background<T: Send + 'static>(
     upkeep: Upkeep,
     work: impl FnOnce(&Upkeep) -> T + Send + 'static,
 ) -> Option<T> {
     let done = tokio::task::spawn_blocking(move || work(&upkeep)).await;
-    done.inspect_err(|panic| tracing::error!(%panic, "upkeep failed within"))
+    done.inspect_err(|panic| tracing::error!(%panic, "upkeep failed with an internal error"))
         .ok()
 }

@@ -9,7 +9,7 @@ use wire::{Problem, ProblemType};
 
 use super::keyring::Keyring;
 
-/// Sealed at first.
+/// The vault starts sealed.
 #[derive(Default)]
 pub(super) struct Vault(RwLock<Option<Keyring>>);
 
@@ -23,7 +23,7 @@ impl Vault {
         open.as_ref().map(compute).ok_or_else(sealed)
     }
 
-    /// Changes what is open.
+    /// Changes the unlocked keyring.
     ///
     /// # Errors
     /// `sealed`.
@@ -32,22 +32,22 @@ impl Vault {
         open.as_mut().map(change).ok_or_else(sealed)
     }
 
-    /// Begins to issue with these secrets.
+    /// Starts issuing with these secrets.
     pub(super) fn unseal(&self, keyring: Keyring) {
         *self.0.write().unwrap_or_else(PoisonError::into_inner) = Some(keyring);
     }
 
-    /// Wipes the secrets; returns once nobody computes with them.
+    /// Wipes the secrets. Returns once no request is using them.
     pub(super) fn seal(&self) {
         *self.0.write().unwrap_or_else(PoisonError::into_inner) = None;
     }
 }
 
-/// The problem of everybody who wants something of a sealed authority.
+/// The problem that a sealed authority returns.
 pub(super) fn sealed() -> Problem {
     Problem::new(
         ProblemType::Sealed,
-        "nothing is issued until the holders unlock it",
+        "nothing is issued until the holders unlock the authority",
     )
     .with_retry_after(10)
 }

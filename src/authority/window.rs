@@ -1,10 +1,10 @@
-//! For which days a time permit may be asked: from today on, as far as the customer's policy reaches.
+//! The days that a time permit may cover: from today, as far ahead as the customer's policy allows.
 
 use state::Policy;
 use wire::api::{PermitDate, TimePermitRequest};
 use wire::{Problem, ProblemType};
 
-/// Whether the days of a request lie within what the policy gives at `now` (unix seconds).
+/// Checks that the policy allows the requested days at `now` (Unix seconds).
 pub(super) fn check_now(
     now: u64,
     policy: &Policy,
@@ -16,10 +16,10 @@ pub(super) fn check_now(
     check(today, allowed, request.from, request.days.into())
 }
 
-/// Whether `days` days from `from` on lie within the `allowed` days that begin `today` (all in UTC).
+/// Checks that the `days` days starting at `from` lie within the `allowed` days starting `today` (all in UTC).
 ///
 /// # Errors
-/// `wrong-day`, naming the first and the last day that would have been given.
+/// `wrong-day`, naming the first and last allowed days.
 fn check(today: PermitDate, allowed: u32, from: PermitDate, days: u32) -> Result<(), Problem> {
     let last = today.plus_days(allowed.saturating_sub(1)).unwrap_or(today);
     let fits = from >= today && from.plus_days(days - 1).is_some_and(|end| end <= last);
@@ -27,9 +27,9 @@ fn check(today: PermitDate, allowed: u32, from: PermitDate, days: u32) -> Result
         return Ok(());
     }
     let detail = if last == today {
-        format!("permits are given for {today} (UTC) only")
+        format!("permits are available for {today} (UTC) only")
     } else {
-        format!("permits are given for {today} to {last} (UTC)")
+        format!("permits are available for {today} to {last} (UTC)")
     };
     Err(Problem::new(ProblemType::WrongDay, detail))
 }

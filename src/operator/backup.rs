@@ -6,13 +6,13 @@ use serde_json::Value;
 
 use super::AcceptedShare;
 
-/// The longest piece of a backup or a report in one request, in bytes: with every byte escaped it fits a line.
+/// The largest piece of a backup or report in one request, in bytes. It fits on a line even if every byte is escaped.
 pub(crate) const PIECE: usize = 400 * 1024;
 
 /// The reply to `drill-load`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct DrillLoaded {
-    /// How many bytes are there now.
+    /// How many bytes have been received so far.
     pub(crate) bytes: u64,
 }
 
@@ -23,7 +23,7 @@ pub(crate) struct DrillReply {
     pub(crate) session: SignedSession,
     /// SHA-256 of the backup, in hex.
     pub(crate) backup: String,
-    /// Whose shares the session has accepted, by index.
+    /// The shares that the session has accepted, by index.
     pub(crate) accepted: Vec<AcceptedShare>,
 }
 
@@ -33,9 +33,9 @@ pub(crate) struct DrillProgress {
     /// `accepted`.
     pub(crate) verdict: String,
     pub(crate) share: AcceptedShare,
-    /// How many shares are there.
+    /// How many shares have been accepted.
     pub(crate) have: u8,
-    /// How many it takes.
+    /// How many shares are needed.
     pub(crate) m: u8,
     /// The result, once the M-th share is in.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -45,10 +45,10 @@ pub(crate) struct DrillProgress {
 /// A drill that succeeded.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct DrillOutcome {
-    /// How many master keys were opened, each secret compared with its commitment.
+    /// How many master keys were opened and checked against their commitments.
     pub(crate) keys: u64,
     pub(crate) customers: u64,
-    /// How many of them the running registry has too, with the same commitment.
+    /// How many of them are also in the running registry, with the same commitment.
     pub(crate) compared: u64,
 }
 
@@ -59,22 +59,22 @@ pub(crate) struct DrillStatus {
     pub(crate) kind: String,
     /// The set id, 16 bytes in hex.
     pub(crate) set: String,
-    /// When it last did, in seconds since 1970; absent: never.
+    /// The last successful drill, in Unix seconds. Absent if there has been none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) last: Option<u64>,
-    /// When it shall the next time; absent when the configuration demands none.
+    /// When the next drill is due. Absent if the configuration requires no drills.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) due: Option<u64>,
-    /// Whether that is over.
+    /// Whether the due time has passed.
     pub(crate) overdue: bool,
 }
 
-/// The reply to `backup`: the second and third line of the file; the first is fixed.
+/// The reply to `backup`: the second and third lines of the file. The first line is fixed.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct BackupReply {
     /// The document that `state` defines.
     pub(crate) document: Value,
     pub(crate) trailer: Value,
-    /// SHA-256 of the file, in hex, as the audit log has it.
+    /// SHA-256 of the file in hex, as recorded in the audit log.
     pub(crate) sha256: String,
 }

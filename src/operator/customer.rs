@@ -1,4 +1,4 @@
-//! What the registry holds of customers.
+//! Reports on the customers in the registry.
 
 use serde::{Deserialize, Serialize};
 use state::Policy;
@@ -11,23 +11,23 @@ pub(crate) struct CustomerListReply {
     pub(crate) customers: Vec<CustomerReport>,
 }
 
-/// What the registry holds of one customer.
+/// The registry's record of one customer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct CustomerReport {
     pub(crate) name: String,
     /// Active or suspended.
     pub(crate) status: CustomerStatus,
-    /// The master keys, oldest first, retired ones too.
+    /// The master keys, oldest first, including retired ones.
     pub(crate) keys: Vec<MasterKeyReport>,
     /// The signing keys, oldest first.
     pub(crate) signing_keys: Vec<SigningKeyReport>,
-    /// Its policy; not in lists.
+    /// The customer's policy. Omitted in lists.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) policy: Option<Policy>,
-    /// How many identities it has revoked; not in lists.
+    /// How many identities the customer has revoked. Omitted in lists.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub(crate) revocations: u64,
-    /// What was issued on the last days, the latest first, as the audit log has it; not in lists.
+    /// Daily issuance over the last few days according to the audit log, latest first. Omitted in lists.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) issued: Vec<DayReport>,
     /// What the customer puts into its customer.toml to pin this D-TA and its keys.
@@ -42,7 +42,7 @@ pub(crate) struct DayReport {
     pub(crate) day: PermitDate,
     pub(crate) client_shares: u64,
     pub(crate) server_shares: u64,
-    /// Time permits, each by itself.
+    /// Time permits, counted individually.
     pub(crate) time_permits: u64,
     /// Correctly signed requests that were refused and logged.
     pub(crate) refused: u64,
@@ -53,23 +53,22 @@ fn is_zero(number: &u64) -> bool {
     *number == 0
 }
 
-/// What the registry holds of one master key.
+/// The registry's record of one master key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct MasterKeyReport {
     /// Version, suite, commitment.
     #[serde(flatten)]
     pub(crate) info: wire::api::MasterKeyInfo,
-    /// Where it is in its life.
     pub(crate) state: MasterKeyState,
 }
 
-/// Where a master key is in its life.
+/// A master key's stage in its life cycle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum MasterKeyState {
-    /// The latest that is served.
+    /// The newest key in service.
     Live,
-    /// Still served, beside its successor.
+    /// Still served, alongside its successor.
     Old,
     /// No longer served; its secret is wiped.
     Retired,
@@ -86,7 +85,7 @@ impl MasterKeyState {
     }
 }
 
-/// What the registry holds of one signing key.
+/// The registry's record of one signing key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SigningKeyReport {
     pub(crate) keyid: String,
@@ -95,10 +94,10 @@ pub(crate) struct SigningKeyReport {
     /// What the key may ask for.
     pub(crate) roles: Vec<Role>,
     pub(crate) revoked: bool,
-    /// Not valid before: seconds since 1970.
+    /// The key is not valid before this time, in Unix seconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) not_before: Option<u64>,
-    /// Not valid from then on: seconds since 1970.
+    /// The key is not valid from this time on, in Unix seconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) not_after: Option<u64>,
 }

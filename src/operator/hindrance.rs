@@ -1,4 +1,4 @@
-//! Why an authority does not issue, in the words of `dta status`, `/health`, the metrics and its log.
+//! Why an authority is not issuing, as reported by `dta status`, `/health`, the metrics and its log.
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Hindrance {
@@ -28,7 +28,7 @@ impl Hindrance {
         Self::ALL.into_iter().find(|one| one.word() == word)
     }
 
-    /// For programs.
+    /// The machine-readable name.
     pub(crate) fn word(self) -> &'static str {
         match self {
             Self::Failed => "failed",
@@ -42,16 +42,16 @@ impl Hindrance {
         }
     }
 
-    /// For people.
+    /// The description for people.
     pub(crate) fn what(self) -> &'static str {
         match self {
             Self::Failed => "the audit log cannot be written",
-            Self::JournalDisplaced => "`audit/journal` was removed, moved or cut",
-            Self::StateDisplaced => "`state.db` or `state.db-wal` was removed, moved or cut",
-            Self::DiskFull => "the disk of the audit log is full",
+            Self::JournalDisplaced => "`audit/journal` was removed, moved or truncated",
+            Self::StateDisplaced => "`state.db` or `state.db-wal` was removed, moved or truncated",
+            Self::DiskFull => "the audit log's disk is full",
             Self::ClockFault => "the machine's clock has jumped",
-            Self::Stalled => "the disk of the audit log does not answer",
-            Self::Unsigned => "no checkpoint of the audit log has been made for too long",
+            Self::Stalled => "the audit log's disk is not responding",
+            Self::Unsigned => "the audit log has gone too long without a checkpoint",
             Self::Sealed => "the authority is sealed",
         }
     }
@@ -59,23 +59,28 @@ impl Hindrance {
     pub(crate) fn remedy(self) -> &'static str {
         match self {
             Self::Failed => {
-                "see to the disk of the audit log, run `dta audit verify`, then `dta audit unblock`, and restart the authority"
+                "fix the audit log's disk, run `dta audit verify`, then `dta audit unblock`, and restart the authority"
             }
             Self::JournalDisplaced => {
-                "do not stop the authority. Put the file back, or a whole copy; a removed one was saved as `journal.rescued`. Issuing then goes on by itself. Keep logrotate out of the state directory"
+                "do not stop the authority. Put the file back, or a complete copy; if it was removed, a copy was \
+                 saved as `journal.rescued`. Issuing then resumes automatically. Keep logrotate out of the state \
+                 directory"
             }
             Self::StateDisplaced => {
-                "if it was moved, move it back: issuing goes on by itself. Otherwise run `dta backup` now; then put a whole copy back and restart, or `dta ceremony restore` that backup"
+                "if the file was moved, move it back, and issuing resumes automatically. Otherwise run `dta backup` \
+                 now. Then put a complete copy back and restart, or restore that backup with `dta ceremony restore`"
             }
-            Self::DiskFull => "free space there: issuing goes on by itself",
+            Self::DiskFull => "free some space on that disk; issuing then resumes automatically",
             Self::ClockFault => {
-                "look at `date -u`. If it is right, say so with `dta clock confirm`. If not, set it: issuing goes on by itself"
+                "check `date -u`. If the time is right, run `dta clock confirm`. If not, set the clock, and issuing \
+                 resumes automatically"
             }
-            Self::Stalled => "look at that disk: issuing goes on by itself once it answers",
+            Self::Stalled => "check that disk; issuing resumes automatically once it responds",
             Self::Unsigned => {
-                "the HSM signs it: check `dta hsm`; if that is well, the authority's log says what is in the way, and what to do where it does not go on by itself"
+                "check `dta hsm`, because the HSM signs checkpoints. If it is working, the authority's log shows the \
+                 cause, and what to do if signing does not resume automatically"
             }
-            Self::Sealed => "have its holders run `dta unlock`",
+            Self::Sealed => "have the holders run `dta unlock`",
         }
     }
 }

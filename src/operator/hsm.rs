@@ -25,7 +25,7 @@ pub(crate) struct HsmGoneReply {
 /// The reply to `hsm-list`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct HsmListReply {
-    /// In the order of the manifest.
+    /// In the manifest's order.
     pub(crate) hsms: Vec<HsmReport>,
 }
 
@@ -40,45 +40,44 @@ pub(crate) struct HsmReport {
     /// The node whose key is on it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) node: Option<String>,
-    /// Whether it is the one that this authority uses.
+    /// Whether the authority is using this HSM.
     pub(crate) in_use: bool,
 }
 
-/// The open change of the HSMs, with everything that a holder's tool needs to examine it.
+/// The open change of HSMs, with everything that a holder's tool needs to check it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct HsmChangeReply {
     pub(crate) session: SignedSession,
     pub(crate) proposal: SignedProposal,
     pub(crate) plan: String,
-    /// The approvals that count.
+    /// The valid approvals.
     pub(crate) approvals: Vec<SignedApproval>,
-    /// How far it is.
     pub(crate) progress: HsmProgress,
 }
 
-/// How far a change of the HSMs is.
+/// The progress of a change of HSMs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct HsmProgress {
     /// How many holders must still sign.
     pub(crate) missing: u8,
     pub(crate) signed: Vec<AcceptedShare>,
-    /// The session that asks.
+    /// The session that collects the signatures.
     pub(crate) session: SessionReport,
 }
 
 impl HsmProgress {
-    /// What is missing, in words; nothing when it can be committed.
+    /// Describes what is missing. `None` if the change can be committed.
     #[must_use]
     pub(crate) fn missing_in_words(&self) -> Option<String> {
         match self.missing {
             0 => None,
-            1 => Some("one more holder of the set in force must sign".to_owned()),
-            more => Some(format!("{more} more holders of the set in force must sign")),
+            1 => Some("one more current holder must sign".to_owned()),
+            more => Some(format!("{more} more current holders must sign")),
         }
     }
 }
 
-/// The papers of a change of the HSMs.
+/// The papers of a change of HSMs.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct HsmPapersReply {
     /// The signed manifests, genesis first.
@@ -91,12 +90,12 @@ pub(crate) struct HsmPapersReply {
 /// The reply to `hsm-commit`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct HsmDone {
-    /// The papers of it; the new manifest is the last one.
+    /// The change's papers. The new manifest is the last in the chain.
     #[serde(flatten)]
     pub(crate) papers: HsmPapersReply,
-    /// The seal keys that were destroyed on an HSM that was removed, each verified to be gone.
+    /// The seal keys destroyed on a removed HSM, each verified to be gone.
     pub(crate) destroyed: Vec<DestroyedKey>,
-    /// Why they were not.
+    /// Why a final step, such as destroying those keys, is not done yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) unfinished: Option<String>,
 }
@@ -106,6 +105,6 @@ pub(crate) struct HsmDone {
 pub(crate) struct HsmFinished {
     /// The seal keys that were destroyed, each verified to be gone.
     pub(crate) destroyed: Vec<DestroyedKey>,
-    /// Why others are still owed.
+    /// Why any other keys are still owed.
     pub(crate) left: Vec<String>,
 }

@@ -1,8 +1,8 @@
 //! The operator socket: one JSON object per line, in both directions.
 //!
-//! Request `{"v":1,"id":7,"op":"customer-show","name":"acme"}`; reply `{"id":7,"ok":{...}}` or
-//! `{"id":7,"problem":{...}}` with the problem types of HTTP. Requests with an unknown operation,
-//! an unknown member or a member of another operation are refused.
+//! A request looks like `{"v":1,"id":7,"op":"customer-show","name":"acme"}`. The reply is `{"id":7,"ok":{...}}` or
+//! `{"id":7,"problem":{...}}`, with the same problem types as the HTTP API. A request is refused if it has an unknown
+//! operation, an unknown member, or a member of another operation.
 
 mod backup;
 mod customer;
@@ -43,20 +43,19 @@ use wire::sealed::SealedReply;
 /// The version of this protocol.
 pub(crate) const VERSION: u64 = 1;
 
-/// The longest request in bytes, its line feed not counted.
+/// The longest request in bytes, excluding its line feed.
 pub(crate) const MAX_LINE: usize = 1024 * 1024;
 
 /// The most revocations in one reply.
 pub(crate) const REVOCATIONS_AT_ONCE: usize = 10_000;
 
-/// The longest reply in bytes, its line feed not counted: a list of 40,000 customers.
+/// The longest reply in bytes, excluding its line feed. Enough for a list of 40,000 customers.
 pub(crate) const MAX_REPLY: usize = 64 * 1024 * 1024;
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Request {
-    /// Chosen by the caller; comes back in the reply.
+    /// Chosen by the caller, and echoed in the reply.
     pub(crate) id: u64,
-    /// What is to be done.
     pub(crate) op: Op,
 }
 
@@ -64,9 +63,9 @@ impl Request {
     /// Reads one line, with or without its line feed.
     ///
     /// # Errors
-    /// A `malformed` problem that names what does not fit; the caller answers it under id 0.
+    /// A `malformed` problem that names the fault.
     pub(crate) fn parse(line: &[u8]) -> Result<Request, Problem> {
-        // Read twice: once for members that occur twice, once for the values.
+        // Parse twice: once to detect duplicate members, and once for the values.
         Fields::parse(line)?;
         let mut members: Map<String, Value> = serde_json::from_slice(line).map_err(malformed)?;
         match members.remove("v") {
@@ -76,7 +75,7 @@ impl Request {
         let id = members
             .remove("id")
             .and_then(|id| id.as_u64())
-            .ok_or_else(|| malformed("field `id`: expected a number from 0 on"))?;
+            .ok_or_else(|| malformed("field `id`: expected a non-negative integer"))?;
         // An envelope has a tighter limit than a line.
         if let Some(envelope) = members.get("envelope") {
             Envelope::parse(envelope.to_string().as_bytes()).map_err(malformed)?;
@@ -85,7 +84,7 @@ impl Request {
         Ok(Request { id, op })
     }
 
-    /// The id for the reply to a line that is refused: its own if that can be read, else 0.
+    /// The id for the reply to a refused line: the line's own id if it can be read, otherwise 0.
     pub(crate) fn id_of(line: &[u8]) -> u64 {
         let members = serde_json::from_slice::<Value>(line).unwrap_or_default();
         members["id"].as_u64().unwrap_or(0)
@@ -102,7 +101,7 @@ impl Request {
 
 macro_rules! answers {
     ($($kind:ident),* $(,)?) => {
-        /// What an authority answers. The line does not name the kind: the caller knows it from its [`Op`].
+        /// An authority's answer. The line does not name its kind, which the caller infers from the [`Op`] it sent.
         #[derive(Debug, Serialize)]
         #[serde(untagged)]
         pub(crate) enum Answer {
@@ -155,7 +154,7 @@ impl<T: DeserializeOwned> Reply<T> {
     /// Reads one line, with or without its line feed.
     ///
     /// # Errors
-    /// `malformed`, also for an answer of another kind than `T`.
+    /// `malformed`, also if the answer is not a `T`.
     pub(crate) fn parse(line: &[u8]) -> Result<Self, Problem> {
         #[derive(Deserialize)]
         #[serde(deny_unknown_fields)]

@@ -17,15 +17,15 @@ pub(crate) enum Op {
     Status {},
     /// Opens an unlock session: [`SessionReply`](super::SessionReply).
     SessionOpen {
-        /// What the shares will be used for: `unlock`; holders are shown it.
+        /// What the shares will be used for: `unlock`. Holders see this.
         purpose: String,
-        /// How long it stays open, 1 to 1440; what the configuration says if absent.
+        /// Minutes to stay open, 1 to 1440. Defaults to the configured value.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         minutes: Option<u16>,
     },
     /// The open session: [`SessionReply`](super::SessionReply).
     SessionGet {},
-    /// Moves the end of the open session: [`SessionReply`](super::SessionReply).
+    /// Extends the open session: [`SessionReply`](super::SessionReply).
     SessionExtend {
         /// The extension; by default the configured session lifetime.
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -41,16 +41,16 @@ pub(crate) enum Op {
     },
     /// Wipes the unlocked secrets: [`StatusReport`](super::StatusReport).
     Lock {},
-    /// Says that the wall clock is right: [`ClockReply`](super::ClockReply).
+    /// Confirms that the wall clock is right: [`ClockReply`](super::ClockReply).
     ClockConfirm {},
     /// The manifest chain: [`ManifestChainReply`](super::ManifestChainReply).
     ManifestChain {},
-    /// Deals a new set as a plan says and asks the holders for it: [`ReshareReply`](super::ReshareReply).
+    /// Deals a new set according to a plan, and asks the holders to approve it: [`ReshareReply`](super::ReshareReply).
     ReshareOpen {
         plan: String,
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         approvals: Vec<SignedApproval>,
-        /// How long it stays open, 1 to 1440; what the configuration says if absent.
+        /// Minutes to stay open, 1 to 1440. Defaults to the configured value.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         minutes: Option<u16>,
     },
@@ -70,30 +70,33 @@ pub(crate) enum Op {
     ReshareConfirmDomain { confirmation: SetConfirmation },
     /// Submits an old holder's waiver of a new holder's confirmation: [`ReshareProgress`](super::ReshareProgress).
     ReshareWaive { waiver: Waiver },
-    /// Says whether a reshare could be opened by this plan as things are, approvals aside; opens nothing: [`StatusReport`](super::StatusReport).
+    /// Checks whether this plan could open a reshare now, ignoring approvals. Opens nothing:
+    /// [`StatusReport`](super::StatusReport).
     ReshareCheck { plan: String },
     /// Commits the open reshare: [`ReshareDone`](super::ReshareDone).
     ReshareCommit {},
-    /// Ends the open reshare without effect: [`StatusReport`](super::StatusReport).
+    /// Aborts the open reshare: [`StatusReport`](super::StatusReport).
     ReshareAbort {},
     /// Makes a backup: [`BackupReply`](super::BackupReply).
     Backup {},
-    /// Hands out the key of the identity tags in the audit log, its 32 bytes sealed to the key that is named here:
-    /// [`SealedReply`](wire::sealed::SealedReply), with [`ReplyContext::of_log_key`](wire::sealed::ReplyContext::of_log_key).
+    /// Exports the 32-byte key of the audit log's identity tags, sealed to `recipient`:
+    /// [`SealedReply`](wire::sealed::SealedReply), with
+    /// [`ReplyContext::of_log_key`](wire::sealed::ReplyContext::of_log_key).
     LogKey {
-        /// A public key that was made for this.
+        /// A public key made for this request.
         recipient: RecipientHex,
     },
-    /// Gives a piece of the text of a backup or of a report, for a drill; a piece at 0 begins anew: [`DrillLoaded`](super::DrillLoaded).
+    /// Uploads a piece of a backup or report for a drill. Offset 0 starts a new upload:
+    /// [`DrillLoaded`](super::DrillLoaded).
     DrillLoad {
         /// Where the piece begins, in bytes.
         offset: u64,
         /// The piece, at most [`PIECE`](super::PIECE) bytes.
         text: String,
     },
-    /// Opens a session of the purpose `drill` for the backup that was given: [`DrillReply`](super::DrillReply).
+    /// Opens a session with the purpose `drill` for the uploaded backup: [`DrillReply`](super::DrillReply).
     DrillOpen {
-        /// How long it stays open, 1 to 1440; what the configuration says if absent.
+        /// Minutes to stay open, 1 to 1440. Defaults to the configured value.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         minutes: Option<u16>,
     },
@@ -107,11 +110,12 @@ pub(crate) enum Op {
     },
     /// Ends the open drill and wipes the shares it holds: [`StatusReport`](super::StatusReport).
     DrillClose {},
-    /// Records the report of a drill of the domain set that was given in pieces: [`StatusReport`](super::StatusReport).
+    /// Records the domain set's uploaded drill report: [`StatusReport`](super::StatusReport).
     DrillRecord {},
-    /// The HSMs of the manifest in force: [`HsmListReply`](super::HsmListReply).
+    /// The current manifest's HSMs: [`HsmListReply`](super::HsmListReply).
     HsmList {},
-    /// Opens a change of the HSMs by a plan and proposes the manifest that comes of it: [`HsmChangeReply`](super::HsmChangeReply).
+    /// Opens a change of HSMs according to a plan, and proposes the resulting manifest:
+    /// [`HsmChangeReply`](super::HsmChangeReply).
     HsmOpen {
         plan: String,
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -120,11 +124,11 @@ pub(crate) enum Op {
         /// reachable.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         socket: Option<String>,
-        /// How long it stays open, 1 to 1440 minutes; without it what the configuration says.
+        /// Minutes to stay open, 1 to 1440. Defaults to the configured value.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         minutes: Option<u16>,
     },
-    /// The open change of the HSMs: [`HsmChangeReply`](super::HsmChangeReply).
+    /// The open change of HSMs: [`HsmChangeReply`](super::HsmChangeReply).
     HsmGet {},
     /// Submits a holder's signature on the proposed manifest: [`HsmProgress`](super::HsmProgress).
     HsmSign {
@@ -132,25 +136,25 @@ pub(crate) enum Op {
         session: String,
         signature: ManifestSignature,
     },
-    /// Goes over to the proposed manifest, once M holders have signed it: [`HsmDone`](super::HsmDone).
+    /// Switches to the proposed manifest, once M holders have signed it: [`HsmDone`](super::HsmDone).
     HsmCommit {},
-    /// The papers of the last change of the HSMs: [`HsmPapersReply`](super::HsmPapersReply).
+    /// The papers of the last change of HSMs: [`HsmPapersReply`](super::HsmPapersReply).
     HsmPapers {},
-    /// Destroys what is owed on HSMs that were removed: [`HsmFinished`](super::HsmFinished).
+    /// Destroys the owed keys on removed HSMs: [`HsmFinished`](super::HsmFinished).
     HsmFinish {
-        /// The socket of the `dta hsm` in front of one of them, beside those of the configuration.
+        /// The socket of a removed HSM's `dta hsm`, tried in addition to the configured sockets.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         socket: Option<String>,
     },
-    /// Says that an HSM that was removed is there no more: [`HsmGoneReply`](super::HsmGoneReply).
+    /// Declares that a removed HSM is gone for good: [`HsmGoneReply`](super::HsmGoneReply).
     HsmGone {
         /// Its serial number.
         serial: String,
-        /// One more socket on which it might answer, beside those of the configuration.
+        /// One more socket on which the HSM might answer, in addition to the configured ones.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         socket: Option<String>,
     },
-    /// Ends what was proposed, without effect: [`StatusReport`](super::StatusReport).
+    /// Aborts the open change of HSMs: [`StatusReport`](super::StatusReport).
     HsmAbort {},
     /// Registers a customer and makes its first master key: [`CustomerReport`](super::CustomerReport).
     CustomerAdd {
@@ -160,7 +164,7 @@ pub(crate) enum Op {
         key_pem: String,
         /// The suite of its first master key.
         suite: Suite,
-        /// The roles of the signing key; empty: enrol, permit, server-share and revoke.
+        /// The signing key's roles. Empty means enrol, permit, server-share and revoke.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         roles: Vec<Role>,
         /// A second key, PEM `PUBLIC KEY`, that may lift revocations and nothing else.
@@ -183,31 +187,31 @@ pub(crate) enum Op {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         after: Option<IdentityHex>,
     },
-    /// Gives a customer another policy: [`CustomerReport`](super::CustomerReport).
+    /// Replaces a customer's policy: [`CustomerReport`](super::CustomerReport).
     PolicySet {
         /// The customer's name.
         name: String,
         /// The whole policy. Absent fields take their defaults.
         policy: Policy,
     },
-    /// Makes a customer's next master key beside the one in use: [`CustomerReport`](super::CustomerReport).
+    /// Makes a customer's next master key, served alongside the current one: [`CustomerReport`](super::CustomerReport).
     CustomerRotate {
         name: String,
-        /// The suite of the new key; that of the live one if absent.
+        /// The new key's suite. Defaults to the live key's suite.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         suite: Option<Suite>,
     },
     /// Takes one of a customer's master keys out of service and wipes its secret: [`CustomerReport`](super::CustomerReport).
     CustomerRetire {
         name: String,
-        /// Which master key.
+        /// The master key to retire.
         key: KeyVersion,
     },
-    /// Registers a further signing key, as an order says: [`CustomerReport`](super::CustomerReport).
+    /// Registers an additional signing key from an order: [`CustomerReport`](super::CustomerReport).
     KeyAdd {
         /// The customer's name.
         name: String,
-        /// The text of the order: signed by one of the customer's keys, or, without a signature, approved.
+        /// The text of the order. It is either signed by one of the customer's keys, or unsigned and approved.
         order: String,
         #[serde(default, skip_serializing_if = "Option::is_none")]
         approved: Option<OrderApproval>,
@@ -225,9 +229,9 @@ pub(crate) enum Op {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct OrderApproval {
-    /// The text of the plan by which the D-TA was last founded, recovered or reshared; it names the approvers.
+    /// The text of the plan of the D-TA's last founding, recovery or reshare. It names the approvers.
     pub(crate) plan: String,
-    /// That ceremony's transcript. The audit log has its hash, and it has the plan's hash.
+    /// That ceremony's transcript. The audit log has the transcript's hash, and the transcript has the plan's.
     pub(crate) transcript: String,
     pub(crate) approvals: Vec<SignedApproval>,
 }

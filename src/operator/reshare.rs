@@ -14,8 +14,8 @@ pub(crate) struct ReshareReply {
     /// The signed session document, with the purpose `reshare`.
     pub(crate) session: SignedSession,
     pub(crate) proposal: SignedProposal,
-    /// The new shares as share files, each sealed to its holder, in the order of their indexes; those of a new domain set after
-    /// those of the unlock set.
+    /// The new share files, each sealed to its holder, in index order. The unlock set's come first, then those of any
+    /// new domain set.
     pub(crate) shares: Vec<String>,
     pub(crate) plan: String,
     pub(crate) approvals: Vec<SignedApproval>,
@@ -23,10 +23,10 @@ pub(crate) struct ReshareReply {
     pub(crate) progress: ReshareProgress,
 }
 
-/// The reply to whatever brings a reshare further.
+/// The reply to any operation that advances a reshare.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ReshareProgress {
-    /// What is still missing, in words; absent when it can be committed.
+    /// Describes what is still missing. Absent if the reshare can be committed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) missing: Option<String>,
     /// The old holders who have consented.
@@ -38,14 +38,14 @@ pub(crate) struct ReshareProgress {
     pub(crate) domain_confirmed: Vec<AcceptedShare>,
     /// Waivers, by which old holders excuse a new holder from confirming.
     pub(crate) waivers: Vec<WaiverReport>,
-    /// When it ends, and in how many seconds.
+    /// When the session ends, and how many seconds are left.
     pub(crate) session: SessionReport,
 }
 
-/// An old holder signed that a new one need not confirm.
+/// An old holder's signed statement that a new holder need not confirm.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct WaiverReport {
-    /// The new holder's share.
+    /// The index of the new holder's share.
     pub(crate) index: u8,
     /// The new holder.
     pub(crate) holder: String,
@@ -53,7 +53,7 @@ pub(crate) struct WaiverReport {
     pub(crate) signer: u8,
 }
 
-/// A seal key that was destroyed on an HSM, which was asked again and has none of that label.
+/// A seal key that was destroyed. A second query confirmed that the HSM has no key with that label.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct DestroyedKey {
     /// The serial number of the HSM.
@@ -62,14 +62,14 @@ pub(crate) struct DestroyedKey {
     pub(crate) key: String,
 }
 
-/// The reply to `reshare-commit`: from now on only the new set opens.
+/// The reply to `reshare-commit`. From now on, only the new set can unlock.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct ReshareDone {
     /// The signed manifests, genesis first, the new one last.
     pub(crate) chain: Vec<SignedManifest>,
     /// The seal keys that were destroyed, each verified to be gone.
     pub(crate) destroyed: Vec<DestroyedKey>,
-    /// Why an old seal key is not destroyed yet; the authority tries again.
+    /// Why an old seal key is not destroyed yet. The authority keeps retrying.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) unfinished: Option<String>,
     pub(crate) transcript: SignedReshareTranscript,

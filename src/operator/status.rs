@@ -15,19 +15,19 @@ pub(crate) struct StatusReport {
     pub(crate) state: AuthorityState,
     /// The unlock set.
     pub(crate) set: SetReport,
-    /// Whose shares the open session has accepted, by index.
+    /// The shares that the open session has accepted, by index.
     pub(crate) accepted: Vec<AcceptedShare>,
     /// The open unlock session.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) session: Option<SessionReport>,
     /// Whether the HSM answers with the right key.
     pub(crate) hsm: HsmState,
-    /// Why it does not.
+    /// Why the HSM is unavailable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) hsm_reason: Option<String>,
     /// The audit log.
     pub(crate) audit: AuditReport,
-    /// The drills, a line for each set that opens backups.
+    /// The drill status of each set that opens backups.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) drills: Vec<DrillStatus>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -36,10 +36,10 @@ pub(crate) struct StatusReport {
     /// old copy of the state directory.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) owed: Vec<OwedKey>,
-    /// How many seconds the clock is ahead of those of the customers, where that is more than a signed request allows.
+    /// How many seconds the clock is ahead of the customers' clocks, if that is more than a signed request tolerates.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) clock_difference: Option<i64>,
-    /// When the last backup was made, unix seconds, if that was in the last month.
+    /// When the last backup was made, in Unix seconds, if that was within the last month.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) last_backup: Option<u64>,
     /// The version of the running `dta`.
@@ -47,7 +47,7 @@ pub(crate) struct StatusReport {
 }
 
 impl StatusReport {
-    /// Why the authority does not issue.
+    /// Why the authority is not issuing.
     pub(crate) fn hindrance(&self) -> Option<Hindrance> {
         match self.audit.state {
             AuditState::Blocked => Some(
@@ -68,20 +68,20 @@ impl StatusReport {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ClockReply {
     pub(crate) now: Timestamp,
-    /// What the authority had expected; none if it did not doubt its clock.
+    /// The time that the authority expected. Absent if it had detected no clock fault.
     pub(crate) expected: Option<Timestamp>,
 }
 
-/// A seal key that must be destroyed, and is not yet.
+/// A seal key that is still to be destroyed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct OwedKey {
-    /// The serial number of the HSM that it is on.
+    /// The serial number of the key's HSM.
     pub(crate) hsm: String,
     /// The label of the token.
     pub(crate) label: String,
     /// The label of the key.
     pub(crate) key: String,
-    /// Why it was not destroyed the last time.
+    /// Why the last attempt to destroy it failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) reason: Option<String>,
 }
@@ -91,7 +91,7 @@ pub(crate) struct OwedKey {
 pub(crate) enum AuthorityState {
     /// Nothing is unlocked and no session is open.
     Sealed,
-    /// A session is open and collects shares.
+    /// A session is open and collecting shares.
     Unlocking,
     /// Issuing.
     Unlocked,
@@ -103,7 +103,7 @@ pub(crate) struct SetReport {
     /// The set id, 16 bytes in hex.
     pub(crate) id: String,
     pub(crate) epoch: u32,
-    /// How many shares unlock.
+    /// How many shares are needed to unlock.
     pub(crate) m: u8,
     pub(crate) n: u8,
     /// Who can unlock, in the order of their shares.
@@ -130,39 +130,39 @@ impl AcceptedShare {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct OpenDrill {
     pub(crate) session: SessionReport,
-    /// Whose shares it has accepted, by index.
+    /// The shares that the drill has accepted, by index.
     pub(crate) accepted: Vec<AcceptedShare>,
 }
 
-/// An open session: of an unlock, or of a drill.
+/// An open unlock or drill session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SessionReport {
     pub(crate) id: String,
-    /// When it ends: seconds since 1970, by the authority's clock.
+    /// When the session ends, in Unix seconds by the authority's clock.
     pub(crate) expires: u64,
-    /// In how many seconds it ends, whatever happened to that clock since.
+    /// Seconds until the session ends. Setting the clock does not affect this.
     #[serde(default)]
     pub(crate) left: u64,
 }
 
-/// What is known of the HSM.
+/// The HSM's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum HsmState {
-    /// It answers with the right key.
+    /// The HSM answers with the right key.
     Ready,
-    /// It does not.
+    /// The HSM does not answer, or not with the right key.
     Unavailable,
 }
 
-/// What is known of the audit log.
+/// The audit log's state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct AuditReport {
-    /// How many entries it has.
+    /// The number of entries.
     pub(crate) size: u64,
     /// Whether entries can be written.
     pub(crate) state: AuditState,
-    /// Why they cannot: the word of a [`Hindrance`].
+    /// Why entries cannot be written: the name of a [`Hindrance`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) reason: Option<String>,
 }
@@ -171,9 +171,9 @@ pub(crate) struct AuditReport {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum AuditState {
-    /// They can.
+    /// Entries can be written.
     Ready,
-    /// They cannot, so nothing is issued.
+    /// Entries cannot be written, so nothing is issued.
     Blocked,
 }
 
@@ -190,6 +190,6 @@ pub(crate) struct ShareReply {
     /// `accepted`.
     pub(crate) verdict: String,
     pub(crate) share: AcceptedShare,
-    /// The state now: `unlocking` while shares are missing.
+    /// The current status: `unlocking` while shares are missing.
     pub(crate) status: StatusReport,
 }

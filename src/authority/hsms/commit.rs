@@ -48,7 +48,7 @@ impl Desk {
                 |detail, remedy| with_remedy(Problem::new(ProblemType::Conflict, detail), remedy);
             match desk.state.settle() {
                 Ok(()) => told(
-                    format!("{error}; the HSMs are those of before"),
+                    format!("{error}; the HSMs are unchanged"),
                     error.remedy(),
                 ),
                 Err(doubt) => told(format!("{error}; {doubt}"), doubt.remedy()),
@@ -94,7 +94,7 @@ impl Desk {
         let kinds = [CeremonyKind::HsmAdd, CeremonyKind::HsmRemove];
         let kept = desk.last_transcript(&kinds)?.ok_or_else(|| {
             let changed = |before: &Manifest, after: &Manifest| before.unlock == after.unlock;
-            desk.no_transcript(changed, "the HSMs of this D-TA were never changed")
+            desk.no_transcript(changed, "this D-TA's HSMs have never been changed")
         })?;
         Ok(self.papers_of(desk, kept))
     }
@@ -108,7 +108,7 @@ impl Desk {
         }
     }
 
-    /// The wraps of the manifest that M holders have signed.
+    /// The wraps for the manifest that M holders signed.
     fn wraps_after(
         &self,
         desk: &DeskState,
@@ -141,13 +141,13 @@ impl Desk {
         let k_hsm = opened(token.client(), wrap)?;
         let another = wrap_k_hsm(client, &changing.hsm, &context, &k_hsm).map_err(hsm)?;
         tracing::info!("hsm: the half of the lock is wrapped");
-        // Try once what every unlock through the new HSM will do.
+        // Test the wrap by opening it, as every unlock through the new HSM will.
         opened(client, &another)?;
         HsmStep::KHsm.note(minutes, &changing.plan, now()?);
         Ok(wraps.cloned().chain([another]).collect())
     }
 
-    /// Writes down everything that was done, and who signed, before it takes effect.
+    /// Records every step and every signer in the transcript, before the change takes effect.
     fn close_hsm_transcript(
         &self,
         desk: &DeskState,
@@ -206,11 +206,11 @@ impl Desk {
     }
 }
 
-/// Why a key of an HSM that was removed is still owed, and what it opens.
+/// Explains why a removed HSM's key is still owed, and what it can open.
 fn still_owed(retired: &Retired) -> Option<String> {
     let left = retired.left_on_removed.iter().map(Problem::detail);
     let left = left.collect::<Vec<_>>();
-    let why = "with that HSM, M shares and the disk still open this epoch";
+    let why = "that HSM, M shares and the disk can still open this epoch";
     (!left.is_empty()).then(|| format!("{}; {why}", left.join("; ")))
 }
 
@@ -223,10 +223,10 @@ fn prove_to_be(client: &HsmClient, changing: &Changing) -> Result<(), Problem> {
     if serial == changing.hsm.hsm.as_str() && node.verify(&bytes, &signature).is_ok() {
         return Ok(());
     }
-    let detail = "another HSM answers on that socket than the one that the holders signed for";
+    let detail = "the HSM on that socket is not the one that the holders signed for";
     let problem = Problem::new(ProblemType::Conflict, detail);
     Err(with_remedy(
         problem,
-        Some("end it with `dta hsm abort`, and begin again with the right socket"),
+        Some("run `dta hsm abort`, then start again with the right socket"),
     ))
 }

@@ -35,7 +35,7 @@ impl Desk {
         let mut in_force = desk.state.chain().current().hsm_keys.iter();
         if in_force.any(|key| key.hsm.as_str() == serial) {
             let detail = format!("HSM {serial} belongs to this D-TA");
-            let remedy = "take it out with `dta hsm remove` first; that needs no answer from it";
+            let remedy = "remove it with `dta hsm remove` first; the HSM need not be reachable for that";
             let problem = Problem::new(ProblemType::Conflict, detail);
             return Err(with_remedy(problem, Some(remedy)));
         }
@@ -47,12 +47,12 @@ impl Desk {
         })?;
         let chain = desk.state.chain();
         if self.owed_on(serial).is_empty() {
-            let detail = format!("no seal key is owed on an HSM {serial}");
-            let remedy = "`dta status` says which HSMs owe what";
+            let detail = format!("no seal key on HSM {serial} is waiting to be destroyed");
+            let remedy = "`dta status` lists the seal keys that are still to be destroyed, with their HSMs";
             let problem = Problem::new(ProblemType::NotFound, detail);
             return Err(with_remedy(problem, Some(remedy)));
         }
-        // The HSM in use must agree with the disk: an older one destroys nothing, and gives nothing up.
+        // The HSM in use must agree with the disk, so that a rolled-back disk can neither destroy nor give up keys.
         let compared = self.equipment.token.compare(chain);
         compared.map_err(|error| error.problem())?;
         let hsms = self.equipment.other_hsms.with(socket);
@@ -77,7 +77,7 @@ impl Desk {
             tracing::warn!(
                 hsm = serial,
                 operator,
-                "an HSM that was removed is declared gone"
+                "declared a removed HSM gone"
             );
         }
         Ok(HsmGoneReply {

@@ -4,12 +4,12 @@
 //!
 //! | step | a crash after it |
 //! |---|---|
-//! | seal key, node key and anchor object are made on the new token | the same HSMs; what is left on the new token is destroyed by the next attempt |
+//! | seal key, node key and anchor object are made on the new token | the same HSMs; the next attempt destroys any leftovers on the new token |
 //! | M holders sign the manifest, which has the public half of the new node key | the same |
 //! | the new HSM signs with that key; `k_hsm` is opened through the HSM in use and wrapped by the new seal key | the same |
 //! | the transcript is closed | the same |
 //! | the transaction in `state.db` | **both HSMs**; the D-TA starts with either |
-//! | the entry `hsm-added` | done; an anchor that is behind is brought up when its HSM is used |
+//! | the entry `hsm-added` | done; a stale anchor is updated when its HSM is next used |
 //!
 //! Any process on the socket that the operator names gets to see `k_hsm`, so nothing is wrapped until M holders have
 //! signed.
@@ -48,7 +48,7 @@ use crate::operator::{
     AcceptedShare, Answer, HsmChangeReply, HsmListReply, HsmProgress, HsmReport, Op, SessionReport,
 };
 
-/// A change that waits for its holders.
+/// A change of HSMs that is waiting for its holders.
 pub(super) struct Changing {
     session: QuorumSession,
     proposal: SignedProposal,
@@ -61,7 +61,7 @@ pub(super) struct Changing {
     /// The HSM being added or removed, and its node.
     hsm: HsmKey,
     node: NodeKey,
-    /// The way to it, and how its token described itself, where there is one.
+    /// A client for the HSM and its token's description, if it is reachable.
     reached: Option<(HsmClient, TranscriptToken)>,
     socket: Option<PathBuf>,
     minutes: Minutes,
@@ -69,7 +69,7 @@ pub(super) struct Changing {
 }
 
 impl Changing {
-    /// Whether its time is over.
+    /// Whether the change has expired.
     pub(super) fn expire(&mut self) -> bool {
         self.session.expire(Instant::now())
     }
@@ -135,20 +135,20 @@ impl Changing {
         }
     }
 
-    /// The signature of a holder over the proposed manifest, checked; nothing where that holder has given one before.
+    /// Verifies a holder's signature over the proposed manifest. Returns `None` if that holder has already signed.
     fn examine(
         &self,
         session: &str,
         signature: &ManifestSignature,
     ) -> Result<Option<ManifestSignature>, Problem> {
         if session != self.id() {
-            let detail = "this answers another change of the HSMs than the one that is open";
+            let detail = "this answer is for a different change of HSMs, not the open one";
             let problem = Problem::new(ProblemType::ShareRefused, detail);
-            let remedy = "send the holder the request of the one that is open";
+            let remedy = "send the holder the request for the open change";
             return Err(with_remedy(problem, Some(remedy)));
         }
         let hash = self.manifest().hash();
-        // A change of HSMs leaves the set as it is, so these are the holders in force.
+        // A change of HSMs keeps the set, so these are the current holders.
         let holder = self.manifest().unlock.holder(signature.index);
         let good = holder.is_some_and(|holder| {
             let signed = &signature.signature;
@@ -159,14 +159,14 @@ impl Changing {
                     .is_ok()
         });
         if !good {
-            let detail = "this is not the signature of a holder over the proposed manifest";
+            let detail = "this is not a holder's signature over the proposed manifest";
             return Err(Problem::new(ProblemType::ShareRefused, detail));
         }
         let known = self.signatures.contains_key(&signature.index);
         Ok((!known).then(|| signature.clone()))
     }
 
-    /// Takes a signature that was examined, and is in the log.
+    /// Accepts a signature that has been verified and logged.
     fn take(&mut self, signature: ManifestSignature) -> Result<(), Problem> {
         let step = HsmStep::Signature {
             name: &signature.name,
@@ -190,13 +190,13 @@ impl Changing {
 fn destroy_new_keys(client: &HsmClient, seal_key: &Name, node: &Name) {
     for label in [seal_key, node] {
         if let Err(error) = client.destroy_key(label.as_str()) {
-            tracing::warn!(%error, key = %label, "a key of an HSM that was not added is left on it");
+            tracing::warn!(%error, key = %label, "could not destroy a key on an HSM that was not added");
         }
     }
 }
 
 impl Desk {
-    /// Performs one of the operations on HSMs for the user `uid`.
+    /// Performs an HSM operation for the user `uid`.
     pub(super) fn manage_hsms(
         &self,
         desk: &mut DeskState,
@@ -245,7 +245,7 @@ impl Desk {
             Op::HsmGet {} => open(desk).map(|changing| changing.describe().into()),
             Op::HsmSign { session, signature } => {
                 let changing = open(desk)?;
-                // Giving it twice changes nothing.
+                // Submitting a signature twice changes nothing.
                 if let Some(signature) = changing.examine(&session, &signature)? {
                     self.log(Event::HsmChangeSigned {
                         session: changing.id(),
@@ -265,7 +265,7 @@ impl Desk {
         }
     }
 
-    /// Ends an open change without effect, if there is one.
+    /// Aborts the open change, if there is one.
     pub(super) fn undo_change(&self, desk: &mut DeskState, reason: &str) {
         let Some(changing) = desk.changing.take() else {
             return;
@@ -275,13 +275,13 @@ impl Desk {
             reason: reason.to_owned(),
         };
         if let Err(error) = self.equipment.log.append_blocking(event) {
-            tracing::error!(%error, "the log did not take the end of the change of HSMs");
+            tracing::error!(%error, "could not write the end of the change of HSMs to the audit log");
         }
-        // A key that the next start may find in the manifest is none to destroy.
+        // Never destroy a key that the next start may find in the manifest.
         match desk.state.settle() {
             Ok(()) => changing.take_back(),
             Err(doubt) => {
-                tracing::warn!(%doubt, "keys of an HSM that may have been added are left on it");
+                tracing::warn!(%doubt, "left the new keys on an HSM that may have been added");
             }
         }
     }
@@ -307,7 +307,7 @@ impl Desk {
 
 fn open(desk: &mut DeskState) -> Result<&mut Changing, Problem> {
     desk.changing.as_deref_mut().ok_or_else(|| {
-        let problem = Problem::new(ProblemType::NotFound, "no change of the HSMs is open");
+        let problem = Problem::new(ProblemType::NotFound, "no change of HSMs is open");
         with_remedy(problem, Some("open one with `dta hsm add` or `remove`"))
     })
 }

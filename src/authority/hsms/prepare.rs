@@ -29,19 +29,19 @@ use crate::authority::retire::Retired;
 use crate::authority::shares::opening_problem;
 use crate::authority::token::with_remedy;
 
-/// What an operator asks for.
+/// The operator's request.
 pub(super) struct Order<'a> {
     /// The text of the plan.
     pub(super) text: &'a str,
     pub(super) approvals: &'a [SignedApproval],
     /// The socket of the HSM being added or removed.
     pub(super) socket: Option<&'a str>,
-    /// How long holders may take.
+    /// How long the holders have to answer.
     pub(super) lifetime: Duration,
     pub(super) operator: u32,
 }
 
-/// What is known before the keys are made: plan, approvals, and what is behind the socket.
+/// What is checked before any key is made: the plan, the approvals, and the HSM behind the socket.
 struct Checked {
     plan: HsmPlan,
     approved: Approved,
@@ -57,7 +57,7 @@ impl Checked {
 }
 
 impl Desk {
-    /// Everything up to the question that goes to the holders. A failure leaves no key behind.
+    /// Prepares a change, up to the request to the holders. A failure leaves no key behind.
     pub(super) fn prepare_change(
         &self,
         desk: &mut DeskState,
@@ -81,7 +81,7 @@ impl Desk {
         }
     }
 
-    /// Makes the keys on the new token and proposes the manifest that has them.
+    /// Makes the keys on the new token and proposes a manifest that lists them.
     fn prepare_another(
         &self,
         desk: &DeskState,
@@ -93,13 +93,13 @@ impl Desk {
         let token = &self.equipment.token;
         token.compare(chain).map_err(|error| error.problem())?;
         let Some((client, found)) = checked.reached.clone() else {
-            let problem = Problem::new(ProblemType::Malformed, "no socket of the new HSM is given");
+            let problem = Problem::new(ProblemType::Malformed, "no socket was specified for the new HSM");
             return Err(with_remedy(problem, Some("pass --hsm-socket")));
         };
         let serial: Name = name(&found.serial)?;
         if current.hsm_keys.iter().any(|key| key.hsm == serial) {
-            let detail = format!("HSM {serial} belongs to this D-TA already");
-            let remedy = "name another HSM; one whose serial number is only zeros gets one of its own by `token_serial` in its hsm.toml";
+            let detail = format!("HSM {serial} already belongs to this D-TA");
+            let remedy = "name another HSM; if its serial number is all zeros, assign one with `token_serial` in its hsm.toml";
             return Err(with_remedy(
                 Problem::new(ProblemType::Conflict, detail),
                 Some(remedy),
@@ -111,7 +111,7 @@ impl Desk {
         })?;
         let token_label = name(&found.label)?;
         let key_label = seal_key_label(context.set_id, context.epoch);
-        // Before anything is destroyed or written there.
+        // Check this before destroying or writing anything on the token.
         refuse_foreign_anchor(&client, chain, &found)?;
         let info = client.token_info().map_err(hsm)?;
         let way = Fitness::of(&client, &info, Some(checked.plan.token.seal))
@@ -153,7 +153,8 @@ impl Desk {
         made().inspect_err(|_| destroy_new_keys(&client, &key_label, &node))
     }
 
-    /// Refuses an HSM on which something is owed still: without its node key, which is made anew, it would not be known again.
+    /// Refuses an HSM that still has owed keys. Adding it replaces its node key, after which it could no longer be
+    /// recognised.
     fn refuse_unpaid(
         &self,
         serial: &Name,
@@ -164,7 +165,7 @@ impl Desk {
         let left = status.left_keys().into_iter();
         for member in left.filter(|member| member.key.hsm == *serial) {
             let label = &member.key.key_label;
-            // It was declared gone, and comes back without that key.
+            // The HSM was declared gone, and has come back without that key.
             if status.is_given_up(&member)
                 && !client.seal_key_exists(label.as_str()).map_err(hsm)?
             {
@@ -172,8 +173,8 @@ impl Desk {
             }
             let why = retired.left_on_removed.iter().map(Problem::detail);
             let why = why.collect::<Vec<_>>().join("; ");
-            let detail = format!("seal key {label} is still owed on HSM {serial}: {why}");
-            let remedy = "once that is mended, `dta hsm remove --finish --hsm-socket SOCKET` destroys it; then add the HSM";
+            let detail = format!("seal key {label} on HSM {serial} has not been destroyed yet: {why}");
+            let remedy = "fix that, destroy the key with `dta hsm remove --finish --hsm-socket SOCKET`, then add the HSM";
             let problem = Problem::new(ProblemType::Conflict, detail);
             return Err(with_remedy(problem, Some(remedy)));
         }
@@ -210,7 +211,7 @@ impl Desk {
         self.propose(desk, checked, (manifest, key.clone(), node.clone()), order)
     }
 
-    /// The question to the holders, signed by the node key.
+    /// Builds the request to the holders, signed by the node key.
     fn propose(
         &self,
         desk: &DeskState,
@@ -261,9 +262,9 @@ impl Desk {
 
 pub(super) fn nothing_else_is_open(desk: &DeskState) -> Result<(), Problem> {
     let open = if desk.resharing.is_some() {
-        "a reshare is open; the manifest of one cannot follow the other"
+        "a reshare is open, and only one change to the manifest can be open at a time"
     } else if desk.changing.is_some() {
-        "a change of the HSMs is open already"
+        "a change of HSMs is already open"
     } else {
         return Ok(());
     };
@@ -300,7 +301,7 @@ fn check_order(chain: &ManifestChain, order: &Order<'_>) -> Result<Checked, Prob
         let planned = &checked.plan.token;
         if found.serial != planned.serial || found.label != planned.label {
             let detail = format!(
-                "HSM {}, token {}, answers on that socket; the plan names {}, token {}",
+                "that socket leads to HSM {}, token {}, but the plan names {}, token {}",
                 found.serial, found.label, planned.serial, planned.label
             );
             let problem = Problem::new(ProblemType::Conflict, detail);
@@ -329,7 +330,7 @@ fn refuse_foreign_anchor(
     let compared = AnchorObject::decode(&bytes).and_then(|anchor| anchor.compare(chain));
     compared.map(drop).map_err(|error: AnchorError| {
         let detail = format!(
-            "HSM {}, token {}, has an anchor that does not fit: {error}",
+            "the anchor on HSM {}, token {}, does not fit this disk: {error}",
             token.serial, token.label
         );
         let remedy = error.remedy();

@@ -1,4 +1,4 @@
-//! The end of a reshare: the transcript is closed, everything is sealed under the new set, the old seal key goes.
+//! Finishes a reshare: closes the transcript, seals everything under the new set, and destroys the old seal key.
 
 use std::time::Instant;
 
@@ -19,10 +19,10 @@ use crate::authority::token::{Token, k_hsm_problem, with_remedy};
 use crate::operator::ReshareDone;
 
 impl Desk {
-    /// Goes over to the new set. Up to the transaction a failure leaves everything as it was, the open reshare too.
+    /// Switches to the new set. A failure before the transaction changes nothing, and the reshare stays open.
     pub(super) fn commit(&self, desk: &mut DeskState) -> Result<ReshareDone, Problem> {
         self.settle(desk)?;
-        // One that is away now must not miss the end of its old key.
+        // Every HSM must be reachable, so that none misses the destruction of its old key.
         let hsms = self.every_hsm(desk.state.chain())?;
         let resharing = open(desk)?;
         self.log_all(&mut resharing.unlogged)?;
@@ -50,13 +50,13 @@ impl Desk {
                     with_remedy(Problem::new(ProblemType::Conflict, detail), remedy)
                 };
                 match desk.state.settle() {
-                    Ok(()) => told(format!("{error}; the old set is in force"), error.remedy()),
+                    Ok(()) => told(format!("{error}; the old set is still in force"), error.remedy()),
                     Err(doubt) => told(format!("{error}; {doubt}"), doubt.remedy()),
                 }
             })?;
         tracing::info!("reshare: committed");
         desk.resharing = None;
-        // The shares that it waits for open this D-TA no more.
+        // The shares that a drill is waiting for no longer open this D-TA.
         self.close_drill(desk, "superseded");
         desk.phase = Phase::Unlocked(Unlocked { key: to });
         self.equipment.status.go_over(successor.chain.clone());
@@ -104,7 +104,7 @@ impl Desk {
         })
     }
 
-    /// Writes down everything that was done, and who was there, before it takes effect.
+    /// Records every step and every participant in the transcript, before the reshare takes effect.
     fn close_transcript(
         &self,
         resharing: &Resharing,
@@ -129,7 +129,7 @@ impl Desk {
         })
     }
 
-    /// K of the new epoch, by the way that every unlock will go: the wrap opened inside each HSM, the shares combined.
+    /// Derives the new epoch's K as every unlock will: opens the wrap inside each HSM, and combines the shares.
     fn new_key(
         &self,
         successor: &Successor,
@@ -142,13 +142,13 @@ impl Desk {
             let mut hsms = hsms.iter();
             let behind = hsms.find(|(key, _)| key.hsm == wrap.key.hsm);
             let (_, token) = behind.ok_or_else(|| {
-                let detail = format!("no HSM {} is there", wrap.key.hsm);
+                let detail = format!("HSM {} was not found", wrap.key.hsm);
                 Problem::new(ProblemType::HsmUnavailable, detail)
             })?;
             open_k_hsm(token.client(), wrap, &context, check).map_err(|error| k_hsm_problem(&error))
         };
         let opened: Vec<_> = wraps.iter().map(open).collect::<Result<_, _>>()?;
-        // All fit one check value, so they are one.
+        // They all match the same check value, so they are equal.
         let k_hsm = opened.first().expect("a manifest names an HSM");
         let k_quorum = successor.secret.k_quorum(&context.set_id);
         SealingKey::derive(k_hsm, &k_quorum, context).map_err(|error| {

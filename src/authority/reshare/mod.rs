@@ -1,19 +1,20 @@
-//! Reshare: the unlocked authority deals a new set, waits for its holders, and goes over to it in one transaction.
+//! Reshare: the unlocked authority deals a new set, waits for its holders, and switches to it in one transaction.
 //!
-//! The order, and what a crash after each step leaves:
+//! The steps, and what a crash after each leaves:
 //!
 //! | step | a crash after it |
 //! |---|---|
 //! | the label of the new seal key is noted on the token | old epoch; the note is cleared at the next start |
 //! | the new seal key is made | old epoch; the next start destroys it |
-//! | the transaction in `state.db` | **new epoch**; from here on nothing leads back |
+//! | the transaction in `state.db` | **new epoch**; there is no way back from here |
 //! | the entry `reshared` | new epoch |
 //! | the anchor object on the token | new epoch, and an older disk is refused |
-//! | the old seal key is destroyed and its entry logged | the same; nothing of the old epoch opens |
+//! | the old seal key is destroyed and its entry logged | the same; nothing from the old epoch can be opened |
 //! | the note is cleared | done |
 //!
-//! The disk goes before the token: a token ahead of the disk would be refused as rolled back. Until the transaction the old
-//! set is in force, whatever happens; after it the next start, unlock or minute does what is left.
+//! The disk is updated before the token, because a disk that is behind the token would be refused as rolled back. Until
+//! the transaction, the old set stays in force whatever happens. After it, any remaining steps run at the next start or
+//! unlock, or within a minute.
 
 mod commit;
 mod open;
@@ -113,14 +114,14 @@ impl Resharing {
         }
     }
 
-    /// Whether its time is over.
+    /// Whether the reshare has expired.
     pub(super) fn expire(&mut self) -> bool {
         self.reshare.expire(Instant::now())
     }
 }
 
 impl Desk {
-    /// Performs one of the operations of a reshare for the user `uid`.
+    /// Performs a reshare operation for the user `uid`.
     pub(super) fn reshare(
         &self,
         desk: &mut DeskState,
@@ -172,9 +173,9 @@ impl Desk {
             reason: reason.to_owned(),
         };
         drop(resharing);
-        tracing::info!(reason, "the reshare is ended; the old set is in force");
+        tracing::info!(reason, "ended the reshare; the old set is still in force");
         if let Err(error) = self.equipment.log.append_blocking(event) {
-            tracing::error!(%error, "the log did not take the end of the reshare");
+            tracing::error!(%error, "could not write the end of the reshare to the audit log");
         }
         self.retire_keys(desk);
     }
@@ -285,11 +286,11 @@ impl Desk {
     pub(super) fn reshare_papers(&self, desk: &DeskState) -> Result<ResharePapersReply, Problem> {
         let kept = desk.last_transcript(&[CeremonyKind::Reshare])?;
         let transcript = kept.ok_or_else(|| {
-            // A recovery is an epoch of its own too.
+            // A recovery also starts a new epoch.
             let reshared = |before: &Manifest, after: &Manifest| {
                 before.unlock != after.unlock && after.authorised_by.is_none()
             };
-            desk.no_transcript(reshared, "this D-TA was never reshared")
+            desk.no_transcript(reshared, "this D-TA has never been reshared")
         })?;
         Ok(ResharePapersReply {
             chain: desk.state.chain().manifests().to_vec(),
@@ -299,7 +300,8 @@ impl Desk {
 }
 
 impl DeskState {
-    /// There is no transcript: there never was such a ceremony, or the manifests say that there was.
+    /// Explains a missing transcript: either no such ceremony took place, or the manifests show one whose transcript is
+    /// not stored here.
     pub(super) fn no_transcript(
         &self,
         was_one: impl Fn(&Manifest, &Manifest) -> bool,
@@ -310,15 +312,15 @@ impl DeskState {
         if !steps.any(|step| was_one(&step[0].manifest, &step[1].manifest)) {
             return Problem::new(ProblemType::NotFound, never);
         }
-        let detail = "no transcript of it is kept here: a state directory that was restored or recovered has none";
+        let detail = "the transcript is not stored here: a restored or recovered state directory has none";
         let problem = Problem::new(ProblemType::NotFound, detail);
         with_remedy(
             problem,
-            Some("use the papers that were written when it was done"),
+            Some("use the papers that were written during the ceremony"),
         )
     }
 
-    /// The latest transcript that is one of these.
+    /// The latest transcript of type `T`.
     pub(super) fn last_transcript<T: DeserializeOwned>(
         &self,
         kinds: &[CeremonyKind],

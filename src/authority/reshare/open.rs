@@ -1,4 +1,4 @@
-//! The beginning of a reshare: the plan and its approvals are checked, a new set is dealt, a seal key made for it.
+//! Starts a reshare: checks the plan and its approvals, deals a new set, and makes a seal key for it.
 
 use std::time::Duration;
 
@@ -23,12 +23,12 @@ use crate::authority::shares::opening_problem;
 use crate::authority::token::{Token, TokenError, with_remedy};
 use crate::operator::ReshareReply;
 
-/// What an operator asks for.
+/// The operator's request.
 pub(super) struct Order<'a> {
     /// The text of the plan.
     pub(super) text: &'a str,
     pub(super) approvals: &'a [SignedApproval],
-    /// How long holders may take.
+    /// How long the holders have to answer.
     pub(super) lifetime: Duration,
     pub(super) operator: u32,
 }
@@ -40,19 +40,19 @@ impl Desk {
         order: Order<'_>,
     ) -> Result<ReshareReply, Problem> {
         if desk.resharing.is_some() {
-            let problem = Problem::new(ProblemType::Conflict, "a reshare is open already");
+            let problem = Problem::new(ProblemType::Conflict, "a reshare is already open");
             let remedy = "see `dta ceremony reshare --show`, or end it with `--abort`";
             return Err(with_remedy(problem, Some(remedy)));
         }
         if desk.changing.is_some() {
-            let problem = Problem::new(ProblemType::Conflict, "a change of the HSMs is open");
+            let problem = Problem::new(ProblemType::Conflict, "a change of HSMs is open");
             return Err(with_remedy(
                 problem,
                 Some("finish it, or end it with `dta hsm abort`"),
             ));
         }
         let (plan, approved) = self.check_order(desk, &order)?;
-        // Nothing may be left of an earlier one, or there would be two keys and one note.
+        // Clean up any earlier reshare first, because the token's note can name only one pending key.
         if let Some(problem) = self.retire_keys(desk).left.pop() {
             return Err(problem);
         }
@@ -95,7 +95,7 @@ impl Desk {
         Ok(plan)
     }
 
-    /// As [`Desk::check_reshare_plan`], and approved by as many as the plan asks for.
+    /// Like [`Desk::check_reshare_plan`], but also requires as many approvals as the plan demands.
     fn check_order(
         &self,
         desk: &DeskState,
@@ -122,7 +122,7 @@ impl Desk {
             .iter()
             .all(|(key, _)| plan.token.serial != key.hsm.as_str())
         {
-            let detail = "the plan names a token that is none of this D-TA";
+            let detail = "the plan names a token that does not belong to this D-TA";
             return Err(Problem::new(ProblemType::Conflict, detail));
         }
         let mut minutes = Minutes::default();
@@ -203,7 +203,7 @@ impl Desk {
         })
     }
 
-    /// Every HSM of the manifest, in its order, each the right one and not further than the disk.
+    /// Every HSM of the manifest, in order. Each must prove its identity and must not be ahead of the disk.
     pub(super) fn every_hsm(&self, chain: &ManifestChain) -> Result<Vec<(HsmKey, Token)>, Problem> {
         let own = &self.equipment.token;
         let in_use = own.compare(chain).map_err(|error| error.problem())?;
@@ -230,7 +230,7 @@ impl Desk {
             .ok()
             .and_then(|()| signature.try_into().ok())
             .ok_or_else(|| {
-                let detail = "the node key signed, and the signature does not verify";
+                let detail = "the node key produced a signature that does not verify";
                 Problem::new(ProblemType::HsmUnavailable, detail)
             })
     }

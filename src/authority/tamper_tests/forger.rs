@@ -26,7 +26,7 @@ pub(super) const DEEDS: [Deed; 5] = [
     Deed::MadeUp,
 ];
 
-/// Files and directories, relative to the disk; the empty one is state and anchor together.
+/// Files and directories, relative to the disk. The empty path means state and anchor together.
 pub(super) const PLACES: [&str; 14] = [
     "",
     "anchor",
@@ -48,7 +48,7 @@ const JOURNAL: &str = "state/audit/journal";
 pub(super) struct Forger<'a> {
     site: &'a Site,
     random: u64,
-    /// What was done, for the message of a test that fails.
+    /// The tampering so far, for the message of a failing test.
     pub(super) done: Vec<String>,
 }
 
@@ -78,7 +78,7 @@ impl<'a> Forger<'a> {
         self.pick(self.site.copies.split_last().unwrap().1)
     }
 
-    /// Does it to `place`, or to one file in it.
+    /// Applies `deed` to `place`, or to one file in it.
     pub(super) fn file(&mut self, place: &str, deed: Deed) {
         self.done.push(format!("{deed:?} {place:?}"));
         let path = self.site.disk().join(place);
@@ -96,11 +96,11 @@ impl<'a> Forger<'a> {
             Deed::MadeUp if bytes.is_empty() => bytes = b"made up".to_vec(),
             Deed::MadeUp => bytes[at] ^= 1 << self.below(8),
         }
-        // An earlier deed may have taken its directory away.
+        // An earlier deed may have removed the file's directory.
         let _ = fs::write(file, bytes);
     }
 
-    /// Does it to the rows of a table. Fails where an earlier deed has left no database.
+    /// Applies `deed` to a table's rows. Fails if an earlier deed destroyed the database.
     pub(super) fn table(&mut self, table: &str, deed: Deed) -> rusqlite::Result<()> {
         self.done.push(format!("{deed:?} table {table}"));
         let db = Connection::open(self.site.disk().join("state/state.db"))?;
@@ -144,7 +144,7 @@ impl<'a> Forger<'a> {
         db.execute_batch(&format!("PRAGMA ignore_check_constraints = ON; {sql}"))
     }
 
-    /// Appends an entry with a good checksum, index and time. It names the registry that is on the disk now.
+    /// Appends an entry with a valid checksum, index and time. It names the registry that is on the disk now.
     pub(super) fn append(&mut self, event: &Value) {
         let path = self.site.disk().join(JOURNAL);
         let mut journal = fs::read(&path).unwrap_or_default();
@@ -184,7 +184,7 @@ pub(super) fn tables(site: &Site) -> Vec<String> {
     texts(&db, "SELECT name FROM sqlite_schema WHERE type = 'table'").unwrap()
 }
 
-/// An entry of every kind: the D-TA's own where it has one, else that of the pinned vectors, and some that are aimed at it.
+/// An entry of every kind, taken from the D-TA's log or else from the pinned vectors, plus some crafted for this D-TA.
 pub(super) fn events(site: &Site) -> Vec<Value> {
     let journals = files(site.copies.last().unwrap())
         .into_iter()
@@ -247,7 +247,7 @@ fn entries(journal: &[u8]) -> Vec<Value> {
     starts.filter_map(entry).filter(Value::is_object).collect()
 }
 
-/// The files below `path` in order, or `path` itself where there are none.
+/// The files below `path` in order, or `path` itself if there are none.
 fn files(path: &Path) -> Vec<PathBuf> {
     let inside = fs::read_dir(path).into_iter().flatten();
     let mut found: Vec<_> = inside

@@ -30,13 +30,14 @@ use crate::authority::{Config, Parts, assemble};
 use crate::operator::{Answer, Op};
 use crate::service::routes::Call;
 
-/// In the end `active` is served, `suspended` is suspended, the key of `robbed` is revoked, and `limited` gets no client shares.
+/// In the end `active` is served, `suspended` is suspended, the key of `robbed` is revoked, and `limited` gets no
+/// client shares.
 const CUSTOMERS: [&str; 4] = ["active", "suspended", "robbed", "limited"];
 const REVOKED: [u8; 32] = [0xdd; 32];
 /// An identity that got no permit before the stop.
 pub(super) const FRESH: [u8; 32] = [0xff; 32];
 
-/// Everything that a D-TA gives or forgives, a line each.
+/// Everything that a D-TA grants or waives, one line each.
 pub(super) type Grants = BTreeSet<String>;
 
 pub(super) struct Site {
@@ -47,7 +48,7 @@ pub(super) struct Site {
     share: OpenedShare,
     keys: [SigningKey; 4],
     runtime: tokio::runtime::Runtime,
-    /// Copies of `disk`, which holds `state` and `anchor`; the last is of the end.
+    /// Copies of `disk`, which holds `state` and `anchor`. The last copy is the final state.
     pub(super) copies: Vec<PathBuf>,
     /// Label and value of the token's checkpoint at the end.
     kept: (String, Vec<u8>),
@@ -58,7 +59,7 @@ pub(super) struct Site {
 }
 
 impl Site {
-    /// `killed` says whether its last run ends without `stop`.
+    /// If `killed`, the last run ends without `stop`.
     pub(super) fn with_history(killed: bool) -> Self {
         let mut site = Self::found();
         site.run(false, |site, parts| {
@@ -78,7 +79,7 @@ impl Site {
             let name = "suspended".to_owned();
             parts.desk.perform(Op::CustomerSuspend { name }, 0).unwrap();
             site.ask(parts, 0, Call::Revoke, &about(REVOKED)).unwrap();
-            // The writer waits a second for it, which a busy machine can miss.
+            // The writer waits only a second for this, which may be too short on a busy machine.
             assert!((0..20).any(|_| parts.upkeep.notary.rotate().is_ok()));
         });
         site.run(killed, |site, parts| {
@@ -120,7 +121,7 @@ impl Site {
         self.directory.path().join("disk")
     }
 
-    /// Puts disk and token back to the end of the history.
+    /// Resets the disk and the token to the end of the history.
     pub(super) fn reset(&self) {
         replace(self.copies.last().unwrap(), &self.disk());
         self.hsm
@@ -129,7 +130,8 @@ impl Site {
             .unwrap();
     }
 
-    /// What it grants, or why it does not start or unlock. A first start signs the log, and the second one is asked too.
+    /// What the D-TA grants, or why it does not start or unlock. The first start signs the log, so a second start is
+    /// checked too.
     pub(super) fn grants(&self) -> Result<Grants, String> {
         let first = self.unlocked()?;
         let mut grants = self.probe(&first);
@@ -210,7 +212,7 @@ impl Site {
             chain: &parts.issuer.status().manifests(),
             purpose: SessionPurpose::Unlock,
             now: wall_clock(),
-            // A holder who remembers nothing: the authority must notice by itself.
+            // The holder remembers no epochs, so the authority must detect tampering itself.
             seen: &Seen::default(),
             holder: &self.holder,
             share: &self.share,
@@ -332,7 +334,7 @@ fn permits(identity: [u8; 32]) -> Bytes {
         .into()
 }
 
-/// Makes `to` what `from` is: a file, a directory or nothing.
+/// Replaces `to` with a copy of `from`, which may be a file, a directory or missing.
 pub(super) fn replace(from: &Path, to: &Path) {
     let _ = fs::remove_dir_all(to).or_else(|_| fs::remove_file(to));
     if from.is_file() {
