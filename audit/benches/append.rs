@@ -31,13 +31,14 @@ use tokio::task::JoinSet;
 
 use common::{Node, RECORD, cpu_seconds, event, options};
 
-/// The requests that are under way at once when the log is driven as hard as it goes.
+/// How many requests are in flight at once under maximum load.
 const UNDER_WAY: usize = 64;
 
-/// For how long it is.
+/// How long the maximum load lasts.
 const HARDEST: Duration = Duration::from_secs(2);
 
-/// How often the disk alone and the log take turns, and for how long each: so short that nothing happens in most windows.
+/// How often the bare disk and the log take turns, and how long each turn lasts. Turns are short, so that most windows
+/// are undisturbed.
 const TURNS: usize = 150;
 const WINDOW: Duration = Duration::from_millis(100);
 
@@ -47,7 +48,7 @@ const UNDISTURBED: f64 = 0.0005;
 const MOST_RUNS: usize = 6;
 
 fn main() {
-    // Beside the build's output, which lies on a real disk; /tmp may be memory.
+    // Use the build directory, which is on a real disk. /tmp may be in memory.
     let root = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let node = Node::new();
     let sign = |text: &[u8]| node.sign(text);
@@ -86,7 +87,7 @@ fn main() {
     });
 }
 
-/// As many as go, with so many under way: entries per second.
+/// Measures the maximum throughput in entries per second, with `UNDER_WAY` appends in flight.
 fn hardest(runtime: &Runtime, log: &Arc<Log>, disk: &mut Disk) -> f64 {
     let limit = disk.batches(UNDER_WAY, 500);
     let (cpu, before, began) = (cpu_seconds(), log.statistics(), Instant::now());
@@ -117,7 +118,7 @@ fn hardest(runtime: &Runtime, log: &Arc<Log>, disk: &mut Disk) -> f64 {
     count / took
 }
 
-/// The waits while entries come at this rate; returns the part of the processors' time that other machines had meanwhile.
+/// Measures latency at this rate. Returns the fraction of processor time that other machines stole meanwhile.
 fn at_rate(runtime: &Runtime, log: &Log, disk: &mut Disk, rate: f64, name: &str) -> f64 {
     let (mut syncs, mut disk_waits) = (Figures::default(), Figures::default());
     let (mut waits, mut late) = (Figures::default(), Figures::default());
@@ -172,7 +173,7 @@ fn at_rate(runtime: &Runtime, log: &Log, disk: &mut Disk, rate: f64, name: &str)
     stolen
 }
 
-/// What was measured in each window, in order.
+/// The sorted measurements of each window.
 #[derive(Default)]
 struct Figures(Vec<Vec<Duration>>);
 
@@ -196,7 +197,7 @@ impl Figures {
     }
 }
 
-/// For how long other machines had this one's processors since it started; 0 on one that is real.
+/// The processor time that other machines have stolen since boot; 0 on a physical machine.
 fn stolen_seconds() -> f64 {
     let stat = std::fs::read_to_string("/proc/stat").unwrap();
     // "cpu", user, nice, system, idle, iowait, irq, softirq, steal, in hundredths of a second: proc_stat(5).
@@ -254,7 +255,7 @@ impl Schedule {
     }
 }
 
-/// A file that grows as the journal does, without a log around it.
+/// A plain file that grows like the journal, without the log's overhead.
 struct Disk {
     file: File,
     length: u64,
@@ -266,7 +267,7 @@ impl Disk {
         Self { file, length: 0 }
     }
 
-    /// Writes so many records and syncs; how long the sync took.
+    /// Writes this many records and syncs. Returns how long the sync took.
     fn append(&mut self, records: usize) -> Duration {
         let bytes = vec![0x61; RECORD * records];
         self.file.write_all_at(&bytes, self.length).unwrap();
@@ -285,7 +286,7 @@ impl Disk {
         (records * count) as f64 / began.elapsed().as_secs_f64()
     }
 
-    /// Records come at this rate for one window: how long each sync took, and how long each record waited.
+    /// Writes records at this rate for one window. Returns how long each sync took and how long each record waited.
     fn open_load(&mut self, rate: f64) -> (Vec<Duration>, Vec<Duration>) {
         let (mut syncs, mut waits) = (Vec::new(), Vec::new());
         let schedule = Schedule::new(rate);
@@ -308,7 +309,7 @@ impl Disk {
     }
 }
 
-/// As [`at`], with each duration counted for as long as it is.
+/// As [`at`], but weights each duration by its length.
 fn met_at(durations: &[Duration], quantile: f64) -> f64 {
     let mut left = durations.iter().sum::<Duration>().mul_f64(quantile);
     let met = durations.iter().find(|duration| {
@@ -319,7 +320,7 @@ fn met_at(durations: &[Duration], quantile: f64) -> f64 {
     met.unwrap().as_secs_f64() * 1e3
 }
 
-/// In milliseconds; the durations are in order.
+/// The quantile in milliseconds. The durations must be sorted.
 fn at(durations: &[Duration], quantile: f64) -> f64 {
     durations[((durations.len() - 1) as f64 * quantile) as usize].as_secs_f64() * 1e3
 }

@@ -17,17 +17,17 @@ use aws_lc_rs::digest::{Context, SHA256};
 
 use common::{Node, event, options};
 
-/// The small log. It covers more than the hour whose nonces a start reads back, as the large one does.
+/// The size of the small log. Like the large one, it spans more than the hour of nonces that startup reads back.
 const SMALL: u64 = 100_000;
-/// Between two entries of them.
+/// The time between two consecutive entries.
 const MILLIS_APART: u64 = 50;
-/// Entries that are appended to each.
+/// How many entries the bench appends to each log.
 const APPENDED: usize = 1_000;
-/// Proofs of entries from all over the log.
+/// How many proofs the bench builds, for entries spread across the log.
 const PROOFS: u64 = 1_000;
 
 fn main() {
-    // Beside the build's output, which lies on a real disk; /tmp may be memory.
+    // Use the build directory, which is on a real disk. /tmp may be in memory.
     let root = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let large = std::env::var("DTA_BENCH_ENTRIES").map_or(1_000_000, |text| text.parse().unwrap());
     for entries in [SMALL, large] {
@@ -39,7 +39,7 @@ fn main() {
     }
 }
 
-/// As the authority has it: opened, its tiles derived, appended to.
+/// Measures the authority's work: opening the log, deriving its tiles, and appending.
 fn in_use(directory: &Path, entries: u64) -> Checkpoint {
     let node = Node::new();
     drop(Log::create(directory, &node.key, options(), |text| node.sign(text)).unwrap());
@@ -61,11 +61,11 @@ fn in_use(directory: &Path, entries: u64) -> Checkpoint {
     log.last_checkpoint()
 }
 
-/// As an auditor has it.
+/// Measures an auditor's work.
 fn reading(directory: &Path, entries: u64) {
     let key = Node::new().key;
     let size = fs::metadata(directory.join("journal")).unwrap().len() as f64 / 1e6;
-    // A log that does not stay in memory is read from the disk each time; once is enough then.
+    // A log too large for the page cache is read from disk every time, so one round is enough.
     let rounds = if entries > 2_000_000 { 1 } else { 3 };
     let alone = seconds(rounds, || {
         let mut file = File::open(directory.join("journal")).unwrap();
@@ -83,7 +83,7 @@ fn reading(directory: &Path, entries: u64) {
     let verified = seconds(rounds, || {
         verify(directory, &key, VerifyOptions::default()).unwrap();
     });
-    // The tiles hold every entry once more, and its hash.
+    // The tiles hold a second copy of every entry, and its hash.
     let all = size + bytes_in(&directory.join("tile")) as f64 / 1e6;
     println!(
         "  verify, tiles too       {:>10.0} MB/s: {:.2} x over the same bytes, {:.2} x over those of the journal, peak memory {} MiB",
@@ -105,7 +105,7 @@ fn reading(directory: &Path, entries: u64) {
     fs::rename(&hidden, directory.join("tile")).unwrap();
 }
 
-/// How long all files in a directory are together.
+/// The total size of all files in a directory.
 fn bytes_in(directory: &Path) -> u64 {
     let bytes = |item: std::io::Result<fs::DirEntry>| {
         let found = item.unwrap();
@@ -117,7 +117,7 @@ fn bytes_in(directory: &Path) -> u64 {
     fs::read_dir(directory).unwrap().map(bytes).sum()
 }
 
-/// Proofs of entries from all over the log.
+/// Builds proofs for entries spread across the log.
 fn prove(directory: &Path, checkpoint: &Checkpoint) {
     let entries = checkpoint.head().size;
     let mut took: Vec<f64> = (0..PROOFS)
@@ -138,7 +138,7 @@ fn prove(directory: &Path, checkpoint: &Checkpoint) {
     );
 }
 
-/// The least of so many rounds.
+/// The fastest time out of `rounds` runs.
 fn seconds(rounds: usize, work: impl Fn()) -> f64 {
     let took = |_| {
         let began = Instant::now();
@@ -148,7 +148,7 @@ fn seconds(rounds: usize, work: impl Fn()) -> f64 {
     (0..rounds).map(took).fold(f64::INFINITY, f64::min)
 }
 
-/// A journal of this many entries, as docs/formats.md has it; appending them would take long.
+/// Writes a journal directly, in the format of docs/formats.md. Appending this many entries would take too long.
 fn write_journal(path: &Path, entries: u64) {
     let header = fs::read(path).unwrap();
     let mut out = BufWriter::with_capacity(1 << 20, File::create(path).unwrap());
@@ -159,7 +159,7 @@ fn write_journal(path: &Path, entries: u64) {
     };
     fields.insert("v".to_owned(), 1.into());
     for index in 0..entries {
-        // Nonces expire on the way as they do.
+        // Nonces expire over time, as in a real log.
         let time = Timestamp::from_unix_millis(1_795_200_480_123 + MILLIS_APART * index);
         fields["expires"] = (time.unix_seconds() + 60).into();
         fields.insert("time".to_owned(), time.to_string().into());
@@ -177,7 +177,7 @@ fn write_journal(path: &Path, entries: u64) {
     out.into_inner().unwrap().sync_all().unwrap();
 }
 
-/// From now on [`peak_mib`] is about what comes.
+/// Resets the peak that [`peak_mib`] reports.
 fn forget_peak() {
     fs::write("/proc/self/clear_refs", "5").unwrap();
 }

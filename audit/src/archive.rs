@@ -18,7 +18,7 @@ use crate::shards::{self, LogReader, PathError, SHARDS, Shard};
 use crate::tile::{Content, Tile, WIDTH};
 use crate::{Progress, Timestamp, VerifierKey, VerifyError, VerifyOptions, verify};
 
-/// A shard that is in the archive now.
+/// An archived shard.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Archived {
     /// The index of its first entry.
@@ -29,7 +29,7 @@ pub struct Archived {
     pub closed: Timestamp,
     /// Its directory in the archive.
     pub path: PathBuf,
-    /// Whether it was there before.
+    /// Whether the archive already had it.
     pub was_there: bool,
     /// Whether it was removed from the log.
     pub removed: bool,
@@ -63,7 +63,8 @@ pub fn archive(
             });
         }
         is_whole_verified = true;
-        // Tiles are not synced one by one, and what follows leaves them as the only ones that know of those entries.
+        // Tiles are not synced when written. Sync them now, because they will be the log's only record of the removed
+        // entries.
         File::open(directory)
             .and_then(|opened| Ok(rustix::fs::syncfs(&opened)?))
             .map_err(ArchiveError::io(directory))?;
@@ -75,7 +76,8 @@ pub fn archive(
         let (end, time) = match verify(&path, key, VerifyOptions::default()) {
             Ok(report) => (report.size, report.last),
             Err(error) if error.is_unsigned() => {
-                // An HSM that was removed since signed it. The next shard begins with that checkpoint, under later ones.
+                // The HSM that signed this checkpoint has since been removed. The next shard begins with the
+                // checkpoint, so later checkpoints vouch for it.
                 if !is_whole_verified {
                     verify(directory, key, VerifyOptions::default())?;
                     is_whole_verified = true;
@@ -85,7 +87,7 @@ pub fn archive(
             Err(error) => return Err(error.into()),
         };
         let time = time.unwrap_or(Timestamp::from_unix_millis(0));
-        // A later one stays with an earlier one: the log has no gaps.
+        // Once one shard stays, all later ones stay too, so that the log has no gaps.
         may_go &= remove_before.is_some_and(|before| time < before);
         if may_go {
             remove(directory, shard, end).map_err(ArchiveError::io(&shard.directory))?;
@@ -112,7 +114,7 @@ fn read_to_end(directory: &Path) -> Result<(u64, Option<Timestamp>), PathError> 
     Ok((reader.journal().index(), last))
 }
 
-/// Copies a shard to its place in the archive, unless it is there.
+/// Copies a shard into the archive, unless the archive already has it.
 fn put(shard: &Shard, to: &Path) -> Result<(PathBuf, bool), ArchiveError> {
     let name = format!("{:012}", shard.first);
     let place = to.join(&name);
@@ -146,7 +148,7 @@ fn put(shard: &Shard, to: &Path) -> Result<(PathBuf, bool), ArchiveError> {
     Ok((place, false))
 }
 
-/// Makes a copy that is there durable.
+/// Makes an existing copy durable.
 fn sync_copy(place: &Path) -> io::Result<()> {
     for name in [JOURNAL, CHECKPOINT] {
         File::open(place.join(name))?.sync_all()?;
@@ -158,7 +160,7 @@ fn sync_copy(place: &Path) -> io::Result<()> {
 /// What is already at the destination of a shard's copy.
 enum Found {
     Copy,
-    /// The shard's own files, by another name: no copy at all.
+    /// Another path to the shard's own files, rather than a copy.
     Itself,
     Other,
 }
@@ -200,7 +202,7 @@ fn remove(directory: &Path, shard: &Shard, end: u64) -> io::Result<()> {
             }
         }
     }
-    // Readers pass over drafts: it is gone at once.
+    // Readers ignore drafts, so the rename removes the shard atomically.
     let draft = shard.directory.with_extension("new");
     fs::rename(&shard.directory, &draft)?;
     fs::remove_dir_all(&draft)?;
@@ -221,25 +223,25 @@ pub(crate) fn entry_of_shard(directory: &Path, index: u64) -> Result<Option<Vec<
     }
 }
 
-/// A shard was not archived.
+/// Why archiving a shard failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ArchiveError {
     /// The log, or the copy of a shard, does not verify or cannot be read.
     #[error(transparent)]
     Verify(#[from] VerifyError),
-    #[error("a shard cannot be copied")]
+    #[error("cannot copy a shard")]
     Copy(#[source] Box<crate::OpenError>),
-    #[error("{} cannot be used", path.display())]
+    #[error("cannot access {}", path.display())]
     Io {
         path: PathBuf,
         #[source]
         source: io::Error,
     },
-    #[error("{} holds something else than the shard", path.display())]
+    #[error("{} already exists and is not a copy of the shard", path.display())]
     Occupied { path: PathBuf },
-    #[error("{} is the log's own shard, and no copy of it", path.display())]
+    #[error("{} is the log's own shard, not a copy of it", path.display())]
     Itself { path: PathBuf },
-    #[error("the log in {} has not all of its tiles, so what is removed could not be proved any more", path.display())]
+    #[error("the log in {} is missing tiles, so it could no longer prove the entries of a removed shard", path.display())]
     NoTiles { path: PathBuf },
 }
 
@@ -248,14 +250,15 @@ impl ArchiveError {
         match self {
             Self::Verify(error) => error.remedy(),
             Self::Copy(_) | Self::Io { .. } => Some(
-                "check that the directory exists, is writable and has space; then run it again",
+                "check that the directory exists, is writable and has free space, then run this command again",
             ),
-            Self::Occupied { .. } => Some("find out what it is; give --out another directory"),
+            Self::Occupied { .. } => Some("find out what it contains, and pass another directory to --out"),
             Self::Itself { .. } => {
-                Some("give --out a directory outside the log, best on another disk")
+                Some("pass --out a directory outside the log, ideally on another disk")
             }
             Self::NoTiles { .. } => Some(
-                "start the authority, which derives the tiles from the journal, or run `dta audit restore-tiles` where shards were removed before; then run it again",
+                "start the authority to rebuild the tiles from the journal, or run `dta audit restore-tiles` if \
+                 shards were removed earlier; then run this command again",
             ),
         }
     }

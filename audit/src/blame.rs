@@ -64,7 +64,7 @@ fn first_rewritten(
         if index < begin || first.is_some() {
             continue;
         }
-        // All up to here are the signed ones, so it is the end that is missing.
+        // All entries so far match the signed ones, so the end of the log is missing.
         let Step::Entry(entry) = journals.step().ok()? else {
             return None;
         };
@@ -108,7 +108,7 @@ pub(crate) fn place_of(
     Ok((journal.path().to_owned(), journal.journal().offset()))
 }
 
-/// The time of an entry; none when it is not here.
+/// The time of an entry, or `None` if the entry is not available.
 pub(crate) fn time_of(index: u64, directory: &Path, elsewhere: &[PathBuf]) -> Option<Timestamp> {
     let shards = shards::find(directory, elsewhere).ok()?;
     if index < shards[0].first {

@@ -10,20 +10,20 @@ use serde_json::{Map, Value};
 
 use crate::entry::{Envelope, Field};
 
-/// Integers up to here survive every JSON reader (RFC 8785 section 3.2.2.3).
+/// The largest integer that every JSON reader preserves (RFC 8785 section 3.2.2.3).
 const MAX_INTEGER: u64 = (1 << 53) - 1;
 
-/// Objects and arrays inside one another, at most.
+/// The maximum nesting depth of objects and arrays.
 const MAX_DEPTH: u8 = 8;
 
-/// A value that canonical JSON as used here cannot hold: a fraction, null, an integer from 2^53 or a
-/// key that is not printable ASCII.
+/// A value outside this subset of canonical JSON: a fraction, null, an integer of 2^53 or more, or a key that is not
+/// printable ASCII.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct NotRepresentable;
 
 /// Bytes that are not canonical JSON.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("not canonical JSON at its byte {at}: {what}")]
+#[error("not canonical JSON at byte {at} of the entry: {what}")]
 pub struct NotCanonical {
     /// The position inside the entry.
     pub at: usize,
@@ -43,7 +43,7 @@ pub(crate) fn check(bytes: &[u8]) -> Result<Envelope<'_>, NotCanonical> {
     check_and_see(bytes, |_, _| ())
 }
 
-/// The same; shows each key of the object with the place of its value.
+/// Also passes each key of the object to the callback, with the position of its value.
 pub(crate) fn check_and_see<'a>(
     bytes: &'a [u8],
     mut see: impl FnMut(&'a str, Range<usize>),
@@ -60,7 +60,7 @@ pub(crate) fn check_and_see<'a>(
     })?;
     match checker.at == bytes.len() {
         true => Ok(envelope),
-        false => checker.refuse("something follows the object"),
+        false => checker.refuse("unexpected data after the object"),
     }
 }
 
@@ -152,7 +152,7 @@ impl<'a> Checker<'a> {
         there
     }
 
-    /// Reads an object and shows each key with the place of its value.
+    /// Reads an object and passes each key to the callback, with the position of its value.
     fn object(
         &mut self,
         depth: u8,
@@ -176,7 +176,7 @@ impl<'a> Checker<'a> {
             if self.take_if(b'}') {
                 return Ok(());
             }
-            self.take(b',', "expected a comma or the object's end")?;
+            self.take(b',', "expected a comma or the end of the object")?;
         }
     }
 
@@ -190,7 +190,7 @@ impl<'a> Checker<'a> {
             if self.take_if(b']') {
                 return Ok(());
             }
-            self.take(b',', "expected a comma or the array's end")?;
+            self.take(b',', "expected a comma or the end of the array")?;
         }
     }
 
@@ -224,7 +224,7 @@ impl<'a> Checker<'a> {
             self.at += 1;
         }
         let key = &self.text[start..self.at];
-        self.take(b'"', "keys are printable ASCII without escapes")?;
+        self.take(b'"', "keys must be printable ASCII without escapes")?;
         Ok(key)
     }
 
@@ -239,7 +239,7 @@ impl<'a> Checker<'a> {
                 }
                 Some(b'\\') => self.escape()?,
                 Some(0x20..) => self.at += 1,
-                _ => return self.refuse("a control character or the end inside a string"),
+                _ => return self.refuse("found a control character or the end of the entry inside a string"),
             }
         }
     }
@@ -291,7 +291,7 @@ impl<'a> Checker<'a> {
 pub(crate) fn plain_bytes(bytes: &[u8]) -> usize {
     const ONES: u64 = u64::from_ne_bytes([1; 8]);
     const TOPS: u64 = u64::from_ne_bytes([0x80; 8]);
-    // The lowest byte that is marked is below `limit`; higher ones may be marked wrongly.
+    // The lowest marked byte really is below `limit`. Higher marks may be false positives.
     let below = |word: u64, limit: u64| word.wrapping_sub(ONES * limit) & !word & TOPS;
     let (words, _) = bytes.as_chunks::<8>();
     for (number, word) in words.iter().enumerate() {

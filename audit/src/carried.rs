@@ -8,19 +8,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::generation::{LastChange, LoggedRegistry};
 use crate::{Checkpoint, DestroyedKey, Entry, Event, GoneKey, Hash, HsmEvent, Timestamp, Weight};
 
-/// The outcome of a drill that counts.
+/// The outcome of a successful drill.
 const GOOD: &str = "good";
 
-/// What the entries so far say.
+/// The facts collected from the entries so far.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Carried {
-    /// When this log took the place of a lost one.
+    /// When this log replaced a lost one.
     pub(crate) begun_anew: Option<Timestamp>,
     pub(crate) changes: LastChange,
     /// The directories where checkpoints were kept.
     pub(crate) anchors: Vec<String>,
     drills: BTreeMap<String, u64>,
-    /// The reason of each, by HSM and label.
+    /// Why each seal key was destroyed, by HSM and label.
     destroyed: BTreeMap<(String, String), String>,
     /// The seal keys on HSMs that were declared gone.
     gone: BTreeSet<(String, String)>,
@@ -28,7 +28,7 @@ pub(crate) struct Carried {
     transcript: Option<Hash>,
 }
 
-/// The events that are looked at.
+/// The events that affect these facts.
 const NOTED: [&str; 10] = [
     "anchor-added",
     "ceremony-init",
@@ -43,7 +43,7 @@ const NOTED: [&str; 10] = [
 ];
 
 impl Carried {
-    /// Takes note of the next entry. One that is unsigned gives and forgives nothing.
+    /// Processes the next entry. An unsigned entry can only make checks stricter.
     pub(crate) fn note(&mut self, entry: &Entry<'_>, weight: Weight) {
         self.changes.note(entry, weight);
         if entry.index == 0 && entry.event == "restored" && entry.registry().is_some() {
@@ -64,7 +64,7 @@ impl Carried {
             Ok(Event::SealKeyDestroyed { hsm, key, reason }) => {
                 self.destroyed.insert((hsm, key), reason);
             }
-            // Taken out and added again within one epoch an HSM gets a key of the same label.
+            // An HSM that is removed and added again within one epoch gets a key with the same label.
             Ok(Event::HsmAdded(HsmEvent { hsm, key, .. })) => {
                 let on = (hsm, key);
                 self.destroyed.remove(&on);
@@ -78,7 +78,7 @@ impl Carried {
                 self.transcript = transcript;
             }
             Ok(Event::CeremonyRecover { transcript, .. }) => self.transcript = Some(transcript),
-            // A version that says nothing of the key unlocks with the same one.
+            // Older versions do not log the check value, but they unlock with the same key.
             Ok(Event::Unlocked { log_key_check, .. }) => {
                 self.log_key_check = log_key_check.or(self.log_key_check);
             }

@@ -9,7 +9,7 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use crate::note::{MAX_NOTE_BYTES, NoteError};
 use crate::{Hash, Origin, TreeHead, VerifierKey, files};
 
-/// A tree head that the log's key signed, with the note that says so.
+/// A tree head signed by the log's key, with its signed note.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Checkpoint {
     head: TreeHead,
@@ -19,7 +19,7 @@ pub struct Checkpoint {
 impl Checkpoint {
     /// Reads a signed note and checks its signature and its origin.
     pub fn open(note: &str, key: &VerifierKey) -> Result<Self, CheckpointFault> {
-        // The origin is compared first: "another log" says more than "another key".
+        // Compare the origin first: "wrong log" is a more helpful error than "wrong key".
         let first = note.lines().next().ok_or(CheckpointFault::Empty)?;
         if first != key.origin().as_str() {
             return Err(CheckpointFault::OtherOrigin {
@@ -34,10 +34,10 @@ impl Checkpoint {
         })
     }
 
-    /// Reads a signed note out of a file, as [`Checkpoint::open`].
+    /// Reads a signed note from a file and checks it as [`Checkpoint::open`] does.
     ///
     /// # Errors
-    /// When there is no such file, or it holds no checkpoint of this key's log.
+    /// When the file does not exist, or does not hold a checkpoint of this key's log.
     pub fn read(path: &Path, key: &VerifierKey) -> Result<Self, ReadCheckpointError> {
         let note = files::read_regular(path, MAX_NOTE_BYTES as u64)?;
         let note =
@@ -45,7 +45,7 @@ impl Checkpoint {
         Ok(Self::open(note, key)?)
     }
 
-    /// A tree head whose signature was checked when it was written down, by somebody who believes what was written.
+    /// A stored tree head whose signature was checked earlier. The caller must trust its own storage.
     pub fn remembered(head: TreeHead) -> Self {
         Self {
             head,
@@ -53,7 +53,7 @@ impl Checkpoint {
         }
     }
 
-    /// Signs a tree head; the result is checked with the public key.
+    /// Signs a tree head and checks the signature against the public key.
     pub(crate) fn seal(
         head: TreeHead,
         key: &VerifierKey,
@@ -65,7 +65,7 @@ impl Checkpoint {
         })
     }
 
-    /// The same with one more signature line.
+    /// This checkpoint with one more signature line.
     pub(crate) fn with_signature(&self, line: &str) -> Self {
         Self {
             head: self.head,
@@ -78,13 +78,13 @@ impl Checkpoint {
         self.head
     }
 
-    /// The signed note, as it stands in the file `checkpoint`; empty for one that is [`Checkpoint::remembered`].
+    /// The signed note, as stored in the file `checkpoint`. Empty for a checkpoint from [`Checkpoint::remembered`].
     pub fn note(&self) -> &str {
         &self.note
     }
 }
 
-/// The text that is signed: origin, size and root in base64, each on its line.
+/// The text to sign: origin, size and base64 root, one per line.
 pub(crate) fn body(origin: &Origin, head: &TreeHead) -> String {
     format!(
         "{origin}\n{}\n{}\n",
@@ -110,7 +110,7 @@ fn parse_body(text: &str) -> Option<TreeHead> {
     plain.then_some(head)
 }
 
-/// A file is not read, or holds no checkpoint of this log.
+/// A file cannot be read, or does not hold a checkpoint of this log.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadCheckpointError {
     #[error(transparent)]
@@ -119,12 +119,12 @@ pub enum ReadCheckpointError {
     Fault(#[from] CheckpointFault),
 }
 
-/// A checkpoint is refused.
+/// Why a checkpoint is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CheckpointFault {
     #[error("it is empty")]
     Empty,
-    #[error("it is of the log {found:?}, expected {expected:?}")]
+    #[error("it belongs to the log {found:?}, expected {expected:?}")]
     OtherOrigin {
         /// Its first line.
         found: String,
@@ -133,6 +133,6 @@ pub enum CheckpointFault {
     #[error(transparent)]
     Note(#[from] NoteError),
     /// The signed text is not a tree head.
-    #[error("its text is not an origin, a size and a root")]
+    #[error("its text does not consist of an origin, a size and a root")]
     Body,
 }

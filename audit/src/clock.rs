@@ -9,11 +9,11 @@ use base::time::Timestamp;
 pub struct Reading {
     /// The wall clock.
     pub wall: Timestamp,
-    /// Milliseconds on a clock that nobody sets and that counts suspended time too.
+    /// Milliseconds on a monotonic clock that keeps counting during suspend.
     pub monotonic_millis: u64,
 }
 
-/// Where the log takes its time from.
+/// The log's source of time.
 pub trait Clock: Send + Sync {
     /// Reads both clocks.
     fn now(&self) -> Reading;

@@ -7,24 +7,25 @@ use std::collections::VecDeque;
 
 use crate::{AppendError, Event, Reading, Timestamp};
 
-/// The sum of a day's steps stays below this.
+/// The clock steps of one day must add up to less than this.
 const ALLOWANCE_MILLIS: u64 = 5 * 60 * 1000;
 const DAY_MILLIS: u64 = 24 * 60 * 60 * 1000;
-/// A smaller difference is left to add up: the two clocks are not read in the same instant.
+/// Smaller differences accumulate and do not count as steps yet, because the two clocks are not read at the same
+/// instant.
 const STEP_MILLIS: u64 = 1000;
 
 #[derive(Debug)]
 pub(crate) struct ClockWatch {
-    /// Both clocks, when the wall clock was last believed.
+    /// The reading at which the wall clock was last accepted.
     base: Reading,
-    /// The steps of the last day: when, by the monotonic clock, and how large.
+    /// The last day's steps: the monotonic time and the size of each.
     steps: VecDeque<(u64, u64)>,
-    /// The time of the log's last entry, if the clock was far before it at the start and has not reached it yet.
+    /// The time of the log's last entry, if the clock was far behind it at startup and has not caught up yet.
     floor: Option<Timestamp>,
 }
 
 impl ClockWatch {
-    /// For a log that is opened `now`, and whose last entry was written at `last`.
+    /// Starts watching a log opened at `now`, whose last entry was written at `last`.
     pub(crate) fn new(now: Reading, last: Timestamp) -> Self {
         let mut watch = Self::believing(now);
         match last.unix_millis().saturating_sub(now.wall.unix_millis()) {
@@ -34,7 +35,7 @@ impl ClockWatch {
         watch
     }
 
-    /// After an operator said that this reading is right.
+    /// Starts from a reading that an operator has confirmed.
     pub(crate) fn believing(base: Reading) -> Self {
         Self {
             base,
@@ -43,12 +44,12 @@ impl ClockWatch {
         }
     }
 
-    /// Another thread may have taken a step over since this reading, which would then look like a step back.
+    /// Another thread may have accepted a step since this reading, which would then look like a step back.
     pub(crate) fn has_seen_later(&self, reading: Reading) -> bool {
         self.base.monotonic_millis > reading.monotonic_millis
     }
 
-    /// Takes a reading over, or says what is wrong with it.
+    /// Accepts a reading, or returns what is wrong with it.
     pub(crate) fn judge(&mut self, reading: Reading) -> Option<ClockFault> {
         let Reading {
             wall,
@@ -76,7 +77,7 @@ impl ClockWatch {
             }
             tracing::info!(
                 millis = step,
-                "the clock made a small step, which is taken over"
+                "accepted a small clock step"
             );
             self.steps.push_back((now, step));
             self.base = reading;
@@ -91,7 +92,7 @@ impl ClockWatch {
 pub(crate) struct ClockFault {
     kind: ClockFaultKind,
     wall: Timestamp,
-    /// What the wall clock should at least, or about, say.
+    /// The earliest acceptable time if the clock is behind, or the approximate time if it jumped.
     pub(crate) expected: Timestamp,
 }
 
@@ -102,7 +103,7 @@ enum ClockFaultKind {
 }
 
 impl ClockFault {
-    /// How an issuing event is refused.
+    /// The error that refuses an issuing event.
     pub(crate) fn error(self) -> AppendError {
         let Self { wall, expected, .. } = self;
         match self.kind {
@@ -114,7 +115,7 @@ impl ClockFault {
         }
     }
 
-    /// How the fault itself is logged.
+    /// The event that records this fault.
     pub(crate) fn event(self) -> Event {
         let fault = match self.kind {
             ClockFaultKind::Behind => "behind",
@@ -134,7 +135,7 @@ mod tests {
 
     const START: u64 = 1_795_200_000_000;
 
-    /// So long after the start, with a wall clock that is `off` seconds ahead.
+    /// A reading `millis` after the start, with the wall clock `off` seconds ahead.
     fn reading(millis: u64, off: i64) -> Reading {
         Reading {
             wall: Timestamp::from_unix_millis((START + millis).saturating_add_signed(off * 1000)),

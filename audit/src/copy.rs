@@ -12,8 +12,8 @@ use crate::shards::{self, SHARDS, shard_directory};
 use crate::tile::TILES;
 use crate::{OpenError, VerifierKey};
 
-/// Copies journal, checkpoint, closed shards and tiles into the new directory `to`, durably. Nothing is checked; the original is
-/// locked meanwhile and stays as it is.
+/// Durably copies the journal, checkpoint, closed shards and tiles into the new directory `to`, without verifying them.
+/// Locks the original during the copy and leaves it unchanged.
 ///
 /// # Errors
 /// When a process has the original open, `to` exists, or a file cannot be read or written.
@@ -57,7 +57,7 @@ pub fn copy_log(from: &Path, to: &Path) -> Result<(), OpenError> {
     Ok(())
 }
 
-/// Copies a folder of tiles, without what a crash left.
+/// Copies a folder of tiles, skipping files left by a crash.
 fn copy_tiles(from: &Path, to: &Path) -> Result<(), OpenError> {
     DirBuilder::new()
         .mode(0o700)
@@ -82,7 +82,7 @@ pub(crate) fn copy_shard(from: &Path, to: &Path) -> Result<(), OpenError> {
         .try_for_each(|name| copy_file(&from.join(name), &to.join(name)))
 }
 
-/// The checkpoint of this log in an anchor directory; none when there is none.
+/// This log's checkpoint in an anchor directory, if there is one.
 ///
 /// # Errors
 /// When it cannot be read, or is not signed by this log's key.

@@ -73,7 +73,7 @@ pub(crate) fn visit_earlier(
     let again = again.collect::<Result<_, _>>().map_err(OpenError::at)?;
     let mut outline = LogReader::of(again).map_err(OpenError::at)?;
     let outline = Outline::read(|block| outline.fill(block)).map_err(OpenError::at)?;
-    // Each was closed with a checkpoint over its last entry.
+    // Each shard was closed with a checkpoint that covers its last entry.
     let weights = outline.weights(before.size());
     let mut reader = LogReader::of(shards).map_err(OpenError::at)?;
     pipeline::each::<OpenError>(&mut reader, |leaf| {
@@ -90,7 +90,8 @@ pub(crate) fn visit_earlier(
     }
 }
 
-/// The tree heads at those of the sizes that lie before the shard, out of the tiles; checked against the tree before the shard.
+/// Computes from the tiles the tree heads for the sizes that precede this shard. Checks the tiles against the tree that
+/// the shard continues.
 pub(crate) fn earlier_heads(
     directory: &Path,
     before: &Tree,

@@ -17,7 +17,7 @@ use crate::{
 pub struct Entries {
     directory: PathBuf,
     reader: LogReader,
-    /// Bytes of all journals, when they were opened.
+    /// The total size of the journals when they were opened, in bytes.
     total: u64,
 }
 
@@ -50,7 +50,7 @@ impl Entries {
         }
     }
 
-    /// Looks for what was written since: more in this journal, or the journals that came after it.
+    /// Looks for new entries in this journal, or for newer journals.
     pub fn look_again(&mut self) -> Result<(), VerifyError> {
         let is_closed = self.reader.look_again().map_err(VerifyError::at)?;
         if !is_closed {
@@ -58,7 +58,7 @@ impl Entries {
         }
         match shards::find(&self.directory, &[]) {
             Ok(found) => self.reader.go_on_with(found),
-            // Between two renames there is no journal for a moment.
+            // The journal is briefly absent between two renames.
             Err((_, ReadError::Io(error))) if error.kind() == std::io::ErrorKind::NotFound => {}
             Err(error) => return Err(VerifyError::at(error)),
         }
@@ -78,9 +78,9 @@ pub struct SignedEntries {
     elsewhere: Vec<PathBuf>,
     entries: Entries,
     tree: Tree,
-    /// The checkpoint, under the name by which an error calls it.
+    /// The checkpoint, with its name for error messages.
     signed: (PathBuf, Checkpoint),
-    /// Others that the log must contain.
+    /// Other checkpoints that the log must match.
     seen: Vec<(PathBuf, Checkpoint)>,
     begin: u64,
 }
@@ -95,7 +95,7 @@ impl SignedEntries {
         key: &VerifierKey,
         elsewhere: &[PathBuf],
     ) -> Result<Self, VerifyError> {
-        // First the checkpoint: the journal only grows beyond it.
+        // Read the checkpoint first. The journal only grows, so it will contain all that the checkpoint covers.
         let path = directory.join(CHECKPOINT);
         let own = Checkpoint::read(&path, key).map_err(VerifyError::checkpoint(&path))?;
         let shards = shards::find(directory, elsewhere).map_err(VerifyError::at)?;
@@ -116,7 +116,7 @@ impl SignedEntries {
                 expected: key.origin().to_string(),
             });
         }
-        // What a later shard says of the entries before it is under the signature, too.
+        // The signature also covers a later shard's summary of the earlier entries.
         let tree = journal.before().clone();
         Ok(Self {
             directory: directory.to_owned(),
@@ -163,7 +163,7 @@ impl SignedEntries {
         self.begin
     }
 
-    /// The checkpoint up to which is read.
+    /// The checkpoint at which reading stops.
     pub fn checkpoint(&self) -> &Checkpoint {
         &self.signed.1
     }
@@ -192,7 +192,7 @@ impl SignedEntries {
         rest.go_to(index, offset, read.last_time())
             .map_err(VerifyError::at)?;
         loop {
-            // By their lengths alone, so that a damaged one does not hide those after it.
+            // Count records by their lengths alone, so that a damaged one does not hide the rest.
             rest.skip_to(u64::MAX).map_err(VerifyError::at)?;
             if !matches!(rest.step(), Ok(Step::Entry(_))) {
                 return Ok(rest.journal().index() - index);
@@ -200,7 +200,7 @@ impl SignedEntries {
         }
     }
 
-    /// How far the reading is.
+    /// How much has been read.
     pub fn progress(&self) -> Progress {
         let Entries { reader, total, .. } = &self.entries;
         Progress {
@@ -237,7 +237,7 @@ impl SignedEntries {
             return Ok(None);
         }
         if self.entries.reader.journal().is_at_end() {
-            // Written since, or closed.
+            // The journal may have grown or been closed since it was opened.
             self.entries.look_again()?;
         }
         let error = match self.entries.reader.step() {
@@ -245,7 +245,7 @@ impl SignedEntries {
                 self.tree.push_leaf(leaf_hash(entry.bytes));
                 return Ok(Some(entry));
             }
-            // It was durable when it was signed.
+            // A signed entry was durable, so this cannot be a torn tail.
             Ok(Step::Torn(bad)) => bad.into(),
             Ok(Step::End) => VerifyError::Shorter {
                 path: self.signed.0.clone(),
@@ -257,14 +257,14 @@ impl SignedEntries {
         Err(name(error, &self.signed))
     }
 
-    /// Goes on to a later checkpoint of the same log.
+    /// Advances to a later checkpoint of the same log.
     fn go_on_to(&mut self, signed: (PathBuf, Checkpoint)) -> Result<(), VerifyError> {
         self.signed = signed;
         self.entries.look_again()
     }
 }
 
-/// The checkpoint that covers most; the first of those that cover as much.
+/// The checkpoint that covers the most entries. In a tie, the first one wins.
 fn later(
     first: (PathBuf, Checkpoint),
     others: impl IntoIterator<Item = (PathBuf, Checkpoint)>,
@@ -282,7 +282,7 @@ fn later(
 /// entry twice.
 #[derive(Debug)]
 pub struct VerifiedEntries {
-    /// Is at the checkpoint's end always.
+    /// Has always read up to the checkpoint.
     ahead: SignedEntries,
     behind: SignedEntries,
 }
@@ -306,7 +306,7 @@ impl VerifiedEntries {
         self.behind.begin()
     }
 
-    /// The checkpoint up to which is read.
+    /// The checkpoint at which reading stops.
     pub fn checkpoint(&self) -> &Checkpoint {
         self.behind.checkpoint()
     }
@@ -322,10 +322,10 @@ impl VerifiedEntries {
         self.ahead.unsigned_tail()
     }
 
-    /// The next entry; none after the last that is signed.
+    /// The next entry, or `None` after the last signed one.
     ///
     /// # Errors
-    /// When the files were changed since they were compared.
+    /// When the files have changed since they were checked.
     pub fn next_entry(&mut self) -> Result<Option<Entry<'_>>, VerifyError> {
         self.behind.next_entry()
     }

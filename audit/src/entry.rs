@@ -56,14 +56,15 @@ impl LoggedPermits<'_> {
 }
 
 impl<'a> Entry<'a> {
-    /// Whether bytes have the form of an entry: canonical JSON with version, index, time and event.
+    /// Checks that bytes have the form of an entry: canonical JSON with version, index, time and event.
     pub fn check(bytes: &[u8]) -> Result<(), EntryFault> {
         decode(bytes).map(|_| ())
     }
 
-    /// When it was really written. That is [`Entry::time`], except while the log's time stands still after the clock went back.
+    /// When the entry was really written. This equals [`Entry::time`], except while the log's time is frozen after the
+    /// clock went back.
     pub fn wall(&self) -> Timestamp {
-        // There `wall` is the reading that was not believed.
+        // In a `clock-fault` entry, `wall` is the rejected reading.
         let wall = quoted(self.envelope.get(Field::Wall)).filter(|_| self.event != "clock-fault");
         wall.and_then(|text| text.parse().ok()).unwrap_or(self.time)
     }
@@ -73,7 +74,7 @@ impl<'a> Entry<'a> {
         self.envelope.get(Field::Generation)?.parse().ok()
     }
 
-    /// The registry's root, on entries that name it: after a change, or as it was found.
+    /// The registry's root, on entries that record it: either after a change, or as found on disk.
     pub fn registry(&self) -> Option<Hash> {
         serde_json::from_str(self.envelope.get(Field::Registry)?).ok()
     }
@@ -121,12 +122,12 @@ impl<'a> Entry<'a> {
     /// The entry as a typed event, with `v`, `index` and `time` left out.
     ///
     /// # Errors
-    /// When a newer version wrote an event that this one does not know.
+    /// When the event comes from a newer version and is unknown to this one.
     pub fn event(&self) -> Result<Event, serde_json::Error> {
         event(self.bytes)
     }
 
-    /// The entry as a JSON object, for showing it.
+    /// The entry as a JSON object, for display.
     pub fn fields(&self) -> Map<String, Value> {
         serde_json::from_slice(self.bytes).expect("the checker accepts nothing but JSON objects")
     }
@@ -158,7 +159,7 @@ pub(crate) struct Draft {
 pub(crate) struct TooLong(pub(crate) usize);
 
 impl Draft {
-    /// Writes an event, unless a reader would refuse what comes of it.
+    /// Serialises an event, unless a reader would reject the resulting entry.
     pub(crate) fn of(event: &Event) -> Result<Self, NotRepresentable> {
         let text = issuance::write(event).map_or_else(|| write_any(event), Ok)?;
         let (mut index, mut time, mut takes_wall) = (0..0, 0..0, true);
@@ -181,7 +182,7 @@ impl Draft {
         self.entry_with(index, time, None)
     }
 
-    /// The same, with the true time beside a `time` that stands still.
+    /// Builds the entry, and adds the true time as `wall` while `time` is frozen.
     pub(crate) fn entry_with(
         &self,
         index: u64,
@@ -284,7 +285,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Head<'_>, EntryFault> {
     head(canonical::check(bytes)?)
 }
 
-/// The same for one of many entries, which mostly look like those before.
+/// Decodes one entry of a sequence. Faster when it has the same shape as a recent one.
 pub(crate) fn decode_next<'a>(
     bytes: &'a [u8],
     shapes: &mut Shapes,
@@ -323,7 +324,7 @@ fn quoted(text: Option<&str>) -> Option<&str> {
     text?.strip_prefix('"')?.strip_suffix('"')
 }
 
-/// The bytes of an entry are not what this version writes.
+/// Why some bytes are not a valid entry for this version.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum EntryFault {
     /// Not canonical JSON.
@@ -336,7 +337,7 @@ pub enum EntryFault {
     #[error("it has no index")]
     Index,
     /// `time` is missing or not a timestamp.
-    #[error("it has no time such as 2026-11-20T18:48:00.123Z")]
+    #[error("it has no time in the form 2026-11-20T18:48:00.123Z")]
     Time,
     /// `event` is missing or not a name.
     #[error("it has no event name")]
@@ -365,7 +366,7 @@ pub(crate) enum Field {
 }
 
 impl Field {
-    /// None for a field that the log does not read.
+    /// Returns `None` for a field that the log does not read.
     pub(crate) fn named(key: &str) -> Option<Self> {
         Some(match key {
             "v" => Self::Version,

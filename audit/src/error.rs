@@ -1,4 +1,4 @@
-//! The errors of the log's operations, each with what a person can do about it.
+//! The errors of the log's operations, and their remedies.
 
 use std::error::Error;
 use std::io;
@@ -19,7 +19,8 @@ use crate::{BadEntry, Hash, HeaderFault, Latch, ShardGap, TileError, Timestamp};
 /// is never sent without its entry.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum AppendError {
-    /// Writing or syncing failed, now or earlier; unless the disk was only full, the log stays blocked until it is opened anew.
+    /// A write or sync failed, now or earlier. Unless the disk was merely full, the log stays blocked until it is
+    /// reopened.
     #[error("the audit log is blocked: {operation} entry {index} failed")]
     Blocked {
         /// `writing`, `syncing` or `rotating`.
@@ -29,30 +30,30 @@ pub enum AppendError {
         #[source]
         source: Arc<io::Error>,
     },
-    #[error("the audit log is blocked: its journal was removed, moved or cut")]
+    #[error("the audit log is blocked: its journal was removed, moved or truncated")]
     Displaced,
-    #[error("the audit log did not become durable within {} ms", after.as_millis())]
+    #[error("the audit entry did not reach the disk within {} ms", after.as_millis())]
     TimedOut { after: Duration },
-    #[error("{waiting} events are waiting for the audit log already")]
+    #[error("{waiting} events are already waiting for the audit log")]
     QueueFull { waiting: usize },
-    /// The wall clock is before the last entry; nothing is issued.
-    #[error("the clock says {wall}, which is before the last audit entry, {last}")]
+    /// The wall clock is behind the last entry, so nothing is issued.
+    #[error("the clock reads {wall}, which is before the last audit entry at {last}")]
     ClockBehind {
         wall: Timestamp,
         /// The time of the last entry.
         last: Timestamp,
     },
-    /// The wall clock left the monotonic clock by more than is taken over; nothing is issued.
+    /// The wall clock diverged too far from the monotonic clock, so nothing is issued.
     #[error("the clock jumped to {wall}, expected about {expected}")]
     ClockJumped {
         wall: Timestamp,
-        /// What the monotonic clock says it should be.
+        /// The time expected from the monotonic clock.
         expected: Timestamp,
     },
-    #[error("the entry has {length} bytes, at most 65535 are allowed")]
+    #[error("the entry is {length} bytes long; the limit is 65535")]
     TooLong { length: usize },
     /// A number in the event is 2^53 or more.
-    #[error("the event holds a number that canonical JSON cannot carry")]
+    #[error("the event contains a number that canonical JSON cannot represent")]
     NotRepresentable,
     #[error("the audit log is closed")]
     Closed,
@@ -64,45 +65,45 @@ impl AppendError {
             Self::Blocked {
                 operation, source, ..
             } if shows_itself(operation, source) => {
-                Some("free space on the disk of the audit log: it goes on by itself")
+                Some("free up space on the audit log's disk; the log then resumes automatically")
             }
             Self::Blocked { .. } => Some(
-                "see to the disk of the audit log, run `dta audit verify`, then `dta audit unblock`, and restart the authority",
+                "fix the audit log's disk, run `dta audit verify`, then `dta audit unblock`, and restart the authority",
             ),
             Self::TimedOut { .. } | Self::QueueFull { .. } => {
-                Some("look at the load and the health of the disk of the audit log")
+                Some("check the load and health of the audit log's disk")
             }
-            Self::Displaced => Some("put `audit/journal` back; `dta status` says how"),
+            Self::Displaced => Some("put `audit/journal` back; `dta status` explains how"),
             Self::ClockBehind { .. } | Self::ClockJumped { .. } => {
-                Some("set the machine's clock; if it is right, say so with `dta clock confirm`")
+                Some("correct the machine's clock; if it is already right, run `dta clock confirm`")
             }
             Self::TooLong { .. } | Self::NotRepresentable | Self::Closed => None,
         }
     }
 }
 
-/// A checkpoint was not made or not kept.
+/// Why signing or storing a checkpoint failed.
 #[derive(Debug, thiserror::Error)]
 pub enum CheckpointError {
     #[error("the audit checkpoint could not be signed")]
     Signer(#[source] Box<dyn Error + Send + Sync>),
     /// The signature does not belong to the node key of this log.
-    #[error("the audit checkpoint's signature is not that of this log's node key")]
+    #[error("the audit checkpoint was not signed by this log's node key")]
     Signature(#[source] NoteError),
-    #[error("the audit checkpoint cannot be written to {}", path.display())]
+    #[error("cannot write the audit checkpoint to {}", path.display())]
     Write {
         path: PathBuf,
         #[source]
         source: io::Error,
     },
-    #[error("the checkpoint {} is missing, though it was kept there", path.display())]
+    #[error("the checkpoint {} is missing, although it was stored there earlier", path.display())]
     AnchorMissing { path: PathBuf },
-    /// The log was opened with entries that no checkpoint covered, and does not take the entry that names them.
-    #[error("the audit log's unsigned entries cannot be marked")]
+    /// The log was opened with unsigned entries, and appending the entry that reports them failed.
+    #[error("cannot mark the audit log's unsigned entries")]
     Unnamed(#[source] AppendError),
-    #[error("the HSM has not signed the audit checkpoint in time")]
+    #[error("the HSM did not sign the audit checkpoint in time")]
     Busy,
-    /// The copy in the anchor directory is not the one that was put there last.
+    /// The copy in the anchor directory differs from the one that this log last wrote.
     #[error("the checkpoint {} was changed by somebody else", path.display())]
     AnchorChanged { path: PathBuf },
 }
@@ -110,12 +111,12 @@ pub enum CheckpointError {
 impl CheckpointError {
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
-            Self::Signer(_) => Some("look at the HSM with `dta status`"),
-            Self::Signature(_) => Some("check that the token is this authority's own"),
+            Self::Signer(_) => Some("check the HSM with `dta status`"),
+            Self::Signature(_) => Some("check that the token belongs to this authority"),
             Self::Unnamed(error) => error.remedy(),
-            Self::Busy => Some("look at the HSM with `dta status`"),
-            Self::Write { .. } => Some("check that the directory exists, is mounted and has space"),
-            Self::AnchorMissing { .. } => Some("mount the disk of `anchor_dir`"),
+            Self::Busy => Some("check the HSM with `dta status`"),
+            Self::Write { .. } => Some("check that the directory exists, is mounted and has free space"),
+            Self::AnchorMissing { .. } => Some("mount the disk that holds `anchor_dir`"),
             Self::AnchorChanged { .. } => {
                 Some("find out whether a second copy of this authority is running")
             }
@@ -123,18 +124,18 @@ impl CheckpointError {
     }
 }
 
-/// A log was not created or not opened. Nothing was changed.
+/// Why creating or opening a log failed. Nothing was changed.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    #[error("there is an audit log in {} already", path.display())]
+    #[error("there is already an audit log in {}", path.display())]
     Exists { path: PathBuf },
     #[error("the audit log {} is missing", path.display())]
     Missing { path: PathBuf },
-    #[error("the audit log is blocked, {} says: {latch}", path.display())]
+    #[error("the audit log is blocked; {} reports: {latch}", path.display())]
     Latched { path: PathBuf, latch: Latch },
     #[error("the audit log {} is in use by another process", path.display())]
     InUse { path: PathBuf },
-    #[error("{} cannot be used", path.display())]
+    #[error("cannot access {}", path.display())]
     Io {
         path: PathBuf,
         #[source]
@@ -146,9 +147,9 @@ pub enum OpenError {
         #[source]
         source: HeaderFault,
     },
-    #[error("the journal is of the log {found:?}, expected {expected:?}")]
+    #[error("the journal belongs to the log {found:?}, expected {expected:?}")]
     OtherOrigin { found: String, expected: String },
-    #[error("{} does not go on where the log was", path.display())]
+    #[error("{} does not start where the previous shard ends", path.display())]
     Gap {
         path: PathBuf,
         #[source]
@@ -157,9 +158,9 @@ pub enum OpenError {
     #[error("the audit log was changed or damaged: {0}")]
     BadEntry(#[source] BadEntry),
     /// An entry after the last checkpoint is in a position where no authority writes it.
-    #[error("somebody wrote into the audit log after its last checkpoint")]
+    #[error("somebody wrote to the audit log after its last checkpoint")]
     OutOfPlace(#[source] BadEntry),
-    #[error("the checkpoint {} is refused", path.display())]
+    #[error("the checkpoint {} was rejected", path.display())]
     Checkpoint {
         path: PathBuf,
         #[source]
@@ -167,8 +168,8 @@ pub enum OpenError {
     },
     /// The journal has fewer entries than were signed.
     #[error(
-        "the audit log has {found} entries, but {} was signed over {signed}: it was cut, or an older \
-         copy was put back",
+        "the audit log has {found} entries, but {} covers {signed}: the log was truncated, or replaced with an older \
+         copy",
         path.display()
     )]
     Shorter {
@@ -178,8 +179,8 @@ pub enum OpenError {
     },
     /// The journal's entries are not those that were signed.
     #[error(
-        "the first {size} entries of the audit log are not those that {} was signed over: root \
-         {found}, signed {signed}",
+        "the first {size} entries of the audit log do not match {}: their root is {found}, but the signed root is \
+         {signed}",
         path.display()
     )]
     Differs {
@@ -189,7 +190,7 @@ pub enum OpenError {
         /// The signed root.
         signed: Hash,
     },
-    /// What was used lately is in a shard that is not there.
+    /// A shard with recently used values is missing.
     #[error("the shard before {}, which begins with entry {first}, is missing", path.display())]
     ShardMissing {
         /// The journal after it.
@@ -197,65 +198,67 @@ pub enum OpenError {
         /// The first entry of that journal.
         first: u64,
     },
-    #[error("the closed shards hold other entries than those that {} continues", path.display())]
+    #[error("the entries in the closed shards do not match the header of {}", path.display())]
     NotContinued {
         /// The journal after them.
         path: PathBuf,
     },
-    #[error("{} begins with entry {first}, so its folder should be called {first:012}", path.display())]
+    #[error("{} begins with entry {first}, so its folder should be named {first:012}", path.display())]
     Misnamed {
         path: PathBuf,
         /// The shard's first entry.
         first: u64,
     },
-    /// A checkpoint is older than the shard, and the tiles with which it would be compared are of no use.
+    /// A checkpoint predates the current shard, and the tiles needed to check it are unusable.
     #[error(
-        "a checkpoint is older than the shard that is being written, and cannot be compared with it"
+        "a checkpoint predates the current shard and cannot be checked against it"
     )]
     Tiles(#[source] TileError),
     #[error(
-        "entry {index} of the audit log says that the state directory was restored, and no checkpoint covers it"
+        "entry {index} of the audit log records a restore of the state directory, but no checkpoint covers it"
     )]
     UnsignedRestore { index: u64 },
-    /// The first entry of the journal is not what the shard before it leads to.
+    /// The journal's first entry does not match the previous shard.
     #[error(
-        "entry {index}, with which the shard that is being written begins, does not carry on what the shard before it says, and no checkpoint covers it"
+        "entry {index}, the first of the current shard, does not match the previous shard, and no checkpoint covers it"
     )]
     UnsignedShard { index: u64 },
-    #[error("the log's checkpoint {} is missing, though it was kept there", path.display())]
+    #[error("the log's checkpoint {} is missing, although it was stored there earlier", path.display())]
     AnchorMissing { path: PathBuf },
-    /// The first checkpoint of a new log.
-    #[error("the audit log's first checkpoint could not be made")]
+    /// Creating the first checkpoint of a new log failed.
+    #[error("cannot create the audit log's first checkpoint")]
     FirstCheckpoint(#[source] CheckpointError),
-    #[error("the audit log cannot be written")]
+    #[error("cannot write to the audit log")]
     Append(#[source] AppendError),
 }
 
 /// What to do about a folder in `shards` that does not hold the shard it is named after.
-pub(crate) const MISNAMED_REMEDY: &str = "a shard's folder is called by the index of its first entry, in 12 digits: move any other copy out of `shards`, and compare it with the one there";
+pub(crate) const MISNAMED_REMEDY: &str = "a shard's folder must be named after the index of its first entry, in 12 \
+ digits; move any other copy out of `shards`, and compare it with the one that remains";
 
 impl OpenError {
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
             Self::Exists { .. } => Some("choose another directory; a log is never overwritten"),
             Self::Missing { .. } => Some(
-                "mount or restore the directory that holds the log, or rename a `journal.rescued` there to `journal`; it is never recreated",
+                "mount or restore the log's directory, or rename `journal.rescued` to `journal` if it exists; a \
+                 missing log is never recreated",
             ),
             Self::Latched { .. } => Some(
-                "see to the disk of the audit log, run `dta audit verify`, then `dta audit unblock`",
+                "fix the audit log's disk, run `dta audit verify`, then `dta audit unblock`",
             ),
             Self::InUse { .. } => Some("stop the other authority that uses this directory"),
-            Self::Io { source, .. } if is_disk_full(source) => Some("free space on that disk"),
-            Self::Io { .. } => Some("check owner, permissions and the disk"),
+            Self::Io { source, .. } if is_disk_full(source) => Some("free up space on that disk"),
+            Self::Io { .. } => Some("check the owner, the permissions and the disk"),
             Self::Header { .. } | Self::OtherOrigin { .. } => {
-                Some("check that the directory is this authority's own")
+                Some("check that the directory belongs to this authority")
             }
             Self::Gap { .. } | Self::ShardMissing { .. } => Some(
-                "put the missing shards back into `shards`; a start reads those of the last 33 days",
+                "put the missing shards back into `shards`; the authority reads the last 33 days at startup",
             ),
             Self::Misnamed { .. } => Some(MISNAMED_REMEDY),
             Self::Tiles(_) => {
-                Some("put the newest checkpoint back, or the folder `tile` of a copy of the log")
+                Some("put the newest checkpoint back, or restore the `tile` folder from a copy of the log")
             }
             Self::BadEntry(_)
             | Self::Shorter { .. }
@@ -264,14 +267,15 @@ impl OpenError {
                 "keep the files as they are, run `dta audit verify`, and restore the newest copy of \
                  the log",
             ),
-            Self::Checkpoint { .. } => Some("check that directory and node key belong together"),
+            Self::Checkpoint { .. } => Some("check that the directory and the node key belong to the same authority"),
             Self::OutOfPlace(_) => Some(
-                "keep a copy of the journal and find out who could write it; then cut it at that byte (`truncate -s BYTE FILE`), which loses nothing that was signed",
+                "keep a copy of the journal and find out who had write access; then truncate it at that byte \
+                 (`truncate -s BYTE FILE`), which loses no signed entry",
             ),
             Self::UnsignedRestore { .. } | Self::UnsignedShard { .. } => Some(
-                "somebody wrote into the log: find out who, and run `dta ceremony restore` with the newest copy of the log",
+                "somebody wrote to the log: find out who, and run `dta ceremony restore` with the newest copy of the log",
             ),
-            Self::AnchorMissing { .. } => Some("mount the disk of `anchor_dir`"),
+            Self::AnchorMissing { .. } => Some("mount the disk that holds `anchor_dir`"),
             Self::FirstCheckpoint(error) => error.remedy(),
             Self::Append(error) => error.remedy(),
         }
@@ -304,7 +308,7 @@ impl OpenError {
                 path: path.into(),
                 first,
             },
-            // An opening is given no shards from elsewhere.
+            // Opening a log never involves shards from elsewhere.
             ReadError::OtherShard { .. } => Self::Io {
                 path: path.into(),
                 source: io::Error::other(error),

@@ -1,9 +1,10 @@
-//! What is logged: one variant per event, with the fields of its entry.
+//! The logged events: one variant per event, with the fields of its entry.
 //!
-//! An entry is the event's fields plus `v`, `index` and `time`, as canonical JSON. Version 1 may gain
-//! events and optional fields; a field never changes its meaning. Nothing here can hold a share, a
-//! proof, `s * Q`, or a digest or signature of an unsealed reply: each is an oracle for PINs, and an
-//! identity appears only as its tag.
+//! An entry is the event's fields plus `v`, `index` and `time`, as canonical JSON. Version 1 may gain events and
+//! optional fields, but a field never changes its meaning.
+//!
+//! No event can hold a share, a proof, `s * Q`, or a digest or signature of an unsealed reply, because each is an
+//! oracle for PINs. An identity appears only as its tag.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +22,7 @@ use crate::{Hash, Hex, IdentityTag, Timestamp};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "event", rename_all = "kebab-case")]
 pub enum Event {
-    /// A ceremony made this D-TA and its log.
+    /// A ceremony created this D-TA and its log.
     CeremonyInit {
         /// The hash of the genesis manifest, which is the authority id.
         authority: Hash,
@@ -36,7 +37,7 @@ pub enum Event {
         #[serde(skip_serializing_if = "Option::is_none")]
         transcript: Option<Hash>,
     },
-    /// A D-TA that had lost its HSM went on with another, and this is its new log.
+    /// A D-TA that lost its HSM was recovered onto another one. This entry begins its new log.
     CeremonyRecover {
         /// The hash of the genesis manifest, which is the authority id.
         authority: Hash,
@@ -45,17 +46,17 @@ pub enum Event {
         /// The new unlock set, its epoch and its threshold.
         #[serde(flatten)]
         set: Set,
-        /// The whole roster of it.
+        /// The new set's whole roster.
         holders: Vec<Participant>,
         /// The domain holders who authorised it.
         domain: Vec<Participant>,
-        /// The hash of the manifest in force from here on.
+        /// The hash of the new current manifest.
         manifest: Hash,
         /// SHA-256 of the backup.
         backup: Hash,
-        /// The registry's generation, one after that of the backup.
+        /// The registry's generation: the backup's plus one.
         generation: u64,
-        /// The last checkpoint known of the log before this one: the signed note.
+        /// The last known checkpoint of the previous log, as a signed note.
         before: String,
         /// SHA-256 of the ceremony's transcript.
         transcript: Hash,
@@ -75,16 +76,16 @@ pub enum Event {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         unsigned: Option<u64>,
     },
-    /// A ceremony opened the log and found entries that no checkpoint covered, as [`Event::Start`] says.
+    /// A ceremony opened the log and found entries that no checkpoint covered. See [`Event::Start`].
     UnsignedFound {
         first: u64,
     },
-    /// The authority was started and refused to go on.
+    /// The authority refused to start.
     StartRefused {
-        /// Why, as it was told to the operator.
+        /// The reason shown to the operator.
         reason: String,
     },
-    /// The authority stops in good order.
+    /// The authority shut down cleanly.
     Stop {
         /// Why: `signal`.
         reason: String,
@@ -92,29 +93,29 @@ pub enum Event {
     /// An unlock session was opened.
     SessionOpened {
         session: String,
-        /// What it is for, as shown to the holders.
+        /// The session's purpose, as shown to the holders.
         purpose: String,
-        /// The set it collects shares of.
+        /// The set whose shares the session collects.
         #[serde(flatten)]
         set: Set,
-        /// When it ends, unix seconds.
+        /// When the session expires, in Unix seconds.
         expires: u64,
-        /// SHA-256 of the manifest it names.
+        /// SHA-256 of the session's manifest.
         manifest: Hash,
     },
-    /// An operator moved the end of an unlock session.
+    /// An operator extended an unlock session.
     SessionExtended {
         session: String,
-        /// When it ends now, unix seconds.
+        /// The new expiry, in Unix seconds.
         expires: u64,
     },
-    /// An unlock session ended without unlocking; what was pending is wiped.
+    /// An unlock session ended without unlocking, and its pending shares were wiped.
     SessionClosed {
         session: String,
         /// Why: `expired`, `closed` by an operator, `locked`, `stop`, or a drill that was `superseded` by an unlock session or a reshare.
         reason: String,
     },
-    /// A holder's share was offered and judged.
+    /// A holder submitted a share, and the authority checked it.
     UnlockShare {
         session: String,
         /// The index of the share: the holder's slot, from 1. (`index` is the entry's own.)
@@ -129,92 +130,92 @@ pub enum Event {
         session: String,
         #[serde(flatten)]
         set: Set,
-        /// Whose shares took part.
+        /// The holders whose shares were used.
         holders: Vec<Participant>,
         /// The registry's generation that was found and checked.
         generation: u64,
         #[serde(default, skip_serializing_if = "Option::is_none")]
         registry: Option<Hash>,
-        /// The check value of the log key: every tag from here on is under that key.
+        /// The check value of the log key. All later tags use that key.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         log_key_check: Option<Hash>,
     },
-    /// Enough shares were there and the authority is still sealed.
+    /// Unlocking failed despite enough shares. The authority is still sealed.
     UnlockFailed {
         session: String,
-        /// Why, as it was told to the operator.
+        /// The reason shown to the operator.
         reason: String,
     },
-    /// The opened secrets were wiped.
+    /// The authority wiped its unsealed secrets.
     Locked {
         /// Why: `operator`, `stop`.
         reason: String,
-        /// The numeric user id that asked for it.
+        /// The operator's numeric user id.
         #[serde(skip_serializing_if = "Option::is_none")]
         operator: Option<u32>,
     },
     CustomerAdded(CustomerChange),
-    /// A customer was suspended: every request of its keys is refused.
+    /// A customer was suspended. The authority refuses every request signed with its keys.
     CustomerSuspended(CustomerChange),
-    /// A suspended customer may ask again.
+    /// A customer's suspension was lifted.
     CustomerResumed(CustomerChange),
     /// A customer's policy was changed.
     PolicyChanged {
-        /// Whose, by whom, and the generation after it.
+        /// The customer, the operator and the new generation.
         #[serde(flatten)]
         change: CustomerChange,
         /// SHA-256 of the new policy's canonical JSON.
         policy: Hash,
         #[serde(default, skip_serializing_if = "Option::is_none")]
         before: Option<Value>,
-        /// The policy from here on.
+        /// The new policy.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         after: Option<Value>,
     },
     /// A signing key was registered for a customer.
     KeyAdded {
-        /// Whose, by whom, and the generation after it.
+        /// The customer, the operator and the new generation.
         #[serde(flatten)]
         change: CustomerChange,
         keyid: String,
         /// `ed25519` or `ecdsa-p256-sha256`.
         alg: String,
-        /// What it may be used for, sorted.
+        /// The key's roles, sorted.
         roles: Vec<String>,
-        /// SHA-256 of the order by which it was registered; absent for the keys that a customer begins with.
+        /// SHA-256 of the order that registered the key. Absent for a customer's initial keys.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         order: Option<Hash>,
         /// The id of the customer's key that signed the order.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         signed_by: Option<String>,
-        /// The approvers of the order, where no key of the customer's signed it.
+        /// The order's approvers, if none of the customer's keys signed it.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         approved_by: Vec<String>,
-        /// Not valid before, unix seconds.
+        /// When the key becomes valid, in Unix seconds.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         not_before: Option<u64>,
-        /// Not valid from then on, unix seconds.
+        /// When the key stops being valid, in Unix seconds.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         not_after: Option<u64>,
     },
     /// A signing key was revoked.
     KeyRevoked {
-        /// Whose, by whom, and the generation after it.
+        /// The customer, the operator and the new generation.
         #[serde(flatten)]
         change: CustomerChange,
         keyid: String,
     },
-    /// A customer revoked an identity: no permits of it are issued any more.
+    /// A customer revoked an identity, which gets no more permits.
     IdentityRevoked {
         #[serde(flatten)]
         request: SignedRequest,
         /// The tags of the points `A` under the suites `RO`, `NU` and `MILAGRO`.
         identities: Vec<IdentityTag>,
-        /// The day that was asked for, `YYYY-MM-DD` in UTC.
+        /// The requested day, `YYYY-MM-DD` in UTC.
         from: String,
-        /// The day from which on there are no permits: never before the last one that may have been issued.
+        /// The first day without permits. Never earlier than the last permit that may have been issued.
         effective_from: String,
-        /// The registry's generation after it; absent when the identity was revoked from then on already.
+        /// The registry's new generation. Absent if the identity was already revoked from that day.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         generation: Option<u64>,
         #[serde(flatten)]
@@ -226,14 +227,14 @@ pub enum Event {
         request: SignedRequest,
         /// The tags of the points `A` under the suites `RO`, `NU` and `MILAGRO`.
         identities: Vec<IdentityTag>,
-        /// The registry's generation after it.
+        /// The registry's new generation.
         generation: u64,
         #[serde(flatten)]
         roots: Roots,
     },
-    /// A customer's master secret was made and sealed.
+    /// A customer's master secret was generated and sealed.
     MasterKeyCreated {
-        /// Whose, by whom, and the generation after it.
+        /// The customer, the operator and the new generation.
         #[serde(flatten)]
         change: CustomerChange,
         /// The key's version, such as `k1`.
@@ -245,13 +246,13 @@ pub enum Event {
         /// SHA-256 of the escrow's header, when there is a domain set.
         #[serde(skip_serializing_if = "Option::is_none")]
         escrow: Option<Hash>,
-        /// Why it was made, if not with its customer: `rotated`.
+        /// Why the key was created: `rotated`. Absent for a customer's first key.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         reason: Option<String>,
     },
     /// A customer's master key was taken out of service, and its sealed secret wiped.
     MasterKeyRetired {
-        /// Whose, by whom, and the generation after it.
+        /// The customer, the operator and the new generation.
         #[serde(flatten)]
         change: CustomerChange,
         /// The key's version, such as `k1`.
@@ -259,20 +260,20 @@ pub enum Event {
         /// `s * G1`, 48 bytes compressed.
         commitment: Hex<48>,
     },
-    /// A backup was made and handed out.
+    /// A backup was created and exported.
     BackupMade {
         /// SHA-256 of the file.
         backup: Hash,
         /// Its length in bytes.
         size: u64,
-        /// The registry's generation in it.
+        /// The registry's generation in the backup.
         generation: u64,
-        /// The numeric user id that asked for it.
+        /// The operator's numeric user id.
         operator: u32,
     },
-    /// A set proved that it opens a backup, or did not.
+    /// A drill tested whether a set can open a backup.
     Drill {
-        /// Which: `unlock` or `domain`.
+        /// The kind of set: `unlock` or `domain`.
         kind: String,
         #[serde(flatten)]
         set: Set,
@@ -284,29 +285,30 @@ pub enum Event {
         keys: u64,
         /// `good` or `failed`.
         outcome: String,
-        /// Why it failed, as it was told to the operator.
+        /// Why the drill failed, as shown to the operator.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         reason: Option<String>,
-        /// When a drill that was held elsewhere was held, unix seconds, as its holders signed.
+        /// For a drill held elsewhere, when it took place according to its holders' signatures, in Unix seconds.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         held: Option<u64>,
     },
-    /// A set has not proved for too long that it opens a backup; at most once a day.
+    /// A set is overdue for a drill. Logged at most once a day.
     DrillOverdue {
-        /// Which: `unlock` or `domain`.
+        /// The kind of set: `unlock` or `domain`.
         kind: String,
-        /// Since when, unix seconds.
+        /// When the drill was due, in Unix seconds.
         due: u64,
     },
-    /// The state directory was made out of a backup. Its generation is right from here on, even if the log knew a later one.
+    /// The state directory was restored from a backup. The backup's generation is now current, even if the log recorded
+    /// a later one.
     Restored {
         /// SHA-256 of the backup.
         backup: Hash,
-        /// When it was made, unix seconds.
+        /// When the backup was made, in Unix seconds.
         made: u64,
-        /// The hash of the manifest in force.
+        /// The hash of the current manifest.
         manifest: Hash,
-        /// The set in force.
+        /// The current set.
         #[serde(flatten)]
         set: Set,
         /// The registry's generation in the backup.
@@ -316,19 +318,18 @@ pub enum Event {
         /// The size of this log when the backup was made. Later revocations come after that many entries.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         since: Option<u64>,
-        /// The generation that the log knew, when it is a later one: the changes in between are lost.
+        /// The log's last generation, if it is later than the backup's. The changes in between are lost.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         lost: Option<u64>,
-        /// When the log before this one is lost, its last checkpoint that is known: the signed note.
+        /// If the previous log is lost, its last known checkpoint as a signed note.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         before: Option<String>,
     },
-    /// A change of the registry was found on the disk without its entry: the process was killed
-    /// between the two.
+    /// A registry change was found on disk without its entry. The process was killed before it could log the change.
     ChangeRecovered {
         /// What was changed, in words.
         change: String,
-        /// The generation after it.
+        /// The registry's new generation.
         generation: u64,
         /// The registry's roots.
         #[serde(flatten)]
@@ -336,19 +337,19 @@ pub enum Event {
     },
     /// A reshare was opened: new holders are proposed, and a seal key is made for them.
     ReshareOpened {
-        /// The id of the session that asks the old holders.
+        /// The id of the session that collects the old holders' consent.
         session: String,
         /// SHA-256 of the plan.
         plan: Hash,
         /// The hash of the proposed manifest.
         manifest: Hash,
-        /// The set that is proposed.
+        /// The proposed set.
         #[serde(flatten)]
         set: Set,
-        /// The numeric user id that asked for it.
+        /// The operator's numeric user id.
         operator: u32,
     },
-    /// An old holder signed the proposed manifest and proved to have the old share.
+    /// An old holder signed the proposed manifest and proved possession of the old share.
     ReshareConsent {
         session: String,
         /// The holder's slot in the old set.
@@ -365,7 +366,7 @@ pub enum Event {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         kind: Option<String>,
     },
-    /// An old holder signed that a new holder need not confirm.
+    /// An old holder signed a waiver, so that a new holder need not confirm.
     ReshareWaiver {
         session: String,
         /// The slot in the new set that need not confirm.
@@ -375,7 +376,7 @@ pub enum Event {
         /// The old holder who signed.
         signer: Participant,
     },
-    /// A reshare ended without effect: the old set is in force.
+    /// A reshare ended without effect. The old set remains current.
     ReshareClosed {
         session: String,
         /// Why: `expired`, `locked`, `stop` or `operator`.
@@ -384,9 +385,9 @@ pub enum Event {
     /// A reshare was committed: everything is sealed under the new set.
     Reshared {
         session: String,
-        /// The hash of the manifest in force now.
+        /// The hash of the new current manifest.
         manifest: Hash,
-        /// The set in force now.
+        /// The new current set.
         #[serde(flatten)]
         set: Set,
         /// The old holders who consented.
@@ -397,41 +398,42 @@ pub enum Event {
         /// SHA-256 of the reshare's transcript.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         transcript: Option<Hash>,
-        /// The registry's generation after it.
+        /// The registry's new generation.
         generation: u64,
         #[serde(flatten)]
         roots: Roots,
     },
-    /// A change of the HSMs was opened: a manifest is proposed to the holders, and for an HSM that comes its keys are made.
+    /// An HSM change was opened: a manifest is proposed to the holders. If an HSM is being added, its keys are
+    /// generated.
     HsmChangeOpened {
-        /// The id of the session that asks the holders.
+        /// The id of the session that collects the holders' signatures.
         session: String,
         /// `add` or `remove`.
         change: String,
-        /// The serial number of the HSM that comes or goes.
+        /// The serial number of the HSM to add or remove.
         hsm: String,
         /// SHA-256 of the plan.
         plan: Hash,
         /// The hash of the proposed manifest.
         manifest: Hash,
-        /// The numeric user id that asked for it.
+        /// The operator's numeric user id.
         operator: u32,
     },
     /// A holder signed the proposed manifest.
     HsmChangeSigned {
         session: String,
-        /// The holder's slot in the set in force.
+        /// The holder's slot in the current set.
         slot: u8,
         holder: String,
     },
-    /// A change of the HSMs ended without effect.
+    /// An HSM change ended without effect.
     HsmChangeClosed {
         session: String,
         /// Why: `expired`, `locked`, `stop` or `operator`.
         reason: String,
     },
-    /// An HSM was added within the epoch: it has a seal key, a node key and a wrap of its own, and its node signs checkpoints
-    /// while it is the one in use.
+    /// An HSM was added within the epoch. It has its own seal key, node key and wrap. Its node key signs checkpoints
+    /// while that HSM is in use.
     HsmAdded(HsmEvent),
     /// An HSM was removed within the epoch.
     HsmRemoved(HsmEvent),
@@ -440,48 +442,48 @@ pub enum Event {
     HsmDeclaredGone {
         /// Its serial number.
         hsm: String,
-        /// The labels of the seal keys that were owed on it.
+        /// The labels of the seal keys on it that were still to be destroyed.
         keys: Vec<String>,
-        /// Each socket that was asked for it, and what was found there instead.
+        /// Each socket that was searched for the HSM, and what was found there instead.
         tried: Vec<String>,
-        /// Who said so: numeric user id.
+        /// The operator's numeric user id.
         operator: u32,
     },
-    /// A seal key was destroyed on an HSM, and the HSM was asked again and has none of that label.
+    /// A seal key was destroyed, and a second query confirmed that the HSM has no key with that label.
     SealKeyDestroyed {
         /// The HSM's serial number.
         hsm: String,
         /// The key's label.
         key: String,
-        /// Why: `superseded` by a reshare, `uncommitted` because a reshare was not, or `removed` with its HSM.
+        /// Why: `superseded` by a reshare, `uncommitted` if its reshare was never committed, or `removed` with its HSM.
         reason: String,
     },
-    /// M admin holders put the security officer's PIN together, to use it: written before an HSM sees it.
+    /// M admin holders reconstructed the security officer's PIN. Logged before any HSM receives the PIN.
     AdminPinUsed {
-        /// What for: `renew`, `reset-pin` or `finish`.
+        /// The purpose: `renew`, `reset-pin` or `finish`.
         purpose: String,
-        /// The admin set whose PIN it is; its epoch is its number.
+        /// The admin set that holds the PIN. Its epoch is its sequence number.
         #[serde(flatten)]
         set: Set,
         /// The serial numbers of the HSMs.
         hsms: Vec<String>,
-        /// Whose shares took part.
+        /// The holders whose shares were used.
         holders: Vec<Participant>,
-        /// SHA-256 of the plan that says who gets the next set; absent when it goes to the same holders.
+        /// SHA-256 of the plan that names the next set's holders. Absent if the holders stay the same.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         plan: Option<Hash>,
         /// The approvers of that plan who signed it.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         approved_by: Vec<String>,
     },
-    /// The security officer's PIN of these HSMs is that of this admin set from now on.
+    /// This admin set now holds the security officer's PIN for these HSMs.
     AdminRenewed {
-        /// The set; its epoch is its number, 1 for that of genesis.
+        /// The admin set. Its epoch is its sequence number, 1 for the genesis set.
         #[serde(flatten)]
         set: Set,
         /// The serial numbers of the HSMs.
         hsms: Vec<String>,
-        /// The hash of the set's record; the set of genesis has none.
+        /// The hash of the set's record. The genesis set has none.
         #[serde(skip_serializing_if = "Option::is_none")]
         record: Option<Hash>,
         /// The holders who did not confirm their new shares and were waived.
@@ -495,7 +497,7 @@ pub enum Event {
     },
     /// The log key was exported. Anyone who has it can test whether an identity is in the log.
     LogKeyExported {
-        /// The numeric user id that asked for it.
+        /// The operator's numeric user id.
         operator: u32,
     },
     /// A client share was issued.
@@ -516,7 +518,7 @@ pub enum Event {
         request: Request,
         /// The tags of the points `A`, in the chunk's order.
         identities: Vec<IdentityTag>,
-        /// The tags of those that were asked for too and got none, because they are revoked.
+        /// The tags of requested identities that got no permits because they are revoked.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         revoked: Vec<IdentityTag>,
         /// The first day, `YYYY-MM-DD` in UTC.
@@ -528,20 +530,20 @@ pub enum Event {
     },
     /// A correctly signed request was refused.
     Refused {
-        /// The request; `key` is absent when it named none that exists.
+        /// The request. `key` is absent if it named no existing key.
         #[serde(flatten)]
         request: RefusedRequest,
         /// `client-share`, `server-share`, `time-permits`, ...
         op: String,
         /// The problem type's name, such as `suspended`.
         problem: String,
-        /// The tag of the point `A`, when the request came that far.
+        /// The tag of the point `A`, if processing got that far.
         #[serde(skip_serializing_if = "Option::is_none")]
         identity: Option<IdentityTag>,
     },
     /// How many requests were refused before a valid signature was found.
     RefusalCounts {
-        /// The minute they were counted in, its first moment.
+        /// The start of the minute that the counts cover.
         minute: Timestamp,
         /// The count of each problem type; types with none are absent.
         counts: BTreeMap<String, u64>,
@@ -550,7 +552,7 @@ pub enum Event {
     AnchorAdded {
         directory: String,
     },
-    /// The journal ended in an incomplete entry, as after a crash; it was cut there.
+    /// The journal ended in an incomplete entry, as it can after a crash, and was truncated there.
     LogRepaired {
         /// The journal's length after the repair, in bytes.
         offset: u64,
@@ -564,80 +566,80 @@ pub enum Event {
         checkpoint: String,
         /// The directories where checkpoints were kept.
         anchors: Vec<String>,
-        /// The registry's generation after the last change that has all its entries.
+        /// The registry's generation after the last fully logged change.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         generation: Option<u64>,
-        /// The generation of a new customer whose further entries are still to come.
+        /// The generation of a new customer whose remaining entries are still to come.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         begun: Option<u64>,
-        /// The registry's root after the last change that has all its entries.
+        /// The registry's root after the last fully logged change.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         registry: Option<Hash>,
         /// The session of the last unlock.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         session: Option<String>,
-        /// The manifest that the last reshare or change of HSMs put in force.
+        /// The manifest from the last reshare or HSM change.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         manifest: Option<Hash>,
-        /// When this log took the place of a lost one.
+        /// When this log replaced a lost one.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         begun_anew: Option<Timestamp>,
-        /// When each set last proved that it opens a backup: set id to unix seconds.
+        /// The time of each set's last successful drill, in Unix seconds, by set id.
         drills: BTreeMap<String, u64>,
         /// The seal keys that were destroyed.
         destroyed: Vec<DestroyedKey>,
-        /// The seal keys on HSMs that were declared gone, so far.
+        /// The seal keys on all HSMs declared gone so far.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         gone: Vec<GoneKey>,
-        /// The check value of the log key, as the last unlock had it.
+        /// The log key's check value at the last unlock.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         log_key_check: Option<Hash>,
-        /// The transcript of the ceremony by which the authority was last founded, recovered or reshared.
+        /// The transcript of the latest founding, recovery or reshare ceremony.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         transcript: Option<Hash>,
     },
-    /// A person looked at the disk and at the log after a failed write, and let the log go on.
+    /// An operator checked the disk and the log after a failed write, and unblocked the log.
     LogUnblocked {
-        /// What had failed: `writing`, `syncing` or `rotating`.
+        /// The operation that failed: `writing`, `syncing` or `rotating`.
         operation: String,
         /// The first entry that could not be made durable.
         entry: u64,
-        /// What the operating system said.
+        /// The operating system's error message.
         error: String,
         failed: Timestamp,
-        /// The numeric user id that cleared it.
+        /// The operator's numeric user id.
         operator: u32,
     },
-    /// The wall clock cannot be right; nothing is issued until it is.
+    /// The wall clock cannot be right. Nothing is issued until that is resolved.
     ClockFault {
-        /// What the wall clock said.
+        /// The wall clock's reading.
         wall: Timestamp,
-        /// What it should at least, or about, have said.
+        /// The earliest acceptable time if the clock is behind, or the approximate time if it jumped.
         expected: Timestamp,
         /// `behind` (before the last entry) or `jumped` (against the monotonic clock).
         fault: String,
     },
-    /// An operator said that the wall clock is right.
+    /// An operator confirmed that the wall clock is right.
     ClockConfirmed {
         wall: Timestamp,
-        /// What the log had expected instead.
+        /// The time that the log had expected.
         expected: Timestamp,
-        /// The numeric user id that said so.
+        /// The operator's numeric user id.
         operator: u32,
     },
-    /// Nothing could be issued for a while, and the authority went on by itself.
+    /// The authority could not issue for a while, then resumed automatically.
     Outage {
-        /// As `dta status` said it, such as `disk-full`.
+        /// The reason that `dta status` showed, such as `disk-full`.
         reason: String,
         since: Timestamp,
         seconds: u64,
     },
 }
 
-/// How an event is treated when the log is in trouble.
+/// How the log treats an event during a clock fault or on a full disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Class {
-    /// Something leaves the D-TA: refused while the clock cannot be right.
+    /// Something leaves the D-TA. Refused during a clock fault.
     Issuing,
     /// Refused when the disk is full.
     Ordinary,
@@ -646,7 +648,7 @@ pub(crate) enum Class {
 }
 
 impl Event {
-    /// How the event is treated when the log is in trouble.
+    /// How the log treats this event during a clock fault or on a full disk.
     pub(crate) fn class(&self) -> Class {
         match self {
             Self::ClientShare { .. } | Self::ServerShare { .. } | Self::TimePermits { .. } => {

@@ -1,4 +1,4 @@
-//! What several events have in common.
+//! Fields that several events share.
 
 use serde::{Deserialize, Serialize};
 
@@ -22,20 +22,20 @@ pub struct HsmEvent {
     pub hsm: String,
     /// The label of its seal key.
     pub key: String,
-    /// The node whose key is on it.
+    /// The node whose key is on the HSM.
     pub node: String,
-    /// The hash of the manifest in force now.
+    /// The hash of the new current manifest.
     pub manifest: Hash,
     /// The holders who signed it.
     pub signed: Vec<Participant>,
     /// SHA-256 of the transcript of the change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub transcript: Option<Hash>,
-    /// The registry's generation after it.
+    /// The registry's new generation.
     pub generation: u64,
     #[serde(flatten)]
     pub roots: Roots,
-    /// The numeric user id that asked for it.
+    /// The operator's numeric user id.
     pub operator: u32,
 }
 
@@ -46,7 +46,7 @@ pub struct DestroyedKey {
     pub hsm: String,
     /// The key's label.
     pub key: String,
-    /// Why, as its `seal-key-destroyed` says.
+    /// The reason from its `seal-key-destroyed` entry.
     pub reason: String,
 }
 
@@ -78,7 +78,7 @@ pub struct Participant {
     pub holder: String,
 }
 
-/// What every change of the registry says.
+/// The fields that every registry change records.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CustomerChange {
     pub customer: String,
@@ -86,7 +86,7 @@ pub struct CustomerChange {
     pub generation: u64,
     #[serde(flatten)]
     pub roots: Roots,
-    /// The numeric user id that asked for it.
+    /// The operator's numeric user id.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub operator: Option<u32>,
 }
@@ -103,9 +103,9 @@ pub struct Request {
     pub keyid: String,
     /// The request's nonce, or its ticket's id.
     pub nonce: String,
-    /// The request's `expires`, unix seconds.
+    /// The request's `expires`, in Unix seconds.
     pub expires: u64,
-    /// The tag of a request with a ticket, whose id is `nonce`; absent for a signed one.
+    /// The tag of a request that used a ticket, whose id is in `nonce`. Absent for a signed request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ticket: Option<Hash>,
 }
@@ -117,7 +117,7 @@ pub struct SignedRequest {
     /// The id of the signing key.
     pub keyid: String,
     pub nonce: String,
-    /// The request's `expires`, unix seconds.
+    /// The request's `expires`, in Unix seconds.
     pub expires: u64,
 }
 
@@ -132,9 +132,9 @@ pub struct RefusedRequest {
     pub keyid: String,
     /// The request's nonce, or its ticket's id.
     pub nonce: String,
-    /// The request's `expires`, unix seconds.
+    /// The request's `expires`, in Unix seconds.
     pub expires: u64,
-    /// The tag of a request with a ticket, whose id is `nonce`; absent for a signed one.
+    /// The tag of a request that used a ticket, whose id is in `nonce`. Absent for a signed request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ticket: Option<Hash>,
 }

@@ -10,14 +10,14 @@ use crate::{Checkpoint, CheckpointError, Origin};
 
 /// The journal's name in the log's directory.
 pub(crate) const JOURNAL: &str = "journal";
-/// The copy of a journal that was removed under its writer.
+/// The copy of a journal that was deleted while its writer had it open.
 pub(crate) const RESCUED: &str = "journal.rescued";
 /// The latest checkpoint's name in the log's directory.
 pub(crate) const CHECKPOINT: &str = "checkpoint";
-/// The file that holds space for the last words of a full disk.
+/// The file that reserves space for the last entries on a full disk.
 pub(crate) const RESERVE: &str = "reserve";
 
-/// Where the checkpoint of a log lies in an anchor directory: several logs may share one.
+/// The path of a log's checkpoint in an anchor directory. Several logs may share the directory.
 pub(crate) fn anchor_path(directory: &Path, origin: &Origin) -> PathBuf {
     directory.join(format!("{}.checkpoint", origin.as_str().replace('/', "-")))
 }
@@ -31,7 +31,7 @@ pub(crate) fn write_atomically(path: &Path, content: &[u8]) -> io::Result<()> {
     sync_parent(path)
 }
 
-/// Writes a file that can be made again: after a power cut it may be old, new, or neither.
+/// Writes a file that can be regenerated. After a power cut it may be old, new or damaged.
 pub(crate) fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
     let (draft, _) = write_draft(path, content)?;
     fs::rename(&draft, path)
@@ -117,7 +117,7 @@ pub fn read_regular(path: &Path, limit: u64) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Reads a small text file; `None` when there is none.
+/// Reads a small text file, or returns `None` if it does not exist.
 pub(crate) fn read_if_there(path: &Path) -> io::Result<Option<String>> {
     match read_regular(path, MAX_NOTE_BYTES as u64) {
         Ok(bytes) => String::from_utf8(bytes)
@@ -128,7 +128,7 @@ pub(crate) fn read_if_there(path: &Path) -> io::Result<Option<String>> {
     }
 }
 
-/// Whether a file's bytes are the first ones of another file.
+/// Whether one file is a prefix of another.
 pub(crate) fn is_beginning(part: File, whole: &Path) -> io::Result<bool> {
     let (mut part, mut whole) = (BufReader::new(part), BufReader::new(open_regular(whole)?));
     let (mut one, mut other) = (vec![0; 1 << 16], vec![0; 1 << 16]);
@@ -147,14 +147,14 @@ pub(crate) fn is_beginning(part: File, whole: &Path) -> io::Result<bool> {
     }
 }
 
-/// Makes sure that the reserve is there and really occupies its bytes: a copy may have holes.
+/// Ensures that the reserve exists and is fully allocated. A copied file may be sparse.
 pub(crate) fn fill_reserve(path: &Path, bytes: u64) -> io::Result<()> {
     let is_whole =
         |found: Metadata| found.is_file() && found.len() == bytes && 512 * found.blocks() >= bytes;
     if fs::symlink_metadata(path).is_ok_and(is_whole) {
         return Ok(());
     }
-    // Anew, and not through a link that somebody put there.
+    // Recreate the file, so as not to follow a link that somebody planted.
     match fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}
@@ -180,12 +180,12 @@ pub(crate) struct CheckpointFiles {
 struct Anchor {
     path: PathBuf,
     content: String,
-    /// What a write that failed may have left there all the same.
+    /// The content of the last attempted write. Even a failed write may have reached the disk.
     tried: Option<String>,
 }
 
 impl CheckpointFiles {
-    /// The files as they were found: `anchored` is the content of the copy.
+    /// Starts from the files as found. `anchored` is the anchor copy's path and content.
     pub(crate) fn new(own: PathBuf, anchored: Option<(PathBuf, String)>) -> Self {
         let anchor = anchored.map(|(path, content)| Anchor {
             path,
@@ -195,8 +195,8 @@ impl CheckpointFiles {
         Self { own, anchor }
     }
 
-    /// Writes a new checkpoint to all places. The copy in the anchor directory is replaced only if it
-    /// is the one that was put there last.
+    /// Writes a new checkpoint to every location. Replaces the copy in the anchor directory only if it is the one that
+    /// this log last wrote.
     pub(crate) fn store(&mut self, checkpoint: &Checkpoint) -> Result<(), CheckpointError> {
         let failed = |path: &Path| {
             let path = path.to_owned();

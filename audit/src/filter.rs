@@ -7,14 +7,14 @@ use serde_json::{Map, Value};
 
 use crate::{Entry, Timestamp};
 
-/// How what an entry says came out.
+/// The outcome that an entry records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Outcome {
-    /// It was done.
+    /// The operation succeeded.
     Good,
-    /// Somebody asked for it and was refused: a request, a share of an unlock, a start.
+    /// Something was refused: a request, an unlock share or a start.
     Refused,
-    /// It was begun and came to nothing, or something is wrong with the D-TA itself.
+    /// An operation began but did not complete, or something is wrong with the D-TA itself.
     Failed,
 }
 
@@ -65,7 +65,7 @@ impl FromStr for Outcome {
     }
 }
 
-/// Which entries to show; without any condition, all.
+/// Which entries to show. An empty filter matches all.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Filter {
     /// Only these events, such as `client-share`; any when empty.
@@ -74,16 +74,16 @@ pub struct Filter {
     pub customer: Option<String>,
     /// Only entries that name this holder or approver.
     pub holder: Option<String>,
-    /// Only what came out so.
+    /// Only entries with this outcome.
     pub outcome: Option<Outcome>,
-    /// Only entries of this moment or later.
+    /// Only entries at or after this time.
     pub since: Option<Timestamp>,
-    /// Only entries before this moment.
+    /// Only entries before this time.
     pub until: Option<Timestamp>,
 }
 
 impl Filter {
-    /// Whether it wants to see this entry.
+    /// Whether the entry matches the filter.
     pub fn admits(&self, entry: &Entry<'_>) -> bool {
         self.since.is_none_or(|since| entry.wall() >= since)
             && self.until.is_none_or(|until| entry.wall() < until)
@@ -91,12 +91,12 @@ impl Filter {
             && self.admits_fields(entry)
     }
 
-    /// Whether the time that it wants to see has passed by this entry. Earlier ones can follow if the clock was set back.
+    /// Whether this entry is past the filter's time range. Earlier times can still follow if the clock was set back.
     pub fn is_over(&self, entry: &Entry<'_>) -> bool {
         self.until.is_some_and(|until| entry.wall() >= until)
     }
 
-    /// The conditions for which an entry must be taken apart.
+    /// Checks the conditions that require parsing the entry.
     fn admits_fields(&self, entry: &Entry<'_>) -> bool {
         if (&self.customer, &self.holder, self.outcome) == (&None, &None, None) {
             return true;
@@ -111,13 +111,13 @@ impl Filter {
     }
 }
 
-/// Whether this person approved what an entry is about.
+/// Whether the entry lists this person as an approver.
 fn is_approved_by(fields: &Map<String, Value>, name: &str) -> bool {
     let approvers = fields.get("approved_by").and_then(Value::as_array);
     approvers.is_some_and(|names| names.iter().any(|approver| approver == name))
 }
 
-/// The holders whom an entry names, in whatever field, each once and in its order.
+/// The holders named in any field of an entry, in order and without duplicates.
 pub fn holders(fields: &Map<String, Value>) -> Vec<&str> {
     fn collect<'a>(fields: &'a Map<String, Value>, found: &mut Vec<&'a str>) {
         for (name, value) in fields {

@@ -1,4 +1,4 @@
-//! The bytes of the journal around the entries.
+//! The journal's framing: the file header and the record around each entry.
 //!
 //! ```text
 //! file    = header *record
@@ -7,14 +7,14 @@
 //! record  = "DTAE"  be32(length of entry)  be64(synced)  be32(CRC32C)  entry
 //! ```
 //!
-//! Version 1 is the log's first shard, version 2 any later one: `first`, 1 or more, is the index of its first entry, and the
-//! peaks, 32 bytes each, are the roots of the perfect subtrees over the entries before it, largest first: as many as `first`
-//! has one bits. So the one tree of the log goes on in each shard.
+//! The log's first shard uses version 1, and all later ones use version 2. `first`, at least 1, is the index of the
+//! shard's first entry. The peaks, 32 bytes each, are the roots of the perfect subtrees over the earlier entries,
+//! largest first. There is one for each set bit of `first`. So all shards continue the same tree.
 //!
-//! The CRC32C of a record covers its first 16 bytes and the entry. `synced` is the length of the
-//! journal that was durable when the record was written, that is, where its batch starts. A record
-//! whose `synced` lies past a damaged one therefore proves that the damaged one had reached the disk:
-//! that is corruption and is refused, whereas damage in the last batch alone is a torn tail.
+//! A record's CRC32C covers its first 16 bytes and the entry. `synced` is the journal's durable length when the record
+//! was written, which is where its batch starts. So a record whose `synced` lies past a damaged record proves that the
+//! damaged one had reached the disk. That is corruption, and the log refuses it. Damage in the last batch alone is a
+//! torn tail.
 
 use crate::MAX_ENTRY_BYTES;
 use crate::tree::Tree;
@@ -50,7 +50,7 @@ pub(crate) fn file_header(origin: &str, before: &Tree) -> Vec<u8> {
     header
 }
 
-/// What a journal's header says.
+/// A journal's parsed header.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct FileHeader<'a> {
     pub(crate) origin: &'a str,
@@ -106,9 +106,9 @@ pub(crate) const MAX_FILE_HEADER: usize = 18 + MAX_ORIGIN_BYTES + 8 + 64 * 32;
 /// The start of the file is not a journal's header.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum HeaderFault {
-    #[error("it does not begin as a journal does")]
+    #[error("it does not start with a journal header")]
     Magic,
-    #[error("it has format version {0}, this program reads versions 1 and 2")]
+    #[error("it has format version {0}, but this program reads only versions 1 and 2")]
     Version(u32),
     #[error("its header is damaged")]
     Damaged,
@@ -129,7 +129,7 @@ pub(crate) fn push_record(out: &mut Vec<u8>, synced: u64, entry: &[u8]) {
 /// The fixed part of a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct RecordHead {
-    /// Bytes of the entry, 1 to 65,535.
+    /// The entry's length in bytes, 1 to 65,535.
     pub(crate) length: usize,
     /// The journal's durable length when the record was written.
     pub(crate) synced: u64,
@@ -162,7 +162,7 @@ impl RecordHead {
         })
     }
 
-    /// Compares the checksum.
+    /// Verifies the checksum.
     pub(crate) fn check(&self, entry: &[u8]) -> Result<(), FrameFault> {
         match crc32c::crc32c_append(self.covered, entry) == self.checksum {
             true => Ok(()),
@@ -171,17 +171,17 @@ impl RecordHead {
     }
 }
 
-/// The bytes of a record are not what was written.
+/// How a record's framing is damaged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum FrameFault {
-    #[error("the file ends inside it")]
+    #[error("the file ends in the middle of the record")]
     Incomplete,
     #[error("no record starts here")]
     Magic,
     #[error("its length is {0}, expected 1 to 65535")]
     Length(usize),
-    /// The record claims to be written after itself.
-    #[error("its batch start lies behind it")]
+    /// The record claims that its batch starts after the record itself.
+    #[error("it claims that its batch starts later in the file")]
     Synced,
     #[error("its checksum does not match")]
     Checksum,

@@ -2,22 +2,22 @@
 
 use crate::{Entry, Event, Hash, HsmEvent, Weight};
 
-/// What a log says of the registry that belongs to it.
+/// The state of the registry according to the log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LoggedRegistry {
-    /// The generation after the last change that has all its entries, each of them signed.
+    /// The generation after the last change whose entries are all present and signed.
     pub generation: Option<u64>,
-    /// The registry's root then; none where only an earlier version wrote.
+    /// The registry's root at that generation. `None` if only older versions wrote the log.
     pub root: Option<Hash>,
     /// The session of the last unlock.
     pub session: Option<String>,
-    /// The manifest that the last reshare or change of HSMs put in force.
+    /// The manifest from the last reshare or HSM change.
     pub manifest: Option<Hash>,
-    /// The generation after the last change that has all its entries, signed or not: an older state directory lacks it.
+    /// The generation after the last fully logged change, signed or not. An outdated state directory lacks this change.
     pub latest: Option<u64>,
 }
 
-/// Collects the generations of entries, in the order of the log.
+/// Tracks the registry's generation through the entries, in log order.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LastChange {
     signed: Changes,
@@ -27,20 +27,20 @@ pub(crate) struct LastChange {
     manifest: Option<Hash>,
 }
 
-/// How far some of the entries know them.
+/// The registry changes seen in a subset of the entries.
 #[derive(Clone, Copy, Debug, Default)]
 struct Changes {
-    /// The generation after the last change that has all its entries.
+    /// The generation after the last fully logged change.
     whole: Option<u64>,
-    /// A new customer whose further entries are still to come.
+    /// The generation of a new customer whose remaining entries are still to come.
     begun: Option<u64>,
 }
 
 impl Changes {
-    /// Takes note of an entry that names a generation. Says whether a change has all its entries now.
+    /// Processes an entry that has a generation. Returns whether it completes a change.
     fn note(&mut self, event: &str, generation: u64) -> bool {
         match event {
-            // Three entries tell of a new customer, the one of its master key is the last.
+            // A new customer takes three entries. The one for its master key comes last.
             "customer-added" => self.begun = Some(generation),
             "key-added" if self.begun == Some(generation) => {}
             _ => {
@@ -61,10 +61,10 @@ impl Changes {
 }
 
 impl LastChange {
-    /// Takes note of an entry's generation, if it has one that was checked.
+    /// Records an entry's generation, if it has a verified one.
     pub(crate) fn note(&mut self, entry: &Entry<'_>, weight: Weight) {
         if entry.event == "shard-opened" {
-            // What the shards before said.
+            // Take over the state carried forward from earlier shards.
             if let Ok(Event::ShardOpened {
                 generation: whole,
                 begun,
@@ -85,7 +85,7 @@ impl LastChange {
             }
             return;
         }
-        // A start says what it found on the disk: nobody had the key that its MACs are checked with.
+        // A `start` entry's generation is unverified: a sealed authority lacks the key to check the registry's MACs.
         let Some(generation) = entry.generation().filter(|_| entry.event != "start") else {
             return;
         };
@@ -93,7 +93,8 @@ impl LastChange {
         if !weight.is_signed() {
             return;
         }
-        // Even an earlier one: what came after it is lost. The log is refused unless a checkpoint covers this entry.
+        // A restore may go back to an earlier generation, losing later changes. Opening fails unless a checkpoint
+        // covers this entry.
         if entry.event == "restored" {
             *self = Self {
                 signed: Changes::at(generation),
@@ -104,7 +105,7 @@ impl LastChange {
             };
             return;
         }
-        // Once the log names roots, only an entry that names one moves the registry on.
+        // Once the log records roots, only an entry with a root advances the registry.
         let root = entry.registry();
         if (root.is_some() || self.root.is_none()) && self.signed.note(entry.event, generation) {
             self.root = root;
@@ -116,7 +117,7 @@ impl LastChange {
         }
         match entry.event() {
             Ok(Event::Unlocked { session, .. }) => {
-                // The unlock checked the registry, whatever unsigned entries said of it.
+                // The unlock verified the registry, which overrides any unsigned entries.
                 self.session = Some(session);
                 self.any = self.signed;
             }
@@ -134,7 +135,7 @@ impl LastChange {
         self.signed.begun
     }
 
-    /// What the entries so far say.
+    /// The registry's state according to the entries so far.
     pub(crate) fn known(&self) -> LoggedRegistry {
         LoggedRegistry {
             generation: self.signed.whole,

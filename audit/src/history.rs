@@ -14,9 +14,9 @@ use serde_json::Value;
 use crate::entry::{self, Field};
 use crate::{Entry, Event, Hex, Participant, Set, Timestamp};
 
-/// So many findings are told; further ones are counted.
+/// The most findings to report. Further ones are only counted.
 const MOST_TOLD: usize = 100;
-/// At least so many of the last nonces are remembered, and at most twice as many: some 13 MB.
+/// The check remembers at least this many recent nonces, and at most twice as many: about 13 MB.
 const NONCES: usize = 100_000;
 
 /// An entry that cannot follow from those before it.
@@ -28,7 +28,7 @@ pub struct Impossible {
     pub what: String,
 }
 
-/// What the rules need of one entry. Making it takes no state, so all cores can.
+/// The parts of an entry that the rules need. Extracting them needs no state, so it can run on all cores.
 #[derive(Clone, Copy)]
 pub(crate) struct Act {
     time: Timestamp,
@@ -39,17 +39,17 @@ pub(crate) struct Act {
 enum Kind {
     Issue(Issue),
     Refusal,
-    /// Rare enough to be parsed whole.
+    /// Other events are rare enough to parse in full.
     Other,
 }
 
 #[derive(Clone, Copy)]
 struct Issue {
-    /// As policies name it.
+    /// The operation's name in policies.
     operation: &'static str,
     customer: Mark,
     keyid: Mark,
-    /// Key id and nonce, in two marks: one would collide among billions of entries.
+    /// The key id and nonce, as two marks. A single mark would collide among billions of entries.
     nonce: (Mark, Mark),
     used: Use,
 }
@@ -61,7 +61,7 @@ struct Use {
     ticket: Option<Mark>,
 }
 
-/// Stands for a text. The hash has a random key, so a log cannot choose collisions.
+/// A hash that stands in for a string. Its key is random, so a forged log cannot choose collisions.
 type Mark = u64;
 
 fn mark(text: impl std::hash::Hash) -> Mark {
@@ -69,7 +69,7 @@ fn mark(text: impl std::hash::Hash) -> Mark {
     KEY.hash_one(text)
 }
 
-/// The mark of a string, as it stands in an entry.
+/// The mark of a string as it appears in an entry.
 fn mark_of(text: &str) -> Mark {
     mark(Value::from(text).to_string())
 }
@@ -103,7 +103,7 @@ impl Act {
     }
 }
 
-/// What the entries so far say.
+/// The state that the entries so far describe.
 #[derive(Default)]
 pub(crate) struct History {
     pub(crate) found: Vec<Impossible>,
@@ -114,16 +114,16 @@ pub(crate) struct History {
     /// The new holders who confirmed the open reshare.
     confirmed: Vec<Participant>,
     registry: Registry,
-    /// The younger generation first.
+    /// The newer map comes first.
     nonces: [HashMap<(Mark, Mark), Use>; 2],
 }
 
 #[derive(Default)]
 struct Registry {
-    /// Whether the log told of every customer and key.
+    /// Whether the entries read include every customer and key.
     is_complete: bool,
     customers: HashMap<Mark, Customer>,
-    /// The customer of each signing key; none once it is revoked.
+    /// The customer of each signing key, or `None` once the key is revoked.
     keys: HashMap<Mark, Option<Mark>>,
 }
 
@@ -134,7 +134,7 @@ struct Customer {
 }
 
 impl History {
-    /// Takes the next entry.
+    /// Processes the next entry.
     pub(crate) fn take(&mut self, index: u64, Act { time, kind }: Act, bytes: &[u8]) {
         let what = match kind {
             Kind::Issue(issue) => self.judge_issue(&issue, time).map(|why| {
@@ -168,7 +168,7 @@ impl History {
             .or(is_replayed.then_some("its nonce was used before"))
     }
 
-    /// Whether the authority had to refuse this nonce.
+    /// Records the nonce. Returns whether the authority should have refused it.
     fn burn(&mut self, Issue { nonce, used, .. }: &Issue, now: u64) -> bool {
         let [young, old] = &mut self.nonces;
         if young.len() >= NONCES {
@@ -191,7 +191,7 @@ impl History {
     fn follow(&mut self, index: u64, event: Event) -> Option<String> {
         match event {
             Event::CeremonyInit { .. } | Event::CeremonyRecover { .. } if index > 0 => {
-                return Some("a founding or a recovery stands in the middle of the log".to_owned());
+                return Some("a founding or recovery entry appears in the middle of the log".to_owned());
             }
             Event::CeremonyInit { set, holders, .. } => {
                 (self.is_sealed, self.registry.is_complete) = (true, true);
@@ -252,13 +252,13 @@ impl History {
             .len();
         if shares < usize::from(in_force.m) {
             return Some(format!(
-                "unlocked by {shares} of the {} holders that are needed",
+                "unlocked by only {shares} of the {} required holders",
                 in_force.m
             ));
         }
         if in_force != set {
             return Some(format!(
-                "unlocked by set {}, which is not the set in force",
+                "unlocked by set {}, which is not the current set",
                 set.set
             ));
         }
@@ -290,7 +290,7 @@ impl Registry {
             Event::KeyRevoked { keyid, .. } => {
                 self.keys.insert(mark_of(&keyid), None);
             }
-            // The log does not say what it was. No change brings a revoked key back.
+            // The log does not record what changed. But no change brings a revoked key back.
             Event::ChangeRecovered { .. } => {
                 self.is_complete = false;
                 self.customers.clear();
@@ -321,7 +321,7 @@ impl Registry {
             None => self.is_complete.then_some("the key was never registered"),
             Some(None) => Some("the key was revoked"),
             Some(Some(owner)) => {
-                (*owner != issue.customer).then_some("the key is another customer's")
+                (*owner != issue.customer).then_some("the key belongs to another customer")
             }
         }
     }

@@ -1,5 +1,5 @@
-//! Writes the entries of shares and permits directly. They are nearly all of a log, and the general way first builds a
-//! JSON tree and sorts it.
+//! A fast path for serialising share and permit entries, which make up nearly all of a log. The general path first
+//! builds a JSON tree and sorts it.
 
 use serde::Serialize;
 

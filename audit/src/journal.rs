@@ -1,4 +1,4 @@
-//! The journal as its writer holds it: the open file, the space claimed for it, and whether it is still at its path.
+//! The writer's handle on the journal: the open file, its preallocated space, and whether it is still at its path.
 
 use std::fs::{self, File, Metadata};
 use std::io::{self, Read, Seek};
@@ -13,10 +13,10 @@ use crate::lock::lock_journal;
 use crate::reader::{JournalReader, Step};
 use crate::tree::Tree;
 
-/// Space is claimed in steps of this size: one system call for some 700 entries.
+/// Space is preallocated in steps of this size: one system call for about 700 entries.
 pub(crate) const CLAIM_BYTES: u64 = 256 << 10;
 
-/// The locked journal of the shard that is being written.
+/// The locked journal of the current shard.
 #[derive(Debug)]
 pub(crate) struct Journal {
     file: File,
@@ -26,7 +26,7 @@ pub(crate) struct Journal {
     /// Where the last durable entry ends.
     pub(crate) length: u64,
     claimed: u64,
-    /// Inode and change time of a file at `path` that was read and is not this journal.
+    /// The inode and change time of a file at `path` that was already checked and rejected.
     refused: Option<(u64, i64, i64)>,
     rescue_tried: bool,
 }
@@ -44,7 +44,7 @@ impl Journal {
         })
     }
 
-    /// Writes behind the last durable entry.
+    /// Writes after the last durable entry.
     pub(crate) fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
         let needed = bytes.len() as u64;
         if self.length + needed > self.claimed {
@@ -54,14 +54,15 @@ impl Journal {
         self.file.write_all_at(bytes, self.length)
     }
 
-    /// Without this a full disk may show only at the sync, and after a failed sync nobody knows what is on the disk.
+    /// Preallocates space. Otherwise a full disk might show up only at the sync, and a failed sync leaves the file's
+    /// contents unknown.
     pub(crate) fn claim(&mut self, bytes: u64) -> io::Result<()> {
         if let Err(error @ (Errno::NOSPC | Errno::DQUOT)) =
             rustix::fs::fallocate(&self.file, FallocateFlags::KEEP_SIZE, self.length, bytes)
         {
             return Err(error.into());
         }
-        // Some file systems cannot claim space. Any other trouble shows at the write.
+        // Some file systems cannot preallocate. Any other problem shows up at the write.
         self.claimed = self.length + bytes;
         Ok(())
     }
@@ -70,7 +71,7 @@ impl Journal {
         self.file.sync_data()
     }
 
-    /// Cuts off everything behind `end`, claimed space too.
+    /// Truncates the file at `end`, which also releases preallocated space.
     pub(crate) fn cut(&mut self, end: u64) -> io::Result<()> {
         self.claimed = end;
         self.file.set_len(end)
@@ -82,13 +83,13 @@ impl Journal {
             .is_ok_and(|found| identity(&found) == self.identity && found.len() >= self.length)
     }
 
-    /// A file that was emptied just before a write has its length again, and begins with a hole.
+    /// A file that was emptied just before a write regains its length, but begins with a hole.
     pub(crate) fn was_emptied(&self) -> bool {
         let mut first = [0];
         self.file.read_at(&mut first, 0).is_ok() && first == [0]
     }
 
-    /// Copies a journal that has no name any more. It would vanish with this process.
+    /// Copies a deleted journal, which would otherwise vanish when this process exits.
     pub(crate) fn rescue(&mut self) {
         let is_nameless = |own: Metadata| own.nlink() == 0 && own.len() >= self.length;
         if self.rescue_tried || !self.file.metadata().is_ok_and(is_nameless) {
@@ -98,10 +99,11 @@ impl Journal {
         let path = self.path.with_file_name(RESCUED);
         match self.copy_to(&path) {
             Ok(()) => {
-                tracing::warn!(copy = %path.display(), "the removed journal is saved; rename the copy to `journal`")
+                tracing::warn!(copy = %path.display(), "saved a copy of the deleted journal; rename the copy to `journal`")
             }
             Err(error) => {
-                tracing::error!(%error, "the removed journal cannot be saved; before this process ends, root can copy it from /proc/{}/fd", std::process::id())
+                tracing::error!(%error, "cannot save the deleted journal; root can copy it from /proc/{}/fd while \
+                 this process is still running", std::process::id())
             }
         }
     }
@@ -121,7 +123,7 @@ impl Journal {
         files::sync_parent(path)
     }
 
-    /// Goes on in the file that is at the path now, if it has exactly the entries of `tree`.
+    /// Switches to the file now at the journal's path, if it has exactly the entries of `tree`.
     pub(crate) fn take_back(&mut self, tree: &Tree) -> bool {
         let Ok(found) = fs::symlink_metadata(&self.path) else {
             return false;
@@ -132,7 +134,7 @@ impl Journal {
         }
         let taken = self.reopen(&found, tree);
         if let Err(error) = &taken {
-            tracing::warn!(%error, "the file in the journal's place is not taken");
+            tracing::warn!(%error, "rejected the file at the journal's path");
             self.refused = stamp;
         }
         taken.is_ok()
@@ -153,7 +155,7 @@ impl Journal {
             read.push(entry.bytes);
         }
         if read != *tree {
-            return Err("it has other entries".into());
+            return Err("it contains different entries".into());
         }
         file.sync_all()?;
         files::sync_parent(&self.path)?;

@@ -15,7 +15,7 @@ use crate::{Checkpoint, Log, OpenError, Timestamp, TreeHead, merkle};
 
 #[derive(Serialize, Deserialize)]
 struct Keepsake {
-    /// When the log took the place of a lost one. A spare HSM may still keep a checkpoint of the lost log.
+    /// When the log replaced a lost one. A spare HSM may still keep a checkpoint of the lost log.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     begun_anew: Option<Timestamp>,
     checkpoint: String,
@@ -43,7 +43,7 @@ impl Log {
     /// read.
     pub fn check_keepsake(&self, value: &[u8]) -> Result<(), OpenError> {
         let Some(kept) = self.kept_head(value) else {
-            tracing::warn!("the checkpoint on the HSM is not of this audit log and is passed over");
+            tracing::warn!("ignoring the checkpoint on the HSM: it does not belong to this audit log");
             return Ok(());
         };
         let (path, size) = (PathBuf::from("the checkpoint on the HSM"), kept.size);
@@ -75,7 +75,7 @@ impl Log {
         (kept.v == 1 && kept.begun_anew >= self.begun_anew).then(|| checkpoint.head())
     }
 
-    /// The quick way. A "no" means nothing, since tiles may be missing or damaged.
+    /// The fast path. `false` proves nothing, since tiles may be missing or damaged.
     fn tiles_prove(&self, kept: TreeHead) -> bool {
         let latest = self.last_checkpoint().head();
         if !(1..latest.size).contains(&kept.size) {

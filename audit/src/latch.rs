@@ -18,13 +18,13 @@ use crate::{Event, Log, OpenError, Options, Timestamp, VerifierKey};
 /// The latch's name in the log's directory.
 pub(crate) const BLOCKED: &str = "blocked";
 
-/// How long clearing it waits for the log's tiles; the next start goes on with those that are still missing.
+/// How long unblocking waits for the log's tiles. The next start derives any that are still missing.
 const TILES_WAIT: Duration = Duration::from_secs(60);
 
-/// No operating system says more, in characters.
+/// The longest error text, in characters. No operating system's message is longer.
 const MOST_TEXT: usize = 1_000;
 
-/// What failed.
+/// The failure that blocked the log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Latch {
@@ -32,7 +32,7 @@ pub struct Latch {
     pub operation: String,
     /// The first entry that could not be made durable.
     pub entry: u64,
-    /// What the operating system said.
+    /// The operating system's error message.
     pub error: String,
     pub failed: Timestamp,
 }
@@ -53,7 +53,7 @@ impl fmt::Display for Latch {
 }
 
 impl Latch {
-    /// Where it is kept for a log.
+    /// The paths of a log's latch files.
     pub(crate) fn paths(directory: &Path, key: &VerifierKey, options: &Options) -> Vec<PathBuf> {
         let beside = options
             .anchor_dir
@@ -64,21 +64,21 @@ impl Latch {
             .collect()
     }
 
-    /// Writes it wherever that is possible. Where it is not, the journal's disk still says so at the next write.
+    /// Writes the latch to every path that works. If none does, the journal's disk will still fail the next write.
     pub(crate) fn set(&self, paths: &[PathBuf]) {
         let json = serde_json::to_string(self).expect("strings and numbers");
         let text = format!("{json}\n");
         for path in paths {
-            // On a disk that cannot sync it is there until the power fails, and that is long enough for most restarts.
+            // On a disk that cannot sync, the file lasts until the power fails. That is long enough for most restarts.
             if let Err(error) = files::write_atomically(path, text.as_bytes())
                 .or_else(|_| files::replace(path, text.as_bytes()))
             {
-                tracing::error!(%error, path = %path.display(), "the latch of the audit log cannot be written");
+                tracing::error!(%error, path = %path.display(), "cannot write the audit log's latch");
             }
         }
     }
 
-    /// The first one that is set, and where.
+    /// The first latch found, and its path.
     fn read(paths: &[PathBuf]) -> Result<Option<(PathBuf, Self)>, OpenError> {
         for path in paths {
             let Some(text) = files::read_if_there(path).map_err(OpenError::io(path))? else {
@@ -91,7 +91,7 @@ impl Latch {
                 error: "unknown".to_owned(),
                 failed: Timestamp::from_unix_millis(0),
             });
-            // Shown on a terminal, and logged when it is cleared.
+            // This text is shown on a terminal, and logged when the latch is cleared.
             let plain = |text: &str| {
                 let text = text.chars().take(MOST_TEXT);
                 text.map(|c| if c.is_control() { ' ' } else { c }).collect()
@@ -143,7 +143,7 @@ impl Log {
             operator,
         })
         .map_err(OpenError::Append)?;
-        // What the disk did to them, too, is put right from the journal.
+        // The disk may have damaged tiles too. Wait until they are repaired from the journal.
         log.wait_for_tiles(TILES_WAIT);
         drop(log);
         for path in &paths {

@@ -9,7 +9,7 @@ use rustix::fs::{FlockOperation, OFlags};
 
 use crate::OpenError;
 
-/// The locked journal. The lock ends with it, unless it is [kept](Self::keep).
+/// The locked journal. Dropping it releases the lock, unless it is [kept](Self::keep).
 pub(crate) struct Locked(Option<File>);
 
 impl Locked {
@@ -33,7 +33,7 @@ impl Drop for Locked {
     }
 }
 
-/// Locks the journal at `path`, which must be there.
+/// Locks the journal at `path`, which must exist.
 pub(crate) fn lock_journal(path: &Path) -> Result<Locked, OpenError> {
     let mut options = OpenOptions::new();
     let options = options.read(true).write(true);
@@ -60,7 +60,7 @@ pub(crate) fn lock_journal(path: &Path) -> Result<Locked, OpenError> {
     let journal = Locked(Some(journal));
     match is_at(journal.file(), path) {
         Ok(true) => Ok(journal),
-        // Closed in this moment, by the process that has the log open.
+        // The process that has the log open has just closed this shard.
         Ok(false) => Err(in_use()),
         Err(error) => Err(OpenError::io(path)(error)),
     }

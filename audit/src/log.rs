@@ -1,9 +1,9 @@
 //! The open log: append events, sign checkpoints, close shards.
 //!
-//! Closing a shard and going on in the next: once in a month or so, while nobody's entry is lost and no checkpoint is missing.
+//! About once a month, the log closes its shard and starts the next, without losing an entry or a checkpoint.
 //!
-//! The writer stands still meanwhile, for a second at most: the shard is closed exactly where a checkpoint was signed. Until the
-//! new journal takes the place of the old one, by one `rename`, nothing has happened; from then on everything has.
+//! The writer pauses for at most a second, so that the shard ends exactly at a signed checkpoint. A single `rename`
+//! replaces the old journal with the new one and commits the rotation.
 //!
 //! ```text
 //! shards/FIRST.new/   a hard link to `journal`, and the checkpoint that closes it
@@ -47,7 +47,7 @@ use crate::{
 
 /// How long a checkpoint waits for its tiles.
 const TILES_WAIT: Duration = Duration::from_millis(500);
-/// How often a caller looks whether another caller's checkpoint is done.
+/// How often a caller polls while another caller makes a checkpoint.
 const LOOK_AGAIN: Duration = Duration::from_millis(2);
 
 /// How a log behaves. [`Options::default`] is what production uses, with an `anchor_dir` added.
@@ -59,13 +59,14 @@ pub struct Options {
     pub max_wait: Duration,
     /// How many events may wait for the disk at once: 1,024.
     pub max_waiting: usize,
-    /// How often a checkpoint is due at most: every second.
+    /// The minimum interval between periodic checkpoints: 1 second.
     pub checkpoint_every: Duration,
-    /// The size of the file that keeps space for the last entries on a full disk: 1 MiB.
+    /// The size of the file that reserves space for the last entries on a full disk: 1 MiB.
     pub reserve_bytes: u64,
-    /// When the journal is closed and the log goes on in a new one: monthly, and at 1 GiB.
+    /// When to close the current shard and start the next: monthly, and at 1 GiB.
     pub shards: ShardPolicy,
-    /// How far back a start reads closed shards, which must be there for so long: at least the hour that nonces count.
+    /// How far back startup reads closed shards, which must stay in the log that long. At least the hour for which
+    /// nonces matter.
     pub look_back: Duration,
     /// Where the time comes from.
     pub clock: Arc<dyn Clock>,
@@ -87,7 +88,7 @@ impl Default for Options {
     }
 }
 
-/// An event is durable.
+/// Confirms that an event is durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Receipt {
     /// The entry's position in the log, from 0.
@@ -96,7 +97,7 @@ pub struct Receipt {
     pub time: Timestamp,
 }
 
-/// An event that was handed over.
+/// An event that is queued for the writer.
 #[derive(Debug)]
 pub struct Handed {
     answer: mpsc::Receiver<Result<Receipt, AppendError>>,
@@ -104,7 +105,8 @@ pub struct Handed {
 }
 
 impl Handed {
-    /// Waits until its entry is durable. After [`AppendError::TimedOut`] it is still under way, and can be waited for again.
+    /// Waits until the entry is durable. After [`AppendError::TimedOut`] the entry is still pending, and the caller can
+    /// wait again.
     pub fn wait(&self) -> Result<Receipt, AppendError> {
         let after = self.after;
         self.answer
@@ -118,22 +120,22 @@ impl Handed {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogState {
-    /// Everything is written.
+    /// The log accepts all events.
     Good,
     /// Issuing events are refused until the clock is right.
     ClockFault,
     /// The disk is full: only lock, unlock and stop events are written, into the reserve.
     DiskFull,
-    /// The journal was removed, moved or cut: nothing is written until it is back.
+    /// The journal was removed, moved or truncated. Nothing is written until it is back.
     Displaced,
     /// A write or a sync failed. Nothing is written until the log is reopened.
     Failed,
-    /// The disk has not answered for half as long as an append waits, or longer.
+    /// The disk has not responded for at least half of the append timeout.
     Stalled,
 }
 
 impl LogState {
-    /// The word in `dta status`.
+    /// The state's name in `dta status`.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Good => "good",
@@ -166,7 +168,7 @@ pub struct Log {
     pub(crate) writer: Option<JoinHandle<()>>,
     /// Held while a checkpoint is signed and written.
     pub(crate) files: Mutex<CheckpointFiles>,
-    /// Held for moments only: a request reads it while the HSM signs.
+    /// Held only briefly, because requests read it while the HSM signs.
     pub(crate) latest: Mutex<Latest>,
     pub(crate) tiler: Tiler,
     pub(crate) directory: PathBuf,
@@ -175,15 +177,15 @@ pub struct Log {
     pub(crate) key: VerifierKey,
     pub(crate) max_wait: Duration,
     pub(crate) checkpoint_every: Duration,
-    /// How many entries were under a checkpoint when it was opened.
+    /// How many entries a checkpoint covered when the log was opened.
     pub(crate) signed_at_start: u64,
-    /// The first of the others, until an entry names it. Nothing is signed before that.
+    /// The first entry that was unsigned at opening, until a new entry reports it. The log signs nothing before then.
     pub(crate) unnamed: Mutex<Option<u64>>,
-    /// When this log took the place of a lost one.
+    /// When this log replaced a lost one.
     pub(crate) begun_anew: Option<Timestamp>,
 }
 
-/// The latest checkpoint that is kept, and when the last one was tried.
+/// The latest stored checkpoint, and the time of the last attempt.
 #[derive(Debug)]
 pub(crate) struct Latest {
     pub(crate) checkpoint: Checkpoint,
@@ -192,11 +194,11 @@ pub(crate) struct Latest {
 }
 
 impl Log {
-    /// Appends an event. The event is handed over at once; the future resolves when its entry is
-    /// durable, together with all others in flight. Needs a tokio runtime with timers.
+    /// Appends an event. The event is queued at once. The future resolves when the entry is durable, together with all
+    /// others in flight. Needs a tokio runtime with timers.
     ///
     /// # Errors
-    /// What the event records must then not happen: see [`AppendError`].
+    /// On any error, the caller must not do what the event records. See [`AppendError`].
     pub fn append(
         &self,
         event: Event,
@@ -268,7 +270,7 @@ impl Log {
         Ok(())
     }
 
-    /// Appends the last entry of this process. A thread that comes later gets [`AppendError::Closed`].
+    /// Appends this process's last entry. Later appends get [`AppendError::Closed`].
     pub fn append_last(&self, event: &Event) -> Result<Receipt, AppendError> {
         let (sender, answer) = mpsc::sync_channel(1);
         self.shared.push(event, Answer::Thread(sender), Then::End)?;
@@ -281,8 +283,8 @@ impl Log {
         self.shared.committed().tree.head()
     }
 
-    /// The tree head to sign, when there are entries after the last checkpoint and the last attempt
-    /// is at least a second ago.
+    /// The tree head to sign, if there are entries after the last checkpoint and the last attempt was at least a second
+    /// ago.
     pub fn checkpoint_due(&self) -> Option<TreeHead> {
         let latest = lock(&self.latest);
         let waited = latest
@@ -293,8 +295,8 @@ impl Log {
         (waited && head.size > signed).then_some(head)
     }
 
-    /// Signs the present tree head and keeps it as the latest checkpoint, here and in the anchor
-    /// directory. Blocks on the signer and on the disk; appends go on meanwhile.
+    /// Signs the current tree head and stores it as the latest checkpoint, here and in the anchor directory. Blocks on
+    /// the signer and on the disk. Appends continue meanwhile.
     ///
     /// `sign` signs the given bytes with the node key and returns 64 bytes: Ed25519, or P-256 over
     /// SHA-256 as `r || s`.
@@ -311,8 +313,8 @@ impl Log {
         self.sign_into(&mut lock(&self.files), sign)
     }
 
-    /// Makes a checkpoint, unless one covers the first `size` entries already. Callers that come together share one signature. It
-    /// waits for another caller's checkpoint until `deadline`.
+    /// Makes a checkpoint, unless one already covers the first `size` entries. Concurrent callers share one signature.
+    /// Waits until `deadline` for another caller's checkpoint.
     ///
     /// # Errors
     /// As [`Log::checkpoint`], and [`CheckpointError::Busy`].
@@ -354,7 +356,7 @@ impl Log {
         let now = Instant::now();
         lock(&self.latest).tried = Some(now);
         let checkpoint = seal_checkpoint(self.tree_head(), &self.key, sign)?;
-        // A reader of the checkpoint finds its tiles, unless many are still to be derived.
+        // Wait briefly, so that readers of the checkpoint find its tiles unless there is a large backlog.
         let size = checkpoint.head().size;
         self.tiler.want(size);
         self.tiler.wait(size, TILES_WAIT);
@@ -370,7 +372,7 @@ impl Log {
         Ok(checkpoint)
     }
 
-    /// Takes note of a checkpoint that is kept. Entries that it does not cover came after `signed_at`.
+    /// Records a stored checkpoint as the latest. Any entry that it does not cover came after `signed_at`.
     pub(crate) fn set_latest(&self, checkpoint: &Checkpoint, signed_at: Instant) {
         let mut latest = lock(&self.latest);
         (latest.checkpoint, latest.kept) = (checkpoint.clone(), signed_at);
@@ -380,17 +382,17 @@ impl Log {
         committed.unsigned_since = (!all_signed).then_some(signed_at);
     }
 
-    /// Waits until the tiles of the latest checkpoint are derived; `false` when they are not by then.
+    /// Waits until the latest checkpoint's tiles are derived. Returns `false` on timeout.
     pub fn wait_for_tiles(&self, at_most: Duration) -> bool {
         self.tiler.wait(self.last_checkpoint().head().size, at_most)
     }
 
-    /// The latest checkpoint, to be named in replies and unlock sessions.
+    /// The latest checkpoint, which replies and unlock sessions refer to.
     pub fn last_checkpoint(&self) -> Checkpoint {
         lock(&self.latest).checkpoint.clone()
     }
 
-    /// For how long there have been entries that no checkpoint covers; zero when there are none.
+    /// How long entries have been waiting for a checkpoint. Zero if none are.
     pub fn unsigned_for(&self) -> Duration {
         self.shared
             .committed()
@@ -398,7 +400,7 @@ impl Log {
             .map_or(Duration::ZERO, |since| since.elapsed())
     }
 
-    /// How the log is: the clock now, the disk as of the last append or [`Log::inspect`].
+    /// The log's state: the clock as of now, and the disk as of the last append or [`Log::inspect`].
     pub fn state(&self) -> LogState {
         let (_, fault) = self.shared.read_clock();
         let committed = self.shared.committed();
@@ -417,7 +419,7 @@ impl Log {
         self.shared.committed().last
     }
 
-    /// Has the writer look at journal, disk and clock, and go on if what blocked it is mended. Does not wait.
+    /// Asks the writer to check the journal, disk and clock, and to resume if the problem is fixed. Does not wait.
     pub fn inspect(&self) {
         self.shared.inspect(Inspection::Routine);
     }
@@ -489,16 +491,16 @@ where
     Checkpoint::seal(head, key, &signature).map_err(CheckpointError::Signature)
 }
 
-/// When a shard is closed.
+/// When to close a shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ShardPolicy {
     /// At the first checkpoint of a new period.
     pub period: Period,
-    /// At the first checkpoint after the journal has so many bytes.
+    /// At the first checkpoint after the journal reaches this many bytes.
     pub bytes: u64,
 }
 
-/// A period of the calendar, in UTC.
+/// A calendar period, in UTC.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Period {
     /// A new shard every day.
@@ -514,7 +516,7 @@ pub enum Period {
 impl Period {
     /// Whether two moments are in different periods.
     fn differ(self, one: Timestamp, other: Timestamp) -> bool {
-        // How much of `2026-11-20T...` names the period.
+        // The length of the prefix of `2026-11-20T...` that identifies the period.
         let length = match self {
             Self::Day => 10,
             Self::Month => 7,
@@ -526,7 +528,7 @@ impl Period {
 }
 
 impl ShardPolicy {
-    /// Whether a shard that began at `first` and has so many bytes is to be closed now.
+    /// Whether a shard that began at `first` and has this many bytes is due to be closed.
     pub(crate) fn is_due(self, first: Option<Timestamp>, bytes: u64, now: Timestamp) -> bool {
         first.is_some_and(|first| bytes >= self.bytes || self.period.differ(first, now))
     }
@@ -541,25 +543,25 @@ impl Default for ShardPolicy {
     }
 }
 
-/// A shard was not closed; the log goes on in it.
+/// Why closing a shard failed. The log continues in the same shard.
 #[derive(Debug, thiserror::Error)]
 pub enum RotateError {
-    #[error("the checkpoint that closes the shard was not made")]
+    #[error("cannot create the shard's closing checkpoint")]
     Checkpoint(#[from] CheckpointError),
-    #[error("the journal cannot be read back: {0}")]
+    #[error("cannot read the journal back: {0}")]
     Read(String),
-    #[error("{} cannot be used", path.display())]
+    #[error("cannot access {}", path.display())]
     Io {
         path: PathBuf,
         #[source]
         source: io::Error,
     },
-    #[error("{} holds another journal than the one that is to be closed", path.display())]
+    #[error("{} already holds a different journal from the one being closed", path.display())]
     Occupied { path: PathBuf },
     /// The log is blocked, closed, or its clock is wrong.
-    #[error("the log is not in order")]
+    #[error("the log is blocked or closed, or its clock is wrong")]
     NotNow,
-    #[error("it took longer than {} ms", PAUSE.as_millis())]
+    #[error("closing the shard took longer than {} ms", PAUSE.as_millis())]
     TooSlow,
 }
 
@@ -569,11 +571,11 @@ impl RotateError {
             Self::Checkpoint(error) => error.remedy(),
             Self::Read(_) => Some("run `dta audit verify`"),
             Self::Io { .. } => {
-                Some("check that the disk of the audit log is writable and has space")
+                Some("check that the audit log's disk is writable and has free space")
             }
-            Self::Occupied { .. } => Some("find out where it comes from, and move it away"),
-            Self::NotNow => Some("see `dta status`; it is tried again"),
-            Self::TooSlow => Some("look at the HSM and the disk; it is tried again"),
+            Self::Occupied { .. } => Some("find out where it came from, and move it away"),
+            Self::NotNow => Some("check `dta status`; the authority will retry"),
+            Self::TooSlow => Some("check the HSM and the disk; the authority will retry"),
         }
     }
 
@@ -584,12 +586,12 @@ impl RotateError {
 }
 
 impl Log {
-    /// Whether the shard is to be closed, by [`Options::shards`](crate::Options::shards).
+    /// Whether the shard is due to be closed, according to [`Options::shards`](crate::Options::shards).
     pub fn rotation_due(&self) -> bool {
         let committed = self.shared.committed();
         let (first, bytes) = (committed.shard_began, committed.length);
         drop(committed);
-        // The log's time may stand still in a month that has not come yet.
+        // Use the wall clock, because the log's time may be frozen in a future month.
         let now = self.clock.now().wall;
         self.policy
             .is_due(first, bytes, first.map_or(now, |first| first.max(now)))
@@ -625,13 +627,13 @@ impl Log {
         let stopped = Instant::now();
         let checkpoint = seal_checkpoint(tree.head(), &self.key, sign)?;
         kept.store(&checkpoint)?;
-        // The writer may have gone on meanwhile, without this rotation.
+        // The writer may have timed out and resumed without this rotation.
         self.set_latest(&checkpoint, stopped);
         closing.read_on()?;
         let shard = closing.keep(&self.directory, &checkpoint)?;
         let next = begin(&self.directory, closing, &tree, time, &checkpoint)?;
         if !gate.close() {
-            // What is left of it in case of an error is cleared the next time.
+            // If this fails, the next rotation clears the leftovers.
             discard(&shard).map_err(RotateError::io(&shard))?;
             return Err(RotateError::TooSlow);
         }
@@ -643,9 +645,9 @@ impl Log {
             .as_ref()
             .err()
             .map(|error| io::Error::from(error.kind()));
-        // The writer waits for it, whatever it is.
+        // The writer waits for the outcome, good or bad.
         let _ = answer.send(outcome);
-        // It lets go of its end once it goes on.
+        // The writer drops its end of the channel when it resumes.
         let _ = paused.recv();
         match failed {
             Some(source) => Err(RotateError::io(&journal)(source)),
@@ -657,7 +659,7 @@ impl Log {
     }
 }
 
-/// The next journal, until it takes the place of the old one.
+/// The next journal's name until it replaces the old one.
 const DRAFT: &str = "journal.new";
 
 /// The shard that is being closed, read back.
@@ -669,7 +671,7 @@ struct Closing {
 }
 
 impl Closing {
-    /// Reads most of it, while the writer goes on.
+    /// Reads most of the shard while the writer is still running.
     fn read(directory: &Path) -> Result<Self, RotateError> {
         let path = directory.join(JOURNAL);
         let open = || {
@@ -703,7 +705,7 @@ impl Closing {
         match self.reader.is_at_end() {
             true => Ok(()),
             false => Err(RotateError::Read(
-                "it does not end with an entry".to_owned(),
+                "it does not end with a complete entry".to_owned(),
             )),
         }
     }
@@ -720,7 +722,7 @@ impl Closing {
         self.reader.before().size()
     }
 
-    /// Puts it into the folder of the closed shards, under the checkpoint that closes it.
+    /// Stores the shard and its closing checkpoint in the folder of closed shards.
     fn keep(&self, directory: &Path, checkpoint: &Checkpoint) -> Result<PathBuf, RotateError> {
         let place = shard_directory(directory, self.first());
         let draft = draft_of(&place);
@@ -741,7 +743,7 @@ impl Closing {
     }
 }
 
-/// Removes what a rotation left that did not come to its end: a journal that begins with all that was closed then.
+/// Removes the leftovers of an interrupted rotation. Their journal must be a prefix of the current one.
 fn clear(directory: &Path, first: u64) -> Result<(), RotateError> {
     let place = shard_directory(directory, first);
     for folder in [draft_of(&place), place] {
@@ -760,7 +762,8 @@ fn clear(directory: &Path, first: u64) -> Result<(), RotateError> {
     Ok(())
 }
 
-/// Removes a shard's folder, if it is there. Readers pass over drafts: it is gone at once, and not first its journal.
+/// Removes a shard's folder if it exists. Renames it to a draft first, which readers ignore, so they never see it half
+/// deleted.
 fn discard(folder: &Path) -> io::Result<()> {
     let draft = draft_of(folder);
     let gone = |outcome: io::Result<()>| match outcome {
@@ -775,7 +778,7 @@ fn draft_of(folder: &Path) -> PathBuf {
     folder.with_extension("new")
 }
 
-/// Writes the next journal with its first entry, durable and locked, under its draft's name.
+/// Durably writes the next journal with its first entry, under the draft name, and locks it.
 fn begin(
     directory: &Path,
     closing: Closing,
@@ -788,7 +791,7 @@ fn begin(
     let draft = Draft::of(&event).ok();
     let entry = draft
         .and_then(|draft| draft.entry(before.size(), time).ok())
-        .ok_or_else(|| RotateError::Read("too much is to be carried on".to_owned()))?;
+        .ok_or_else(|| RotateError::Read("the facts to carry forward do not fit in one entry".to_owned()))?;
     let mut bytes = frame::file_header(closing.reader.origin(), before);
     let synced = bytes.len() as u64;
     frame::push_record(&mut bytes, synced, &entry);

@@ -10,7 +10,7 @@ use zeroize::Zeroizing;
 
 use crate::{LogKey, Origin};
 
-/// The longest file that is read, in bytes.
+/// The maximum file size, in bytes.
 pub const MAX_LOG_KEY_FILE: usize = 1_024;
 
 /// The key of one log's identity tags, with that log's name.
@@ -33,7 +33,7 @@ impl LogKeyFile {
     /// The file's content.
     pub fn to_text(&self) -> Zeroizing<String> {
         let key = Zeroizing::new(hex::encode(*self.key.to_bytes()));
-        // Room for everything at once: a string that grows leaves copies of the secret behind.
+        // Allocate once: a string that grows leaves copies of the secret behind.
         let mut text = Zeroizing::new(String::with_capacity(MAX_LOG_KEY_FILE));
         for part in [
             "{\"key\":\"",
@@ -50,7 +50,7 @@ impl LogKeyFile {
     /// Reads the file.
     ///
     /// # Errors
-    /// When it is not of this form, byte for byte.
+    /// When the text does not have exactly this format.
     pub fn parse(text: &str) -> Result<Self, LogKeyFileError> {
         if text.len() > MAX_LOG_KEY_FILE {
             return Err(LogKeyFileError);

@@ -1,4 +1,4 @@
-//! Inclusion and consistency proofs of RFC 6962: made out of tiles, checked by the algorithms of RFC 9162.
+//! RFC 6962 inclusion and consistency proofs, built from tiles and checked with the algorithms of RFC 9162.
 
 use crate::tile_reader::{TileError, TileReader, split};
 use crate::tree::node_hash;
@@ -29,7 +29,7 @@ pub(crate) fn inclusion(
     Ok(proof)
 }
 
-/// The hashes that show that the first `old` of `new` entries are those of the tree of that size; `old <= new`.
+/// The hashes that prove that the tree of size `new` extends the tree of size `old`. Requires `old <= new`.
 pub(crate) fn consistency(
     tiles: &mut TileReader,
     old: u64,
@@ -61,7 +61,7 @@ pub(crate) fn consistency(
     Ok(proof)
 }
 
-/// The root to which an inclusion proof leads (RFC 9162 section 2.1.3.2); none when it has not the form of one.
+/// The root that an inclusion proof leads to (RFC 9162 section 2.1.3.2), or `None` if the proof is malformed.
 pub(crate) fn root_of_inclusion(
     leaf: [u8; 32],
     index: u64,
@@ -122,7 +122,7 @@ pub(crate) fn is_consistent(old: TreeHead, new: TreeHead, proof: &[Hash]) -> boo
     last == 0 && old.root == old_root.into() && new.root == new_root.into()
 }
 
-/// Up to where the node is a right child, or the leftmost one.
+/// Moves up until the node is a right child or the leftmost node.
 fn climb(at: &mut u64, last: &mut u64) {
     while *at & 1 == 0 && *at != 0 {
         (*at, *last) = (*at >> 1, *last >> 1);

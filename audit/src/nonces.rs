@@ -6,7 +6,7 @@ use crate::{Entry, Hash, Log, OpenError, Timestamp, shards};
 /// A nonce is kept if it expires no earlier than this many seconds before the last entry.
 const MARGIN_SECONDS: u64 = 600;
 
-/// How many are collected before the expired ones are dropped for the first time.
+/// How many nonces to collect before first dropping the expired ones.
 const FIRST_PRUNING: usize = 1024;
 
 /// A nonce that was used once and must not be used again until it has expired.
@@ -15,13 +15,13 @@ pub struct BurntNonce {
     /// The id of the signing key.
     pub keyid: String,
     pub nonce: String,
-    /// The request's `expires`, unix seconds.
+    /// The request's `expires`, in Unix seconds.
     pub expires: u64,
-    /// The tag of the request, if it was a ticket: that one may come again.
+    /// The request's tag, if it used a ticket. That same request may be repeated.
     pub ticket: Option<Hash>,
 }
 
-/// Collects the nonces of entries, in the order of the log.
+/// Collects nonces from entries, in log order.
 #[derive(Debug)]
 pub(crate) struct RecentNonces {
     now: Timestamp,
@@ -30,7 +30,7 @@ pub(crate) struct RecentNonces {
 }
 
 impl RecentNonces {
-    /// A collection that is made at `now`.
+    /// Starts an empty collection at `now`.
     pub(crate) fn new(now: Timestamp) -> Self {
         Self {
             now,
@@ -39,7 +39,7 @@ impl RecentNonces {
         }
     }
 
-    /// Takes note of an entry's nonce, if it has one.
+    /// Records an entry's nonce, if it has one.
     pub(crate) fn note(&mut self, entry: &Entry<'_>) {
         self.nonces
             .extend(entry.nonce_since(self.since(entry.time)));

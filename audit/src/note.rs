@@ -1,21 +1,21 @@
 //! C2SP signed notes: a text, a blank line, and signature lines.
 //!
-//! Follows c2sp.org/signed-note with two key types: Ed25519 (`0x01`) and, for HSMs without it, ECDSA
-//! P-256 with SHA-256 (`0x02`, ASN.1 signatures, key id from the SPKI). Public witnesses need Ed25519.
-//! Signatures by unknown keys are ignored, a wrong one by the known key refuses the note.
+//! Follows c2sp.org/signed-note with two key types: Ed25519 (`0x01`) and, for HSMs without it, ECDSA P-256 with SHA-256
+//! (`0x02`, ASN.1 signatures, key id from the SPKI). Public witnesses need Ed25519. Signatures by unknown keys are
+//! ignored. An invalid signature by the known key makes the note invalid.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 
 use crate::Origin;
 
-/// The longest signed note that is read, in bytes: room for many witnesses.
+/// The maximum size of a signed note, in bytes. It leaves room for many witnesses.
 pub(crate) const MAX_NOTE_BYTES: usize = 65_536;
 
-/// The name and the key id in a line, and the signature.
+/// A signature line's name, key id and signature.
 pub(crate) type SignatureLine<'a> = (&'a str, [u8; 4], Vec<u8>);
 
-/// The text of a note with the line feed that ends it, and its signature lines, none of them checked.
+/// Splits a note into its text, including the final line feed, and its unverified signature lines.
 pub(crate) fn parts(note: &str) -> Result<(&str, Vec<SignatureLine<'_>>), NoteError> {
     if note.len() > MAX_NOTE_BYTES || note.chars().any(|c| c < ' ' && c != '\n') {
         return Err(NoteError::Form);
@@ -36,7 +36,7 @@ fn parse_signature(line: &str) -> Option<SignatureLine<'_>> {
     well_named.then(|| (name, *id, signature.to_vec()))
 }
 
-/// A signed note is refused.
+/// Why a signed note is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NoteError {
     #[error("it is not a C2SP signed note")]

@@ -35,14 +35,14 @@ use crate::{
     OpenError, Options, Timestamp, TreeHead, VerifierKey, Weight, frame,
 };
 
-/// What was found in a log that was opened.
+/// The findings from opening a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Recovered {
     /// How many entries there were.
     pub size: u64,
     /// The registry as the log records it. A different one on the disk was swapped in.
     pub registry: LoggedRegistry,
-    /// The first entry that no checkpoint covered: it and those after it may be made up.
+    /// The first entry that no checkpoint covered. This entry and all later ones may be forged.
     pub unsigned: Option<u64>,
     /// The torn tail that was cut off.
     pub repaired: Option<Repair>,
@@ -69,14 +69,13 @@ impl Recovered {
 }
 
 impl Log {
-    /// Makes the log of a new authority: an empty journal, and a first checkpoint over it, so that a
-    /// missing checkpoint is never normal. The directory may exist, a log in it may not.
+    /// Creates a new authority's log: an empty journal and a first checkpoint, so that a missing checkpoint is never
+    /// normal. The directory may exist, but must not contain a log.
     ///
     /// `sign` is as for [`Log::checkpoint`].
     ///
     /// # Errors
-    /// When there is a log already, when the first checkpoint cannot be signed, or when a file cannot
-    /// be written.
+    /// When a log already exists, the first checkpoint cannot be signed, or a file cannot be written.
     pub fn create<E>(
         directory: &Path,
         key: &VerifierKey,
@@ -112,7 +111,7 @@ impl Log {
     /// Opens the log of this authority and takes its exclusive lock.
     ///
     /// # Errors
-    /// [`OpenError`] names what is wrong; nothing was changed then.
+    /// [`OpenError`] describes the problem. The log is left unchanged.
     pub fn open(
         directory: &Path,
         key: &VerifierKey,
@@ -154,9 +153,9 @@ impl Log {
         let path = directory.join(JOURNAL);
         let journal = lock_journal(&path)?;
         let mut kept = Kept::read(directory, key, &options)?;
-        // Bytes that a killed process wrote and never synced are made durable before they count.
+        // A killed process may have left unsynced bytes. Make them durable before relying on them.
         if let Err(error) = journal.file().sync_data() {
-            // The kernel tells it once: the next start would take them for durable.
+            // The kernel reports a failed sync only once, so the next start would assume that the bytes are durable.
             Latch {
                 operation: "syncing".to_owned(),
                 entry: kept.signed(),
@@ -200,7 +199,7 @@ impl Log {
     }
 }
 
-/// What one reading of the journal finds.
+/// The findings from one pass over the journal.
 struct Found {
     tree: Tree,
     /// The tree heads at the sizes of the checkpoints.
@@ -212,14 +211,14 @@ struct Found {
     synced: u64,
     torn: Option<BadEntry>,
     last: Timestamp,
-    /// What the clock said then, as far as a signed entry tells.
+    /// The wall-clock time of the last entry. Only a signed entry's `wall` field is trusted.
     last_wall: Timestamp,
     /// The time of the first entry of the shard.
     first: Option<Timestamp>,
     carried: Carried,
-    /// The last entry that says that the state directory was restored.
+    /// The last entry that records a restore of the state directory.
     restored: Option<u64>,
-    /// How many entries are under a checkpoint, or as good as that.
+    /// How many entries a checkpoint covers, or are otherwise verified.
     signed: u64,
     nonces: Vec<BurntNonce>,
 }
@@ -258,7 +257,8 @@ impl Found {
         let mut tree = reader.before().clone();
         let mut heads = earlier_heads(directory, &tree, &sizes)?;
         let (mut carried, mut restored) = (Carried::default(), None);
-        // With the first entry of a later shard, [`check_opening`] sees to it that it says what the shard before it does.
+        // The first entry of a later shard counts as signed, because [`check_opening`] checks it against the previous
+        // shard.
         let signed = match tree.size() {
             0 => kept.signed(),
             before => kept.signed().max(before + 1),
@@ -328,7 +328,7 @@ impl Found {
         (self.signed < self.tree.size()).then_some(self.signed)
     }
 
-    /// The torn tail that has to go.
+    /// The torn tail to remove, if any.
     fn repair(&self) -> Option<Repair> {
         let bad = self.torn.as_ref()?;
         let repair = Repair {
@@ -340,7 +340,7 @@ impl Found {
     }
 }
 
-/// Writes these bytes of a file over themselves, and syncs it.
+/// Rewrites this range of a file with the same bytes, and syncs it.
 fn write_again(file: &File, bytes: Range<u64>) -> io::Result<()> {
     let mut chunk = vec![0; 1 << 20];
     for at in bytes.clone().step_by(chunk.len()) {
@@ -378,7 +378,7 @@ fn start(
         Arc::clone(&options.clock),
         watch,
     ));
-    // A full disk leaves the space of the reserve to the last entries.
+    // On a full disk, tiles must leave the reserved space for the last entries.
     let has_space = {
         let shared = Arc::clone(&shared);
         move || shared.committed().state == LogState::Good
@@ -423,21 +423,21 @@ fn start(
     })
 }
 
-/// The checkpoints that are kept for this log.
+/// This log's stored checkpoints.
 struct Kept {
     own: (PathBuf, Checkpoint),
     anchor: Option<KeptAnchor>,
 }
 
 struct KeptAnchor {
-    /// The directory as entries name it.
+    /// The directory as recorded in entries.
     directory: String,
     path: PathBuf,
     checkpoint: Option<Checkpoint>,
 }
 
 impl Kept {
-    /// Reads them and checks their signatures.
+    /// Reads the checkpoints and verifies their signatures.
     fn read(directory: &Path, key: &VerifierKey, options: &Options) -> Result<Self, OpenError> {
         let path = directory.join(CHECKPOINT);
         let own = read_checkpoint(&path, key)?
@@ -459,7 +459,7 @@ impl Kept {
         })
     }
 
-    /// Each with its file.
+    /// Each checkpoint with its path.
     fn all(&self) -> impl Iterator<Item = (&Path, &Checkpoint)> {
         let anchor = self
             .anchor
@@ -548,7 +548,7 @@ impl Kept {
         Ok((!said).then(|| anchor.directory.clone()))
     }
 
-    /// Goes on from here.
+    /// Returns the checkpoint files and the checkpoint that the open log starts from.
     fn into_files(self) -> (CheckpointFiles, Checkpoint) {
         let (path, own) = self.own;
         let anchored = self.anchor.map(|anchor| {
@@ -594,14 +594,15 @@ fn check_opening(directory: &Path, key: &VerifierKey, signed: u64) -> Result<(),
     let closed = shards
         .pop()
         .ok_or(OpenError::ShardMissing { path, first })?;
-    // Its time too: a start reads closed shards as far back as that tells it to.
+    // Check its time too, because that determines how far back startup reads closed shards.
     match carried_on(closed, &closing)? {
         Some((event, last)) if event == said && entry.time >= last => Ok(()),
         _ => Err(made_up()),
     }
 }
 
-/// What the next shard begins with after this one, and not before which time; none when it is not the one that the checkpoint closed.
+/// The entry that must begin the next shard, and its earliest possible time. `None` if this shard does not match its
+/// closing checkpoint.
 fn carried_on(
     closed: Shard,
     closing: &Checkpoint,

@@ -7,8 +7,8 @@ use crate::VerifierKeyError;
 
 /// The name of a log and of the key that signs for it: `dta/<authority id>`, a schema-less URL.
 ///
-/// Every text that the node key signs for the log starts with it, so a checkpoint cannot be taken for
-/// an unlock session or a certificate.
+/// Every text that the node key signs for the log starts with the origin, so a checkpoint cannot be mistaken for an
+/// unlock session or a certificate.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Origin(String);
 

@@ -21,7 +21,7 @@ use crate::shards::{LogReader, PathError};
 use crate::tree::{leaf_hash, leaf_hash_behind};
 use crate::{BadEntry, Entry, Progress, Timestamp};
 
-/// What was found by reading to the end.
+/// The result of reading to the end.
 #[derive(Default)]
 pub(crate) struct Read {
     /// The time of the first entry.
@@ -39,7 +39,7 @@ pub(crate) struct Leaf<'a> {
 }
 
 impl Leaf<'_> {
-    /// Blames this entry.
+    /// Attributes a fault to this entry.
     pub(crate) fn bad(&self, fault: Fault) -> BadEntry {
         BadEntry {
             path: self.journal.to_owned(),
@@ -115,7 +115,7 @@ fn work<T>(waiting: &Mutex<mpsc::Receiver<Job<T>>>, prepare: &impl Fn(&Entry<'_>
 struct Checked<T> {
     block: Block,
     good: Vec<Good<T>>,
-    /// Of the first and the last good entry.
+    /// The times of the first and last good entries.
     times: Option<(Timestamp, Timestamp)>,
     last_batch: Option<u64>,
     fault: Option<Fault>,

@@ -18,13 +18,14 @@ use crate::{Checkpoint, Hash, MAX_ENTRY_BYTES, TreeHead, VerifierKey, VerifyErro
 /// The first line of an inclusion proof.
 const INCLUSION: &str = "c2sp.org/tlog-proof@v1";
 
-/// What the first line of a consistency proof begins with.
+/// The prefix of a consistency proof's first line.
 const OLD: &str = "old ";
 
-/// The longest proof that is read, in bytes: an entry in base64, 64 hashes and a note.
+/// The maximum size of a proof, in bytes: an entry in base64, 64 hashes and a note.
 pub const MAX_PROOF_BYTES: usize = MAX_ENTRY_BYTES * 4 / 3 + 64 * 45 + note::MAX_NOTE_BYTES + 128;
 
-/// An entry is in the log of a checkpoint. Its text is a c2sp.org/tlog-proof, with the entry's bytes as `extra`.
+/// Proves that an entry is in the log at a checkpoint. Its text is a c2sp.org/tlog-proof, with the entry's bytes as
+/// `extra`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InclusionProof {
     entry: Vec<u8>,
@@ -34,10 +35,10 @@ pub struct InclusionProof {
 }
 
 impl InclusionProof {
-    /// Makes the proof for entry `index` out of the tiles in the log's directory, and checks it. Reads O(log n) files.
+    /// Builds the proof for entry `index` from the tiles in the log's directory, and checks it. Reads O(log n) files.
     ///
     /// # Errors
-    /// When the checkpoint does not cover the entry, or the tiles are missing or are not those of the checkpoint.
+    /// When the checkpoint does not cover the entry, or the tiles are missing or do not match the checkpoint.
     pub fn make(directory: &Path, checkpoint: &Checkpoint, index: u64) -> Result<Self, ProveError> {
         Self::make_with(
             directory,
@@ -47,8 +48,8 @@ impl InclusionProof {
         )
     }
 
-    /// The same for an entry that was archived: it is read out of the directory `shard` of the archive, and only the hashes
-    /// out of the log's tiles.
+    /// Builds the proof for an archived entry. Reads the entry from the archived `shard` directory, and only the hashes
+    /// from the log's tiles.
     ///
     /// # Errors
     /// As [`InclusionProof::make`], and when the shard cannot be read or does not hold the entry.
@@ -87,7 +88,7 @@ impl InclusionProof {
         if proof.root(size) == Some(root) {
             return Ok(proof);
         }
-        // The hashes of its neighbours are good ones where the tile's own hash of the entry leads to the root with them.
+        // If the tile's own leaf hash leads to the root, the sibling hashes are good and the entry is at fault.
         let leaf = tiles.leaf(index)?;
         let signed = merkle::root_of_inclusion(leaf, index, size, &proof.hashes);
         Err(match signed == Some(root) {
@@ -106,7 +107,7 @@ impl InclusionProof {
         self.index
     }
 
-    /// Checks the proof: the key signed a log that has this entry at this place. Returns the checkpoint that says so.
+    /// Checks that the key signed a log with this entry at this index. Returns the proof's checkpoint.
     pub fn check(&self, key: &VerifierKey) -> Result<Checkpoint, ProofError> {
         let checkpoint = Checkpoint::open(&self.note, key)?;
         let TreeHead { size, root } = checkpoint.head();
@@ -126,14 +127,14 @@ impl InclusionProof {
         }
     }
 
-    /// Reads a proof. It proves nothing before it is checked.
+    /// Parses a proof without checking it.
     pub fn parse(text: &str) -> Result<Self, ProofError> {
         let (head, note) = halves(text)?;
         let mut lines = head.lines();
         match lines.next() {
             Some(INCLUSION) => {}
             Some(line) if line.starts_with(OLD) => return Err(ProofError::OfGrowth),
-            _ => return Err(ProofError::Form("its first line")),
+            _ => return Err(ProofError::Form("a valid first line")),
         }
         let extra = lines.next().and_then(|line| line.strip_prefix("extra "));
         let extra = extra.ok_or(ProofError::Form("the line `extra` with the entry"))?;
@@ -154,7 +155,7 @@ impl InclusionProof {
 }
 
 impl fmt::Display for InclusionProof {
-    /// The proof's file.
+    /// Writes the proof in its file format.
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let extra = BASE64.encode(&self.entry);
         writeln!(
@@ -166,7 +167,8 @@ impl fmt::Display for InclusionProof {
     }
 }
 
-/// A log contains all that it contained earlier. Its text is the body of a c2sp.org/tlog-witness `add-checkpoint` request.
+/// Proves that a log extends an earlier version of itself. Its text is the body of a c2sp.org/tlog-witness
+/// `add-checkpoint` request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsistencyProof {
     old: u64,
@@ -197,7 +199,7 @@ impl ConsistencyProof {
         if merkle::is_consistent(old, head, &proof.hashes) {
             return Ok(proof);
         }
-        // Either the two checkpoints are of two logs, or a tile is wrong. That is no small thing to say: all leaves are asked.
+        // Either the log was forked or a tile is wrong. A fork is a serious accusation, so check every leaf first.
         let mut tiles = TileReader::new(directory, head.size);
         let (mut tree, mut was) = (Tree::default(), Tree::default().head());
         while tree.size() < head.size {
@@ -224,7 +226,7 @@ impl ConsistencyProof {
         self.old
     }
 
-    /// Checks the proof: the key signed a log that begins with the entries of `old`. Returns the checkpoint that says so.
+    /// Checks that the key signed a log that begins with the entries of `old`. Returns the proof's checkpoint.
     pub fn check(&self, old: TreeHead, key: &VerifierKey) -> Result<Checkpoint, ProofError> {
         if old.size != self.old {
             return Err(ProofError::OtherOld {
@@ -242,7 +244,7 @@ impl ConsistencyProof {
         }
     }
 
-    /// Reads a proof. It proves nothing before it is checked.
+    /// Parses a proof without checking it.
     pub fn parse(text: &str) -> Result<Self, ProofError> {
         let (head, note) = halves(text)?;
         let mut lines = head.lines().peekable();
@@ -258,14 +260,14 @@ impl ConsistencyProof {
 }
 
 impl fmt::Display for ConsistencyProof {
-    /// The proof's file.
+    /// Writes the proof in its file format.
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(formatter, "old {}", self.old)?;
         write_end(formatter, &self.hashes, &self.note)
     }
 }
 
-/// What comes before the first empty line, and the note after it.
+/// Splits the text at the first empty line into the proof and the note.
 fn halves(text: &str) -> Result<(&str, &str), ProofError> {
     if text.len() > MAX_PROOF_BYTES {
         return Err(ProofError::Form("at most 155,924 bytes"));
@@ -279,12 +281,12 @@ fn number(line: Option<&str>, name: &'static str) -> Result<u64, ProofError> {
     let number = digits.and_then(|digits| Some((digits, digits.parse::<u64>().ok()?)));
     match number {
         Some((digits, number)) if digits == number.to_string() => Ok(number),
-        _ => Err(ProofError::Form("a line with a number after its name")),
+        _ => Err(ProofError::Form("a line with a name followed by a number")),
     }
 }
 
 fn hashes<'a>(lines: impl Iterator<Item = &'a str>) -> Result<Vec<Hash>, ProofError> {
-    // A tree of 2^64 entries is 64 high, and no proof has a hash of each level twice.
+    // A tree of 2^64 entries has 64 levels, and no proof has two hashes for every level.
     let hash = |line| <[u8; 32]>::try_from(BASE64.decode(line).ok()?).ok();
     let hashes: Option<Vec<Hash>> = lines
         .take(65)
@@ -292,7 +294,7 @@ fn hashes<'a>(lines: impl Iterator<Item = &'a str>) -> Result<Vec<Hash>, ProofEr
         .collect();
     match hashes {
         Some(hashes) if hashes.len() <= 64 => Ok(hashes),
-        _ => Err(ProofError::Form("at most 64 lines with a hash in base64")),
+        _ => Err(ProofError::Form("at most 64 lines, each with a hash in base64")),
     }
 }
 
@@ -303,12 +305,12 @@ fn write_end(formatter: &mut fmt::Formatter<'_>, hashes: &[Hash], note: &str) ->
     write!(formatter, "\n{note}")
 }
 
-/// A proof cannot be made.
+/// Why building a proof failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ProveError {
-    #[error("the checkpoint covers {size} entries, so entry {index} is not among them")]
+    #[error("the checkpoint covers only {size} entries, which do not include entry {index}")]
     NotCovered { index: u64, size: u64 },
-    #[error("a log of {old} entries does not grow into one of {new}")]
+    #[error("a log of {old} entries cannot grow into one of {new}")]
     Backwards { old: u64, new: u64 },
     #[error(transparent)]
     Tile(#[from] TileError),
@@ -316,16 +318,16 @@ pub enum ProveError {
     Shard(#[from] VerifyError),
     #[error("entry {index} is not in the shard {}", path.display())]
     OtherShard { index: u64, path: PathBuf },
-    /// The entry that was found is not the one that the checkpoint was signed over.
-    #[error("entry {index}, as it was found there, is not the one that was signed")]
+    /// The entry that was found does not match the checkpoint.
+    #[error("the stored entry {index} is not the one that was signed")]
     OtherEntry { index: u64 },
-    /// The tiles are good ones, but of another log than the checkpoint.
-    #[error("the tiles are not those of the {size} entries that the checkpoint was signed over")]
+    /// The tiles are well formed, but do not match the checkpoint.
+    #[error("the tiles do not match the {size} entries that the checkpoint covers")]
     Unsigned { size: u64 },
-    /// The later log does not begin as the earlier one.
+    /// The later log does not extend the earlier one.
     #[error(
-        "the first {old} of the {new} entries are not those that the earlier checkpoint was signed over: there are two \
-         logs of one name"
+        "the first {old} of the {new} entries do not match the earlier checkpoint: two different logs have the same \
+         name"
     )]
     Fork { old: u64, new: u64 },
 }
@@ -334,21 +336,23 @@ impl ProveError {
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
             Self::NotCovered { .. } => {
-                Some("give a later checkpoint; where the log is written, one is made every second")
+                Some("pass a later checkpoint; a log that is being written gets one every second")
             }
-            Self::Backwards { .. } => Some("give the older checkpoint as the earlier one"),
+            Self::Backwards { .. } => Some("pass the older of the two checkpoints to --since"),
             Self::Tile(TileError::Missing { .. }) => Some(
-                "start the authority, which derives the tiles from the journal; where shards were archived, `dta audit restore-tiles` does; for an entry that was archived give its shard with --shard",
+                "start the authority to rebuild the tiles from the journal, or run `dta audit restore-tiles` if \
+                 shards were archived; for an archived entry, pass its shard with --shard",
             ),
             Self::Shard(error) => error.remedy(),
             Self::OtherShard { .. } => Some(
-                "a shard's directory is named by its first entry: give the last one that is not higher",
+                "a shard's directory is named after its first entry: pass the one with the highest number that does \
+                 not exceed the entry's index",
             ),
             Self::Tile(_) | Self::Unsigned { .. } => Some(
-                "keep `tile` and run `dta audit verify`, which tells a wrong tile from a rewritten entry",
+                "keep `tile` and run `dta audit verify` to find out whether a tile is wrong or an entry was rewritten",
             ),
             Self::OtherEntry { .. } => Some(
-                "it was changed: keep that file, and find the entry in another copy of the log or of the shard",
+                "the entry was changed: keep that file, and look for the original in another copy of the log or shard",
             ),
             Self::Fork { .. } => {
                 Some("keep both checkpoints: together they show that a log was rewritten")
@@ -356,7 +360,7 @@ impl ProveError {
         }
     }
 
-    /// Whether something was found wrong, as against something not being there.
+    /// Whether something was found to be wrong, rather than missing.
     pub fn is_verdict(&self) -> bool {
         match self {
             Self::Tile(TileError::Missing { .. } | TileError::Io { .. })
@@ -367,33 +371,33 @@ impl ProveError {
     }
 }
 
-/// A proof is refused.
+/// Why a proof is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ProofError {
     #[error("it is not a proof: expected {0}")]
     Form(&'static str),
-    #[error("it proves that a log grew out of an earlier one, and not that an entry is in it")]
+    #[error("it proves that a log extends an earlier one, not that an entry is in the log")]
     OfGrowth,
-    #[error("it proves that an entry is in a log, and not that the log grew out of an earlier one")]
+    #[error("it proves that an entry is in a log, not that the log extends an earlier one")]
     OfEntry,
-    #[error("its checkpoint is refused: {0}")]
+    #[error("its checkpoint was rejected: {0}")]
     Checkpoint(#[from] CheckpointFault),
-    #[error("it does not show that the entry is number {index} of the {size} that were signed")]
+    #[error("it does not prove that the entry is number {index} of the {size} signed entries")]
     NotIncluded {
         index: u64,
         /// How many entries were signed.
         size: u64,
     },
-    /// What was signed is not an entry.
-    #[error("what it proves is not an entry: {0}")]
+    /// The signed data is not an entry.
+    #[error("the data in the proof is not an entry: {0}")]
     Entry(#[from] EntryFault),
-    /// The entry is signed at another place than it says.
-    #[error("the entry says that it is number {said}, and is number {index}")]
+    /// The entry's `index` field differs from its position in the signed tree.
+    #[error("the entry claims to be number {said}, but is number {index}")]
     Index { said: u64, index: u64 },
-    #[error("it begins at {found} entries, the earlier checkpoint has {expected}")]
+    #[error("it starts from {found} entries, but the earlier checkpoint covers {expected}")]
     OtherOld { found: u64, expected: u64 },
     #[error(
-        "it does not show that the log of {new} entries begins with the {old} of the earlier checkpoint"
+        "it does not prove that the log of {new} entries begins with the {old} entries of the earlier checkpoint"
     )]
     Inconsistent { old: u64, new: u64 },
 }
@@ -401,18 +405,18 @@ pub enum ProofError {
 impl ProofError {
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
-            Self::Form(_) => Some("give the file that `dta audit prove` wrote"),
-            Self::OfGrowth => Some("give the checkpoint that it was made from, too: --since FILE"),
+            Self::Form(_) => Some("pass the file that `dta audit prove` wrote"),
+            Self::OfGrowth => Some("also pass the checkpoint that the proof starts from: --since FILE"),
             Self::OfEntry => Some("leave out --since"),
             Self::Checkpoint(_) => {
-                Some("check that proof and verifier key belong to the same authority")
+                Some("check that the proof and the verifier key belong to the same authority")
             }
-            Self::OtherOld { .. } => Some("give the checkpoint that the proof was made from"),
+            Self::OtherOld { .. } => Some("pass the checkpoint that the proof starts from"),
             Self::NotIncluded { .. }
             | Self::Index { .. }
             | Self::Entry(_)
             | Self::Inconsistent { .. } => Some(
-                "ask for the proof again; if it is refused again, keep it and compare the log with another copy",
+                "ask for the proof again; if that one fails too, keep it and compare the log with another copy",
             ),
         }
     }

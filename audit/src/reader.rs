@@ -20,30 +20,30 @@ pub enum Fault {
     Frame(#[from] FrameFault),
     #[error(transparent)]
     Entry(#[from] EntryFault),
-    #[error("it says index {found}")]
+    #[error("it has index {found}")]
     Index { found: u64 },
     /// An entry is older than the one before it.
-    #[error("its time {time} is before that of the entry before it, {last}")]
+    #[error("its time {time} is earlier than the previous entry's, {last}")]
     Time {
         time: Timestamp,
         /// The time of the entry before it.
         last: Timestamp,
     },
     /// The first entry of a later shard is not the one that continues the log.
-    #[error("it is not `shard-opened` with the checkpoint over the entries before it")]
+    #[error("it is not a `shard-opened` entry with the checkpoint for the preceding entries")]
     NotContinued,
-    #[error("it is `shard-opened`, which only begins a shard")]
+    #[error("it is a `shard-opened` entry, but is not at the start of a shard")]
     ShardWithin,
     /// An entry that only a running authority writes comes after `stop`.
-    #[error("it stands after `stop`, and only a running authority writes such an entry")]
+    #[error("it comes after `stop`, but only a running authority writes such an entry")]
     AfterStop,
 }
 
-/// A record that was durable once is not what was written.
+/// A record that was once durable is damaged or was changed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("entry {index} at byte {offset} of {}: {fault}", path.display())]
 pub struct BadEntry {
-    /// The journal: a log has one for each of its shards.
+    /// The journal's path. A log has one journal per shard.
     pub path: PathBuf,
     /// The index that the entry there should have.
     pub index: u64,
@@ -55,7 +55,7 @@ pub struct BadEntry {
 /// A journal cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ReadError {
-    #[error("the journal cannot be read")]
+    #[error("cannot read the journal")]
     Io(#[from] io::Error),
     #[error(transparent)]
     Header(#[from] HeaderFault),
@@ -63,25 +63,25 @@ pub(crate) enum ReadError {
     BadEntry(#[from] BadEntry),
     #[error(transparent)]
     Gap(#[from] ShardGap),
-    #[error("the journal is of the log {found:?}, expected {expected:?}")]
+    #[error("the journal belongs to the log {found:?}, expected {expected:?}")]
     OtherOrigin { found: String, expected: String },
-    #[error("{} holds other entries", than.display())]
+    #[error("{} holds different entries", than.display())]
     OtherShard { than: PathBuf },
-    #[error("it begins with entry {first}, so its folder should be called {first:012}")]
+    #[error("it begins with entry {first}, so its folder should be named {first:012}")]
     Misnamed { first: u64 },
 }
 
 /// A shard does not begin where the one before it ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("it begins with entry {first}, but the shard before it ends before entry {expected}")]
+#[error("it begins with entry {first}, but the previous shard ends just before entry {expected}")]
 pub struct ShardGap {
     /// The index of its first entry.
     pub first: u64,
-    /// What that should be.
+    /// The index at which it should begin.
     pub expected: u64,
 }
 
-/// Checks the entry of a record whose checksum is good: its form, that it is the one that comes here, and its time.
+/// Checks the form, index and time of an entry whose record has a valid checksum.
 pub(crate) fn check_entry<'a>(
     entry: &'a [u8],
     index: u64,
@@ -101,19 +101,19 @@ pub(crate) fn check_entry<'a>(
     }
 }
 
-/// Whole records one after another, as they stand in a journal.
+/// Complete consecutive records, as stored in a journal.
 #[derive(Debug, Default)]
 pub(crate) struct Block {
     /// The index of the first one.
     pub(crate) first: u64,
     /// Where it starts in the journal.
     pub(crate) offset: u64,
-    /// The records, and behind `end` what is of no account.
+    /// The records. Bytes after `end` are meaningless.
     pub(crate) bytes: Vec<u8>,
     pub(crate) end: usize,
 }
 
-/// Bytes of a journal that are read at once; more than the longest record.
+/// How many bytes of a journal to read at once. Larger than the longest record.
 const BLOCK_BYTES: usize = 1 << 20;
 
 /// What comes next in a journal.
@@ -121,7 +121,7 @@ const BLOCK_BYTES: usize = 1 << 20;
 pub(crate) enum Step<'a> {
     /// A good entry.
     Entry(Entry<'a>),
-    /// Bytes at the end that no good entry follows: what a crash leaves, or a record being written.
+    /// Trailing bytes with no good entry after them: left by a crash, or a record that is still being written.
     Torn(BadEntry),
     /// The end, right after a good entry.
     End,
@@ -144,7 +144,8 @@ pub(crate) struct JournalReader {
 }
 
 impl JournalReader {
-    /// Reads the header; the file's length is taken now, so a growing journal is read up to here. `path` is how errors call it.
+    /// Reads the header and notes the file's current length, where reading stops even if the journal grows. `path` is
+    /// for error messages.
     pub(crate) fn new(path: PathBuf, mut file: File) -> Result<Self, ReadError> {
         let length = file.seek(SeekFrom::End(0))?;
         file.seek(SeekFrom::Start(0))?;
@@ -179,7 +180,7 @@ impl JournalReader {
         &self.before
     }
 
-    /// The index that the next entry has.
+    /// The index of the next entry.
     pub(crate) fn index(&self) -> u64 {
         self.index
     }
@@ -189,7 +190,7 @@ impl JournalReader {
         self.offset == self.length
     }
 
-    /// Goes on where the shard `previous` ended.
+    /// Continues where the shard `previous` ended.
     pub(crate) fn following(mut self, previous: &Self) -> Result<Self, ReadError> {
         if self.index != previous.index {
             return Err(ReadError::Gap(ShardGap {
@@ -219,7 +220,7 @@ impl JournalReader {
         self.offset
     }
 
-    /// Where the batch of the last good record begins: everything before it was on the disk when that one was written.
+    /// Where the last good record's batch begins. Everything before that point was on disk when the record was written.
     pub(crate) fn synced(&self) -> u64 {
         self.synced
     }
@@ -229,7 +230,7 @@ impl JournalReader {
         self.length
     }
 
-    /// Whether this is the file that is read.
+    /// Whether this metadata describes the file being read.
     pub(crate) fn is_file(&self, found: &Metadata) -> bool {
         let own = self.file.get_ref().metadata();
         own.is_ok_and(|own| (own.dev(), own.ino()) == (found.dev(), found.ino()))
@@ -253,7 +254,7 @@ impl JournalReader {
             };
         }
         let (index, offset) = (self.index, self.offset);
-        // The checksum matched: what is wrong from here on was written so, and is no torn tail.
+        // The checksum matched, so any fault from here on was written that way and is not a torn tail.
         let head = match check_entry(&self.entry, index, self.last, &mut self.shapes) {
             Ok(head) => head,
             Err(fault) => return Err(self.bad_entry(fault).into()),
@@ -264,7 +265,7 @@ impl JournalReader {
         Ok(Step::Entry(head.at(offset)))
     }
 
-    /// The next record is not what was written.
+    /// Attributes a fault to the next record.
     fn bad_entry(&self, fault: Fault) -> BadEntry {
         BadEntry {
             path: self.path.clone(),
@@ -318,8 +319,8 @@ impl JournalReader {
         Ok(())
     }
 
-    /// Goes back to a record that [`JournalReader::fill`] has passed, or stays where it is; `last` is the time of the entry
-    /// before it.
+    /// Moves back to a record that [`JournalReader::fill`] has passed, or stays in place. `last` is the time of the
+    /// preceding entry.
     pub(crate) fn go_to(&mut self, index: u64, offset: u64, last: Timestamp) -> io::Result<()> {
         (self.index, self.offset, self.last) = (index, offset, last);
         self.file.seek(SeekFrom::Start(offset)).map(|_| ())

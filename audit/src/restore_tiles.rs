@@ -30,7 +30,7 @@ pub fn restore_tiles(
         ..VerifyOptions::default()
     };
     match verify(directory, key, options) {
-        // A tile is called wrong only where the entries are those that were signed.
+        // Verification blames a tile only if the entries match the signed ones.
         Ok(_) | Err(VerifyError::Tile(_) | VerifyError::ArchivedTile(_)) => {}
         Err(error) => return Err(error.into()),
     }
@@ -57,19 +57,19 @@ pub fn restore_tiles(
     Ok(writer.size())
 }
 
-/// The tiles were not made.
+/// Why restoring the tiles failed.
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreTilesError {
     #[error(transparent)]
     Open(#[from] Box<OpenError>),
     #[error(transparent)]
     Verify(#[from] VerifyError),
-    #[error("the log begins with entry {begin}: the shards before it are needed, too")]
+    #[error("the log begins with entry {begin}; the earlier shards are needed too")]
     Incomplete {
-        /// The first entry that is there.
+        /// The first available entry.
         begin: u64,
     },
-    #[error("a tile cannot be written")]
+    #[error("cannot write a tile")]
     Write(#[source] io::Error),
 }
 
@@ -78,8 +78,8 @@ impl RestoreTilesError {
         match self {
             Self::Open(error) => error.remedy(),
             Self::Verify(error) => error.remedy(),
-            Self::Incomplete { .. } => Some("give each archived shard with --shard"),
-            Self::Write(_) => Some("check owner, permissions and space of the log's directory"),
+            Self::Incomplete { .. } => Some("pass each archived shard with --shard"),
+            Self::Write(_) => Some("check the owner, permissions and free space of the log's directory"),
         }
     }
 }

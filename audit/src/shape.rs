@@ -12,18 +12,18 @@ use crate::entry::{Envelope, Field};
 /// How many shapes are kept: a log has few kinds of entries at a time.
 const SHAPES: usize = 4;
 
-/// Integers of so many digits are below 2^53.
+/// An integer with this many digits is below 2^53.
 const DIGITS: usize = 15;
 
-/// The shapes of entries that were read lately.
+/// The shapes of recently read entries.
 #[derive(Debug, Default)]
 pub(crate) struct Shapes {
-    /// The one that fitted last comes first.
+    /// The most recently matched shape comes first.
     known: Vec<Shape>,
 }
 
 impl Shapes {
-    /// As [`canonical::check`], word for word.
+    /// Returns exactly the same result as [`canonical::check`].
     pub(crate) fn check<'a>(&mut self, bytes: &'a [u8]) -> Result<Envelope<'a>, NotCanonical> {
         if let Ok(text) = std::str::from_utf8(bytes) {
             for at in 0..self.known.len() {
@@ -52,10 +52,10 @@ struct Shape {
     end: Vec<u8>,
 }
 
-/// A value, of which only the place is known.
+/// The position of one value in a shape.
 #[derive(Debug)]
 struct Known {
-    /// The bytes between the value before it and this one; the quotes of strings are among them.
+    /// The bytes between the previous value and this one, including the quotes around strings.
     before: Vec<u8>,
     kind: Kind,
     field: Option<Field>,
@@ -68,7 +68,7 @@ enum Kind {
 }
 
 impl Shape {
-    /// The shape of an entry whose values stand at these places; none when it is not made of strings and integers alone.
+    /// The shape of an entry with values at these positions. `None` unless they are all strings or integers.
     fn of(bytes: &[u8], fields: &[(Option<Field>, Range<usize>)]) -> Option<Self> {
         let mut values = Vec::with_capacity(fields.len());
         let mut after = 0;
@@ -89,7 +89,7 @@ impl Shape {
         Some(Self { values, end })
     }
 
-    /// The fields of an entry of this shape; none when it has another, or is to be looked at in full.
+    /// The fields of an entry with this shape. `None` if it has another shape or needs the full check.
     fn fit<'a>(&self, text: &'a str) -> Option<Envelope<'a>> {
         let mut envelope = Envelope::of(text);
         let bytes = text.as_bytes();
@@ -108,7 +108,7 @@ impl Shape {
     }
 }
 
-/// How long a string is that ends with a quote before anything else that is special in a string.
+/// The length of a string, if its closing quote comes before any other special character.
 fn plain_text(bytes: &[u8]) -> Option<usize> {
     let mut length = plain_bytes(bytes);
     loop {
@@ -120,7 +120,7 @@ fn plain_text(bytes: &[u8]) -> Option<usize> {
     }
 }
 
-/// How many digits an integer of 1 to 15 digits has; none for one that is longer or begins with a needless zero.
+/// The length of an integer of 1 to 15 digits. `None` if it is longer or has a leading zero.
 fn short_integer(bytes: &[u8]) -> Option<usize> {
     let digits = bytes.iter().take_while(|byte| byte.is_ascii_digit());
     match (digits.count(), bytes.first()?) {

@@ -25,14 +25,14 @@ pub(crate) struct Shard {
     pub(crate) first: u64,
     /// The tree over the entries before it.
     pub(crate) before: Tree,
-    /// The log that it says it is of.
+    /// The log that it claims to belong to.
     origin: String,
-    /// The directory that it lies in, with its checkpoint.
+    /// The directory that holds the journal and its checkpoint.
     pub(crate) directory: PathBuf,
     pub(crate) file: File,
 }
 
-/// A journal that cannot be read, and where it is.
+/// A read error, with the journal's path.
 pub(crate) type PathError = (PathBuf, ReadError);
 
 impl Shard {
@@ -59,7 +59,7 @@ impl Shard {
         self.directory.join(JOURNAL)
     }
 
-    /// Refuses it unless `other` begins with all of it.
+    /// Fails unless this journal is a prefix of `other`.
     fn is_part_of(&self, other: &Self) -> Result<(), PathError> {
         let path = self.path();
         let failed = |error: io::Error| (path.clone(), error.into());
@@ -79,7 +79,7 @@ impl Shard {
         }
     }
 
-    /// A first look at all its records.
+    /// Makes a quick first pass over the journal's records.
     pub(crate) fn outline(self) -> Result<Outline, PathError> {
         let path = self.path();
         let mut reader = self.read()?;
@@ -110,7 +110,7 @@ pub(crate) fn shard_directory(log: &Path, first: u64) -> PathBuf {
 /// that they are contiguous. A shard from `elsewhere` is never ignored: it is listed, is a copy of a listed one, or is
 /// refused.
 pub(crate) fn find(directory: &Path, elsewhere: &[PathBuf]) -> Result<Vec<Shard>, PathError> {
-    // The journal first: if it is closed meanwhile, it is found again below and left out.
+    // Open the current journal first. If its shard is closed meanwhile, the code below finds it again and skips it.
     let journal = Shard::open(directory)?;
     let mut shards: Vec<Shard> = Vec::new();
     for folder in &folders(&directory.join(SHARDS))? {
@@ -119,7 +119,7 @@ pub(crate) fn find(directory: &Path, elsewhere: &[PathBuf]) -> Result<Vec<Shard>
             let misnamed = ReadError::Misnamed { first: shard.first };
             return Err((shard.path(), misnamed));
         }
-        // One that begins with the journal is what a rotation left that did not come to its end.
+        // A shard that begins where the current journal does is left over from an interrupted rotation.
         if shard.first < journal.first {
             shards.push(shard);
         }
@@ -144,7 +144,7 @@ pub(crate) fn find(directory: &Path, elsewhere: &[PathBuf]) -> Result<Vec<Shard>
     Ok(shards)
 }
 
-/// The shards' folders; drafts, which end in `.new`, are none.
+/// The shards' folders, except drafts, whose names end in `.new`.
 fn folders(directory: &Path) -> Result<Vec<PathBuf>, PathError> {
     let failed = |error: io::Error| (directory.to_owned(), error.into());
     let listing = match fs::read_dir(directory) {
@@ -165,7 +165,7 @@ fn folders(directory: &Path) -> Result<Vec<PathBuf>, PathError> {
     Ok(folders)
 }
 
-/// How long these journals are together.
+/// The total size of these journals.
 pub(crate) fn total_bytes(shards: &[Shard]) -> Result<u64, PathError> {
     let length = |shard: &Shard| match shard.file.metadata() {
         Ok(found) => Ok(found.len()),
@@ -174,14 +174,14 @@ pub(crate) fn total_bytes(shards: &[Shard]) -> Result<u64, PathError> {
     shards.iter().map(length).sum()
 }
 
-/// Every entry of a log, through all its shards.
+/// Reads a log's entries across all its shards.
 #[derive(Debug)]
 pub(crate) struct LogReader {
     current: JournalReader,
     path: PathBuf,
     /// The remaining shards, in reverse order.
     rest: Vec<Shard>,
-    /// Bytes of the journals that were read to their end.
+    /// The total size of the journals already read, in bytes.
     before: u64,
 }
 
@@ -213,7 +213,7 @@ impl LogReader {
         self.before + self.current.offset()
     }
 
-    /// Looks at the journal again, at the end of all that was read. Says whether it is at its end for good or for now.
+    /// Checks whether the journal has grown. Returns `true` if there is still nothing more to read.
     pub(crate) fn look_again(&mut self) -> Result<bool, PathError> {
         if !self.rest.is_empty() {
             return Ok(false);
@@ -221,15 +221,15 @@ impl LogReader {
         let failed = |error: io::Error| -> PathError { (self.path.clone(), error.into()) };
         self.current.look_again().map_err(failed)?;
         if self.current.length() < self.current.offset() {
-            return Err(failed(io::Error::other("it was cut while it was read")));
+            return Err(failed(io::Error::other("it was truncated while being read")));
         }
         Ok(self.current.is_at_end())
     }
 
-    /// Goes on with those of these journals that follow on the one that is at its end.
+    /// Continues with the journals in `found` that follow the finished one.
     pub(crate) fn go_on_with(&mut self, found: Vec<Shard>) {
         let (first, next) = (self.current.before().size(), self.current.index());
-        // One without entries would follow on itself.
+        // An empty journal would be its own successor.
         if next == first || !found.iter().any(|shard| shard.first == next) {
             return;
         }
@@ -238,19 +238,19 @@ impl LogReader {
         self.rest.reverse();
     }
 
-    /// Whether the journal was written to since it was opened, or closed: then another file has its place.
+    /// Whether the journal has grown since it was opened, or was closed and replaced by another file.
     pub(crate) fn has_grown(&self) -> bool {
         fs::metadata(&self.path)
             .is_ok_and(|found| found.len() > self.current.length() || !self.current.is_file(&found))
     }
 
-    /// Passes over the entries before `index`, without a look at them.
+    /// Skips the entries before `index` without checking them.
     pub(crate) fn skip_to(&mut self, index: u64) -> Result<(), PathError> {
         let skipped = self.current.skip_to(index);
         skipped.map_err(|error| (self.path.clone(), error))
     }
 
-    /// Its file.
+    /// The path of the journal being read.
     pub(crate) fn path(&self) -> &Path {
         &self.path
     }
@@ -273,7 +273,7 @@ impl LogReader {
         gone.map_err(|error| (self.path.clone(), error.into()))
     }
 
-    /// Goes on in the next journal where one was read to its end.
+    /// Moves to the next journal if the current one is finished.
     fn next_journal(&mut self) -> Result<(), PathError> {
         while self.current.is_at_end() {
             let Some(next) = self.rest.pop() else {
@@ -318,5 +318,5 @@ pub(crate) fn check_first(entry: &[u8], before: &Tree) -> Result<Option<String>,
     }
 }
 
-/// How many days a closed shard stays in its log: a start reads the nonces and permits of 33 days from them.
+/// How many days a closed shard stays in its log. Startup reads the last 33 days of nonces and permits from the shards.
 pub const SHARD_STAYS_DAYS: u64 = 34;

@@ -1,4 +1,4 @@
-//! Offline: show the entries of a log, through all its shards.
+//! Shows a log's entries offline, across all its shards.
 
 use std::ops::ControlFlow;
 use std::path::Path;

@@ -12,9 +12,9 @@ pub(crate) enum Place {
     Running,
     /// Also between two runs.
     Anywhere,
-    /// It ends a run.
+    /// At the end of a run.
     Stop,
-    /// It begins one.
+    /// At the start of a run.
     Start,
     /// At the beginning of a later shard.
     ShardStart,
@@ -29,7 +29,7 @@ impl Place {
             "start" => Self::Start,
             "stop" => Self::Stop,
             "shard-opened" => Self::ShardStart,
-            // The log's own, and those of the ceremonies that work on a stopped D-TA.
+            // The log's own events, and those of ceremonies that work on a stopped D-TA.
             "start-refused" | "unsigned-found" | "anchor-added" | "log-repaired"
             | "log-unblocked" | "clock-fault" | "restored" | "admin-pin-used" | "admin-renewed"
             | "user-pin-reset" => Self::Anywhere,
@@ -46,7 +46,7 @@ pub(crate) struct Story {
 }
 
 impl Story {
-    /// Takes the next entry. `begins` says whether it is the first of a later shard.
+    /// Processes the next entry. `begins` is true for the first entry of a later shard.
     pub(crate) fn next(&mut self, place: Place, begins: bool) -> Result<(), Fault> {
         match place {
             Place::ShardStart if !begins => return Err(Fault::ShardWithin),

@@ -8,8 +8,8 @@ use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
 
 use crate::{Hash, Hex};
 
-/// HMAC-SHA256(log key, A): how an identity appears in an entry. Without the log key it says nothing
-/// about the identity; with it, an auditor can answer "was a share issued for this identity".
+/// HMAC-SHA256(log key, A): how an identity appears in an entry. Without the log key, a tag reveals nothing about the
+/// identity. With the key, an auditor can check whether an identity got a share.
 pub type IdentityTag = Hex<32>;
 
 /// The secret key of the identity tags: 32 random bytes, kept sealed like a customer's key.
@@ -20,14 +20,14 @@ impl LogKey {
     /// A fresh random key.
     ///
     /// # Errors
-    /// When the operating system gives no randomness.
+    /// When the operating system's random number generator fails.
     pub fn random() -> Result<Self, getrandom::Error> {
         let mut bytes = Box::new([0; 32]);
         getrandom::fill(bytes.as_mut_slice())?;
         Ok(Self(bytes))
     }
 
-    /// The key that was sealed earlier.
+    /// Rebuilds the key from its unsealed bytes.
     pub fn from_bytes(bytes: &[u8; 32]) -> Self {
         Self(Box::new(*bytes))
     }

@@ -9,10 +9,10 @@ use std::path::{Path, PathBuf};
 
 use crate::MAX_ENTRY_BYTES;
 
-/// Hashes of a full tile, and entries of a full bundle.
+/// The number of hashes in a full tile, and of entries in a full bundle.
 pub(crate) const WIDTH: u64 = 256;
 
-/// The most bytes that a tile or a bundle can have: full, of the longest entries, each after its length.
+/// The maximum size of a tile or bundle: a full bundle of the longest entries, each with its length prefix.
 pub(crate) const MAX_TILE_BYTES: u64 = WIDTH * (2 + MAX_ENTRY_BYTES as u64);
 
 /// The folder of all tiles in the log's directory.
@@ -23,7 +23,7 @@ pub(crate) const TILES: &str = "tile";
 pub(crate) enum Content {
     /// Hashes of this level, 0 to 7: level 7 covers more entries than there can be.
     Hashes(u8),
-    /// Entries, each after its length in 16 bits, big endian.
+    /// Entries, each prefixed with its 16-bit big-endian length.
     Entries,
 }
 
@@ -41,7 +41,7 @@ pub(crate) struct Tile {
 pub(crate) const MAX_LEVEL: u8 = 7;
 
 impl Tile {
-    /// The tile with all 256 that `self` is the beginning of.
+    /// The full tile, 256 wide, that begins with `self`.
     fn full(self) -> Self {
         Self {
             width: WIDTH,
@@ -49,7 +49,7 @@ impl Tile {
         }
     }
 
-    /// The entries that its hash or entry number `at` is over.
+    /// The entries covered by this tile's hash or entry number `at`.
     pub(crate) fn covers(self, at: u64) -> Range<u64> {
         let before = Self { width: at, ..self }.needs();
         before..Self {
@@ -59,7 +59,7 @@ impl Tile {
         .needs()
     }
 
-    /// How many entries a log must have for this tile to be.
+    /// How many entries a log needs for this tile to exist.
     pub(crate) fn needs(self) -> u64 {
         let level = match self.content {
             Content::Hashes(level) => level,
@@ -69,17 +69,17 @@ impl Tile {
         hashes.saturating_mul(WIDTH.saturating_pow(level.into()))
     }
 
-    /// Where the folder of its partial tiles is, in the log's directory.
+    /// The folder of its partial tiles, relative to the log's directory.
     pub(crate) fn partials(self) -> PathBuf {
         format!("{}.p", self.full()).into()
     }
 
-    /// Its place in the log's directory.
+    /// Its path, relative to the log's directory.
     pub(crate) fn path(self) -> PathBuf {
         self.to_string().into()
     }
 
-    /// The tile at a place in the log's directory; none if no tile is ever there.
+    /// The tile at a path relative to the log's directory, or `None` if no tile has that path.
     pub(crate) fn at(path: &Path) -> Option<Self> {
         let text = path.to_str()?;
         let (content, rest) = text
@@ -100,13 +100,13 @@ impl Tile {
             index,
             width,
         };
-        // A tile has one name: what was read too generously above is caught here.
+        // Each tile has exactly one name. This catches whatever the lenient parsing above let through.
         (tile.to_string() == text && (1..=WIDTH).contains(&width)).then_some(tile)
     }
 }
 
 impl fmt::Display for Tile {
-    /// The place in the log's directory, as `tile/0/x001/234.p/5`.
+    /// The path relative to the log's directory, such as `tile/0/x001/234.p/5`.
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.content {
             Content::Hashes(level) => write!(formatter, "{TILES}/{level}")?,

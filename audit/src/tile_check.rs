@@ -8,20 +8,20 @@ use std::path::{Path, PathBuf};
 use crate::tile::{Content, MAX_TILE_BYTES, TILES, Tile, WIDTH};
 use crate::{TileError, files};
 
-/// How often a tile is looked for: while the log grows, one that was there takes the place of another between two looks.
+/// How many times to look for a tile. In a growing log, one file can replace another during the search.
 pub(crate) const LOOKS: usize = 3;
 
-/// The right edge of the tiles as they should be.
+/// The expected right edge of the tiles.
 #[derive(Debug)]
 pub(crate) struct TileCheck {
     directory: PathBuf,
-    /// The tiles of a log of this size must be there; those of a larger one may.
+    /// The tiles for a log of this size must exist. Tiles for a larger log may exist too.
     signed: u64,
     /// The bundles of earlier entries may have been archived with their shards.
     bundles_from: u64,
     size: u64,
     levels: Vec<Vec<[u8; 32]>>,
-    /// The last bundle, and where each of its entries ends; none when its first entries are not known.
+    /// The last bundle, and where each of its entries ends. `None` if its first entries are unknown.
     bundle: Option<Vec<u8>>,
     ends: Vec<usize>,
     tiles: Tiles,
@@ -32,16 +32,16 @@ pub(crate) struct TileCheck {
 pub(crate) struct Tiles {
     /// How many files were compared with the entries.
     pub(crate) checked: u64,
-    /// The first one that is missing and that a start of the authority derives from the journals.
+    /// The first missing tile that the authority can derive from the journals at startup.
     pub(crate) underived: Option<PathBuf>,
-    /// One that belongs to the largest log, and how many entries that has.
+    /// The tile that implies the largest log, and that log's size.
     pub(crate) largest: Option<(PathBuf, u64)>,
-    /// Files whose names are those of no tile.
+    /// Files whose names are not tile names.
     pub(crate) strays: Vec<PathBuf>,
 }
 
 impl TileCheck {
-    /// Begins with the first entry of the log in `directory`; none when there are no tiles.
+    /// Starts at the first entry of the log in `directory`. Returns `None` if the log has no tiles.
     pub(crate) fn new(directory: &Path, signed: u64, bundles_from: u64) -> Option<Self> {
         directory.join(TILES).is_dir().then(|| Self {
             directory: directory.to_owned(),
@@ -55,8 +55,8 @@ impl TileCheck {
         })
     }
 
-    /// Adds the next leaf, with its entry where that is known, and compares the tiles that it fills. `whole` is what
-    /// [`Tree::push_leaf`](crate::tree::Tree::push_leaf) said of the leaf.
+    /// Adds the next leaf, with its entry if known, and checks the tiles that it completes. `whole` is what
+    /// [`Tree::push_leaf`](crate::tree::Tree::push_leaf) returned for the leaf.
     pub(crate) fn push(
         &mut self,
         leaf: [u8; 32],
@@ -136,7 +136,7 @@ impl TileCheck {
         compared
     }
 
-    /// Compares a tile, of which so much is known, and its partial ones.
+    /// Compares a tile and its partial tiles with the known content.
     fn compare(
         &mut self,
         content: Content,
@@ -160,12 +160,12 @@ impl TileCheck {
         if needed.needs() <= self.bundles_from {
             return Err(TileError::Missing { path });
         }
-        // The disk was full, or a copy was taken meanwhile: all that it is derived from is in the journals that are here.
+        // The disk was full, or the log was copied while in use. The available journals are enough to derive the tile.
         self.tiles.underived.get_or_insert(path);
         Ok(())
     }
 
-    /// Compares the full tile and the partial ones, and says whether what is needed is among them.
+    /// Compares the full and partial tiles. Returns whether one of them covers `needed`.
     fn compare_files(
         &mut self,
         full: Tile,
@@ -176,7 +176,7 @@ impl TileCheck {
         let mut widths = widths(&self.directory.join(full.partials()))?;
         widths.sort_unstable();
         for width in widths {
-            // One that is wider than what is known is of a log that has grown since, and took the place of a narrower one.
+            // A tile wider than the known content replaced a narrower one when the log grew.
             if width <= known.count() || !there {
                 let found = self.compare_file(Tile { width, ..full }, known)?;
                 there |= found && width >= needed.width;
@@ -185,7 +185,7 @@ impl TileCheck {
         Ok(there)
     }
 
-    /// What of a tile a log of the signed size has.
+    /// The part of a tile that a log of the signed size has.
     fn needed(&self, full: Tile) -> Tile {
         let level = match full.content {
             Content::Hashes(level) => level,
@@ -196,7 +196,7 @@ impl TileCheck {
         Tile { width, ..full }
     }
 
-    /// Whether the file is there; if it is, it holds what is known.
+    /// Returns whether the file exists. Fails if it does not match the known content.
     fn compare_file(&mut self, tile: Tile, known: &Known<'_>) -> Result<bool, TileError> {
         let path = self.directory.join(tile.path());
         match files::read_regular(&path, MAX_TILE_BYTES) {
@@ -209,7 +209,7 @@ impl TileCheck {
                 Err(TileError::Wrong { path, other })
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
-            // No file, or a longer one than there can be.
+            // Not a regular file, or too long to be a tile.
             Err(error)
                 if matches!(
                     error.kind(),
@@ -223,7 +223,7 @@ impl TileCheck {
     }
 }
 
-/// The beginning of a tile as it should be.
+/// The expected beginning of a tile.
 enum Known<'a> {
     Hashes(&'a [[u8; 32]]),
     /// A bundle, and where its entries end.
@@ -238,7 +238,8 @@ impl Known<'_> {
         }
     }
 
-    /// The number of the first hash or entry that the file has otherwise; none when it only has too few or too many.
+    /// The position of the first hash or entry that differs in the file. `None` if the file only has too few or too
+    /// many.
     fn first_other(&self, found: &[u8]) -> Option<u64> {
         let (bytes, ends) = match self {
             Self::Hashes(hashes) => (hashes.as_flattened(), None),
@@ -277,7 +278,7 @@ pub(crate) fn widths(folder: &Path) -> Result<Vec<u64>, TileError> {
     Ok(items(folder)?.iter().filter_map(width).collect())
 }
 
-/// The tile that needs the most entries, and how many. Files that are no tiles go into `strays`.
+/// The tile that needs the most entries, and that number. Adds files that are not tiles to `strays`.
 fn largest(
     directory: &Path,
     strays: &mut Vec<PathBuf>,
@@ -291,7 +292,7 @@ fn largest(
                 folders.push(path);
                 continue;
             }
-            // A draft is what is being written, or what a crash left.
+            // A draft is still being written, or was left by a crash.
             if item.name.ends_with(".new") {
                 continue;
             }
@@ -313,7 +314,7 @@ struct Item {
     is_folder: bool,
 }
 
-/// What is in a folder; nothing when there is none.
+/// Lists a folder. A missing folder counts as empty.
 fn items(folder: &Path) -> Result<Vec<Item>, TileError> {
     let failed = |source| TileError::Io {
         path: folder.to_owned(),

@@ -25,30 +25,30 @@ pub(crate) struct TileReader {
 pub enum TileError {
     #[error("the tile {} is missing", path.display())]
     Missing { path: PathBuf },
-    #[error("the tile {} cannot be read", path.display())]
+    #[error("cannot read the tile {}", path.display())]
     Io {
         path: PathBuf,
         #[source]
         source: io::Error,
     },
-    /// Its length, or that of an entry in it, is wrong.
+    /// The tile or one of its entries has the wrong length.
     #[error("the tile {} is damaged", path.display())]
     Damaged { path: PathBuf },
-    /// An entry in a bundle is not the one whose hash is in the tile.
-    #[error("entry {index} in {} is not the one whose hash is in the tree", path.display())]
+    /// An entry in a bundle does not match its hash in the tile.
+    #[error("entry {index} in {} does not match its hash in the tree", path.display())]
     Entry { index: u64, path: PathBuf },
-    /// A file is not what the entries of the journal say.
-    #[error("the tile {} is not that of the log's entries", path.display())]
+    /// A file does not match the journal's entries.
+    #[error("the tile {} does not match the log's entries", path.display())]
     Wrong {
         path: PathBuf,
         /// The range that contains the tile's first mismatch: one entry, or all that one hash covers. Empty if the file
         /// is not a tile at all.
         other: Range<u64>,
     },
-    #[error("{} is no tile of a log of {size} entries", files::shown(path))]
+    #[error("{} is not a valid tile for a log of {size} entries", files::shown(path))]
     Stray { path: PathBuf, size: u64 },
-    /// They are not those of the tree that is known.
-    #[error("the tiles in {} are not those of the first {size} entries", directory.display())]
+    /// The tiles do not match the known tree.
+    #[error("the tiles in {} do not match the first {size} entries", directory.display())]
     Differ { directory: PathBuf, size: u64 },
 }
 
@@ -77,7 +77,7 @@ impl TileReader {
         }
     }
 
-    /// Compares the tiles with the tree whose size they are read for.
+    /// Compares the tiles with a tree of this reader's size.
     pub(crate) fn check(&mut self, tree: &Tree) -> Result<(), TileError> {
         let mut at = 0;
         for peak in tree.peaks() {
@@ -95,7 +95,7 @@ impl TileReader {
 
     /// The leaf hash of an entry.
     pub(crate) fn leaf(&mut self, index: u64) -> Result<[u8; 32], TileError> {
-        // Read in order, so that one tile is kept and not all of them.
+        // Leaves are read in order, so keep only one tile in memory.
         if index.is_multiple_of(WIDTH) {
             self.known.clear();
         }
@@ -108,7 +108,7 @@ impl TileReader {
         self.file(tile).map(|file| file.path)
     }
 
-    /// The root over the entries from `from` up to `to`, which together are a subtree that RFC 6962 splits off.
+    /// The root over the entries from `from` up to `to`, which must form an RFC 6962 subtree.
     pub(crate) fn root(&mut self, from: u64, to: u64) -> Result<[u8; 32], TileError> {
         let count = to - from;
         if count.is_power_of_two() {
@@ -141,7 +141,7 @@ impl TileReader {
         }
     }
 
-    /// An entry out of its bundle; it is the one whose hash is in the tree.
+    /// Reads an entry from its bundle and checks it against its hash in the tree.
     pub(crate) fn entry(&mut self, index: u64) -> Result<Vec<u8>, TileError> {
         let tile = self.tile(Content::Entries, index / WIDTH);
         let File { path, bytes, .. } = self.file(tile)?;
@@ -200,7 +200,7 @@ impl TileReader {
         })
     }
 
-    /// The file of just this tile; none if it is not there.
+    /// Reads exactly this tile's file, or returns `None` if it does not exist.
     fn read(&self, tile: Tile) -> Result<Option<File>, TileError> {
         let path = self.directory.join(tile.path());
         match files::read_regular(&path, MAX_TILE_BYTES) {
@@ -215,15 +215,15 @@ impl TileReader {
     }
 }
 
-/// What was read for a tile.
+/// A tile's file, as read from disk.
 struct File {
-    /// Of that many hashes or entries.
+    /// How many hashes or entries the file holds.
     width: u64,
     path: PathBuf,
     bytes: Vec<u8>,
 }
 
-/// The entries of a bundle; the last is none when the bundle ends within an entry.
+/// The entries of a bundle. The last item is `None` if the bundle ends in the middle of an entry.
 pub(crate) fn entries(bundle: &[u8]) -> impl Iterator<Item = Option<&[u8]>> {
     let mut rest = bundle;
     std::iter::from_fn(move || {

@@ -23,16 +23,16 @@ pub(crate) struct TileWriter {
     levels: Vec<Vec<[u8; 32]>>,
     /// The last bundle.
     bundle: Vec<u8>,
-    /// Bundles that hold no entry from here on are not written: their shards were taken out of the log.
+    /// Bundles that end before this entry are not written, because their shards were removed from the log.
     bundles_from: u64,
     /// How many files differed from the journal.
     pub(crate) corrected: u64,
-    /// Whether the partial tiles that were there before were looked at.
+    /// Whether the existing partial tiles have been checked.
     mended: bool,
 }
 
 impl TileWriter {
-    /// Begins with the first entry of the log in `directory`.
+    /// Starts at the first entry of the log in `directory`.
     pub(crate) fn new(directory: &Path) -> Self {
         Self {
             directory: directory.to_owned(),
@@ -45,13 +45,13 @@ impl TileWriter {
         }
     }
 
-    /// The same without the bundles that hold only entries before `first`.
+    /// Skips the bundles that hold only entries before `first`.
     pub(crate) fn without_bundles_before(mut self, first: u64) -> Self {
         self.bundles_from = first;
         self
     }
 
-    /// Goes on after the entries of `before`, whose tiles are there: their right edge is checked against it.
+    /// Resumes after the entries of `before`, whose tiles must exist. Checks their right edge against that tree.
     pub(crate) fn resume(directory: &Path, before: &Tree) -> Result<Self, TileError> {
         let mut writer = Self::new(directory);
         let mut reader = TileReader::new(directory, before.size());
@@ -77,7 +77,7 @@ impl TileWriter {
         self.size
     }
 
-    /// Adds the next entry and writes the tiles that it fills. After an error the writer is of no use any more.
+    /// Adds the next entry and writes the tiles that it completes. Do not use the writer after an error.
     pub(crate) fn push(&mut self, entry: &[u8]) -> io::Result<()> {
         let (index, mut hash) = (self.size, leaf_hash(entry));
         self.push_to_bundle(entry);
@@ -187,7 +187,7 @@ impl TileWriter {
         self.bundle.extend_from_slice(entry);
     }
 
-    /// Writes a full tile; the partial ones are then of no use to anybody.
+    /// Writes a full tile, which makes its partial tiles obsolete.
     fn put_full(&mut self, content: Content, index: u64, bytes: &[u8]) -> io::Result<()> {
         let width = WIDTH;
         let tile = Tile {
@@ -223,7 +223,7 @@ fn mend<'a>(
         match begins(width) {
             Some(bytes) => differed += put(directory, tile, bytes)?,
             None => {
-                tracing::warn!(%tile, "a tile is of a larger log than was signed; it is removed");
+                tracing::warn!(%tile, "removing a tile that extends past the signed entries");
                 fs::remove_file(directory.join(tile.path()))?;
                 differed += 1;
             }
@@ -232,7 +232,7 @@ fn mend<'a>(
     Ok(differed)
 }
 
-/// The first `count` entries of a bundle; none if it has fewer.
+/// The first `count` entries of a bundle, or `None` if it has fewer.
 fn first_entries(bundle: &[u8], count: u64) -> Option<&[u8]> {
     let mut rest = bundle;
     for _ in 0..count {
@@ -242,13 +242,13 @@ fn first_entries(bundle: &[u8], count: u64) -> Option<&[u8]> {
     Some(&bundle[..bundle.len() - rest.len()])
 }
 
-/// Makes sure that a tile's file holds these bytes. Returns 1 when it held others, 0 else.
+/// Ensures that a tile's file holds these bytes. Returns 1 if it held different bytes, otherwise 0.
 fn put(directory: &Path, tile: Tile, bytes: &[u8]) -> io::Result<u64> {
     let path = directory.join(tile.path());
     let differed = match fs::read(&path) {
         Ok(found) if found == bytes => return Ok(0),
         Ok(_) => {
-            tracing::warn!(%tile, "a tile was not what the journal says; it is written anew");
+            tracing::warn!(%tile, "rewriting a tile that does not match the journal");
             1
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => 0,

@@ -21,35 +21,35 @@ use crate::shards::{self, PathError, Shard};
 use crate::tile::{Content, Tile, WIDTH};
 use crate::tile_writer::TileWriter;
 
-/// How long it waits after a failure.
+/// How long the thread waits after a failure.
 const PAUSE: Duration = Duration::from_secs(60);
 
-/// How much its thread yields to those that issue: see nice(7). On Linux each thread has its own.
+/// The thread's nice value, so that it yields to issuing threads. See nice(7). On Linux each thread has its own.
 const NICE: i32 = 10;
 
-/// After how many entries it lets others go first: a scheduler may let it run on for milliseconds else.
+/// The thread yields after this many entries. Otherwise the scheduler may let it run for milliseconds.
 const TURN: u64 = 8;
 
-/// So many entries make tiles before a checkpoint needs them.
+/// Once this many entries accumulate, their tiles are written ahead of the checkpoint.
 const AHEAD: u64 = 16 * WIDTH;
 
-/// The tiles of an open log. Dropping it ends the thread, after the entry it is at.
+/// Derives an open log's tiles. Dropping it stops the thread after the current entry.
 #[derive(Debug)]
 pub(crate) struct Tiler {
     orders: Arc<Orders>,
     thread: Option<JoinHandle<()>>,
 }
 
-/// What the thread is asked for, and how far it is.
+/// The thread's pending work and its progress.
 #[derive(Debug, Default)]
 pub(crate) struct Orders {
     state: Mutex<State>,
     changed: Condvar,
 }
 
-/// What comes next.
+/// The thread's next job.
 enum Order {
-    /// The full tiles of the first entries, a multiple of 256.
+    /// The full tiles up to this size, a multiple of 256.
     Full(u64),
     /// All tiles of a checkpoint of this size.
     Checkpoint(u64),
@@ -59,15 +59,15 @@ enum Order {
 struct State {
     /// The sizes of checkpoints whose tiles are wanted, in order.
     wanted: VecDeque<u64>,
-    /// The full tiles of so many entries are to be written ahead of a checkpoint.
+    /// The size up to which to write full tiles ahead of a checkpoint.
     full: Option<u64>,
-    /// The size up to which they are there.
+    /// The size up to which the tiles are complete.
     done: u64,
     closed: bool,
 }
 
 impl Orders {
-    /// Says that the log has grown from one durable size to another.
+    /// Reports that the log has grown from one durable size to another.
     pub(crate) fn grown(&self, from: u64, to: u64) {
         if from / AHEAD < to / AHEAD {
             lock(&self.state).full = Some(to / AHEAD * AHEAD);
@@ -77,7 +77,7 @@ impl Orders {
 }
 
 impl Tiler {
-    /// Starts the thread for the log in `directory`. It writes only while `has_space` says so.
+    /// Starts the thread for the log in `directory`. It writes only while `has_space` returns true.
     pub(crate) fn start(
         directory: &Path,
         has_space: impl Fn() -> bool + Send + 'static,
@@ -98,18 +98,18 @@ impl Tiler {
         })
     }
 
-    /// Where the writer says that the log has grown.
+    /// The handle through which the writer reports that the log has grown.
     pub(crate) fn orders(&self) -> Arc<Orders> {
         Arc::clone(&self.orders)
     }
 
-    /// Asks for the tiles of a checkpoint of this size: for all full ones and the partial ones that belong to it.
+    /// Requests all full and partial tiles for a checkpoint of this size.
     pub(crate) fn want(&self, size: u64) {
         lock(&self.orders.state).wanted.push_back(size);
         self.orders.changed.notify_all();
     }
 
-    /// Waits until they are there; `false` when they are not by then.
+    /// Waits until the tiles for this size exist. Returns `false` on timeout.
     pub(crate) fn wait(&self, size: u64, at_most: Duration) -> bool {
         let state = lock(&self.orders.state);
         let waited = self
@@ -140,24 +140,24 @@ struct Worker {
     place: Option<Place>,
 }
 
-/// Where the thread is: the next entry of the reader is the next one of the writer.
+/// The thread's position. The reader and the writer are always at the same entry.
 struct Place {
     reader: JournalReader,
     writer: TileWriter,
 }
 
-/// Why the tiles of a size are not there.
+/// Why deriving tiles failed.
 #[derive(Debug, thiserror::Error)]
 enum TilerError {
-    #[error("{} cannot be read: {error}", path.display())]
+    #[error("cannot read {}: {error}", path.display())]
     Read { path: PathBuf, error: ReadError },
     #[error(transparent)]
     Tile(#[from] TileError),
-    #[error("a tile cannot be written: {0}")]
+    #[error("cannot write a tile: {0}")]
     Write(io::Error),
     #[error("the journal ends before entry {0}")]
     Ends(u64),
-    /// The log needs its last space, or is being closed.
+    /// The log needs the remaining disk space, or is being closed.
     #[error("it was interrupted")]
     Interrupted,
 }
@@ -171,12 +171,12 @@ impl From<PathError> for TilerError {
 impl Worker {
     fn run(mut self) {
         if let Err(error) = rustix::process::setpriority_process(None, NICE) {
-            tracing::debug!(%error, "the thread that derives the audit log's tiles has the usual priority");
+            tracing::debug!(%error, "cannot lower the priority of the thread that derives the audit log's tiles");
         }
         let mut failed: Option<Instant> = None;
         while let Some(order) = self.next() {
             if !(self.has_space)() {
-                // It begins again as soon as the log does.
+                // Retry as soon as the log resumes, without a pause.
                 failed = None;
                 continue;
             }
@@ -187,7 +187,7 @@ impl Worker {
             match self.carry_out(&order) {
                 Ok(()) | Err(TilerError::Interrupted) => {}
                 Err(error) => {
-                    tracing::warn!(%error, "the audit log's tiles are not written; its journal is");
+                    tracing::warn!(%error, "cannot write the audit log's tiles; the journal is still being written");
                     self.place = None;
                     failed = Some(Instant::now());
                 }
@@ -195,7 +195,7 @@ impl Worker {
         }
     }
 
-    /// What is wanted next, checkpoints first; none at the end.
+    /// The next job, checkpoints first. Returns `None` at shutdown.
     fn next(&self) -> Option<Order> {
         let state = lock(&self.orders.state);
         let idle =
@@ -223,7 +223,7 @@ impl Worker {
         }
     }
 
-    /// Goes through the entries up to this size, if it is not further already.
+    /// Processes entries up to this size, unless it is already past that point.
     fn reach(&mut self, size: u64) -> Result<&mut Place, TilerError> {
         if self.place.is_none() {
             self.place = Some(begin(&self.directory)?);
@@ -262,7 +262,7 @@ impl Worker {
     }
 }
 
-/// Where to begin: at the first shard whose tiles are not all there, or else at the one that is being written.
+/// Finds where to start: the first shard with missing tiles, or else the current shard.
 fn begin(directory: &Path) -> Result<Place, TilerError> {
     let shards = shards::find(directory, &[])?;
     let ends = shards.iter().skip(1).map(|shard| shard.first);
@@ -287,7 +287,7 @@ fn begin(directory: &Path) -> Result<Place, TilerError> {
     }
 }
 
-/// The journal that goes on after `size` entries.
+/// The journal that continues after `size` entries.
 fn next_shard(directory: &Path, size: u64) -> Result<JournalReader, TilerError> {
     let shards = shards::find(directory, &[])?;
     let next = shards.into_iter().find(|shard| shard.first == size);

@@ -14,7 +14,7 @@ pub struct TreeHead {
 }
 
 impl TreeHead {
-    /// The head of the tree without entries: its root is SHA-256 of nothing.
+    /// The head of the empty tree. Its root is the SHA-256 of the empty string.
     pub(crate) fn of_nothing() -> Self {
         Tree::default().head()
     }
@@ -50,8 +50,8 @@ impl Tree {
         self.push_leaf(leaf_hash(entry))
     }
 
-    /// Adds the next entry by its leaf hash. Returns the roots over 256, 256^2, ... entries that it completes: the hashes that
-    /// tiles of the next levels hold.
+    /// Adds the next entry by its leaf hash. Returns the roots of the subtrees of 256, 256^2, ... entries that it
+    /// completes. These are the hashes in the higher tile levels.
     pub(crate) fn push_leaf(&mut self, leaf: [u8; 32]) -> Vec<[u8; 32]> {
         let mut hash = leaf;
         let mut whole = Vec::new();
@@ -70,7 +70,7 @@ impl Tree {
         whole
     }
 
-    /// The tree's head; the root of the empty tree is SHA-256 of nothing.
+    /// The tree's head. The empty tree's root is the SHA-256 of the empty string.
     pub(crate) fn head(&self) -> TreeHead {
         let root = self
             .peaks
@@ -108,7 +108,7 @@ pub(crate) fn node_hash(left: &[u8; 32], right: &[u8; 32]) -> [u8; 32] {
     sha256(&node)
 }
 
-/// By the library that is quickest where the processor has no instructions for it: a log is little else than hashes.
+/// Uses the library that is fastest on processors without SHA instructions, because most of a log's work is hashing.
 fn sha256(text: &[u8]) -> [u8; 32] {
     bytes_of(digest(&SHA256, text))
 }
@@ -118,7 +118,7 @@ fn bytes_of(digest: Digest) -> [u8; 32] {
     bytes.expect("SHA-256 has 32 bytes")
 }
 
-/// The root of a perfect subtree over these nodes, 1, 2, 4, ... of them.
+/// The root of a perfect subtree over these nodes. Their number must be a power of two.
 pub(crate) fn subtree_hash(nodes: &[[u8; 32]]) -> [u8; 32] {
     match nodes {
         [node] => *node,

@@ -17,17 +17,17 @@ use crate::tile_reader::TileReader;
 use crate::tree::Tree;
 use crate::{Checkpoint, TileError, TreeHead, VerifierKey, VerifyError, files};
 
-/// A journal that is read from its beginning.
+/// A journal that is read from its first entry.
 pub(crate) struct Start {
     path: PathBuf,
     /// The tree that it continues.
     before: Tree,
-    /// The checkpoint that closed the shard before it, if that is here.
+    /// The previous shard's closing checkpoint, if available.
     closing: Option<PathBuf>,
 }
 
 impl Start {
-    /// Those of the shards that begin with entry `begin` or a later one.
+    /// The starts of the shards that begin at or after entry `begin`.
     pub(crate) fn of(shards: &[Shard], begin: u64) -> Vec<Self> {
         let mut closing = None;
         let start = |shard: &Shard| Self {
@@ -95,13 +95,13 @@ impl Start {
     }
 }
 
-/// What was read so far, and what it is compared with.
+/// The entries read so far, and what they must match.
 pub(crate) struct Verified<'a> {
     checkpoints: &'a [(PathBuf, Checkpoint)],
-    /// How many entries each of them covers.
+    /// How many entries each checkpoint covers.
     sizes: BTreeSet<u64>,
     tree: Tree,
-    /// The tiles, up to the first one that is not that of the entries.
+    /// The tile check, until the first tile that does not match the entries.
     tiles: Option<TileCheck>,
     tile_fault: Option<TileError>,
     starts: Vec<Start>,
@@ -109,7 +109,6 @@ pub(crate) struct Verified<'a> {
 }
 
 impl<'a> Verified<'a> {
-    /// Nothing is read yet.
     pub(crate) fn new(
         checkpoints: &'a [(PathBuf, Checkpoint)],
         tiles: Option<TileCheck>,
@@ -129,7 +128,7 @@ impl<'a> Verified<'a> {
         }
     }
 
-    /// How many entries were read, or passed.
+    /// How many entries were read or skipped.
     pub(crate) fn size(&self) -> u64 {
         self.tree.size()
     }
@@ -139,7 +138,7 @@ impl<'a> Verified<'a> {
         self.sizes.last().copied().unwrap_or_default()
     }
 
-    /// Whether a tile was not that of the entries.
+    /// Whether a tile did not match the entries.
     pub(crate) fn has_wrong_tile(&self) -> bool {
         self.tile_fault.is_some()
     }
@@ -159,7 +158,7 @@ impl<'a> Verified<'a> {
             if self.tree == *before || !is_here {
                 return passed;
             }
-            // The header is believed, for a signature will tell; and then it was the tiles.
+            // Trust the header for now, since a signature will test it. If the header is right, the tiles are wrong.
             let differ = || TileError::Differ {
                 directory: directory.to_owned(),
                 size: begin,
@@ -191,7 +190,8 @@ impl<'a> Verified<'a> {
         self.compare()
     }
 
-    /// The first checkpoint that the hashes contradict is an error once they are seen to be those of the log.
+    /// Reads all hashes before it reports the first checkpoint that they contradict. That error counts only if the
+    /// hashes prove to be the log's.
     fn pass_by_tiles(&mut self, directory: &Path, begin: u64) -> Result<(), VerifyError> {
         let mut hashes = TileReader::new(directory, begin);
         let mut outcome = Ok(());
@@ -203,7 +203,7 @@ impl<'a> Verified<'a> {
         outcome
     }
 
-    /// Takes the next entry of the journals.
+    /// Processes the next journal entry.
     pub(crate) fn push(&mut self, key: &VerifierKey, leaf: &Leaf<'_>) -> Result<(), VerifyError> {
         let next = self
             .starts
@@ -273,7 +273,7 @@ impl<'a> Verified<'a> {
         Ok(checked.transpose()?)
     }
 
-    /// Compares the tree with every checkpoint of its present size.
+    /// Compares the tree with every checkpoint of its current size.
     pub(crate) fn compare(&self) -> Result<(), VerifyError> {
         if !self.sizes.contains(&self.tree.size()) {
             return Ok(());

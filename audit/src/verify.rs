@@ -1,7 +1,7 @@
-//! Offline: verify a log from its files and the public key alone.
+//! Verifies a log offline, from its files and the public key alone.
 //!
-//! Nothing is locked or written, so a log can be verified while the authority appends to it: the
-//! checkpoint is read first, and the journal up to where it ended when it was opened.
+//! Verification locks and writes nothing, so it can run while the authority appends. It reads the checkpoint first,
+//! then the journal up to the length it had when opened.
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -21,7 +21,7 @@ use crate::{
     Checkpoint, Hash, TileError, Timestamp, TreeHead, VerifierKey, VerifyError, blame, closing,
 };
 
-/// How far a verification is, in bytes of the journal.
+/// The progress of a verification, in journal bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Progress {
     /// Bytes read.
@@ -30,17 +30,17 @@ pub struct Progress {
     pub total: u64,
 }
 
-/// What else to check, and who watches.
+/// Additional checks, and a progress callback.
 #[derive(Default)]
 pub struct VerifyOptions<'a> {
-    /// Checkpoints that were shown earlier, each under the name by which an error calls it: the log must contain what they signed.
+    /// Checkpoints seen earlier, each with a name for error messages. The log must contain what they cover.
     pub known: Vec<(PathBuf, Checkpoint)>,
     /// A checkpoint up to which the log is already verified. For the entries it covers, only the tile hashes are read.
     /// If those do not match it, all entries are read.
     pub from: Option<(PathBuf, Checkpoint)>,
-    /// Directories of closed shards that lie elsewhere.
+    /// Directories of closed shards that are stored elsewhere.
     pub shards: Vec<PathBuf>,
-    /// Called now and then.
+    /// Called periodically.
     pub progress: Option<&'a mut dyn FnMut(Progress)>,
 }
 
@@ -51,40 +51,41 @@ pub struct VerifyReport {
     pub origin: String,
     /// How many entries there are.
     pub size: u64,
-    /// How many of them a checkpoint covers: the latest of the log's own, those that closed its shards, and those shown earlier.
+    /// How many entries the latest checkpoint covers, among the log's own, its shards' closing checkpoints, and those
+    /// seen earlier.
     pub signed: u64,
     /// The signed root.
     pub root: Hash,
     /// Well-formed entries after the latest checkpoint, which no signature covers yet.
     pub unsigned_tail: u64,
-    /// Entries that a start found without a checkpoint. A later one covers them, but anybody may have written them.
+    /// Entries that were unsigned at a start. A later checkpoint covers them, but anybody could have written them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub found_unsigned: Vec<Range<u64>>,
-    /// The first entries that cannot follow from those before them, and how many there are in all.
+    /// The first few entries that contradict earlier ones. `impossible_count` has the total.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub impossible: Vec<Impossible>,
     pub impossible_count: u64,
-    /// Files in the directory that are no part of a log.
+    /// Files in the directory that are not part of a log.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub passed_over: Vec<String>,
-    /// Bytes after the last entry: a record being written, or what a crash left.
+    /// Bytes after the last entry: a record still being written, or left by a crash.
     pub torn_bytes: u64,
-    /// The first entry that was read: earlier ones are in shards that are not here, or were verified before.
+    /// The first entry that was read. Earlier ones are in absent shards, or were already verified.
     pub begin: u64,
-    /// Whether shards are missing that `dta audit archive` leaves in their log, as they are too young, or the last signed entry.
+    /// Whether the last signed entry is missing, or shards that are too recent for `dta audit archive` to have removed.
     pub lacks_shards: bool,
     /// How many journals were read.
     pub shards: usize,
-    /// How many tiles and entry bundles were compared with the entries; none when there is no `tile`.
+    /// How many tiles and entry bundles were compared with the entries. `None` if there is no `tile`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tiles: Option<u64>,
-    /// The first tile that is missing and can be derived from the entries: that is no sign of a change.
+    /// The first missing tile that can be derived from the entries. This is not a sign of tampering.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub underived_tile: Option<PathBuf>,
-    /// The file `checkpoint` is older than something else that is here.
+    /// Set if the file `checkpoint` is older than another checkpoint or tile.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub outdated: Option<Outdated>,
-    /// How many checkpoints shown earlier were found to be part of this log.
+    /// How many of the checkpoints seen earlier match this log.
     pub seen: usize,
     /// The time of the first entry.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -94,14 +95,15 @@ pub struct VerifyReport {
     pub last: Option<Timestamp>,
 }
 
-/// The log's file `checkpoint` is not its latest: somebody put an older one there, or the copy was taken while the log was written.
+/// The file `checkpoint` is not the log's latest. Somebody replaced it with an older one, or the log was copied while
+/// in use.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Outdated {
-    /// How many entries it covers.
+    /// How many entries the file covers.
     pub covers: u64,
     /// A later checkpoint, or a tile of a later one.
     pub newer: PathBuf,
-    /// How many entries that covers.
+    /// How many entries `newer` covers.
     pub size: u64,
 }
 
@@ -125,7 +127,7 @@ pub fn verify(
         checkpoints.extend(closing(shard, key)?);
     }
     checkpoints.extend(closing::last(&shards, key));
-    // Shards that are given are read, whatever was verified before.
+    // Always read supplied shards, even if they were verified before.
     let from = match &options.from {
         Some((_, from)) if options.shards.is_empty() => from.head().size,
         _ => 0,
@@ -134,7 +136,7 @@ pub fn verify(
     let reading = Reading {
         directory,
         key,
-        // What was signed says more than that two files differ.
+        // A mismatch with a checkpoint is a more useful error than two files that differ.
         elsewhere: match contradiction {
             Some(_) => &[],
             None => &options.shards,
@@ -164,7 +166,8 @@ fn find(
     }
 }
 
-/// The checkpoint that closed a shard. None when no known key signed it: that HSM was removed since, and the next shard names it.
+/// The checkpoint that closed a shard. `None` if no known key signed it: its HSM has since been removed, and the next
+/// shard vouches for it.
 fn closing(shard: &Path, key: &VerifierKey) -> Result<Option<(PathBuf, Checkpoint)>, VerifyError> {
     match read_checkpoint(shard.join(CHECKPOINT), key) {
         Err(error) if error.is_unsigned() => Ok(None),
@@ -172,12 +175,12 @@ fn closing(shard: &Path, key: &VerifierKey) -> Result<Option<(PathBuf, Checkpoin
     }
 }
 
-/// What is to be read, and compared.
+/// The log to read, and the checkpoints to compare it with.
 struct Reading<'a> {
     directory: &'a Path,
     key: &'a VerifierKey,
     elsewhere: &'a [PathBuf],
-    /// The log's own one first.
+    /// The log's own checkpoint comes first.
     checkpoints: Vec<(PathBuf, Checkpoint)>,
     seen: usize,
 }
@@ -196,15 +199,15 @@ impl Reading<'_> {
             return Ok(report);
         }
         let report = self.run(0, progress)?;
-        Ok(report.expect("only what is passed over by tiles can be done without"))
+        Ok(report.expect("a run from entry 0 always returns a report"))
     }
 
-    /// What the log's file `checkpoint` says.
+    /// The tree head in the log's file `checkpoint`.
     fn own(&self) -> TreeHead {
         self.checkpoints[0].1.head()
     }
 
-    /// The checkpoint that covers most.
+    /// The checkpoint that covers the most entries.
     fn latest(&self) -> &(PathBuf, Checkpoint) {
         let latest = self.checkpoints.iter().rev();
         let latest = latest.max_by_key(|(_, checkpoint)| checkpoint.head().size);
@@ -320,7 +323,8 @@ impl Reading<'_> {
         last.is_none_or(|last| ended.unix_millis() + stays > last.unix_millis())
     }
 
-    /// These entries have another hash in the tile, and no checkpoint covers them: either of the two was changed.
+    /// The error for entries that do not match their tile and that no checkpoint covers. Either side may have been
+    /// changed.
     fn disputed(&self, tile: PathBuf, entries: Range<u64>) -> VerifyError {
         match blame::place_of(entries.start, self.directory, self.elsewhere) {
             Ok((path, offset)) => VerifyError::Disputed {
@@ -351,7 +355,7 @@ impl Reading<'_> {
     }
 }
 
-/// Whether this is the directory of a log, and not that of one closed shard, which holds `journal` and `checkpoint` alone.
+/// Whether the directory holds a whole log. A closed shard's directory has only `journal` and `checkpoint`.
 fn is_whole_log(directory: &Path) -> bool {
     [TILES, SHARDS, RESERVE]
         .iter()
@@ -374,7 +378,7 @@ fn strays(directory: &Path) -> Vec<PathBuf> {
             .flatten()
             .map(|item| item.path())
     };
-    // A draft is what is being written, or what a crash left.
+    // A draft is still being written, or was left by a crash.
     let name = |path: &Path| {
         path.file_name()
             .unwrap_or_default()

@@ -17,7 +17,7 @@ use crate::{BadEntry, Hash, HeaderFault, ShardGap, TileError};
 pub enum VerifyError {
     #[error("{} is missing", path.display())]
     Missing { path: PathBuf },
-    #[error("{} cannot be read", path.display())]
+    #[error("cannot read {}", path.display())]
     Io {
         path: PathBuf,
         #[source]
@@ -29,34 +29,34 @@ pub enum VerifyError {
         #[source]
         source: HeaderFault,
     },
-    #[error("the journal is of the log {found:?}, expected {expected:?}")]
+    #[error("the journal belongs to the log {found:?}, expected {expected:?}")]
     OtherOrigin { found: String, expected: String },
-    #[error("the checkpoint {} is refused", path.display())]
+    #[error("the checkpoint {} was rejected", path.display())]
     Checkpoint {
         path: PathBuf,
         #[source]
         source: CheckpointFault,
     },
-    #[error("{} is not a shard of this log: {} holds other entries", path.display(), than.display())]
+    #[error("{} is not a shard of this log: {} holds different entries", path.display(), than.display())]
     OtherShard { path: PathBuf, than: PathBuf },
-    /// A folder in `shards` has another name than its journal's first index.
-    #[error("{} does not belong there: it begins with entry {first}", path.display())]
+    /// The name of a folder in `shards` is not its journal's first index.
+    #[error("{} is in the wrong folder: it begins with entry {first}", path.display())]
     Misnamed {
         path: PathBuf,
         /// The index of its first entry.
         first: u64,
     },
-    #[error("{} does not go on where the log was", path.display())]
+    #[error("{} does not start where the previous shard ends", path.display())]
     Gap {
         path: PathBuf,
         #[source]
         source: ShardGap,
     },
-    /// A closed shard ends elsewhere than its checkpoint says, and the next one goes on where that does.
+    /// A closed shard does not end at its checkpoint, but the next shard starts there.
     #[error("{}", ends_elsewhere(path, *found, checkpoint, *signed))]
     CutShard {
         path: PathBuf,
-        /// The index after its last entry, or after the first one that is too many.
+        /// The index after its last entry, or after its first surplus entry.
         found: u64,
         checkpoint: PathBuf,
         signed: u64,
@@ -65,8 +65,7 @@ pub enum VerifyError {
     #[error(transparent)]
     BadEntry(#[from] BadEntry),
     #[error(
-        "the log ends after {found} entries, but {} was signed over {signed}: entry {found} is the \
-         first one missing",
+        "the log ends after {found} entries, but {} covers {signed}: entry {found} is the first one missing",
         path.display()
     )]
     Shorter {
@@ -76,27 +75,28 @@ pub enum VerifyError {
     },
     #[error(transparent)]
     Tile(#[from] TileError),
-    /// The same in a log whose older shards were taken out: of their entries only the tiles know.
+    /// A tile error in a log whose older shards were removed. The tiles are the log's only record of their entries.
     #[error(transparent)]
     ArchivedTile(TileError),
-    /// A shard begins with another tree than the one before it ended with.
+    /// A shard's starting tree differs from the previous shard's final tree.
     #[error("{} does not continue the entries before it", path.display())]
     NotContinued { path: PathBuf },
     #[error("{} is not the checkpoint that closed the shard", path.display())]
     Closing { path: PathBuf },
     #[error(
-        "{} was signed over {size} entries; neither they nor their tiles are here, the log begins with entry {begin}",
+        "{} covers {size} entries, but neither they nor their tiles are available: the log begins with entry {begin}",
         path.display()
     )]
     Unreachable {
         path: PathBuf,
         size: u64,
-        /// The first entry that is here.
+        /// The first available entry.
         begin: u64,
     },
-    /// An entry is well formed, and yet not the one that was signed: the tiles, which lead to the signed root, show which.
+    /// An entry is well formed, but is not the one that was signed. The tiles identify it, because they lead to the
+    /// signed root.
     #[error(
-        "entry {index} at byte {offset} of {} is not the one that {} was signed over: it has another hash than in {}",
+        "entry {index} at byte {offset} of {} is not the one signed in {}: its hash differs from the one in {}",
         path.display(),
         checkpoint.display(),
         tile.display()
@@ -110,26 +110,25 @@ pub enum VerifyError {
         /// The tile that holds the hash of the entry that was signed.
         tile: PathBuf,
     },
-    /// Entries and tiles do not agree, and nothing here tells which of the two was changed.
+    /// Entries and tiles disagree, and no available checkpoint shows which was changed.
     #[error(
-        "{} is not the one that {} has, and no checkpoint here covers it: the latest was signed over {covered} entries",
+        "{} does not match {}, and no available checkpoint covers it: the latest covers {covered} entries",
         named(entries, *offset, path),
         tile.display()
     )]
     Disputed {
-        /// The entry, or those of which it is one.
+        /// The entry, or a range that contains it.
         entries: Range<u64>,
-        /// Where the record of the first starts in the journal, in bytes.
+        /// Where the first entry's record starts in the journal, in bytes.
         offset: u64,
         path: PathBuf,
         tile: PathBuf,
         /// How many entries are signed.
         covered: u64,
     },
-    /// Every entry is well formed, and yet they are not those that were signed.
+    /// The entries are well formed, but are not the ones that were signed.
     #[error(
-        "entries 0 to {} are well formed but are not those that {} was signed over: root {found}, \
-         signed {signed}",
+        "entries 0 to {} are well formed but do not match {}: their root is {found}, but the signed root is {signed}",
         size.saturating_sub(1),
         path.display()
     )]
@@ -151,31 +150,36 @@ impl VerifyError {
                 Some("check the path and the permissions")
             }
             Self::Missing { .. } | Self::Header { .. } => {
-                Some("give the directory that holds `journal` and `checkpoint`")
+                Some("pass the directory that holds `journal` and `checkpoint`")
             }
             Self::Misnamed { .. } => Some(MISNAMED_REMEDY),
             Self::Gap { .. } | Self::Unreachable { .. } => {
-                Some("give the directories of the missing shards with --shard")
+                Some("pass the directories of the missing shards with --shard")
             }
             Self::Disputed { .. } => Some(
-                "keep both files as they are: one of them was changed. A later checkpoint tells which (--seen): ask the operator, a customer, a holder or a witness for theirs",
+                "keep both files as they are: one of them was changed. To find out which, get a later checkpoint \
+                 from the operator, a customer, a holder or a witness, and pass it with --seen",
             ),
             Self::Tile(TileError::Stray { .. }) | Self::ArchivedTile(TileError::Stray { .. }) => {
                 Some(
-                    "keep it: where the end of a log was cut off, tiles of it are left. A later checkpoint tells (--seen): ask the operator, a customer, a holder or a witness for theirs",
+                    "keep the file: it may be left over because the end of the log was cut off. To find out, get a \
+                     later checkpoint from the operator, a customer, a holder or a witness, and pass it with --seen",
                 )
             }
             Self::Tile(_) => Some(
-                "the entries are the signed ones: move that file away and restart the authority, which derives it anew",
+                "the entries themselves are intact: move that file away and restart the authority, which rebuilds it",
             ),
             Self::ArchivedTile(_) => Some(
-                "keep `tile`: it alone knows of the entries that were archived; restore that file from a copy of the log, or give all archived shards to `dta audit restore-tiles`",
+                "keep `tile`: it is the log's only record of the archived entries; restore that file from a copy of \
+                 the log, or pass all archived shards to `dta audit restore-tiles`",
             ),
             Self::Shorter { .. } => Some(
-                "keep the files as they are and compare them with another copy of the log: the last entries are missing, or earlier ones, and those after them were numbered anew",
+                "keep the files as they are and compare them with another copy of the log: either the last entries \
+                 are missing, or earlier ones were removed and the rest renumbered",
             ),
             Self::Rewritten { .. } => Some(
-                "keep all files as they are, `tile` too: its bundles in `tile/entries` may hold the entry that was signed; compare them with another copy of the log",
+                "keep all files as they are, including `tile`: the bundles in `tile/entries` may hold the original \
+                 entry; compare the files with another copy of the log",
             ),
             Self::Checkpoint {
                 source: CheckpointFault::Empty,
@@ -190,7 +194,7 @@ impl VerifyError {
                 Some("keep the files as they are and compare them with another copy of the log")
             }
             Self::OtherOrigin { .. } | Self::Checkpoint { .. } => {
-                Some("check that log and verifier key belong to the same authority")
+                Some("check that the log and the verifier key belong to the same authority")
             }
         }
     }
@@ -209,7 +213,7 @@ impl VerifyError {
         }
     }
 
-    /// Whether a checkpoint is signed by none of the keys that are known.
+    /// Whether the error is a checkpoint that no known key signed.
     pub(crate) fn is_unsigned(&self) -> bool {
         matches!(
             self,
@@ -267,15 +271,15 @@ fn ends_elsewhere(journal: &Path, found: u64, checkpoint: &Path, signed: u64) ->
     let (journal, checkpoint) = (journal.display(), checkpoint.display());
     match found < signed {
         true => format!(
-            "{journal} ends before entry {found}, but {checkpoint} was signed over {signed} entries"
+            "{journal} ends before entry {found}, but {checkpoint} covers {signed} entries"
         ),
         false => format!(
-            "{journal} has an entry {signed}, but {checkpoint}, which closed it, was signed over {signed} entries: it is one too many"
+            "{journal} has an extra entry {signed}: its closing checkpoint {checkpoint} covers only {signed} entries"
         ),
     }
 }
 
-/// One entry, or one of several.
+/// Describes one entry, or an unknown one within a range.
 fn named(entries: &Range<u64>, offset: u64, journal: &Path) -> String {
     let (first, last, journal) = (entries.start, entries.end - 1, journal.display());
     match first == last {

@@ -83,12 +83,12 @@ impl VerifierKey {
         Ok(self)
     }
 
-    /// Whether it verifies whatever the first key of `other` signs.
+    /// Whether this key verifies everything that the first key of `other` signs.
     pub fn covers(&self, other: &Self) -> bool {
         self.origin == other.origin && (self.key == other.key || self.others.contains(&other.key))
     }
 
-    /// Each key alone, the one that signs now first.
+    /// Each key separately, starting with the current signer's.
     fn each(&self) -> impl Iterator<Item = Self> {
         let keys = std::iter::once(&self.key).chain(&self.others);
         keys.map(|key| Self {
@@ -103,8 +103,8 @@ impl VerifierKey {
         &self.origin
     }
 
-    /// The content of `authority.vkey`, key after key. Ed25519: the C2SP line `<origin>+<key id>+<base64>`. P-256:
-    /// the origin on a line of its own, then the SPKI as PEM, which PEM readers read as usual.
+    /// The contents of `authority.vkey`, one key after another. An Ed25519 key is the C2SP line `<origin>+<key
+    /// id>+<base64>`. A P-256 key is a line with the origin, then the SPKI in PEM, which ordinary PEM readers accept.
     pub fn to_file(&self) -> String {
         let one = |single: Self| match &single.key {
             PublicKey::Ed25519(_) => format!("{single}\n"),
@@ -291,20 +291,20 @@ pub enum VerifierKeyError {
     /// Neither a C2SP line nor a PEM file.
     #[error("expected a line NAME+KEYID+BASE64, or a name and a PEM public key")]
     Form,
-    #[error("the PEM public key has no line with the log's name before it")]
+    #[error("the PEM public key must be preceded by a line with the log's name")]
     Unnamed,
     /// The name has a space or a plus, or is empty or too long.
-    #[error("a key name has 1 to 255 bytes and neither spaces nor a plus")]
+    #[error("a key name must be 1 to 255 bytes long, without spaces or plus signs")]
     Name,
     /// Not Ed25519 or ECDSA.
     #[error("the key type is neither 1 (Ed25519) nor 2 (ECDSA P-256)")]
     KeyType,
-    /// Not the bytes of such a key.
-    #[error("the bytes are no public key of that type")]
+    /// The bytes are not a valid key of that type.
+    #[error("the bytes are not a public key of that type")]
     KeyBytes,
-    #[error("the keys are of two logs; all keys of one file are of one log")]
+    #[error("the keys belong to different logs; all keys in a file must belong to the same log")]
     OtherOrigin,
-    #[error("the key id does not belong to name and key: the line was changed")]
+    #[error("the key id does not match the name and key: the line was changed")]
     KeyId,
 }
 

@@ -75,7 +75,7 @@ fn a_note_by_any_of_several_keys_is_opened_and_all_stand_in_one_file() {
             .seal("text\n", pair(seed).sign(b"text\n").as_ref())
             .unwrap();
         assert_eq!(both.open(&note).unwrap(), "text\n");
-        // Whichever of them signs, the note names that one.
+        // The note names whichever key signed it.
         let sealed = both.seal("text\n", pair(seed).sign(b"text\n").as_ref());
         assert_eq!(sealed.unwrap(), note);
     }

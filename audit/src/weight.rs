@@ -14,33 +14,33 @@ use crate::frame::{RECORD_HEAD, RecordHead};
 use crate::reader::Block;
 use crate::{Event, TreeHead, entry};
 
-/// What an entry is good for.
+/// How far an entry can be trusted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Weight {
     /// A checkpoint covered it while the authority that wrote it was running, or before the next one started.
     Signed,
-    /// None did: it may be made up. It is believed where it makes something stricter, and nowhere else.
+    /// No checkpoint covered it in time, so it may be forged. It is trusted only where it makes a check stricter.
     Unsigned,
 }
 
 impl Weight {
-    /// Whether the entry may give or forgive something.
+    /// Whether the entry may grant something or relax a check.
     pub fn is_signed(self) -> bool {
         self == Self::Signed
     }
 }
 
-/// A first look at a journal.
+/// The result of a quick first pass over a journal.
 #[derive(Debug, Default)]
 pub(crate) struct Outline {
     /// The position of each entry that reports unsigned entries, with the first one it reports.
     starts: Vec<(u64, u64)>,
-    /// The last checkpoint of a log that was lost before this one was begun, as the first entry says.
+    /// The last checkpoint of a lost log that this one replaced, according to the first entry.
     pub(crate) lost: Option<TreeHead>,
 }
 
 impl Outline {
-    /// Reads records as long as `fill` has any. Nothing is checked but their framing.
+    /// Reads records until `fill` has no more. Checks only their framing.
     pub(crate) fn read<E>(mut fill: impl FnMut(&mut Block) -> Result<(), E>) -> Result<Self, E> {
         let (mut outline, mut block) = (Self::default(), Block::default());
         loop {
@@ -55,7 +55,7 @@ impl Outline {
     fn take(&mut self, block: &Block) {
         let (mut records, mut index) = (&block.bytes[..block.end], block.first);
         while let Some((head, rest)) = records.split_first_chunk::<RECORD_HEAD>() {
-            // The lengths were looked at when the block was filled.
+            // The lengths were checked when the block was filled.
             let Ok(head) = RecordHead::parse(head, u64::MAX) else {
                 break;
             };
@@ -65,7 +65,7 @@ impl Outline {
         }
     }
 
-    /// Canonical JSON has its members in order, so the first one tells most entries from those that matter here.
+    /// Canonical JSON sorts its members, so the first member is enough to rule out most entries.
     pub(crate) fn note(&mut self, index: u64, bytes: &[u8]) {
         const MATTERS: [&[u8]; 2] = [br#"{"binary":"#, br#"{"event":"unsigned-found","#];
         if index > 0 && !MATTERS.iter().any(|begin| bytes.starts_with(begin)) {
@@ -87,7 +87,7 @@ impl Outline {
         }
     }
 
-    /// What each entry is good for, where checkpoints cover the first `signed`.
+    /// The weight of each entry, given that checkpoints cover the first `signed`.
     pub(crate) fn weights(&self, signed: u64) -> Weights {
         let (mut end, mut unsigned) = (signed, Vec::new());
         for (start, first) in self.starts.iter().rev().copied() {
@@ -101,12 +101,12 @@ impl Outline {
     }
 }
 
-/// Says of each entry what it is good for.
+/// The weight of every entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Weights {
     /// How many entries checkpoints cover.
     signed: u64,
-    /// Those among them that a start found unsigned, in order.
+    /// The covered entries that a start found unsigned, in order.
     pub(crate) unsigned: Vec<Range<u64>>,
 }
 
@@ -145,7 +145,7 @@ mod tests {
 
     #[test]
     fn a_start_that_was_itself_unsigned_says_nothing() {
-        // Entry 10 is made up: it would take away what entries 2 to 9 say.
+        // Entry 10 is forged. If trusted, it would mark entries 2 to 9 as unsigned.
         assert_eq!(unsigned(&[(5, 3), (10, 2), (12, 9)], 20), [3, 4, 9, 10, 11]);
         assert_eq!(
             unsigned(&[(18, 0)], 18),

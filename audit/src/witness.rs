@@ -39,7 +39,7 @@ impl WitnessKey {
     /// When this witness cosigned the checkpoint; the latest time, if more than once.
     ///
     /// # Errors
-    /// When it did not, or a signature under its name and key id is wrong.
+    /// When the witness did not cosign it, or a signature with its name and key id is invalid.
     pub fn cosigned(&self, checkpoint: &Checkpoint) -> Result<Timestamp, CosignatureError> {
         let (text, signatures) = note::parts(checkpoint.note())?;
         let mut latest = None;
@@ -96,7 +96,7 @@ impl FromStr for WitnessKey {
     }
 }
 
-/// The private key of a witness: `PRIVATE+KEY+NAME+KEYID+BASE64(04 || seed)`, as Go's `note` package has it.
+/// The private key of a witness: `PRIVATE+KEY+NAME+KEYID+BASE64(04 || seed)`, the format of Go's `note` package.
 #[derive(ZeroizeOnDrop)]
 pub struct WitnessSecret {
     #[zeroize(skip)]
@@ -108,7 +108,7 @@ impl WitnessSecret {
     /// A fresh key for a witness of this name.
     ///
     /// # Errors
-    /// When the operating system gives no randomness.
+    /// When the operating system's random number generator fails.
     pub fn random(name: Origin) -> Result<Self, getrandom::Error> {
         let mut seed = Box::new([0; 32]);
         getrandom::fill(seed.as_mut_slice())?;
@@ -132,7 +132,7 @@ impl WitnessSecret {
         }
     }
 
-    /// The line of the file.
+    /// The line to store in the key file.
     pub fn to_line(&self) -> Zeroizing<String> {
         let mut bytes = Zeroizing::new([TYPE_COSIGNATURE; 33]);
         bytes[1..].copy_from_slice(self.seed.as_slice());
@@ -253,45 +253,46 @@ fn fields(line: &str) -> Result<(Origin, &str, Zeroizing<[u8; 32]>), VerifierKey
     Ok((name, id, Zeroizing::new(bytes)))
 }
 
-/// A checkpoint does not have the cosignature that was looked for.
+/// A checkpoint lacks the expected cosignature.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CosignatureError {
-    #[error("it has no cosignature of the witness {witness}")]
+    #[error("it has no cosignature from the witness {witness}")]
     None { witness: String },
     /// A signature carries the witness's name and key id, but is invalid.
-    #[error("the cosignature of the witness is wrong")]
+    #[error("the witness's cosignature is invalid")]
     Wrong,
     #[error(transparent)]
     Note(#[from] NoteError),
 }
 
-/// A checkpoint is not cosigned.
+/// Why a witness refuses to cosign a checkpoint.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum WitnessError {
-    /// The checkpoint is of a shorter log than what was cosigned.
+    /// The checkpoint covers fewer entries than the last cosigned one.
     #[error(
-        "the checkpoint is of {new} entries, and {last} were cosigned before: it is an older one, or the log was cut"
+        "the checkpoint covers {new} entries, but this witness has already cosigned {last}: the checkpoint is old, \
+         or the log was truncated"
     )]
     Smaller { last: u64, new: u64 },
-    #[error("another log of {size} entries was cosigned before: the log was forked")]
+    #[error("this witness has already cosigned a different log of {size} entries: the log was forked")]
     Fork { size: u64 },
-    /// Nobody showed that the log only grew.
+    /// No consistency proof was supplied.
     #[error(
-        "there is no proof that the log of {new} entries begins with the {last} that were cosigned"
+        "there is no proof that the log of {new} entries begins with the {last} already cosigned"
     )]
     NoProof { last: u64, new: u64 },
-    #[error("the proof leads to a log of {shown} entries, the checkpoint is of {new}")]
+    #[error("the proof leads to a log of {shown} entries, but the checkpoint covers {new}")]
     OtherProof { shown: u64, new: u64 },
-    #[error("the proof is refused")]
+    #[error("the proof was rejected")]
     Proof(#[from] ProofError),
-    #[error("the clock says {now}, but the last checkpoint was cosigned at {last}")]
+    #[error("the clock reads {now}, but the last checkpoint was cosigned at {last}")]
     ClockBack {
         /// The time of the last cosignature.
         last: Timestamp,
         now: Timestamp,
     },
-    /// What is kept as the last checkpoint was not cosigned by this witness.
-    #[error("the last checkpoint that is kept is none of this witness")]
+    /// The stored last checkpoint was not cosigned by this witness.
+    #[error("the stored last checkpoint was not cosigned by this witness")]
     Last(#[from] CosignatureError),
     #[error(transparent)]
     Note(#[from] NoteError),
@@ -301,16 +302,18 @@ impl WitnessError {
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
             Self::Smaller { .. } => Some(
-                "give the latest checkpoint of the log. Where it has none that is as large, it was cut: keep both, they are evidence, and tell whoever relies on the log",
+                "pass the log's latest checkpoint. If that is also too small, the log was truncated: keep both \
+                 checkpoints as evidence, and warn everyone who relies on the log",
             ),
             Self::Fork { .. } => {
-                Some("keep both checkpoints, they are evidence, and tell whoever relies on the log")
+                Some("keep both checkpoints as evidence, and warn everyone who relies on the log")
             }
             Self::NoProof { .. } | Self::OtherProof { .. } | Self::Proof(_) => Some(
-                "ask for `dta audit prove --since LAST --checkpoint NEW`, LAST being the last one that you cosigned",
+                "ask for the output of `dta audit prove --since LAST --checkpoint NEW`, where LAST is the last \
+                 checkpoint that you cosigned",
             ),
-            Self::ClockBack { .. } => Some("set the clock"),
-            Self::Last(_) => Some("find the file that the witness itself wrote last"),
+            Self::ClockBack { .. } => Some("correct the clock"),
+            Self::Last(_) => Some("find the last checkpoint file that this witness wrote"),
             Self::Note(_) => None,
         }
     }

@@ -25,7 +25,7 @@ use crate::tiler::Orders;
 use crate::tree::Tree;
 use crate::{AppendError, Clock, Event, LogState, Reading, Receipt, Timestamp, files, frame};
 
-/// What the writer and the callers of the log share.
+/// The state shared between the writer and the log's callers.
 pub(crate) struct Shared {
     queue: Mutex<Queue>,
     wake: Condvar,
@@ -41,14 +41,14 @@ struct Queue {
     pause: Option<Pause>,
     inspection: Option<Inspection>,
     closed: bool,
-    /// The last event of this process was handed over.
+    /// Whether this process's last event has been queued.
     ended: bool,
-    /// The caller of the latest entry said that another is being prepared.
+    /// Whether the latest entry's caller announced another entry.
     more_follow: bool,
 }
 
 impl Queue {
-    /// Whether the waiting entries should wait a moment longer for company.
+    /// Whether the writer should wait briefly for more entries to join the batch.
     fn is_gathering(&self) -> bool {
         self.more_follow && self.waiting.len() < FULL_BATCH && !self.closed
     }
@@ -59,9 +59,9 @@ impl Queue {
 pub(crate) enum Then {
     /// Another entry, within moments.
     More,
-    /// The caller knows of none.
+    /// The caller does not know whether more will follow.
     Unknown,
-    /// Nothing: the log takes no further entry.
+    /// Nothing: the log accepts no more entries.
     End,
 }
 
@@ -72,11 +72,11 @@ enum Work {
     Inspect(Inspection),
 }
 
-/// Why the writer is to look at its file, its disk and the clock.
+/// Why the writer should check its file, its disk and the clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Inspection {
     Routine,
-    /// The checkpoint found no space. The journal would notice only when its claimed space is used up.
+    /// Writing the checkpoint found the disk full. The journal would notice only once its preallocated space ran out.
     DiskFull,
 }
 
@@ -85,7 +85,7 @@ pub(crate) const PAUSE: Duration = Duration::from_secs(1);
 
 /// The longest that a batch waits for announced entries, so that they share one sync and one wake-up.
 const GATHER: Duration = Duration::from_millis(2);
-/// So many entries share a sync well enough.
+/// A batch this large does not wait for more entries.
 const FULL_BATCH: usize = 64;
 
 /// Asks the writer to pause between two batches.
@@ -112,13 +112,13 @@ pub(crate) struct NextShard {
 pub(crate) struct Gate(AtomicBool);
 
 impl Gate {
-    /// Whether the caller of this was the first.
+    /// Returns whether this call won the race.
     pub(crate) fn close(&self) -> bool {
         !self.0.swap(true, Ordering::SeqCst)
     }
 }
 
-/// What is durable.
+/// The log's durable state.
 #[derive(Debug)]
 pub(crate) struct Committed {
     pub(crate) tree: Tree,
@@ -128,7 +128,7 @@ pub(crate) struct Committed {
     pub(crate) syncs: u64,
     /// The time of the last entry.
     pub(crate) last: Timestamp,
-    /// Since when the writer waits for the disk, while it does.
+    /// When the writer began waiting for the disk, if it is waiting now.
     pub(crate) writing_since: Option<Instant>,
     /// The journal's length, in bytes.
     pub(crate) length: u64,
@@ -163,7 +163,7 @@ pub(crate) enum Answer {
 }
 
 impl Answer {
-    // A caller who no longer waits is no error: it has given up, and its reply never left.
+    // It is fine if the caller is no longer waiting: it gave up and sent no reply.
     fn give(self, outcome: Result<Receipt, AppendError>) {
         match self {
             Self::Future(sender) => drop(sender.send(outcome)),
@@ -236,7 +236,7 @@ impl Shared {
         self.wake.notify_one();
     }
 
-    /// Reads the clock, and says what is wrong with it.
+    /// Reads the clock and returns any fault with the reading.
     pub(crate) fn read_clock(&self) -> (Reading, Option<ClockFault>) {
         let mut reading = self.clock.now();
         let mut watch = lock(&self.watch);
@@ -250,7 +250,7 @@ impl Shared {
         *lock(&self.watch) = ClockWatch::believing(reading);
     }
 
-    /// Lets the writer finish what is waiting and end.
+    /// Tells the writer to finish the queued entries and exit.
     pub(crate) fn close(&self) {
         lock(&self.queue).closed = true;
         self.wake.notify_one();
@@ -265,7 +265,7 @@ impl Shared {
         let mut queue = self
             .wake
             .wait_while(lock(&self.queue), |queue| {
-                // It may write an entry, and none follows the last one.
+                // An inspection may write an entry, but nothing may follow the last one.
                 if queue.ended {
                     queue.inspection = None;
                 }
@@ -290,7 +290,7 @@ impl Shared {
     }
 }
 
-/// The writer's own view of the journal; it ends with the last durable entry.
+/// The writer's own view of the journal, up to the last durable entry.
 pub(crate) struct Writer {
     pub(crate) shared: Arc<Shared>,
     pub(crate) journal: Journal,
@@ -301,18 +301,18 @@ pub(crate) struct Writer {
     pub(crate) trouble: Trouble,
     /// Orders for the thread that derives the tiles.
     pub(crate) tiles: Arc<Orders>,
-    /// Where the latch is kept.
+    /// The paths of the latch files.
     pub(crate) latches: Vec<PathBuf>,
     /// Whether a torn tail follows the last entry. The tail stays until the entry that records it has durably replaced
     /// it. If it were truncated first, a crash could leave no trace of it.
     pub(crate) torn: bool,
 }
 
-/// What keeps the writer from writing everything.
+/// The problems that make the writer refuse some or all events.
 #[derive(Default)]
 pub(crate) struct Trouble {
     block: Option<Block>,
-    /// Whether the present clock fault has its entry.
+    /// Whether the current clock fault has been logged.
     clock_fault_logged: bool,
 }
 
@@ -326,11 +326,11 @@ struct Block {
 #[derive(Clone, Copy)]
 struct Stamp {
     time: Timestamp,
-    /// The true time, where it is believed and earlier.
+    /// The wall-clock time, if it is trusted and earlier than `time`.
     wall: Option<Timestamp>,
 }
 
-/// A batch being put together: nothing of it counts before it is durable.
+/// A batch being assembled. None of it takes effect until it is durable.
 struct Batch {
     bytes: Vec<u8>,
     tree: Tree,
@@ -338,14 +338,14 @@ struct Batch {
     staged: Vec<(Pending, Receipt)>,
 }
 
-/// Closes the queue when the writer ends, also by a panic, so that nobody waits for nothing.
+/// Closes the queue when the writer exits, even by panic, so that no caller is left waiting.
 struct CloseOnDrop(Arc<Shared>);
 
 impl Drop for CloseOnDrop {
     fn drop(&mut self) {
         let mut queue = lock(&self.0.queue);
         queue.closed = true;
-        // Dropping the answers tells their callers.
+        // Dropping the answer channels notifies the callers.
         queue.waiting.clear();
         queue.pause = None;
     }
@@ -393,7 +393,8 @@ impl Writer {
         }
     }
 
-    /// Never before the last entry, and not a wall clock that jumped: the log's time would have to wait for that moment.
+    /// Picks an entry's time, never before the last entry's. Ignores a wall clock that jumped, because the log's time
+    /// would then freeze until real time caught up.
     fn stamp(&self, reading: Reading, fault: Option<ClockFault>) -> Stamp {
         let time = fault
             .map_or(reading.wall, |fault| fault.expected)
@@ -444,7 +445,7 @@ impl Writer {
         committed.shard_began.get_or_insert(self.last);
         committed.unsigned_since.get_or_insert_with(Instant::now);
         committed.syncs += 1;
-        // Before the answers leave: a caller that has its receipt must not find the log stalled.
+        // Clear this before answering, so that a caller with a receipt never finds the log stalled.
         committed.writing_since = None;
         drop(committed);
         for (pending, receipt) in batch.staged {
@@ -453,7 +454,7 @@ impl Writer {
         self.tiles.grown(before, self.tree.size());
     }
 
-    /// Cuts off what is left of a torn tail behind the entry that says so, which ends at `end` and is durable.
+    /// Removes the rest of a torn tail after the durable entry that records the repair. That entry ends at `end`.
     fn cut_torn_tail(&mut self, end: u64) -> io::Result<()> {
         if self.torn {
             self.journal.cut(end)?;
@@ -483,8 +484,8 @@ impl Writer {
         self.state() == LogState::DiskFull && fs::remove_file(&self.reserve).is_ok()
     }
 
-    /// Blocks the log, and latches it unless the disk is only full. What was written after the last durable entry is cut off as far
-    /// as the disk allows; opening the log anew repairs the rest.
+    /// Blocks the log, and sets the latch unless the disk is merely full. Truncates anything after the last durable
+    /// entry, if the disk allows. Reopening the log repairs the rest.
     fn fail(&mut self, operation: &'static str, source: io::Error) -> AppendError {
         let cut = if self.torn {
             Ok(())
@@ -492,7 +493,7 @@ impl Writer {
             self.journal.cut(self.journal.length)
         };
         if let Err(error) = &cut {
-            tracing::error!(%error, "the journal's unfinished end could not be cut off");
+            tracing::error!(%error, "cannot truncate the journal's unfinished end");
         }
         let is_full = shows_itself(operation, &source);
         let state = if is_full && cut.is_ok() {
@@ -543,7 +544,7 @@ impl Writer {
             .map_or(LogState::Good, |block| block.state)
     }
 
-    /// An entry in a file that no start finds is not durable.
+    /// An entry is not durable if the next start cannot find its file.
     fn check_place(&mut self) {
         if self.state() != LogState::Failed && !self.journal.is_in_place() {
             self.block(LogState::Displaced, AppendError::Displaced);
@@ -551,7 +552,7 @@ impl Writer {
         }
     }
 
-    /// Notices trouble while nobody appends, and goes on once it is mended.
+    /// Detects problems while the log is idle, and resumes once they are fixed.
     fn inspect(&mut self, why: Inspection) {
         self.commit(Vec::new());
         match self.state() {
@@ -564,7 +565,7 @@ impl Writer {
             }
             LogState::DiskFull if self.take_space() => self.resume(),
             LogState::Displaced if self.journal.take_back(&self.tree) => {
-                // The disk may have been full before. If it still is, the entry finds that out.
+                // The disk may have been full earlier. If it still is, writing the entry reveals that.
                 self.take_space();
                 self.resume();
             }
@@ -572,7 +573,7 @@ impl Writer {
         }
     }
 
-    /// Fills the reserve again. It wants room beyond that, or the log would stop and go with every few entries.
+    /// Refills the reserve. Requires extra free space, or the log would block and resume every few entries.
     fn take_space(&mut self) -> bool {
         let disk = rustix::fs::statvfs(self.reserve.with_file_name("."));
         let wanted = self.reserve_bytes + 3 * CLAIM_BYTES;
@@ -591,7 +592,7 @@ impl Writer {
         taken.is_ok()
     }
 
-    /// Logs the outage. The log is open again only if that entry is durable.
+    /// Logs the outage. The log resumes only if that entry becomes durable.
     fn resume(&mut self) {
         let Some(Block { state, since, .. }) = self.trouble.block else {
             return;
@@ -621,7 +622,7 @@ impl Writer {
         }
     }
 
-    /// Between two batches: everything so far is durable, and goes on here or in the next shard.
+    /// Pauses between two batches, when everything so far is durable. Then continues in this shard or the next.
     fn stand_still(&mut self, pause: Pause) {
         self.check_place();
         let (reading, fault) = self.shared.read_clock();
@@ -650,7 +651,7 @@ impl Writer {
         committed.tree = self.tree.clone();
         committed.length = self.journal.length;
         committed.shard_began = Some(next.time);
-        // The one entry that there is after the checkpoint.
+        // The new shard's first entry is the only one after the checkpoint.
         committed.unsigned_since = Some(Instant::now());
     }
 }

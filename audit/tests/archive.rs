@@ -12,7 +12,7 @@ use audit::{
 };
 use common::*;
 
-/// After every entry that a test writes.
+/// A time later than every entry that a test writes.
 fn later() -> Option<Timestamp> {
     Some("9000-01-01T00:00:00.000Z".parse().unwrap())
 }
@@ -82,7 +82,7 @@ fn a_log_whose_shards_were_archived_is_copied_with_all_that_proves_them() {
     audit::copy_log(&place.dir(), &copy).unwrap();
     let check = |log: &Path| verify(log, &place.node.key, VerifyOptions::default()).unwrap();
     assert_eq!(check(&copy), check(&place.dir()));
-    // They were closed a moment ago, which a start would ask for.
+    // The removed shards were closed a moment ago, so startup would normally require them.
     let options = Options {
         look_back: std::time::Duration::ZERO,
         ..place.options.clone()
@@ -271,7 +271,7 @@ fn the_tiles_of_an_archived_log_are_to_be_kept_and_can_be_made_again_from_the_ar
     assert_eq!(fs::read(&tile).unwrap(), b"wrong", "nothing was written");
 }
 
-/// The files in a folder and the folders in it, by their place there.
+/// All files under a folder, as relative paths.
 fn files(folder: &Path) -> Vec<PathBuf> {
     let (mut found, mut folders) = (Vec::new(), vec![folder.to_owned()]);
     while let Some(next) = folders.pop() {

@@ -1,4 +1,4 @@
-//! `kill -9` in the middle of appends and checkpoints: every acknowledged entry is there.
+//! No acknowledged entry is lost to `kill -9` during appends and checkpoints.
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 
 mod common;
@@ -12,10 +12,10 @@ use std::time::Duration;
 use audit::{Event, Log, Options, VerifyOptions, verify};
 use common::*;
 
-/// The variable that makes [`child`] run, with the log's directory.
+/// The environment variable that makes [`child`] run. It holds the log's directory.
 const CHILD: &str = "DTA_TEST_AUDIT_CRASH";
 
-/// Runs only in a child process: appends and signs until it is killed, and says what is durable.
+/// Runs only in a child process. Appends and signs until killed, and prints which entries are durable.
 #[test]
 fn child() {
     let Some(directory) = std::env::var_os(CHILD) else {
@@ -68,7 +68,7 @@ fn run_and_kill(directory: &Path, after: Duration) -> BTreeMap<u64, u64> {
     });
     let mut acknowledged = BTreeMap::new();
     for line in output.lines() {
-        // A line is believed only if it was written whole.
+        // Trust only complete lines.
         let line = line.unwrap();
         let Some((_, rest)) = line.split_once("> ") else {
             continue;
@@ -92,7 +92,7 @@ fn no_acknowledged_entry_is_lost_when_the_process_is_killed() {
     let mut place = Place::new();
     drop(place.create());
     for round in 0..rounds {
-        // A fresh log now and then, so that reading it stays quick.
+        // Start a fresh log now and then, so that reading it stays quick.
         if round % 25 == 24 {
             place = Place::new();
             drop(place.create());
@@ -124,7 +124,7 @@ fn no_acknowledged_entry_is_lost_when_the_process_is_killed() {
     assert!(total > rounds, "only {total} entries in {rounds} rounds");
 }
 
-/// Heads of records that were never written, each with a long entry to be read for its checksum: no crash leaves them.
+/// Fake record headers, each claiming a long entry whose checksum must be computed. No crash leaves these.
 #[test]
 fn an_end_of_made_up_records_is_damage_and_no_torn_tail() {
     let place = Place::new();

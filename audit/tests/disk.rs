@@ -13,11 +13,11 @@ use std::process::{Command, Stdio};
 use audit::{AppendError, Log, LogState, OpenError, VerifyOptions, verify};
 use common::*;
 
-/// A mounted file system, for as long as it lives.
+/// A file system that stays mounted until this is dropped.
 struct Disk(PathBuf);
 
 impl Disk {
-    /// None when this user may not mount.
+    /// Returns `None` if this user may not mount.
     fn mount(at: &Path, size: &str) -> Option<Self> {
         fs::create_dir_all(at).unwrap();
         let mounted = mount(&["-t", "tmpfs", "-o", &format!("size={size}"), "tmpfs"], at);
@@ -71,7 +71,7 @@ fn a_full_disk_stops_issuing_takes_the_lock_event_and_goes_on_when_there_is_spac
     );
     assert_eq!(log.state(), LogState::DiskFull);
     log.append_blocking(locked()).unwrap();
-    // There is space for a checkpoint, and none is given to the tiles.
+    // There is room for a checkpoint, and the tiles must not take it.
     disk.again("size=560k");
     place.checkpoint(&log);
     drop(log);
@@ -104,7 +104,7 @@ fn a_disk_that_is_mounted_for_reading_only_opens_no_log_and_loses_nothing() {
     let log = place.create();
     append_up_to(&log, 10);
     place.checkpoint(&log);
-    // A file that is open for writing keeps the kernel from it, as it does not when the disk itself fails.
+    // The kernel refuses to remount read-only while a file is open for writing. A real disk failure has no such limit.
     drop(log);
     disk.again("ro");
     let error = place.open().unwrap_err();

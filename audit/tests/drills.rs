@@ -1,4 +1,4 @@
-//! The schema of the events of drills, pinned: `vectors/drills.ndjson` is never edited.
+//! Pins the schema of drill events. Never edit `vectors/drills.ndjson`.
 #![allow(clippy::unwrap_used)]
 
 use std::path::Path;

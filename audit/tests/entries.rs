@@ -1,4 +1,4 @@
-//! Reading a log while it is written, and reading just what was signed.
+//! Reading a log while it is being written, and reading only the signed entries.
 #![allow(clippy::unwrap_used)]
 
 mod common;
@@ -29,7 +29,7 @@ fn a_reader_goes_on_with_what_is_written_and_into_the_next_shards() {
     entries.look_again().unwrap();
     assert_eq!(indexes(&mut entries), [3, 4]);
 
-    // One more in this shard, and two shards that are closed before anybody looks.
+    // Add one more entry to this shard, then close two shards before the reader looks again.
     append_up_to(&log, 6);
     place.rotate(&log);
     append_up_to(&log, 8);
@@ -72,7 +72,7 @@ fn only_what_is_signed_is_read_as_signed() {
         size + 2
     );
 
-    // Another log of the same key and size: well formed, but not what was signed.
+    // Another log with the same key and size: well formed, but not what was signed.
     let other = Place::new();
     let log = other.create();
     for _ in 0..size {

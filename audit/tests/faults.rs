@@ -1,5 +1,5 @@
-//! A failing disk: the journal's writes and syncs fail in a child process, by a shim that is compiled
-//! with `cc` and preloaded. The child is this test program again, running only [`child`].
+//! A failing disk. A preloaded shim, compiled with `cc`, makes the journal's writes and syncs fail in a child process.
+//! The child is this same test program, running only [`child`].
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 
 mod common;
@@ -15,22 +15,22 @@ use std::time::Duration;
 use audit::{Clock, Log, Options, Reading, SystemClock, Timestamp, VerifyOptions, verify};
 use common::*;
 
-/// The variable that makes [`child`] run, with the log's directory.
+/// The environment variable that makes [`child`] run. It holds the log's directory.
 const CHILD: &str = "DTA_TEST_AUDIT_FAULTS";
 
-/// The variable with its anchor directory, where it has one.
+/// The environment variable with the child's anchor directory, if any.
 const ANCHOR: &str = "DTA_TEST_AUDIT_ANCHOR";
 
-/// The variable that makes [`child`] clear the latch, and nothing else.
+/// The environment variable that makes [`child`] only clear the latch.
 const UNBLOCK: &str = "DTA_TEST_AUDIT_UNBLOCK";
 
-/// Runs only in a child process: appends what it is told to and says what came of it.
+/// Runs only in a child process. Appends events on command and prints each result.
 #[test]
 fn child() {
     let Some(directory) = std::env::var_os(CHILD) else {
         return;
     };
-    // Long enough for a busy disk; one test has it wait for all of that.
+    // Long enough for a busy disk. One test waits for the whole timeout.
     let max_wait = Duration::from_secs(3);
     let clock = Arc::new(Jumping::default());
     let options = Options {
@@ -85,7 +85,7 @@ fn child() {
     }
 }
 
-/// The system's clock; from the jump on its wall clock is an hour late.
+/// The system clock, except that the wall clock is an hour behind after the jump.
 #[derive(Default)]
 struct Jumping(AtomicBool);
 
@@ -118,7 +118,7 @@ impl Faulty {
         faulty
     }
 
-    /// Starts it on a disk that fails already.
+    /// Starts the child on a disk that is already failing.
     fn start_on(place: &Place, fault: &str) -> Self {
         Self::start_with(place, fault, &[])
     }
@@ -154,7 +154,7 @@ impl Faulty {
         }
     }
 
-    /// What fails from now on: see shim.c.
+    /// Sets which operations fail from now on. See shim.c.
     fn fail(&self, fault: &str) {
         fs::write(&self.control, fault).unwrap();
     }

@@ -35,7 +35,7 @@ fn world() -> (Place, PathBuf) {
     (place, archived)
 }
 
-/// Export, find and show refuse it, too; the file that is named, and what it contradicts.
+/// Asserts that export, find and show also refuse the shard, naming it and the file that it contradicts.
 fn is_refused_by_readers(place: &Place, shard: &Path, other: &str) {
     let shards = [shard.to_owned()];
     let signed = SignedEntries::open(&place.dir(), &place.node.key, &shards).unwrap_err();
@@ -60,7 +60,7 @@ fn a_shard_that_the_log_has_as_well_is_the_same_one() {
     }
     fs::remove_dir_all(place.path("shards")).unwrap();
     assert_eq!(check(&place, &[&archived]).unwrap().begin, 0);
-    // The log itself is a copy of all that it has.
+    // The log's own directory counts as a copy of its shards.
     check(&place, &[&archived, &place.dir()]).unwrap();
 
     let (place, archived) = world();
@@ -87,7 +87,7 @@ fn a_log_that_was_cut_below_a_signed_shard_is_shorter() {
     assert_eq!(said, expected);
     is_refused_by_readers(&cut, &archived, "journal");
 
-    // A later shard of what the log once was.
+    // A later shard of the log as it was before truncation.
     let (whole, _) = world();
     let (log, _) = whole.open().unwrap();
     whole.rotate(&log);
@@ -166,7 +166,7 @@ fn the_checkpoint_of_a_given_shard_is_not_another_one() {
     let error = check(&place, &[&archived]).unwrap_err();
     assert!(matches!(error, VerifyError::Missing { .. }), "{error}");
 
-    // Signed by an HSM that was removed since: its key is in no verifier key, and the next shard vouches for it.
+    // The signing HSM has since been removed. Its key is not in the verifier key, and the next shard vouches for it.
     let place = closed_by_a_removed_hsm();
     let shard = place.path("shards/000000000000");
     check(&place, &[&shard]).unwrap();

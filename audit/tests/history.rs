@@ -58,7 +58,7 @@ fn suspended() -> Event {
     Event::CustomerSuspended(customer_change("acme", 2))
 }
 
-/// What is found when these follow a founding, an unlock and a customer.
+/// The findings when these events follow a founding, an unlock and a new customer.
 fn found(events: &[Event]) -> Vec<(u64, String)> {
     let both = holders(&["alice", "bob"]);
     let beginning = [

@@ -1,4 +1,4 @@
-//! The schema of the event of an HSM that was declared gone, pinned: `vectors/hsm-gone.ndjson` is never edited.
+//! Pins the schema of the event that declares an HSM gone. Never edit `vectors/hsm-gone.ndjson`.
 #![allow(clippy::unwrap_used)]
 
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! The schema of the events of a change of HSMs, pinned: `vectors/hsms.ndjson` is never edited.
+//! Pins the schema of HSM change events. Never edit `vectors/hsms.ndjson`.
 #![allow(clippy::unwrap_used)]
 
 use std::path::Path;
@@ -67,7 +67,7 @@ fn the_events_of_a_change_of_hsms_are_the_pinned_ones_and_read_back() {
     let pinned = std::fs::read_to_string(path).unwrap();
     let with = || change(Some(Hex([0x7c; 32])));
     let events = [
-        // As they were before there were transcripts.
+        // The form without a transcript, which older versions write.
         Event::HsmAdded(change(None)),
         Event::HsmRemoved(change(None)),
         Event::HsmAdded(with()),

@@ -1,4 +1,4 @@
-//! The schema of the events of rotations, backups and restores, pinned: `vectors/keys.ndjson` is never edited.
+//! Pins the schema of rotation, backup and restore events. Never edit `vectors/keys.ndjson`.
 #![allow(clippy::unwrap_used)]
 
 use std::path::Path;

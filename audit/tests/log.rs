@@ -1,4 +1,4 @@
-//! The open log: appending, group commit, the clock, opening again, the anchor.
+//! The open log: appending, group commit, the clock, reopening, the anchor.
 #![allow(clippy::unwrap_used)]
 
 mod common;
@@ -344,7 +344,7 @@ fn a_cut_log_is_refused_by_its_checkpoint_and_by_its_anchor() {
         "{error}"
     );
 
-    // The whole older directory, with its own good checkpoint: only the anchor knows better.
+    // Roll back the whole directory, with its own valid checkpoint. Only the anchor can reveal that.
     copy_dir(&earlier.dir(), &place.dir());
     let error = place.open().unwrap_err();
     assert!(
@@ -634,7 +634,7 @@ fn an_entry_that_is_too_long_or_cannot_be_written_is_refused_alone() {
 fn a_full_queue_is_said_at_once() {
     let mut place = Place::new();
     place.options.max_waiting = 0;
-    // Nothing fits into no queue; the log itself needs none to be made.
+    // A queue of size 0 accepts nothing. Creating the log does not use the queue.
     let log = place.create();
     let error = log.append_blocking(locked()).unwrap_err();
     assert_eq!(
@@ -677,7 +677,7 @@ fn a_copy_that_was_written_although_that_failed_is_known_again_and_one_that_is_g
     let log = place.create();
     let sign = |text: &[u8]| place.node.sign(text);
     log.append_blocking(locked()).unwrap();
-    // Nothing can be written there; and then it turns out that it was.
+    // Simulate a write to the anchor that reports failure but reaches the disk anyway.
     let anchored = place.anchored();
     let in_the_way = format!("{}.new", anchored.display());
     fs::create_dir(&in_the_way).unwrap();

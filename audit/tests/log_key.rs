@@ -103,7 +103,7 @@ fn every_later_shard_says_which_key_the_last_unlock_had() {
     let place = Place::new();
     let log = place.create();
     log.append_blocking(unlocked(Some(check_value()))).unwrap();
-    // As an older version has it, with the same key.
+    // An unlock by an older version, which uses the same key but logs no check value.
     log.append_blocking(unlocked(None)).unwrap();
     for _ in 0..2 {
         log.rotate(|text| place.node.sign(text)).unwrap();

@@ -13,7 +13,7 @@ fn suspended(generation: u64) -> Event {
     Event::CustomerSuspended(customer_change("acme", generation))
 }
 
-/// A log whose registry was changed five times, closed in one shard and opened in the next, which no checkpoint covers.
+/// A log with five registry changes in a closed shard. No checkpoint covers the next shard yet.
 fn just_rotated() -> Place {
     let place = Place::with_anchor();
     let log = place.create();

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use audit::{VerifyOptions, verify};
 use common::*;
 
-/// A log of two shards, all of it signed, with tiles that are full and tiles that are not.
+/// A fully signed log of two shards, with both full and partial tiles.
 fn world() -> Place {
     let place = Place::new();
     let log = place.create();
@@ -22,7 +22,7 @@ fn world() -> Place {
     place
 }
 
-/// Every file that says something of the log; `reserve` is only space.
+/// Every file with log data. `reserve` only holds space.
 fn files(place: &Place) -> Vec<PathBuf> {
     let (mut found, mut folders) = (Vec::new(), vec![place.dir()]);
     while let Some(folder) = folders.pop() {
@@ -45,7 +45,7 @@ fn random(below: usize) -> usize {
     (u64::from_le_bytes(bytes) % below as u64) as usize
 }
 
-/// One change to these bytes, and its name; no bytes: the file is gone.
+/// One mutation of these bytes, with its name. `None` means that the file is deleted.
 fn mutate(good: &[u8]) -> (&'static str, Option<Vec<u8>>) {
     let mut bytes = good.to_vec();
     let (at, other) = (random(bytes.len()), random(bytes.len()));
@@ -78,7 +78,7 @@ fn mutate(good: &[u8]) -> (&'static str, Option<Vec<u8>>) {
     }
 }
 
-/// What an error must say: the path of the file or, behind the header of a journal, the first entry that is not what it was.
+/// What the error must name: the file's path or, for a change after a journal's header, the first changed entry.
 fn names(path: &Path, good: &[u8], changed: Option<&[u8]>) -> Vec<String> {
     let file = path.display().to_string();
     let Some(changed) = changed.filter(|_| path.ends_with("journal")) else {
@@ -103,7 +103,7 @@ fn names(path: &Path, good: &[u8], changed: Option<&[u8]>) -> Vec<String> {
     }
 }
 
-/// The index of a journal's first entry, where its header ends, and where each entry does.
+/// The index of a journal's first entry, and the offsets at which its header and each entry end.
 fn journal_ends(journal: &[u8]) -> (u64, Vec<usize>) {
     let mut ends = vec![journal.windows(4).position(|four| four == b"DTAE").unwrap()];
     while let Some(head) = journal
@@ -142,7 +142,7 @@ fn any_change_of_any_file_is_noticed_and_the_entry_or_the_file_is_named() {
             .display()
             .to_string();
         match check() {
-            // A tile is derived from the entries, which are there.
+            // A missing tile can be derived from the entries, which are still present.
             Ok(report) if changed.is_none() && report.underived_tile.as_ref() == Some(path) => {}
             Ok(report) => panic!("{name} {what}: {report:?}"),
             Err(error) => {
@@ -197,12 +197,12 @@ fn a_folder_that_is_gone_doubled_or_renamed_is_noticed() {
         let report = check(&copy).unwrap();
         assert_eq!((report.begin, report.size), (200, 520), "{gone}");
         assert!(report.lacks_shards, "they were closed a moment ago");
-        // Now the tiles alone know of them.
+        // The tiles are now the only record of those entries.
         fs::remove_dir_all(copy.path("tile")).unwrap();
         let said = check(&copy).unwrap_err().to_string();
         assert!(said.ends_with("/tile is missing"), "{said}");
     }
-    // One closed shard by itself lacks nothing.
+    // A closed shard is complete on its own.
     let report = verify(
         &place.path(shard),
         &place.node.key,

@@ -21,7 +21,7 @@ fn check(place: &Place, known: Vec<(PathBuf, Checkpoint)>) -> Result<VerifyRepor
     verify(&place.dir(), &place.node.key, options)
 }
 
-/// A log of one shard whose `checkpoint` was put back to the one over 100 entries, and the latest.
+/// A log of one shard whose `checkpoint` was rolled back to 100 entries, and the path of its latest checkpoint.
 fn put_back(size: u64) -> (Place, PathBuf) {
     let place = Place::new();
     let log = place.create();
@@ -56,14 +56,14 @@ fn an_entry_that_no_checkpoint_covers_and_its_tile_are_both_kept() {
         "{remedy}"
     );
 
-    // The later checkpoint tells that it was the entry.
+    // The later checkpoint shows that the entry was changed.
     let later = vec![kept(&latest, &place.node.key)];
     let said = check(&place, later.clone()).unwrap_err().to_string();
     let expected = format!("entry 120 at byte {offset} of ");
     assert!(said.starts_with(&expected), "{said}");
     assert!(said.contains(&latest.display().to_string()), "{said}");
 
-    // Or that it was the tile.
+    // Here it shows that the tile was changed.
     let (place, latest) = put_back(150);
     let tile = place.path("tile/0/000.p/150");
     let mut bytes = fs::read(&tile).unwrap();
@@ -107,7 +107,7 @@ fn what_is_left_of_an_end_that_was_cut_off_is_kept() {
     assert!(error.remedy().unwrap().starts_with("keep it"));
 }
 
-/// A log with 300 entries in a closed shard and 400 in all, whose `checkpoint` is over the first 10.
+/// A log of 400 entries, 300 of them in a closed shard, whose `checkpoint` covers only the first 10.
 fn put_back_before_a_closed_shard() -> Place {
     let place = Place::new();
     let log = place.create();
@@ -151,7 +151,7 @@ fn entries_under_a_checkpoint_that_closed_a_shard_are_signed() {
     followed.look_again().unwrap();
     assert!(followed.next_entry().unwrap().is_none());
 
-    // So a rewritten one among them is named.
+    // So verification names a rewritten entry among them.
     rewrite(&place.path("shards/000000000000/journal"), 30);
     let said = check(&place, Vec::new()).unwrap_err().to_string();
     assert!(said.starts_with("entry 30 at byte "), "{said}");
@@ -183,7 +183,7 @@ fn what_a_later_checkpoint_covers_that_was_seen_is_read_as_signed() {
     let seen = vec![kept(&latest, &place.node.key)];
     assert_eq!(read(open().with_seen(seen.clone())).unwrap(), (150, 0));
 
-    // One over fewer entries must be part of the log, too.
+    // A checkpoint that covers fewer entries must match the log too.
     let other = Place::new();
     let log = other.create();
     append_up_to(&log, 7);
@@ -196,7 +196,7 @@ fn what_a_later_checkpoint_covers_that_was_seen_is_read_as_signed() {
         "{error}"
     );
 
-    // A damaged entry after the signed ones hides none of those behind it.
+    // A damaged entry after the signed ones does not hide later entries.
     let at = entries(&place.dir())[120].offset as usize + 60;
     let mut journal = fs::read(place.path("journal")).unwrap();
     journal[at] ^= 1;

@@ -1,4 +1,4 @@
-//! The schema of an entry about permits of which some were left out, pinned: `vectors/permits-revoked.ndjson` is never edited.
+//! Pins the schema of a permits entry with revoked identities left out. Never edit `vectors/permits-revoked.ndjson`.
 #![allow(clippy::unwrap_used)]
 
 use std::path::Path;

@@ -10,7 +10,7 @@ use std::process::Command;
 use audit::{Checkpoint, ConsistencyProof, InclusionProof, VerifyOptions, verify};
 use common::*;
 
-/// What the reader says, and whether it is content.
+/// Runs the Python reader. Returns whether it succeeded, and its output.
 fn read(arguments: &[&Path], command: &str) -> (bool, String) {
     let reader = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/reader/audit_reader.py");
     let output = Command::new("python3")
@@ -63,7 +63,7 @@ fn both_readers_tell_a_half_written_entry_from_a_damaged_one() {
     let (place, vkey, _) = world();
     let journal = place.path("journal");
     let good = fs::read(&journal).unwrap();
-    // The beginning of one more record, as a crash leaves it.
+    // The start of one more record, as a crash would leave it.
     fs::write(&journal, [&good[..], b"DTAE\0\0"].concat()).unwrap();
     let (content, said) = read(&[&place.dir(), &vkey], "log");
     assert!(content, "{said}");
@@ -73,7 +73,7 @@ fn both_readers_tell_a_half_written_entry_from_a_damaged_one() {
     );
     let report = verify(&place.dir(), &place.node.key, VerifyOptions::default()).unwrap();
     assert_eq!(report.torn_bytes, 6);
-    // Later records say that this one was on the disk.
+    // Later records prove that this one had reached the disk.
     let offset = usize::try_from(entries(&place.dir())[302].offset).unwrap();
     let mut damaged = good;
     damaged[offset + 30] ^= 1;

@@ -1,4 +1,4 @@
-//! The schema of the first entry after a recovery, pinned: `vectors/recovery.ndjson` is never edited.
+//! Pins the schema of the first entry after a recovery. Never edit `vectors/recovery.ndjson`.
 #![allow(clippy::unwrap_used)]
 
 use std::path::Path;

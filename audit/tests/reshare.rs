@@ -1,4 +1,4 @@
-//! The schema of the events of a reshare, pinned: `vectors/reshare.ndjson` is never edited.
+//! Pins the schema of reshare events. Never edit `vectors/reshare.ndjson`.
 #![allow(clippy::unwrap_used)]
 
 use std::path::Path;

@@ -89,7 +89,7 @@ fn a_log_begun_anew_takes_over_an_anchor_that_holds_the_lost_one() {
     assert_eq!(lost.head().size, 10, "with the entry of the anchor");
     fs::remove_dir_all(place.dir()).unwrap();
 
-    // Without a word about the lost one the anchor speaks against the new log.
+    // Unless the new log mentions the lost one, the anchor's checkpoint contradicts it.
     let options = || audit::Options {
         anchor_dir: None,
         ..place.options.clone()
@@ -116,7 +116,7 @@ fn a_log_begun_anew_takes_over_an_anchor_that_holds_the_lost_one() {
         .unwrap()
         .unwrap();
     assert_eq!(now.head().size, 2);
-    // The lost one put back is an anchor that has lost its copy.
+    // If the lost log's checkpoint is put back, the anchor counts as missing its copy.
     fs::write(place.anchored(), lost.note()).unwrap();
     assert!(matches!(
         place.open().unwrap_err(),

@@ -1,4 +1,4 @@
-//! The schema of the events of policies and revocations, pinned: `vectors/revocations.ndjson` is never edited.
+//! Pins the schema of policy and revocation events. Never edit `vectors/revocations.ndjson`.
 #![allow(clippy::unwrap_used)]
 
 use std::path::Path;

@@ -17,7 +17,7 @@ fn check(place: &Place, shards: &[PathBuf]) -> Result<VerifyReport, VerifyError>
     verify(&place.dir(), &place.node.key, options)
 }
 
-/// What [`verify`] says: that this entry of this journal was rewritten, and that everything is to be kept.
+/// Asserts that [`verify`] names this entry and journal as rewritten, and advises keeping all files.
 fn is_named(place: &Place, index: u64, journal: &Path, tile: &str) {
     let offset = entries(&place.dir())
         .iter()
@@ -66,7 +66,7 @@ fn a_rewritten_entry_of_a_closed_shard_is_named_and_not_the_next_shard() {
     rewrite(&copy.path("journal"), 60);
     is_named(&copy, 360, &copy.path("journal"), "tile/0/001.p/144");
 
-    // Without tiles nobody can say which entry it is: the checkpoint that closed the shard says that there is one.
+    // Without tiles the entry cannot be identified. The shard's closing checkpoint only shows that one was changed.
     let copy = place.copy();
     rewrite(&closed(&copy), 5);
     fs::remove_dir_all(copy.path("tile")).unwrap();
@@ -97,7 +97,7 @@ fn an_entry_that_was_dropped_is_named_and_not_the_end_or_the_next_shard() {
         assert!(said.starts_with(&named), "{said}");
         assert!(said.contains(&path.display().to_string()), "{said}");
 
-        // Without tiles nobody can say which entry it was; whose it was can be said.
+        // Without tiles, verification can identify the shard but not the entry.
         fs::remove_dir_all(copy.path("tile")).unwrap();
         let said = check(&copy, &[]).unwrap_err().to_string();
         let expected = match first {
@@ -116,7 +116,7 @@ fn an_entry_that_was_dropped_is_named_and_not_the_end_or_the_next_shard() {
 fn who_rewrites_the_tile_as_well_has_no_entry_named_for_him() {
     let place = Place::filled(400, 0);
     let good = fs::read(place.path("tile/0/000")).unwrap();
-    // Entry 9 was rewritten; the tile says it was entry 5.
+    // Entry 9 was rewritten, but the tile points to entry 5.
     rewrite(&place.path("journal"), 9);
     let mut forged = good.clone();
     forged[5 * 32] ^= 1;

@@ -7,10 +7,10 @@ use std::path::Path;
 use audit::{Event, Hash, Hex, Participant, Set};
 use serde_json::{Map, Value};
 
-/// The fields of an event: name to whether it may be absent.
+/// An event's field names, and whether each is optional.
 type Fields = BTreeMap<String, bool>;
 
-/// The table of the document.
+/// The table in the document.
 fn documented() -> BTreeMap<String, Fields> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/formats.md");
     let text = std::fs::read_to_string(path).unwrap();
@@ -29,7 +29,7 @@ fn documented() -> BTreeMap<String, Fields> {
     events
 }
 
-/// The fields in a cell, up to where it begins to explain.
+/// The fields listed in a cell, up to where the explanation begins.
 fn fields(cell: &str) -> Fields {
     let mut names = String::new();
     let mut depth = 0;
@@ -69,7 +69,7 @@ fn fields(cell: &str) -> Fields {
             found.extend(members.iter().map(|name| field(name)));
         }
     }
-    // What is said of a field by itself counts more than its group.
+    // A field that is listed on its own overrides its group.
     found.extend(quoted(names));
     found
 }
@@ -130,7 +130,7 @@ fn every_event_is_pinned_with_just_the_fields_that_are_documented() {
                 "{name}: {field} is missing"
             );
         }
-        // And it is what the code reads and writes.
+        // The code must read and write the same fields.
         let read: Event = serde_json::from_value(event.clone().into()).unwrap();
         assert_eq!(
             serde_json::to_value(&read).unwrap(),

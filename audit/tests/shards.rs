@@ -22,7 +22,7 @@ fn shard(place: &Place, first: u64) -> PathBuf {
     place.path(&format!("shards/{first:012}"))
 }
 
-/// A log whose first shards have 300 and 10 entries, and the last one 5 and one without a checkpoint.
+/// A log with closed shards of 300 and 10 entries. The current shard has 5 signed entries and one unsigned.
 fn three_shards() -> (Place, Vec<Checkpoint>) {
     let place = Place::with_anchor();
     let log = place.create();
@@ -436,7 +436,7 @@ fn a_second_authority_is_refused_before_and_after_a_rotation() {
     place.open().unwrap();
 }
 
-/// The variable that makes [`child`] run, with the log's directory.
+/// The environment variable that makes [`child`] run. It holds the log's directory.
 const CHILD: &str = "DTA_TEST_AUDIT_ROTATE";
 
 /// Runs only in a child process: appends and rotates until it is killed.

@@ -235,7 +235,7 @@ fn a_repair_that_is_broken_off_at_any_byte_is_made_and_said_the_next_time() {
     let place = Place::filled(4, 2);
     let journal = fs::read(place.path("journal")).unwrap();
     let last = entries(&place.dir()).last().unwrap().offset as usize;
-    // Longer than the entry that takes its place, and shorter.
+    // One tail is longer than the entry that replaces it, and one is shorter.
     for torn in [
         [&journal[..last], &[b'x'; 900]].concat(),
         journal[..last + 30].to_vec(),
@@ -264,7 +264,7 @@ fn a_log_that_cannot_be_opened_keeps_its_torn_tail() {
     let journal = fs::read(place.path("journal")).unwrap();
     let torn = &journal[..journal.len() - 5];
     fs::write(place.path("journal"), torn).unwrap();
-    // No room for the reserve, say.
+    // For example, there is no room for the reserve.
     let reserve = place.path("reserve");
     fs::remove_file(&reserve).unwrap();
     fs::create_dir(&reserve).unwrap();
@@ -296,7 +296,7 @@ fn a_tail_of_zeros_or_with_a_lost_page_is_torn_too() {
 #[test]
 fn a_batch_whose_first_record_was_lost_is_cut_off_whole() {
     let place = Place::filled(4, 2);
-    // Two more records of one batch, of which the first never reached the disk.
+    // Two more records in one batch. The first never reached the disk.
     let mut journal = fs::read(place.path("journal")).unwrap();
     let start = journal.len();
     let shown = entries(&place.dir());
@@ -318,11 +318,11 @@ fn a_batch_whose_first_record_was_lost_is_cut_off_whole() {
 
 #[test]
 fn damage_in_a_synced_entry_is_never_repaired_away() {
-    // No checkpoint covers entry 2, and yet entry 3 proves that it had been durable.
+    // No checkpoint covers entry 2, but entry 3 proves that it was durable.
     let place = Place::filled(4, 3);
     let mut journal = fs::read(place.path("journal")).unwrap();
     let offset = entries(&place.dir())[2].offset;
-    // The length: as if the entry ran past the end of the file.
+    // Corrupt the length, so that the entry seems to run past the end of the file.
     journal[offset as usize + 6] ^= 0x80;
     fs::write(place.path("journal"), &journal).unwrap();
     let error = place.open().unwrap_err();

@@ -1,4 +1,4 @@
-//! The schema of entries about tickets, pinned: `vectors/tickets.ndjson` is never edited.
+//! Pins the schema of entries about tickets. Never edit `vectors/tickets.ndjson`.
 #![allow(clippy::unwrap_used)]
 
 use std::path::Path;

@@ -9,19 +9,19 @@ use std::time::Duration;
 use audit::{Log, VerifyOptions, verify};
 use common::*;
 
-/// What [`verify`] refuses; none if it does not.
+/// The error from [`verify`], if any.
 fn refused(place: &Place) -> Option<String> {
     let verified = verify(&place.dir(), &place.node.key, VerifyOptions::default());
     verified.err().map(|error| chain(&error))
 }
 
-/// Verification names this tile.
+/// Asserts that verification names this tile.
 fn is_named(place: &Place, tile: &str) {
     let said = refused(place).unwrap();
     assert!(said.contains(&format!("/{tile} is ")), "{said}");
 }
 
-/// Opens the log, waits until its tiles are there, and closes it.
+/// Opens the log, waits for its tiles, and closes it.
 fn start_again(place: &Place) {
     let (log, _) = place.open().unwrap();
     assert!(log.wait_for_tiles(Duration::from_secs(10)));
@@ -31,7 +31,7 @@ fn rotate(place: &Place, log: &Log) {
     place.rotate(log);
 }
 
-/// A log whose second shard begins with entry 300, within a tile that was filled since.
+/// A log whose second shard begins at entry 300, inside a tile that has since been filled.
 fn begun_within_a_full_tile() -> Place {
     let place = Place::new();
     let log = place.create();
@@ -72,7 +72,7 @@ fn a_shard_that_begins_within_a_tile_goes_on_after_the_tile_was_filled() {
 fn tiles_that_are_ahead_of_the_checkpoint_that_closed_a_shard_stay_right() {
     let place = begun_within_a_full_tile();
     let before = place.copy();
-    // As if the process was killed after it wrote the tiles, and before it wrote their checkpoint.
+    // Simulate a process killed after writing the tiles but before writing their checkpoint.
     let closing = place.path("shards/000000000000/checkpoint");
     fs::copy(closing, place.path("checkpoint")).unwrap();
     start_again(&place);

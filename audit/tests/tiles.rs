@@ -16,7 +16,7 @@ fn check(place: &Place) -> Result<VerifyReport, VerifyError> {
     verify(&place.dir(), &place.node.key, VerifyOptions::default())
 }
 
-/// All files of tiles, as their place in the log's directory.
+/// The paths of all tiles, relative to the log's directory.
 fn tiles(place: &Place) -> Vec<PathBuf> {
     let mut found = Vec::new();
     let mut folders = vec![place.path("tile")];
@@ -41,7 +41,7 @@ fn checkpoint(place: &Place) -> Checkpoint {
     .unwrap()
 }
 
-/// A log with checkpoints over these sizes, the notes of which are returned.
+/// A log with checkpoints at these sizes, and those checkpoints.
 fn grown(sizes: &[u64]) -> (Place, Vec<Checkpoint>) {
     let place = Place::new();
     let log = place.create();
@@ -121,7 +121,7 @@ fn of_the_partial_bundles_only_the_last_two_stay_and_every_checkpoint_is_still_p
         let proof = InclusionProof::make(&place.dir(), checkpoint, last).unwrap();
         proof.check(&place.node.key).unwrap();
     }
-    // A copy whose checkpoint was taken first.
+    // A copy in which the checkpoint was copied first.
     fs::write(place.path("checkpoint"), checkpoints[3].note()).unwrap();
     assert_eq!(check(&place).unwrap().unsigned_tail, 240 - 16);
 }
@@ -166,7 +166,7 @@ fn tiles_that_are_missing_or_changed_are_named_and_made_again_at_the_next_start(
         fs::write(&path, &good[..good.len() - 1]).unwrap();
         named(check(&copy), "is not that of the log's entries");
         fs::remove_file(&path).unwrap();
-        // It can be derived: that is no sign that anybody changed the log.
+        // The tile can be derived, so its absence is not a sign of tampering.
         let report = check(&copy).unwrap();
         assert_eq!(report.underived_tile.as_ref(), Some(&path));
         assert_eq!(report.signed, 530);
@@ -182,7 +182,7 @@ fn tiles_that_are_missing_or_changed_are_named_and_made_again_at_the_next_start(
     check(&place).unwrap();
 }
 
-/// Opens the log, waits until its tiles are there, and closes it.
+/// Opens the log, waits for its tiles, and closes it.
 fn start_again(place: &Place) {
     let (log, _) = place.open().unwrap();
     assert!(log.wait_for_tiles(std::time::Duration::from_secs(10)));
@@ -423,7 +423,7 @@ fn what_was_verified_before_is_not_read_again() {
     let report = verify(&place.dir(), &place.node.key, options()).unwrap();
     assert_eq!((report.begin, report.size), (300, 600));
 
-    // An entry before is not looked at, its hash is.
+    // For earlier entries, verification reads only the hashes.
     let mut journal = fs::read(place.path("journal")).unwrap();
     let offsets: Vec<u64> = entries(&place.dir())
         .iter()

@@ -78,7 +78,7 @@ fn a_keepsake_refuses_a_shorter_log_and_a_fork_and_takes_every_later_state() {
         Err(OpenError::Differs { size: 5, .. })
     ));
 
-    // What the node key did not sign locks nobody out.
+    // A value that the node key did not sign cannot lock anybody out.
     let made_up = String::from_utf8(kept.clone())
         .unwrap()
         .replace("\\n5\\n", "\\n500\\n");

@@ -1,5 +1,5 @@
-//! The schema of every event and the bytes of every file, pinned: a log written today must verify in
-//! ten years. The files under `vectors/` are never edited; new events get new lines.
+//! Pins the schema of every event and the bytes of every file, because a log written today must verify in ten years.
+//! Never edit the files under `vectors/`; add new lines for new events.
 #![allow(clippy::unwrap_used)]
 
 mod common;
@@ -19,7 +19,7 @@ fn vectors() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/vectors")
 }
 
-/// One of each event, with every optional field there.
+/// One of each event, with every optional field set.
 fn every_event() -> Vec<Event> {
     let set = || Set {
         set: Hex([0x5e; 16]),
@@ -168,7 +168,7 @@ fn every_event() -> Vec<Event> {
     ]
 }
 
-/// Writes every event into a log, with a clock that stands at a known moment.
+/// Writes every event into a log, with the clock fixed at a known time.
 fn write_all(directory: &Path, node: &Node) {
     let clock = HandClock::at(NOON);
     let options = Options {
@@ -234,7 +234,7 @@ fn the_pinned_log_verifies_with_its_pinned_key() {
 
 #[test]
 fn no_entry_can_carry_what_would_be_an_oracle() {
-    // Names of fields that must never exist: see the PIN-oracle rule.
+    // These fields must never exist, because they would be an oracle for PINs.
     let lines = fs::read_to_string(vectors().join("entries.ndjson")).unwrap();
     for line in lines.lines() {
         let fields: serde_json::Map<_, _> = serde_json::from_str(line).unwrap();

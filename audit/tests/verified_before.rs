@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use audit::{Event, VerifyError, VerifyOptions, VerifyReport, verify};
 use common::*;
 
-/// A log of 400 entries, and its checkpoint as somebody kept it.
+/// A log of 400 entries, and a saved copy of its checkpoint.
 fn kept() -> (Place, PathBuf) {
     let place = Place::filled(400, 0);
     let kept = place.root.path().join("kept");
@@ -25,7 +25,7 @@ fn check(place: &Place, from: &Path) -> Result<VerifyReport, VerifyError> {
     verify(&place.dir(), &place.node.key, options)
 }
 
-/// Another log of the same key, which goes on otherwise after so many entries.
+/// Another log with the same key, which diverges after `after` entries.
 fn forked(after: u64, size: u64) -> Place {
     let place = Place::new();
     let log = place.create();
@@ -75,7 +75,7 @@ fn a_log_that_was_forked_since_is_another_one() {
 #[test]
 fn a_log_that_grew_beyond_its_checkpoint_is_read_up_to_the_kept_one() {
     let (place, kept) = kept();
-    // The copy has the checkpoint of a moment before.
+    // The copy has a slightly older checkpoint.
     let log = place.copy();
     let (opened, _) = log.open().unwrap();
     append_up_to(&opened, 420);

@@ -13,7 +13,7 @@ use audit::{
 };
 use common::*;
 
-/// Derives the tiles anew, as a start does that finds none.
+/// Rebuilds the tiles, as startup does when it finds none.
 fn derive_anew(place: &Place) {
     fs::remove_dir_all(place.path("tile")).unwrap();
     let (log, _) = place.open().unwrap();
@@ -65,7 +65,7 @@ fn an_older_checkpoint_is_verified_and_proved_out_of_wider_tiles() {
     let proof = ConsistencyProof::make(&place.dir(), &older, &latest).unwrap();
     proof.check(older.head(), &place.node.key).unwrap();
 
-    // A wider one that is cut off is damaged, and taken for nothing else.
+    // A truncated wider tile counts as damaged, not as a narrower tile.
     let wider = place.path("tile/0/001.p/164");
     let bytes = fs::read(&wider).unwrap();
     fs::write(&wider, &bytes[..150 * 32]).unwrap();
@@ -81,7 +81,7 @@ fn a_log_whose_tiles_are_larger_than_its_checkpoint_verifies() {
     let (place, log, older) = grown();
     drop(log);
     derive_anew(&place);
-    // As in a copy whose files were not taken in one moment.
+    // As in a copy whose files were copied at different times.
     fs::write(place.path("checkpoint"), older.note()).unwrap();
     let report = check(&place, None).unwrap();
     assert_eq!((report.signed, report.unsigned_tail), (400, 20));
@@ -98,7 +98,7 @@ fn an_archived_shard_ends_where_the_tiles_have_no_width_of_their_own() {
     let later: Timestamp = "9000-01-01T00:00:00.000Z".parse().unwrap();
     archive(&place.dir(), &place.node.key, &to, Some(later), None).unwrap();
     assert_eq!(check(&place, None).unwrap().begin, 300);
-    // An earlier program wrote none there.
+    // Older versions wrote no tile there.
     fs::remove_file(end).unwrap();
     assert_eq!(check(&place, None).unwrap().begin, 300);
 }

@@ -9,7 +9,7 @@ use audit::{
 };
 use common::*;
 
-/// A line of the private key of the seed 42 42 ... 42 and its public key, made in Python from the specification.
+/// The private key line for the seed 42 42 ... 42, and its public key. Generated in Python from the specification.
 const SECRET: &str =
     "PRIVATE+KEY+witness.example/one+dff8c666+BEJCQkJCQkJCQkJCQkJCQkJCQkJCQkJCQkJCQkJCQkJC";
 const PUBLIC: &str = "witness.example/one+dff8c666+BCFS+NGbeR0kRTJC4V8uq2y3z/p7al7TAJeWDgaYgdsS";
@@ -71,7 +71,7 @@ fn a_witness_follows_a_log_that_grows() {
             .unwrap();
         assert_eq!(secret.public().cosigned(&last), Ok(now));
     }
-    // The same checkpoint again needs no proof, and has the later time.
+    // Cosigning the same checkpoint again needs no proof, and records the later time.
     let again = secret.cosign(&third, Some(&last), None, noon(9)).unwrap();
     assert_eq!(secret.public().cosigned(&again), Ok(noon(9)));
 }

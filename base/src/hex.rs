@@ -1,4 +1,4 @@
-//! Byte strings of a fixed length that are written as lower-case hex.
+//! Fixed-length byte strings, written as lower-case hex.
 
 use std::fmt;
 use std::str::FromStr;
@@ -66,7 +66,7 @@ impl<const N: usize> FromStr for Hex<N> {
     }
 }
 
-/// A start decodes millions of tags. The crate `hex` branches on each digit, and takes several times as long.
+/// Startup decodes millions of tags. The `hex` crate branches on each digit, and takes several times as long.
 fn decode<const N: usize>(digits: &[u8]) -> Option<[u8; N]> {
     const VALUES: [u8; 256] = {
         let (mut values, mut value) = ([u8::MAX; 256], 0);

@@ -1,6 +1,6 @@
 //! HPKE (RFC 9180) in base mode, single shot: DHKEM(X25519, HKDF-SHA256), HKDF-SHA256, ChaCha20-Poly1305.
 //!
-//! Each use has an `info` of its own, so that nothing sealed for one opens in another.
+//! Each use has its own `info`, so that a message sealed for one use cannot be opened in another.
 
 use hpke::aead::ChaCha20Poly1305 as Aead;
 use hpke::kdf::HkdfSha256 as Kdf;
@@ -11,14 +11,14 @@ use zeroize::Zeroizing;
 pub struct Sealed {
     /// The encapsulated key.
     pub enc: [u8; 32],
-    /// With its tag of 16 bytes.
+    /// Includes the 16-byte tag.
     pub ciphertext: Vec<u8>,
 }
 
 /// Returns `None` if `recipient` is not an X25519 key, or has small order, which would let anybody decrypt.
 ///
 /// # Panics
-/// If the system has no random numbers.
+/// If the system's random number generator fails.
 pub fn seal(recipient: &[u8], info: &[u8], plaintext: &[u8], aad: &[u8]) -> Option<Sealed> {
     let recipient = Deserializable::from_bytes(recipient).ok()?;
     let (enc, ciphertext) = hpke::single_shot_seal::<Aead, Kdf, X25519>(
@@ -55,7 +55,7 @@ impl PrivateKey {
         X25519::sk_to_pk(&self.0).to_bytes().into()
     }
 
-    /// `None` if anything differs from what [`seal`] had and made.
+    /// Returns `None` if any input differs from what [`seal`] used or produced.
     pub fn open(
         &self,
         enc: &[u8],

@@ -1,15 +1,16 @@
-//! Canonical JSON: the one spelling of a document that is hashed or signed.
+//! Canonical JSON: the unique encoding of a document that is hashed or signed.
 
 use serde::Serialize;
 
-/// Members sorted, no white space. This is RFC 8785 for objects with ASCII keys that hold strings, integers below 2^53, booleans,
-/// arrays and objects.
+/// Serialises with sorted members and no white space. This matches RFC 8785 for objects with ASCII keys that hold
+/// strings, integers below 2^53, booleans, arrays and objects.
 ///
 /// # Errors
 /// When the document cannot be written as JSON, such as a map whose keys are not strings.
 pub fn try_canonical<T: Serialize + ?Sized>(document: &T) -> Result<Vec<u8>, serde_json::Error> {
     let mut value = serde_json::to_value(document)?;
-    // Sorted anyway, unless some crate in the build asks serde_json to keep the order of insertion. A customer's program may.
+    // serde_json already sorts keys, unless a crate in the build makes it keep insertion order. A customer's program
+    // may do that.
     value.sort_all_objects();
     serde_json::to_vec(&value)
 }

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-/// Where this user's `dta` keeps what it must remember (XDG Base Directory Specification). It need not exist yet.
+/// The directory for this user's `dta` state (XDG Base Directory Specification). It may not exist yet.
 pub fn user_state() -> Option<PathBuf> {
     let variable = |name| {
         std::env::var_os(name)
@@ -14,7 +14,7 @@ pub fn user_state() -> Option<PathBuf> {
     Some(state.join("dta"))
 }
 
-/// The path as one word of a shell command.
+/// The path, quoted as a single shell word.
 pub fn shell_word(path: &Path) -> String {
     shlex::try_quote(&path.to_string_lossy()).map_or_else(|_| "FILE".to_owned(), String::from)
 }

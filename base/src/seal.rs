@@ -1,4 +1,4 @@
-//! How an HSM keeps its half of the lock. Plans, manifests and the process `dta hsm` use the same words for it.
+//! How an HSM keeps its half of the lock. Plans, manifests and the `dta hsm` process share these names.
 
 use std::fmt;
 use std::str::FromStr;
@@ -16,7 +16,7 @@ pub enum SealWay {
 }
 
 impl SealWay {
-    /// The best first.
+    /// In order of preference.
     pub const ALL: [Self; 3] = [Self::AesGcm, Self::RsaOaepSha256, Self::RsaOaepSha1];
 
     pub fn as_str(self) -> &'static str {
@@ -27,7 +27,7 @@ impl SealWay {
         }
     }
 
-    /// What a transcript calls such a key.
+    /// The name of this kind of key in a transcript.
     pub fn key_kind(self) -> &'static str {
         match self {
             Self::AesGcm => "AES-256",
@@ -58,11 +58,11 @@ impl FromStr for SealWay {
     }
 }
 
-/// What is public about a seal key. `public_key` is a DER `SubjectPublicKeyInfo`.
+/// A seal key's public data. `public_key` is a DER `SubjectPublicKeyInfo`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "way", rename_all = "kebab-case", deny_unknown_fields)]
 pub enum Seal {
-    /// Never spelled out: a manifest says it by leaving `seal` out.
+    /// Never written explicitly: a manifest without `seal` means this variant.
     #[default]
     #[serde(skip)]
     AesGcm,

@@ -1,4 +1,4 @@
-//! The wall clock, and moments to the millisecond.
+//! The wall clock, and timestamps with millisecond resolution.
 
 use std::fmt;
 use std::str::FromStr;
@@ -20,18 +20,17 @@ pub fn unix_seconds() -> u64 {
 
 /// A moment in UTC with millisecond resolution, between 1970 and the year 9999.
 ///
-/// Written as RFC 3339 in exactly 24 characters, `2026-11-20T18:48:00.123Z`, so that the order of
-/// the texts is the order of the moments.
+/// Written as RFC 3339 in exactly 24 characters, `2026-11-20T18:48:00.123Z`, so that the texts sort chronologically.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Timestamp(u64);
 
-/// A text is not a timestamp as entries write it.
+/// A text is not a timestamp in the format that entries use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("expected a UTC time such as 2026-11-20T18:48:00.123Z")]
 pub struct TimestampError;
 
 impl Timestamp {
-    /// A moment from milliseconds since 1970-01-01; later than the year 9999 becomes its last one.
+    /// Converts milliseconds since 1970-01-01. Later times are clamped to the end of the year 9999.
     pub fn from_unix_millis(millis: u64) -> Self {
         Self(millis.min(LAST_MILLISECOND))
     }

@@ -1,4 +1,4 @@
-//! What the benches share: a signer, an event, and what the process used.
+//! Helpers for the benches: a signer, an event, and the process's resource usage.
 #![allow(dead_code, unreachable_pub)]
 
 use std::convert::Infallible;
@@ -7,7 +7,7 @@ use std::fs;
 use audit::{Event, Hex, Options, Origin, Period, Request, ShardPolicy, VerifierKey};
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
 
-/// The bytes of one record of the journal with [`event`].
+/// The size in bytes of a journal record that holds [`event`].
 pub const RECORD: usize = 460;
 
 /// A key that signs as an HSM does.
@@ -43,7 +43,7 @@ pub fn event() -> Event {
     }
 }
 
-/// A log that stays one journal.
+/// Options for a log that never closes a shard.
 pub fn options() -> Options {
     Options {
         shards: ShardPolicy {
@@ -64,6 +64,6 @@ pub fn cpu_seconds() -> f64 {
         .split_whitespace()
         .collect();
     let ticks = |at: usize| fields[at].parse::<f64>().unwrap();
-    // USER_HZ is 100 on every Linux that is left.
+    // USER_HZ is 100 on every current Linux.
     (ticks(11) + ticks(12)) / 100.0
 }

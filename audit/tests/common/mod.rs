@@ -18,7 +18,7 @@ use tempfile::TempDir;
 /// 2026-11-20T18:48:00.123Z.
 pub const NOON: u64 = 1_795_200_480_123;
 
-/// Whether the long counts are wanted.
+/// Returns `long` if `DTA_TEST_LONG` is set, otherwise `short`.
 pub fn count(short: usize, long: usize) -> usize {
     if std::env::var_os("DTA_TEST_LONG").is_some() {
         long
@@ -56,7 +56,7 @@ pub fn kept(path: &Path, key: &VerifierKey) -> (PathBuf, Checkpoint) {
     (path.to_owned(), Checkpoint::read(path, key).unwrap())
 }
 
-/// A log's place on the disk, and how it is opened.
+/// A log's location on disk, and the options for opening it.
 pub struct Place {
     pub root: TempDir,
     pub node: Node,
@@ -67,7 +67,7 @@ impl Place {
     pub fn new() -> Self {
         let root = tempfile::tempdir().unwrap();
         fs::create_dir(root.path().join("anchor")).unwrap();
-        // Tests wait for a disk that others keep busy; those that do not say so.
+        // Allow for a disk that other tests keep busy. Tests that need a short timeout set their own.
         let options = Options {
             reserve_bytes: 4096,
             max_wait: Duration::from_secs(60),
@@ -175,7 +175,7 @@ pub fn copy_dir(from: &Path, to: &Path) {
     }
 }
 
-/// An issuing event; its nonce carries the number.
+/// An issuing event whose nonce contains `number`.
 pub fn client_share(number: u64) -> Event {
     Event::ClientShare {
         request: request(number),
@@ -210,7 +210,7 @@ pub fn locked() -> Event {
     }
 }
 
-/// A clock that shows what the test sets.
+/// A clock that the test controls.
 #[derive(Default)]
 pub struct HandClock {
     wall: AtomicU64,
@@ -224,13 +224,13 @@ impl HandClock {
         Arc::new(clock)
     }
 
-    /// Time passes on both clocks.
+    /// Advances both clocks.
     pub fn pass(&self, millis: u64) {
         self.wall.fetch_add(millis, Ordering::SeqCst);
         self.monotonic.fetch_add(millis, Ordering::SeqCst);
     }
 
-    /// Somebody sets the wall clock.
+    /// Sets only the wall clock.
     pub fn set(&self, wall: u64) {
         self.wall.store(wall, Ordering::SeqCst);
     }
@@ -245,7 +245,7 @@ impl Clock for HandClock {
     }
 }
 
-/// An entry as a test compares it.
+/// An entry in the form that tests compare.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Shown {
     pub index: u64,
@@ -291,7 +291,7 @@ pub fn chain(error: &dyn std::error::Error) -> String {
     text
 }
 
-/// Appends until the log has so many entries, many in one batch.
+/// Appends in large batches until the log has `size` entries.
 pub fn append_up_to(log: &Log, size: u64) {
     let from = log.tree_head().size;
     std::thread::scope(|scope| {
@@ -305,7 +305,7 @@ pub fn append_up_to(log: &Log, size: u64) {
     });
 }
 
-/// Writes a journal of these entries as this program would: good lengths and checksums, after the header that is there.
+/// Writes these entries after the journal's existing header, with valid lengths and checksums.
 pub fn forge(path: &Path, entries: &[Vec<u8>]) {
     let mut journal = fs::read(path).unwrap();
     let header = journal.windows(4).position(|four| four == b"DTAE").unwrap();
@@ -336,7 +336,7 @@ pub fn journal_entries(path: &Path) -> Vec<Vec<u8>> {
     entries
 }
 
-/// Rewrites one entry of a journal, by its place in it, and puts the checksum right.
+/// Rewrites the entry at this position in a journal, and fixes its checksum.
 pub fn rewrite(path: &Path, at: usize) {
     let mut entries = journal_entries(path);
     let text = String::from_utf8(entries[at].clone()).unwrap();
@@ -345,7 +345,7 @@ pub fn rewrite(path: &Path, at: usize) {
     forge(path, &entries);
 }
 
-/// Gives the entries of a journal their indexes anew, from `first` on.
+/// Renumbers a journal's entries, starting at `first`.
 pub fn renumber(entries: &mut [Vec<u8>], first: u64) {
     for (index, entry) in (first..).zip(entries) {
         let mut fields: serde_json::Map<_, _> = serde_json::from_slice(entry).unwrap();
@@ -354,7 +354,7 @@ pub fn renumber(entries: &mut [Vec<u8>], first: u64) {
     }
 }
 
-/// A log of 20 entries, the first 10 of them in a shard that was closed by an HSM whose key is in no verifier key any more.
+/// A log of 20 entries. The first 10 are in a shard closed by an HSM that is no longer in the verifier key.
 pub fn closed_by_a_removed_hsm() -> Place {
     let mut place = Place::new();
     let (removed, left) = (Node::of_log(7, 9), Node::new(7));

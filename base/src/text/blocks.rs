@@ -2,19 +2,19 @@
 
 use super::{Text, tidy, unquoted};
 
-/// A text is searched for no more blocks than this. A bundle of all public root certificates has a sixth of it.
+/// The most blocks to look for in one text. A bundle of all public root certificates has a sixth as many.
 const MOST_BLOCKS: usize = 1_000;
 
-/// One block, wherever it stood in a text.
+/// One block found in a text.
 pub struct Block {
     pub label: String,
-    /// What is between the two lines, without white space and quoting.
+    /// The content between the BEGIN and END lines, without white space and quoting.
     pub body: Text,
-    /// How often a mail has quoted it.
+    /// How many levels of mail quoting it has.
     pub quoted: usize,
-    /// Whether its last line is there.
+    /// Whether the END line is present.
     pub is_whole: bool,
-    /// The first line with a character that base64 does not have, counted from 1 in the whole text.
+    /// The first line with a non-base64 character, counted from 1 in the whole text.
     pub damaged_line: Option<usize>,
 }
 
@@ -43,7 +43,8 @@ impl Block {
     fn read(piece: &str, line: usize, quoted: usize) -> Option<Self> {
         let (label, rest) = split_label(piece)?;
         let (inside, end) = rest.split_once("-END").unwrap_or((rest, ""));
-        // A mail that was saved with its transfer encoding. Base64 has no digit behind `=`, and our checksums no capital.
+        // Detect a mail saved as quoted-printable. `=3D` cannot occur otherwise: base64 has no digit after `=`, and our
+        // checksums have no capitals.
         let is_quoted_printable = inside.contains("=3D");
         let mut body = Text::new(String::with_capacity(inside.len()));
         let mut damaged_line = None;
@@ -73,7 +74,7 @@ impl Block {
         })
     }
 
-    /// The block in the strict form of RFC 7468, for a library that reads no other.
+    /// The block in the strict form of RFC 7468, for libraries that accept nothing else.
     pub fn to_pem(&self) -> Text {
         let mut pem = Text::new(String::with_capacity(
             2 * (self.body.len() + self.label.len()) + 64,

@@ -1,8 +1,8 @@
-//! The one reader for texts that people hand over.
+//! The shared reader for texts that people supply.
 //!
-//! Such a text went through mail, Notepad, a word processor or a password manager. [`decode`] undoes the encoding, [`tidy`] what
-//! happened to lines and punctuation, [`blocks()`] and [`unwrapped_json`] the wrapping. Nothing here makes a text trustworthy:
-//! signatures and checksums are checked afterwards, on the result.
+//! Such a text may have passed through mail, Notepad, a word processor or a password manager. [`decode`] undoes the
+//! encoding, [`tidy`] repairs lines and punctuation, and [`blocks()`] and [`unwrapped_json`] undo the wrapping. None of
+//! this makes a text trustworthy: callers check signatures and checksums on the result.
 //!
 //! Every step takes linear time. A text may be secret, so each buffer is allocated once and wiped.
 
@@ -19,10 +19,10 @@ pub use blocks::{Block, blocks};
 
 pub type Text = Zeroizing<String>;
 
-/// A configuration, a key or a list of certificates is never longer, in bytes.
+/// The maximum size of a configuration, a key or a list of certificates, in bytes.
 pub const LONGEST_FILE: u64 = 4 << 20;
 
-/// What a file is that is no plain text.
+/// A file is not plain text. Holds a description of its format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("it is {0}, not plain text; save it as plain text in UTF-8")]
 pub struct NotText(&'static str);
@@ -40,7 +40,7 @@ pub fn read_bytes(path: &Path, limit: u64) -> io::Result<Zeroizing<Vec<u8>>> {
     if length > limit {
         return Err(too_long());
     }
-    // A pipe has no length. Secrets that come through one fit into the margin.
+    // A pipe reports no length. The margin is large enough for a secret read from a pipe.
     let mut bytes = Zeroizing::new(Vec::with_capacity(
         usize::try_from(length).unwrap_or(0) + 16 * 1024,
     ));
@@ -98,7 +98,7 @@ pub fn tidy(text: &str) -> Text {
     tidy
 }
 
-/// [`tidy`], and without empty lines before and after: as `dta` writes its own texts.
+/// [`tidy`], without leading and trailing empty lines. This is how `dta` writes its own texts.
 pub fn trimmed(text: &str) -> Text {
     Text::new([tidy(text).trim(), "\n"].concat())
 }
@@ -113,14 +113,14 @@ pub fn parse<T, E>(text: &str, parser: impl Fn(&str) -> Result<T, E>) -> Result<
     parser(text).or_else(|_| parser(&tidy(text)))
 }
 
-/// The first line that has something on it.
+/// The first non-blank line.
 pub fn first_line(text: &str) -> &str {
     text.lines()
         .find(|line| !line.trim().is_empty())
         .unwrap_or_default()
 }
 
-/// JSON that was written on one line, out of a mail that wrapped it.
+/// Rejoins single-line JSON that a mail program has wrapped.
 pub fn unwrapped_json(text: &str) -> Text {
     if serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok() {
         return Text::new(text.to_owned());
@@ -163,7 +163,7 @@ pub fn is_invisible(character: char) -> bool {
     matches!(character, '\u{1a}' | '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | '\u{feff}')
 }
 
-/// The key that was pressed for this character.
+/// The character that was originally typed, or `None` for an invisible one.
 fn as_typed(character: char) -> Option<char> {
     Some(match character {
         _ if is_invisible(character) => return None,
