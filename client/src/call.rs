@@ -15,7 +15,7 @@ use crate::error::{ClientError, DtaError};
 use crate::tickets::{TicketOrder, Tickets};
 use crate::together::{Together, Which};
 
-/// Asks D-TAs in a customer's name. It can be shared; calls may run at the same time.
+/// Calls D-TAs on a customer's behalf. It can be shared, and calls may run concurrently.
 pub struct Client {
     key: Option<SigningKey>,
     dtas: Vec<Dta>,
@@ -25,20 +25,20 @@ pub struct Client {
 /// Which D-TAs to ask.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Source<'a> {
-    /// All of them, in parallel; what they give is added.
+    /// All D-TAs, in parallel. Their shares are added.
     All,
-    /// This one; what it gives is its share alone, of no use by itself.
+    /// Only the named D-TA. The result is a single share, which is useless on its own.
     One(&'a str),
 }
 
-/// Something issued, verified and, from several D-TAs, combined.
+/// A verified share or permit. If several D-TAs were asked, it is the sum of theirs.
 #[derive(Debug)]
 pub struct Issued<T> {
     /// The share or the sum of the shares.
     pub share: T,
     /// The suite of all master keys involved.
     pub suite: Suite,
-    /// The sum of their pinned commitments: what the share belongs to.
+    /// The sum of the keys' pinned commitments. The share matches this sum.
     pub commitment: Commitment,
     /// The master keys involved, in the order of `customer.toml`.
     pub keys: Vec<KeyOf>,
@@ -65,7 +65,7 @@ pub struct Permit {
 }
 
 impl Client {
-    /// A client; nothing is sent yet.
+    /// Creates a client. Sends nothing yet.
     ///
     /// # Errors
     /// [`ClientError::Tls`] if TLS cannot be set up.
@@ -89,11 +89,11 @@ impl Client {
         self.dtas.iter().map(Dta::name)
     }
 
-    /// Tickets for a device, one for each D-TA, each with that D-TA's name. Nothing is sent.
+    /// Signs one ticket per D-TA for a device, and returns each with the D-TA's name. Sends nothing.
     ///
     /// # Errors
-    /// [`ClientError::NoKey`] without a signing key, which must have the role `ticket`;
-    /// [`ClientError::NoCustomerName`] if customer.toml does not say who the customer is there.
+    /// [`ClientError::NoKey`] if there is no signing key. The key must have the role `ticket`.
+    /// [`ClientError::NoCustomerName`] if `customer.toml` lacks the customer's name at a D-TA.
     pub fn tickets(
         &self,
         order: &TicketOrder,
@@ -105,11 +105,10 @@ impl Client {
         dtas.iter().map(named).collect()
     }
 
-    /// A client share for this identity, under the master keys that `which` names.
+    /// Fetches a client share for this identity, under the master keys that `which` selects.
     ///
     /// # Errors
-    /// [`ClientError`] names the first D-TA, in the order of the file, that did not give a share
-    /// that could be verified.
+    /// [`ClientError`] names the first D-TA, in file order, that did not return a valid share.
     pub async fn client_share(
         &self,
         identity: &IdentityHex,
@@ -122,7 +121,7 @@ impl Client {
             .await
     }
 
-    /// A client share for this identity, by tickets that its customer has given to this device.
+    /// Fetches a client share for this identity, using the tickets that the customer gave this device.
     ///
     /// # Errors
     /// As [`Self::client_share`], and [`ClientError::NoTicket`].
@@ -150,7 +149,7 @@ impl Client {
         Ok(keys.issued(ClientShare::combine(&shares)?))
     }
 
-    /// Each D-TA's client share for `identity`, under the last key that is pinned there, sealed to `recipient`.
+    /// Fetches each D-TA's client share for `identity`, sealed to `recipient`. Uses the last key pinned for that D-TA.
     ///
     /// # Errors
     /// As [`Client::client_share`].
@@ -168,7 +167,7 @@ impl Client {
         .await
     }
 
-    /// The server share of this customer.
+    /// Fetches this customer's server share.
     ///
     /// # Errors
     /// As [`Self::client_share`].
@@ -221,7 +220,7 @@ impl Client {
         PermitChunks::new(self, by, identities, days, question).await
     }
 
-    /// Time permits for this identity, by tickets that its customer has given to this device.
+    /// Fetches time permits for this identity, using the tickets that the customer gave this device.
     ///
     /// # Errors
     /// As [`Self::time_permits`], and [`ClientError::NoTicket`].
@@ -240,7 +239,7 @@ impl Client {
         chunks.all().await
     }
 
-    /// What these D-TAs say about themselves and about this customer.
+    /// Fetches each D-TA's information about itself and about this customer.
     ///
     /// # Errors
     /// As [`Self::client_share`].
@@ -303,7 +302,7 @@ impl Client {
         Ok((dtas, versions))
     }
 
-    /// What the D-TAs gave, if it may be added.
+    /// Collects the D-TAs' results, and checks that their keys may be combined.
     pub(crate) fn collect<T>(
         &self,
         dtas: &[&Dta],
@@ -329,7 +328,7 @@ impl fmt::Debug for Client {
     }
 }
 
-/// Whom to ask, and for which version each.
+/// The D-TAs to ask, and the key version to request from each.
 pub(crate) type Question<'a> = (Vec<&'a Dta>, Vec<Option<KeyVersion>>);
 
 fn by_tickets<'a>(tickets: &'a Tickets, dtas: &[&Dta]) -> Result<Vec<By<'a>>, ClientError> {
@@ -342,16 +341,16 @@ fn by_tickets<'a>(tickets: &'a Tickets, dtas: &[&Dta]) -> Result<Vec<By<'a>>, Cl
     by.collect()
 }
 
-/// Days in a row, in UTC.
+/// Consecutive days, in UTC.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DayRange {
     /// The first day.
     pub from: PermitDate,
-    /// How many: 1 to 31.
+    /// The number of days: 1 to 31.
     pub days: u8,
 }
 
-/// The master keys behind what several D-TAs gave.
+/// The master keys that several D-TAs used for their shares.
 pub(crate) struct Keys {
     suite: Suite,
     commitment: Commitment,
@@ -397,7 +396,7 @@ impl Keys {
         Ok((values, keys))
     }
 
-    /// Their versions, in the order of `customer.toml`.
+    /// The key versions, in the order of `customer.toml`.
     pub(crate) fn versions(&self) -> Vec<KeyVersion> {
         self.keys.iter().map(|key| key.key).collect()
     }

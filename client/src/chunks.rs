@@ -13,15 +13,15 @@ use crate::error::{ClientError, DtaError};
 /// The permits for a run of consecutive identities in the list.
 #[derive(Debug)]
 pub struct Chunk {
-    /// How many identities of the list this is about: those that follow on the chunks before.
+    /// How many identities this chunk covers. They follow the previous chunk's identities in the list.
     pub identities: usize,
-    /// Identity by identity, the days of each in a row.
+    /// Ordered by identity, then by day.
     pub permits: Vec<Permit>,
     /// Identities that get no permits.
     pub revoked: Vec<Revoked>,
 }
 
-/// An identity that a D-TA gives no permits.
+/// An identity that a D-TA has revoked, so it gets no permits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Revoked {
     /// The revoked identity.
@@ -42,24 +42,24 @@ pub struct PermitChunks<'a> {
     versions: Vec<Option<KeyVersion>>,
     by: Vec<By<'a>>,
     days: DayRange,
-    /// The lists of the requests that are still to be made.
+    /// The identities still to request, one batch per request.
     batches: std::vec::IntoIter<&'a [IdentityHex]>,
     reply: Option<Replies<'a>>,
     /// The master keys of all chunks so far.
     keys: Option<Vec<KeyVersion>>,
 }
 
-/// What the D-TAs answer to one batch, side by side.
+/// The D-TAs' replies to one batch, read in step.
 struct Replies<'a> {
     requests: Vec<TimePermitRequest>,
     streams: Vec<PermitStream<'a>>,
     next: u32,
-    /// Whether a chunk has come since it was asked for.
+    /// Whether a chunk has arrived since the request was sent.
     progress: bool,
 }
 
 impl<'a> PermitChunks<'a> {
-    /// Asks how much may be asked for at once, if that may matter.
+    /// Splits the list into batches. For more than one identity, first asks the D-TAs for their limit per request.
     pub(crate) async fn new(
         client: &'a Client,
         by: Vec<By<'a>>,
@@ -129,7 +129,7 @@ impl<'a> PermitChunks<'a> {
         }
     }
 
-    /// All that is left, at once.
+    /// Fetches all remaining permits.
     pub(crate) async fn all(mut self) -> Result<Issued<Vec<Permit>>, ClientError> {
         let mut all: Option<Issued<Vec<Permit>>> = None;
         while let Some(issued) = self.next().await? {
@@ -197,7 +197,7 @@ impl<'a> PermitChunks<'a> {
     ) -> Result<Issued<Chunk>, ClientError> {
         let (of_dtas, keys) = self.client.collect(&self.dtas, results)?;
         let versions = keys.versions();
-        // Rotated in between, and no key was named: a whole under one key is wanted.
+        // The request named no key, and a D-TA rotated its key between chunks. All permits must use the same keys.
         if *self.keys.get_or_insert_with(|| versions.clone()) != versions {
             return Err(ClientError::Permits);
         }
@@ -222,7 +222,7 @@ impl<'a> PermitChunks<'a> {
     }
 }
 
-/// Whether a reply broke off, which says nothing about what is to come.
+/// Whether the reply was cut short, in which case another attempt may succeed.
 fn is_cut<T>(result: &Result<T, DtaError>) -> bool {
     match result {
         Err(DtaError::Cut { .. } | DtaError::Timeout(_)) => true,

@@ -1,4 +1,4 @@
-//! `customer.toml`: where each D-TA is, and what is believed of it.
+//! `customer.toml`: each D-TA's address and pins.
 //!
 //! ```toml
 //! key_file = "acme.key"            # the signing key, PKCS#8 PEM, mode 0600; a device leaves it out
@@ -22,8 +22,8 @@
 //! alpha = "k2"
 //! ```
 //!
-//! Files are named relative to `customer.toml`. Pins come from the operators, by another way than
-//! the network. Two D-TAs may share neither authority id nor commitment.
+//! Paths are relative to `customer.toml`. The operators supply the pins out of band. No two D-TAs may have the same
+//! authority id or commitment.
 
 mod endpoint;
 mod error;
@@ -49,50 +49,48 @@ use crate::together::Together;
 pub use endpoint::Endpoint;
 pub use error::ConfigError;
 
-/// A customer's configuration: everything in it has been read and checked.
+/// A customer's configuration, fully loaded and validated.
 #[derive(Debug)]
 pub struct Config {
     /// The customer's signing key; a device has none.
     pub key: Option<SigningKey>,
     /// How long one attempt may take.
     pub timeout: Duration,
-    /// How often a call is made that is not answered, and until when.
+    /// The number of attempts and the deadline for a call that gets no answer.
     pub retry: Retry,
-    /// Where the latest audit checkpoint and response key of each D-TA are kept; made when it is needed.
+    /// Stores each D-TA's latest audit checkpoint and response key. Created on first use.
     pub seen_dir: PathBuf,
     /// The D-TAs, in the order of the file: at least one.
     pub dtas: Vec<DtaPins>,
-    /// Which of their master keys belong together.
+    /// Which master keys of these D-TAs may be combined.
     pub together: Together,
 }
 
 /// One D-TA and its pinned values.
 #[derive(Debug)]
 pub struct DtaPins {
-    /// What messages call it.
+    /// The name used in messages.
     pub name: String,
-    /// Where it is.
     pub endpoint: Endpoint,
-    /// Who may certify its TLS key.
+    /// The root certificates trusted for its TLS certificate.
     pub roots: Roots,
     /// Its authority id.
     pub authority: AuthorityIdHex,
-    /// The customer's name there, if the file says it.
+    /// The customer's name at this D-TA, if configured.
     pub customer: Option<String>,
     /// The node key that certifies its response key.
     pub node_key: VerifyingKey,
-    /// The keys of its further nodes: a D-TA with several HSMs has one on each.
+    /// Its other node keys. A D-TA with several HSMs has one node key on each.
     pub more_node_keys: Vec<VerifyingKey>,
-    /// The customer's master keys there.
+    /// The customer's master keys at this D-TA.
     pub keys: BTreeMap<KeyVersion, KeyPin>,
 }
 
 /// The pinned values of one master key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeyPin {
-    /// Its suite.
     pub suite: Suite,
-    /// Its commitment, a point that has been checked.
+    /// Already validated as a point.
     pub commitment: Commitment,
 }
 
@@ -110,7 +108,7 @@ impl Config {
         Self::parse(&text, path.parent().unwrap_or(Path::new(""))).map_err(fail)
     }
 
-    /// Reads the text of a `customer.toml` whose files stand relative to `directory`.
+    /// Parses the text of a `customer.toml`. Paths in it are relative to `directory`.
     ///
     /// # Errors
     /// [`ConfigError`] names the key.
@@ -182,7 +180,7 @@ pub fn read_signing_key(path: &Path) -> Result<SigningKey, ConfigError> {
     Ok(key)
 }
 
-/// `seen` beside the configuration; in the user's state directory if it is not there and cannot be made.
+/// `seen` beside the configuration. If that is missing and cannot be created, `seen` in the user's state directory.
 fn usual_seen_dir(directory: &Path) -> PathBuf {
     let beside = directory.join("seen");
     let is_read_only =

@@ -1,7 +1,7 @@
-//! One HTTPS connection to a D-TA: HTTP/2 if it offers that, else HTTP/1.1.
+//! One HTTPS connection to a D-TA. Uses HTTP/2 if the D-TA offers it, otherwise HTTP/1.1.
 //!
-//! An HTTP/2 connection is kept and shared; an HTTP/1.1 connection serves one request. Nothing is
-//! repeated here: a signed request may be sent once only.
+//! An HTTP/2 connection is kept and shared. An HTTP/1.1 connection serves one request. This module never retries,
+//! because a signed request may be sent only once.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -20,10 +20,10 @@ use crate::config::Endpoint;
 use crate::dial::dial;
 use crate::error::DtaError;
 
-/// The longest reply, in bytes: 256 permits are a tenth of it.
+/// The size limit for a reply, in bytes. 256 permits take a tenth of it.
 const MAX_REPLY: usize = 1024 * 1024;
 
-/// A reply, whole.
+/// A complete reply.
 pub(crate) struct Reply {
     pub(crate) status: u16,
     pub(crate) headers: http::HeaderMap,
@@ -32,7 +32,7 @@ pub(crate) struct Reply {
 }
 
 impl Reply {
-    /// Its media type; empty if it names none.
+    /// The media type, or an empty string if the reply has none.
     pub(crate) fn content_type(&self) -> String {
         let field = self.headers.get(http::header::CONTENT_TYPE);
         let text = field.and_then(|field| field.to_str().ok());
@@ -40,17 +40,17 @@ impl Reply {
     }
 }
 
-/// What is to be sent; the host comes from the endpoint.
+/// A request to send. The host comes from the endpoint.
 pub(crate) struct Message {
     pub(crate) method: Method,
     pub(crate) path: &'static str,
-    /// Without its `?`.
+    /// Without the leading `?`.
     pub(crate) query: Option<String>,
     pub(crate) headers: Vec<(&'static str, String)>,
     pub(crate) body: Vec<u8>,
 }
 
-/// The way to one D-TA.
+/// The connection to one D-TA.
 pub(crate) struct Connection {
     endpoint: Endpoint,
     tls: Arc<ClientConfig>,
@@ -125,7 +125,7 @@ impl Connection {
         Ok(Opened(response.map_err(DtaError::Http)?, silence))
     }
 
-    /// The kept connection if it still lives, else a new one.
+    /// Reuses the open connection if it is still alive, otherwise opens a new one.
     async fn sender(&self) -> Result<(Sender, Silence), DtaError> {
         let mut shared = self.shared.lock().await;
         if let Some((sender, silence)) = shared.as_mut() {
@@ -148,7 +148,7 @@ impl Connection {
         if http2 {
             let handshake = http2::handshake(TokioExecutor::new(), io).await;
             let (sender, connection) = handshake.map_err(DtaError::Http)?;
-            // Its error also reaches the request that waits on it.
+            // Safe to ignore: the waiting request gets the same error.
             tokio::spawn(async move { connection.await.ok() });
             Ok(Sender::Http2(sender))
         } else {
@@ -169,17 +169,17 @@ fn request(message: Message, uri: &str) -> Result<Request<Full<Bytes>>, DtaError
     builder.body(body).map_err(|_| DtaError::Request)
 }
 
-/// A reply whose body is still to come.
+/// A reply whose body has not been read yet.
 pub(crate) struct Opened(Response<Incoming>, Silence);
 
 impl Opened {
-    /// The media type of a positive reply.
+    /// The media type, if the reply is a success.
     pub(crate) fn positive_type(&self) -> Option<&str> {
         let media_type = self.0.headers().get(http::header::CONTENT_TYPE)?;
         (self.0.status() == 200).then(|| media_type.to_str().ok())?
     }
 
-    /// All of it.
+    /// Reads the whole body.
     pub(crate) async fn whole(self) -> Result<Reply, DtaError> {
         let (head, body) = self.0.into_parts();
         let collected = self
@@ -197,7 +197,7 @@ impl Opened {
         })
     }
 
-    /// It line by line.
+    /// Reads the body line by line.
     pub(crate) fn lines(self) -> Lines {
         Lines {
             body: self.0.into_body(),
@@ -207,16 +207,16 @@ impl Opened {
     }
 }
 
-/// The lines of a body, read as they are asked for.
+/// The lines of a body, read on demand.
 pub(crate) struct Lines {
     body: Incoming,
     silence: Silence,
-    /// What of it has been read and not been asked for: secret.
+    /// Bytes received but not yet returned. Secret.
     read: Zeroizing<Vec<u8>>,
 }
 
 impl Lines {
-    /// The next line without its line feed; none when the body is over, whatever there is of a line.
+    /// The next line without its line feed, or `None` at the end of the body. Discards an incomplete last line.
     pub(crate) async fn next(&mut self) -> Result<Option<Zeroizing<Vec<u8>>>, DtaError> {
         let mut searched = 0;
         loop {
@@ -235,7 +235,7 @@ impl Lines {
                 return Ok(None);
             };
             if let Ok(data) = frame.map_err(DtaError::Http)?.into_data() {
-                // Made again: a vector that grows leaves copies of shares behind.
+                // Allocate a new vector: growing the old one would leave copies of shares in memory.
                 let read = [&self.read[..], &data[..]].concat();
                 self.read = Zeroizing::new(read);
             }

@@ -23,10 +23,10 @@ use crate::config::Endpoint;
 use crate::error::DtaError;
 use crate::tls::Roots;
 
-/// How long an address has before the next one is tried beside it.
+/// How long to wait for one address before also trying the next.
 const HEAD_START: Duration = Duration::from_secs(2);
 
-/// For the program's own calls to a login service. `ca` is PEM; without it, the roots of the public web count.
+/// For the program's own calls to a login service. `ca` is PEM. Without it, the public web roots are trusted.
 pub async fn dial_http1(
     url: &str,
     ca: Option<&str>,
@@ -56,7 +56,7 @@ pub(crate) async fn dial(
             Some(_) => io::Error::new(
                 error.kind(),
                 format!(
-                    "HTTPS_PROXY {}:{}: {error}; NO_PROXY={} goes around it",
+                    "HTTPS_PROXY {}:{}: {error}; set NO_PROXY={} to bypass it",
                     first_hop.0, first_hop.1, endpoint.host
                 ),
             ),
@@ -87,18 +87,18 @@ pub(crate) async fn dial(
     first_to_answer(attempts.collect(), HEAD_START).await
 }
 
-/// Starts one attempt after another. A slow one goes on meanwhile: it may be the only one that works.
+/// Starts the attempts one after another. A slow attempt keeps running, because it may be the only one that works.
 async fn first_to_answer<T>(
     attempts: Vec<impl Future<Output = Result<T, DtaError>>>,
     head_start: Duration,
 ) -> Result<T, DtaError> {
     let (mut waiting, mut running) = (attempts.into_iter(), FuturesUnordered::new());
-    let mut failure = DtaError::Connect(io::Error::other("the name has no address"));
+    let mut failure = DtaError::Connect(io::Error::other("the host name resolves to no address"));
     loop {
         running.extend(waiting.next());
         match tokio::time::timeout(head_start, running.next()).await {
             Ok(Some(Ok(connected))) => return Ok(connected),
-            // A wrong certificate says more than a closed port at another address.
+            // A certificate error is more useful than a closed port at another address.
             Ok(Some(Err(error))) if !matches!(failure, DtaError::Tls(_)) => failure = error,
             Ok(None) => return Err(failure),
             Ok(Some(Err(_))) | Err(_) => {}
@@ -139,19 +139,19 @@ async fn tunnel(tcp: TcpStream, proxy: &Intercept, endpoint: &Endpoint) -> io::R
     let (mut sender, connection) = http1::handshake(TokioIo::new(tcp))
         .await
         .map_err(io::Error::other)?;
-    // Its error also reaches the request that waits on it.
+    // Safe to ignore: the waiting request gets the same error.
     tokio::spawn(async move { connection.with_upgrades().await.ok() });
     let reply = sender
         .send_request(request)
         .await
         .map_err(io::Error::other)?;
     if !reply.status().is_success() {
-        return Err(io::Error::other(format!("it answers {}", reply.status())));
+        return Err(io::Error::other(format!("the proxy answered {}", reply.status())));
     }
     let upgraded = hyper::upgrade::on(reply).await.map_err(io::Error::other)?;
     Ok(upgraded
         .downcast::<TokioIo<TcpStream>>()
-        .expect("it is the stream of the handshake")
+        .expect("the upgraded stream is the one passed to the handshake")
         .io
         .into_inner())
 }

@@ -48,12 +48,12 @@ pub(crate) struct Dta {
     response_key: Mutex<Option<VerifyingKey>>,
 }
 
-/// How D-TAs are called, whichever it is.
+/// Call settings common to all D-TAs.
 pub(crate) struct Manner<'a> {
     /// How long one attempt may take.
     pub(crate) timeout: Duration,
     pub(crate) retry: Retry,
-    /// Where the checkpoints and response keys that were shown are kept.
+    /// Stores the checkpoints and response keys that the D-TAs have sent.
     pub(crate) seen_dir: &'a Path,
 }
 
@@ -64,7 +64,7 @@ pub struct SealedShare {
     pub dta: String,
     /// The reply to a request for a client share with a proof.
     pub reply: SealedReply,
-    /// What it is sealed for.
+    /// The request that the reply is sealed for.
     pub context: ReplyContext,
     /// The pinned commitment.
     pub commitment: Commitment,
@@ -72,7 +72,7 @@ pub struct SealedShare {
     pub proof_context: Vec<u8>,
 }
 
-/// Something verified, with the master key that it was made with.
+/// A verified share or permit, and the master key that issued it.
 pub(crate) struct Verified<T> {
     pub(crate) value: T,
     pub(crate) key: KeyVersion,
@@ -93,7 +93,7 @@ impl Dta {
         })
     }
 
-    /// A ticket for a device of this customer's.
+    /// Signs a ticket for one of this customer's devices.
     pub(crate) fn ticket(
         &self,
         signer: &SigningKey,
@@ -139,7 +139,7 @@ impl Dta {
         &self.pins.keys
     }
 
-    /// A client share, proven to belong to the pinned commitment.
+    /// Fetches a client share and verifies its proof against the pinned commitment.
     pub(crate) async fn client_share(
         &self,
         by: By<'_>,
@@ -201,7 +201,7 @@ impl Dta {
         })
     }
 
-    /// A server share, checked against the pinned commitment by a pairing.
+    /// Fetches a server share and checks it against the pinned commitment with a pairing.
     pub(crate) async fn server_share(
         &self,
         signer: &SigningKey,
@@ -233,8 +233,7 @@ impl Dta {
         })
     }
 
-    /// What the D-TA says about itself and about the caller. Every commitment comes with a proof
-    /// of knowledge, which has been checked.
+    /// Fetches the D-TA's information about itself and the caller. Verifies the proof of knowledge of every commitment.
     pub(crate) async fn authority(&self, signer: &SigningKey) -> Result<AuthorityInfo, DtaError> {
         let answer = self.call(By::Key(signer), Ask::get(AUTHORITY_PATH)).await?;
         let info = AuthorityInfo::parse(&answer.body)?;
@@ -246,7 +245,8 @@ impl Dta {
         Ok(info)
     }
 
-    /// The pin of the key that a reply names; the reply's own commitment is compared, never used.
+    /// Looks up the pin for the key that a reply names. The reply's own commitment is only compared with the pin, never
+    /// used.
     fn pin(
         &self,
         asked: Option<KeyVersion>,

@@ -14,39 +14,39 @@ use wire::signature::{CertificateError, ResponseError};
 /// A call failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
-    /// One D-TA did not give what it was asked for.
+    /// A call to one D-TA failed.
     #[error("D-TA {dta}")]
     Dta {
         /// Its name in `customer.toml`.
         dta: String,
-        /// What happened.
+        /// The cause.
         source: Box<DtaError>,
     },
     /// No such D-TA.
-    #[error("no D-TA {name:?} is configured")]
+    #[error("no D-TA named {name:?} is configured")]
     UnknownDta {
         /// The name asked for.
         name: String,
         /// The configured names.
         known: String,
     },
-    /// Shares of different suites fit no common point.
+    /// Shares of different suites are multiples of different points, so they cannot be added.
     #[error("D-TA {first} uses suite {first_suite}, but D-TA {second} uses {second_suite}")]
     Suites {
         /// One D-TA.
         first: String,
         /// Its suite.
         first_suite: Suite,
-        /// Another.
+        /// A D-TA with a different suite.
         second: String,
         /// Its suite.
         second_suite: Suite,
     },
-    /// Only a customer can ask without a ticket.
-    #[error("customer.toml names no `key_file`")]
+    /// A request without a ticket needs the customer's signing key.
+    #[error("customer.toml has no `key_file`")]
     NoKey,
-    /// A ticket says whose it is.
-    #[error("D-TA {dta}: customer.toml does not say which customer this is there")]
+    /// A ticket must name its customer.
+    #[error("D-TA {dta}: customer.toml does not contain your customer name at this D-TA")]
     NoCustomerName {
         /// The D-TA's name.
         dta: String,
@@ -58,9 +58,9 @@ pub enum ClientError {
         dta: String,
     },
     /// The input is not a ticket.
-    #[error("line {line} is no ticket: {reason}")]
+    #[error("line {line} contains no ticket: {reason}")]
     NotATicket {
-        /// The line, from 1.
+        /// The line number, counted from 1.
         line: usize,
         /// What is wrong.
         reason: String,
@@ -70,35 +70,35 @@ pub enum ClientError {
     UnknownTogether {
         /// The name asked for.
         name: String,
-        /// The names there are.
+        /// The names of the existing tables.
         known: String,
     },
-    /// Shares under keys that do not belong together open nothing.
-    #[error("the master keys {keys} do not belong together, so their shares are not combined")]
+    /// A sum of shares under keys that do not belong together would be useless.
+    #[error("cannot combine the shares: the master keys {keys} do not belong together")]
     NotTogether {
         /// The keys, each with its D-TA.
         keys: String,
-        /// The names of the tables that say what does.
+        /// The names of the tables that list which keys belong together.
         known: String,
     },
     /// The shares cannot be added.
-    #[error("the shares cannot be combined")]
+    #[error("cannot combine the shares")]
     Combine(#[from] CombineError),
     /// Permits of different D-TAs do not belong together.
-    #[error("the permits of the D-TAs do not belong together")]
+    #[error("the D-TAs' permits do not belong together")]
     Permits,
-    /// One of them is given none.
-    #[error("identity {identity} is revoked at D-TA {dta} from {from} on")]
+    /// One of the identities is revoked and gets no permits.
+    #[error("identity {identity} is revoked at D-TA {dta} from {from} onwards")]
     Revoked {
         /// The revoked identity.
         identity: IdentityHex,
-        /// Where.
+        /// The D-TA that revoked it.
         dta: String,
         /// The first day without a permit.
         from: PermitDate,
     },
     /// TLS cannot be set up.
-    #[error("TLS cannot be set up")]
+    #[error("cannot set up TLS")]
     Tls(#[from] rustls::Error),
 }
 
@@ -107,41 +107,41 @@ impl ClientError {
     pub fn remedy(&self) -> Option<String> {
         match self {
             ClientError::Dta { source, .. } => source.remedy(),
-            ClientError::UnknownDta { known, .. } => Some(format!("configured are: {known}")),
+            ClientError::UnknownDta { known, .. } => Some(format!("the configured D-TAs are: {known}")),
             ClientError::Suites { .. } => {
-                Some("name master keys of one suite: `--key`, and the pins in customer.toml".into())
+                Some("choose master keys of the same suite: check `--key` and the pins in customer.toml".into())
             }
             ClientError::UnknownTogether { known, .. } if !known.is_empty() => {
-                Some(format!("there are: {known}"))
+                Some(format!("the tables are: {known}"))
             }
-            ClientError::UnknownTogether { .. } => Some("add it, or name a key with `--key`".into()),
+            ClientError::UnknownTogether { .. } => Some("add the table, or choose a key with `--key`".into()),
             ClientError::NotTogether { known, .. } if !known.is_empty() => {
-                Some(format!("name one of the tables with `--together`: {known}"))
+                Some(format!("choose one of these tables with `--together`: {known}"))
             }
             ClientError::NotTogether { .. } => Some(
-                "say in a [together.NAME] table of customer.toml which keys belong together, and name it".into(),
+                "list the keys that belong together in a [together.NAME] table in customer.toml, then select that table".into(),
             ),
             ClientError::Combine(error) => error.remedy().map(str::to_owned),
             ClientError::NoKey => {
-                Some("name the signing key in `key_file`; a device redeems a ticket instead".into())
+                Some("set `key_file` to your signing key; on a device, redeem a ticket instead".into())
             }
             ClientError::NoCustomerName { .. } => Some(
-                "add `customer = \"NAME\"` to its [[dta]]: the name that the operators gave you".into(),
+                "add `customer = \"NAME\"` to its [[dta]] table, with the name that the operators gave you".into(),
             ),
             ClientError::NoTicket { .. } => Some(
-                "ask the customer for a ticket for each D-TA, or ask one with `--dta`".into(),
+                "ask the customer for one ticket per D-TA, or choose a single D-TA with `--dta`".into(),
             ),
             ClientError::NotATicket { .. } => {
-                Some("expected what `dta request ticket` prints, one ticket on each line".into())
+                Some("pass the output of `dta request ticket`, one ticket per line".into())
             }
             ClientError::Revoked { .. } => {
-                Some("ask for the others alone, or have its revocation lifted".into())
+                Some("leave this identity out of the request, or have its revocation lifted".into())
             }
             ClientError::Permits | ClientError::Tls(_) => None,
         }
     }
 
-    /// The signed refusal or the unverified claim of a D-TA, if it was one.
+    /// The problem that a D-TA returned, if any, whether signed or not.
     pub fn problem(&self) -> Option<&Problem> {
         let ClientError::Dta { source, .. } = self else {
             return None;
@@ -154,35 +154,35 @@ impl ClientError {
     }
 }
 
-/// What happened with one D-TA.
+/// Why a call to one D-TA failed.
 #[derive(Debug, thiserror::Error)]
 pub enum DtaError {
     /// No TCP connection.
     #[error("cannot be reached")]
     Connect(#[source] std::io::Error),
-    /// No TLS connection, or with a certificate that does not lead to the configured roots.
+    /// The TLS handshake failed, or the certificate does not chain to the configured roots.
     #[error("the TLS handshake failed")]
     Tls(#[source] std::io::Error),
-    /// The connection broke, or did not speak HTTP.
+    /// The connection broke, or the peer did not speak HTTP.
     #[error("the HTTP exchange failed")]
     Http(#[source] hyper::Error),
-    /// It took too long.
+    /// The call timed out.
     #[error("did not answer within {} seconds", .0.as_secs())]
     Timeout(Duration),
-    /// The reply is longer than any reply can be.
+    /// The reply exceeds the size limit.
     #[error("the reply is longer than {most} bytes")]
     TooLong {
         /// The limit.
         most: usize,
     },
-    /// The request cannot be put into HTTP.
-    #[error("the request cannot be sent to this URL")]
+    /// The request cannot be encoded as HTTP.
+    #[error("cannot send the request to this URL")]
     Request,
     /// The request cannot be signed.
-    #[error("the request cannot be signed")]
+    #[error("cannot sign the request")]
     Sign(#[source] KeyError),
     /// No random bytes.
-    #[error("the system gave no random bytes")]
+    #[error("cannot get random bytes from the system")]
     Random,
     /// The reply has no valid signature, so anybody may have written it.
     #[error("{}", unverified(source, claim.as_ref()))]
@@ -195,12 +195,12 @@ pub enum DtaError {
         claim: Option<Problem>,
     },
     /// The response key is not certified by the pinned node key.
-    #[error("its response key cannot be believed")]
+    #[error("its response key cannot be trusted")]
     Certificate(#[from] CertificateError),
-    /// The response key is older than one that was known, or cannot be kept.
+    /// The response key is older than one seen before, or cannot be saved.
     #[error(transparent)]
     ResponseKey(Box<ResponseKeyError>),
-    /// Its audit log is not the one that was known, or cannot be.
+    /// The audit checkpoint is invalid, conflicts with an earlier one, or cannot be saved.
     #[error(transparent)]
     Log(Box<LogError>),
     /// No response key: the authority is sealed.
@@ -209,13 +209,13 @@ pub enum DtaError {
     /// A signed refusal or failure.
     #[error("{0}")]
     Refused(Problem),
-    /// A signed reply of another form than documented.
-    #[error("its reply has not the documented form")]
+    /// A signed reply that does not have the documented form.
+    #[error("its reply does not have the documented form")]
     Form(#[from] FieldError),
     /// A signed reply that is sealed to another key, or for another request.
     #[error("its reply cannot be opened")]
     Sealed(#[from] DoesNotOpen),
-    /// A signed reply with a status or media type that is neither a reply nor a problem.
+    /// A signed reply whose status or media type indicates neither a success nor a problem.
     #[error("its reply has status {status} and type {content_type:?}")]
     Status {
         /// The status code.
@@ -226,69 +226,69 @@ pub enum DtaError {
     /// A key version without a pin.
     #[error("its master key {0} is not pinned")]
     NotPinned(KeyVersion),
-    /// Another commitment than the pinned one.
-    #[error("master key {key}: it names commitment {found}, not the pinned one")]
+    /// The commitment differs from the pinned one.
+    #[error("master key {key}: the reply has commitment {found}, which is not the pinned one")]
     OtherCommitment {
         /// The key version.
         key: KeyVersion,
-        /// What it named.
+        /// The commitment in the reply.
         found: CommitmentHex,
     },
-    /// The share is no point.
-    #[error("the share is not a point of the right group")]
+    /// The share is not a valid point.
+    #[error("the share is not a point in the expected group")]
     Share(#[from] DecodeError),
-    /// No proof, though one was asked for.
-    #[error("the share comes without the proof that was asked for")]
+    /// The requested proof is missing.
+    #[error("the share arrived without the requested proof")]
     NoProof,
-    /// The proof does not hold.
-    #[error("the share does not belong to the pinned commitment of master key {key}")]
+    /// The share's proof is invalid.
+    #[error("the share does not match the pinned commitment of master key {key}")]
     Proof {
         /// The key version.
         key: KeyVersion,
         /// What is wrong.
         source: ProofError,
     },
-    /// The proof of knowledge does not hold.
-    #[error("it does not prove to know the secret behind its commitment of master key {key}")]
+    /// The proof of knowledge is invalid.
+    #[error("it failed to prove that it knows the secret behind the commitment of master key {key}")]
     Knowledge {
         /// The key version.
         key: KeyVersion,
         /// What is wrong.
         source: ProofError,
     },
-    /// The server share does not belong to the commitment.
-    #[error("the server share does not belong to the pinned commitment of master key {key}")]
+    /// The server share does not match the commitment.
+    #[error("the server share does not match the pinned commitment of master key {key}")]
     ServerShare {
         /// The key version.
         key: KeyVersion,
         /// What is wrong.
         source: ShareMismatch,
     },
-    /// A reply in chunks ends before its end. What came before is good, and it can be gone on with.
-    #[error("its reply was cut short: it ends before chunk {chunk} of {chunks}, counted from 0")]
+    /// A chunked reply ended early. The chunks received so far are valid, and the caller can resume after them.
+    #[error("its reply was cut short before chunk {chunk} of {chunks} (counting from 0)")]
     Cut {
-        /// The chunk that did not come.
+        /// The first missing chunk.
         chunk: u32,
-        /// How many there are.
+        /// The total number of chunks.
         chunks: u32,
-        /// How it ended, if not in good order.
+        /// The HTTP error, if the body did not end cleanly.
         source: Option<hyper::Error>,
     },
     /// A chunked reply ended early, with an unauthenticated reason.
     #[error(
-        "its reply was cut short before chunk {chunk}; it says, without proof of being the D-TA, {claim}"
+        "its reply was cut short before chunk {chunk}, with this unauthenticated reason: {claim}"
     )]
     Broken {
-        /// The chunk that did not come.
+        /// The first missing chunk.
         chunk: u32,
         /// The reason given.
         claim: Box<Problem>,
     },
     /// A chunk failed verification.
-    #[error("a part of its reply cannot be believed")]
+    #[error("a chunk of its reply failed verification")]
     Chunk(#[from] ChunkError),
-    /// Not the permits that were asked for, in that order.
-    #[error("its permits are not those that were asked for")]
+    /// The permits differ from the requested ones, or are in the wrong order.
+    #[error("its permits do not match the request")]
     OtherPermits,
 }
 
@@ -317,26 +317,25 @@ impl DtaError {
             DtaError::Unverified { source, .. } => source.remedy(),
             DtaError::Certificate(error) => error.remedy(),
             DtaError::Connect(_) | DtaError::Timeout(_) => {
-                Some("check `url` in customer.toml, and that the D-TA runs")
+                Some("check `url` in customer.toml, and that the D-TA is running")
             }
-            DtaError::Cut { .. } => Some("ask again, from that chunk on"),
+            DtaError::Cut { .. } => Some("repeat the request, starting at that chunk"),
             DtaError::Broken { claim, .. } => claim.remedy(),
             DtaError::Chunk(_) => {
-                Some("do not use it: something between you and the D-TA answered instead of it")
+                Some("do not use the reply: something between you and the D-TA answered in its place")
             }
             DtaError::Tls(_) => Some("check `url` and `ca_file` in customer.toml"),
             DtaError::NoResponseKey => Some("ask the operators to unlock it"),
             DtaError::NotPinned(_) => {
-                Some("ask the operators for its suite and commitment and pin them in customer.toml")
+                Some("ask the operators for the key's suite and commitment, then pin them in customer.toml")
             }
             DtaError::OtherCommitment { .. }
             | DtaError::Proof { .. }
             | DtaError::ServerShare { .. } => Some(
-                "do not use the share; compare the pinned commitment with the operators: the key \
-                 may have been rotated",
+                "do not use the share; check the pinned commitment with the operators: the key may have been rotated",
             ),
             DtaError::Knowledge { .. } => {
-                Some("do not pin this commitment; tell the operators of the other D-TAs as well")
+                Some("do not pin this commitment, and warn the operators of the other D-TAs too")
             }
             DtaError::Sign(error) => error.remedy(),
             _ => None,
@@ -347,14 +346,14 @@ impl DtaError {
 
 fn unverified(source: &ResponseError, claim: Option<&Problem>) -> String {
     match claim {
-        // A locked D-TA has no key to sign with, and nothing is done on its word.
+        // A sealed D-TA has no key to sign with. We only report this claim and never act on it.
         Some(claim) if claim.kind() == wire::ProblemType::Sealed => {
             "is locked (sealed): nothing is issued until its holders unlock it".to_owned()
         }
         None if matches!(source, ResponseError::Stale { .. }) => {
-            "the clocks differ too much to believe its reply".to_owned()
+            "its reply cannot be trusted because the clocks differ too much".to_owned()
         }
-        None => "its reply cannot be believed".to_owned(),
-        Some(claim) => format!("says, without proof of being the D-TA, {claim}"),
+        None => "its reply cannot be trusted".to_owned(),
+        Some(claim) => format!("an unauthenticated reply says: {claim}"),
     }
 }

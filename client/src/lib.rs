@@ -1,22 +1,22 @@
-//! What a customer links: it signs requests, verifies what comes back, and adds the shares of
-//! several D-TAs.
+//! The library for customers. It signs requests, verifies replies, and adds the shares of several D-TAs.
 //!
 //! | module | what |
 //! |---|---|
 //! | [`config`] | `customer.toml`: each D-TA's address and pins |
-//! | [`mpin_id`] | a salted `mpin_id`, of which a D-TA sees the hash only |
+//! | [`mpin_id`] | a salted `mpin_id`; a D-TA sees only its hash |
 //! | [`Client`] | asks one or all D-TAs for shares and permits |
 //!
-//! Nothing from the network is believed by itself. The TLS certificate says only who can read the
-//! request. Every reply must be signed by a response key that the **pinned** node key certifies,
-//! bound to the very request; every share must be proven to belong to the **pinned** commitment;
-//! and shares are added only if they are from different authorities and of one suite. An unsigned
-//! reply is a failure, whatever it says. The audit log that a reply names must not be shorter than one
-//! that was named before, nor the response key older than one that signed before: the latest of each D-TA are kept in
-//! [`Config::seen_dir`].
+//! The client trusts nothing from the network without checking it. The TLS certificate only determines who can read the
+//! request.
+//! - Every reply must be signed for this exact request, by a response key that the **pinned** node key certifies. An
+//!   unsigned reply is a failure, whatever it contains.
+//! - Every share must verify against the **pinned** commitment.
+//! - Shares are added only if they come from different authorities and have the same suite.
+//! - The audit log must not be shorter than in an earlier reply, and the response key must not be older. The client
+//!   saves each D-TA's latest checkpoint and response key in [`Config::seen_dir`].
 //!
-//! A call that is not answered is made again, signed afresh ([`Retry`]); a refusal is not. An error names
-//! the D-TA, its source says what happened there, and `remedy()` what to do.
+//! If a call gets no answer, the client signs it again and retries ([`Retry`]). It does not retry a refusal. An error
+//! names the D-TA, its source gives the cause, and `remedy()` suggests what to do.
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use wire::api::IdentityHex;
 
-/// The longest name of a user, in bytes.
+/// The maximum length of a user name, in bytes.
 pub const MAX_NAME: usize = 256;
 
 /// An `mpin_id`. Knowing it does not help to log in; it is private, not secret.
@@ -20,7 +20,7 @@ pub struct MpinId {
 }
 
 impl MpinId {
-    /// A new device of this user, with 16 fresh random bytes of salt.
+    /// Creates the `mpin_id` for a new device of this user, with 16 random bytes of salt.
     ///
     /// # Errors
     /// [`MpinIdError`] for an unusable name, or if the system has no random bytes.
@@ -30,7 +30,7 @@ impl MpinId {
         Self::with_salt(name, &salt)
     }
 
-    /// With a given salt: for a known answer, never for a new device.
+    /// Uses the given salt. For known-answer tests only, never for a new device.
     ///
     /// # Errors
     /// [`MpinIdError`] for an unusable name.
@@ -46,10 +46,10 @@ impl MpinId {
         Ok(MpinId { text })
     }
 
-    /// Reads an `mpin_id` that was kept.
+    /// Parses a stored `mpin_id`.
     ///
     /// # Errors
-    /// [`MpinIdError::Format`] if it is not one of this form, byte for byte.
+    /// [`MpinIdError::Format`] unless the text has exactly the canonical form.
     pub fn parse(text: &str) -> Result<MpinId, MpinIdError> {
         let members: Members = serde_json::from_str(text).map_err(|_| MpinIdError::Format)?;
         let mut salt = [0; 16];
@@ -66,7 +66,7 @@ impl MpinId {
         &self.text
     }
 
-    /// What a D-TA is sent: SHA-256 of the `mpin_id`.
+    /// The identity sent to a D-TA: the SHA-256 of the `mpin_id`.
     pub fn identity(&self) -> IdentityHex {
         IdentityHex::from_bytes(Sha256::digest(&self.text).into())
     }
@@ -78,20 +78,20 @@ impl fmt::Debug for MpinId {
     }
 }
 
-/// No `mpin_id` can be made or read.
+/// Why creating or parsing an `mpin_id` failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MpinIdError {
     /// The name is empty or too long.
     #[error("a user's name must have 1 to {MAX_NAME} bytes, got {0}")]
     Length(usize),
-    /// The name holds control characters.
-    #[error("a user's name must hold no control characters")]
+    /// The name contains control characters.
+    #[error("a user's name must not contain control characters")]
     Control,
-    /// Not of this form.
+    /// The text is not a canonical `mpin_id`.
     #[error("not an mpin_id of the form {{\"id\":...,\"salt\":32 hex digits,\"v\":1}}")]
     Format,
     /// The system's generator failed.
-    #[error("the system gave no random bytes")]
+    #[error("cannot get random bytes from the system")]
     Random,
 }
 

@@ -19,17 +19,17 @@ use wire::problem::Problem;
 
 use crate::error::DtaError;
 
-/// How often a call is made, and until when.
+/// The number of attempts and the deadline for a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Retry {
-    /// How often at most, the first time included: 1 or more.
+    /// The maximum number of attempts, including the first. At least 1.
     pub attempts: u32,
-    /// How long all of it may take, waits included.
+    /// The time limit for all attempts together, including waits.
     pub deadline: Duration,
 }
 
 impl Default for Retry {
-    /// Three times, within a minute.
+    /// Three attempts within one minute.
     fn default() -> Self {
         Retry {
             attempts: 3,
@@ -38,24 +38,25 @@ impl Default for Retry {
     }
 }
 
-/// The wait before the second attempt; it doubles from there on.
+/// The wait before the second attempt. It doubles for each later one.
 const FIRST_WAIT: Duration = Duration::from_millis(250);
 /// The longest wait if the D-TA names none.
 const LONGEST_WAIT: Duration = Duration::from_secs(8);
 /// The longest wait that an unsigned reply can ask for.
 const LONGEST_UNSIGNED: Duration = Duration::from_secs(10);
 
-/// After which failures a request may be repeated.
+/// Which failures allow a retry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Repeat {
-    /// Any: a second time gives what the first would have given.
+    /// Retry after any failure, because the request is idempotent.
     Freely,
     /// Retry only if the request certainly had no effect, because a duplicate would be refused.
     IfNotDone,
 }
 
 impl Retry {
-    /// Makes a call until it is answered, or the next attempt would be of no use or too late. Each has at most `timeout`.
+    /// Repeats a call until it gets an answer, or until another attempt would be pointless or too late. Each attempt
+    /// may take up to `timeout`.
     pub(crate) async fn run<T, F>(
         &self,
         repeat: Repeat,
@@ -90,12 +91,12 @@ impl Retry {
     }
 }
 
-/// How long to wait before the next attempt; none if there is to be none.
+/// How long to wait before the next attempt, or `None` to give up.
 fn wait_after(error: &DtaError, repeat: Repeat, number: u32) -> Option<Duration> {
     let own = backoff(number);
     match error {
         DtaError::Connect(_) => Some(own),
-        // A certificate that leads elsewhere does so the next time, too.
+        // An untrusted certificate will still be untrusted on the next attempt.
         DtaError::Tls(source) if source.kind() != std::io::ErrorKind::InvalidData => Some(own),
         DtaError::Refused(problem) => {
             let temporary = is_temporary(problem.kind());
@@ -113,7 +114,7 @@ fn wait_after(error: &DtaError, repeat: Repeat, number: u32) -> Option<Duration>
     }
 }
 
-/// A failure that passes by itself.
+/// Whether the failure clears without anyone's help.
 fn is_temporary(kind: ProblemType) -> bool {
     kind.is_failure() && !matches!(kind, ProblemType::Sealed | ProblemType::HsmUnavailable)
 }
@@ -122,12 +123,12 @@ fn asked_for(problem: &Problem) -> Duration {
     Duration::from_secs(problem.retry_after().unwrap_or(0).into())
 }
 
-/// Between half of it and all of it.
+/// A random wait between half and all of the exponential delay.
 fn backoff(number: u32) -> Duration {
     let doubled = FIRST_WAIT.saturating_mul(1 << (number - 1).min(16));
     let most = doubled.min(LONGEST_WAIT);
     let mut random = [0; 1];
-    // Without random bytes no request is signed either.
+    // Safe to ignore: without random bytes, signing the request fails anyway.
     let _ = getrandom::fill(&mut random);
     most / 2 + most / 2 * u32::from(random[0]) / 255
 }

@@ -49,7 +49,7 @@ impl Client {
         Ok(join_all(asked).await)
     }
 
-    /// Asks for permits of this identity to be issued again.
+    /// Lifts a revocation, so that this identity gets permits again.
     ///
     /// # Errors
     /// As [`Client::revoke`].
@@ -71,7 +71,7 @@ impl Client {
         Ok(join_all(asked).await)
     }
 
-    /// The identities that are revoked, at each D-TA.
+    /// Lists the revoked identities at each D-TA.
     ///
     /// # Errors
     /// As [`Client::revoke`].
@@ -101,7 +101,7 @@ pub(crate) fn next_page(
         if after.is_some_and(|after| info.identity <= after) {
             return Err(FieldError {
                 field: "revocations".to_owned(),
-                reason: "expected identities in their order, after the one that was asked for"
+                reason: "expected identities in ascending order, starting after the requested one"
                     .to_owned(),
             });
         }
@@ -111,7 +111,7 @@ pub(crate) fn next_page(
     match page.next {
         Some(next) if Some(next) != last => Err(FieldError {
             field: "next".to_owned(),
-            reason: "expected the last identity of this page: the list does not go on".to_owned(),
+            reason: "expected the last identity on this page; the list does not advance".to_owned(),
         }),
         next => Ok(next),
     }

@@ -1,4 +1,4 @@
-//! Tickets, as a customer's server makes them and as a user's device holds them.
+//! Tickets: a customer's server signs them, and a user's device redeems them.
 
 use wire::api::{AuthorityIdHex, IdentityHex, RecipientHex};
 use wire::sealed::RecipientKey;
@@ -6,20 +6,20 @@ use wire::ticket::{Grant, read_audience};
 
 use crate::error::ClientError;
 
-/// What tickets are to be made for.
+/// The parameters for new tickets.
 #[derive(Clone, Copy, Debug)]
 pub struct TicketOrder {
     /// What the device may fetch.
     pub grant: Grant,
     /// The identity that the ticket is for.
     pub identity: IdentityHex,
-    /// The device's key: nobody else can read what the tickets give.
+    /// The device's key. The replies are sealed to it, so nobody else can read them.
     pub recipient: RecipientHex,
-    /// For how long: at most [`wire::ticket::LIFE_SECONDS`].
+    /// The lifetime, at most [`wire::ticket::LIFE_SECONDS`].
     pub seconds: u64,
 }
 
-/// A device's tickets, one for each D-TA, and the key that they are for.
+/// A device's tickets, one per D-TA, and the key that they are bound to.
 #[derive(Debug)]
 pub struct Tickets {
     key: RecipientKey,
@@ -27,7 +27,7 @@ pub struct Tickets {
 }
 
 impl Tickets {
-    /// Reads tickets, one on each line. They are not verified: the D-TAs do that.
+    /// Parses tickets, one per line. Does not verify them, because the D-TAs do.
     ///
     /// # Errors
     /// [`ClientError::NotATicket`] names the line.
@@ -51,7 +51,7 @@ impl Tickets {
         &self.key
     }
 
-    /// The ticket for this D-TA; of several the last, which is the freshest.
+    /// The ticket for this D-TA. If there are several, takes the last, which is the newest.
     pub(crate) fn of(&self, authority: AuthorityIdHex) -> Option<&str> {
         let mut tickets = self.tickets.iter().rev();
         let found = tickets.find(|(audience, _)| *audience == authority);

@@ -8,22 +8,22 @@ use rustls::{ClientConfig, RootCertStore};
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;
 
-/// The certificates that a D-TA's TLS certificate must lead to.
+/// The root certificates that a D-TA's TLS certificate must chain to.
 #[derive(Clone)]
 pub struct Roots(Arc<RootCertStore>);
 
 impl Roots {
-    /// The roots of the public web.
+    /// The public web roots.
     pub fn web() -> Roots {
         let mut store = RootCertStore::empty();
         store.extend(webpki_roots::TLS_SERVER_ROOTS.iter().cloned());
         Roots(Arc::new(store))
     }
 
-    /// The certificates of a PEM text: at least one.
+    /// Parses one or more PEM certificates.
     ///
     /// # Errors
-    /// What was expected instead.
+    /// A message that describes what was expected.
     pub fn from_pem(pem: &str) -> Result<Roots, String> {
         let mut store = RootCertStore::empty();
         for certificate in CertificateDer::pem_slice_iter(pem.as_bytes()) {

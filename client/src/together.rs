@@ -1,7 +1,7 @@
 //! Which master keys of different D-TAs belong together.
 //!
-//! After a rotation a customer has two keys at a D-TA for a while, and shares made with the new one are worth nothing beside
-//! shares made for the old. What belongs together is the customer's to say, in `customer.toml`:
+//! After a rotation, a customer has two keys at a D-TA for a while. Shares made with the new key do not work with
+//! shares made with the old one. The customer lists the keys that belong together in `customer.toml`:
 //!
 //! ```toml
 //! [together.autumn]
@@ -9,8 +9,8 @@
 //! beta = "k1"
 //! ```
 //!
-//! Without such a table the keys belong together that are the only ones pinned; when a D-TA has several, those of one
-//! version. Nothing else is combined.
+//! Without such a table, the client combines keys in two cases only: each D-TA has just one pinned key, or all the keys
+//! have the same version.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -19,10 +19,10 @@ use wire::api::KeyVersion;
 
 use crate::config::{ConfigError, DtaPins};
 
-/// The master keys that are wanted.
+/// Selects the master keys to use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum Which<'a> {
-    /// The only ones there are.
+    /// Each D-TA's only key.
     #[default]
     Only,
     /// The keys of this version, at every D-TA.
@@ -43,7 +43,7 @@ impl From<KeyVersion> for Which<'_> {
     }
 }
 
-/// What `customer.toml` says about it.
+/// The rules in `customer.toml` for combining keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Together {
     tables: BTreeMap<String, BTreeMap<String, KeyVersion>>,
@@ -71,12 +71,12 @@ impl Together {
         self.tables.keys().map(String::as_str)
     }
 
-    /// The version that a table names at a D-TA; none when there is no such table.
+    /// The key version that a table lists for a D-TA, or `None` if there is no such table.
     pub(crate) fn version_of(&self, table: &str, dta: &str) -> Option<KeyVersion> {
         self.tables.get(table)?.get(dta).copied()
     }
 
-    /// Whether shares made with these keys, one of each D-TA, are to be added.
+    /// Whether shares made with these keys, one per D-TA, may be added.
     pub(crate) fn allows<'k>(&self, keys: impl Iterator<Item = (&'k str, KeyVersion)>) -> bool {
         let keys: BTreeMap<&str, KeyVersion> = keys.collect();
         if !self.tables.is_empty() {
@@ -105,14 +105,14 @@ fn check_table(
         .find(|dta| !dtas.iter().any(|d| d.name == **dta))
     {
         let known: Vec<_> = dtas.iter().map(|dta| dta.name.as_str()).collect();
-        let reason = format!("no such D-TA; there are {}", known.join(", "));
+        let reason = format!("no such D-TA; the configured D-TAs are {}", known.join(", "));
         return Err(ConfigError::value(at(stranger), reason));
     }
     let mut keys = BTreeMap::new();
     let mut suite = None;
     for dta in dtas {
         let text = table.get(&dta.name).ok_or_else(|| {
-            ConfigError::value(at(&dta.name), "expected one master key of each D-TA")
+            ConfigError::value(at(&dta.name), "expected one master key for each D-TA")
         })?;
         let version: KeyVersion = text
             .parse()
@@ -124,7 +124,7 @@ fn check_table(
         let first = *suite.get_or_insert(pin.suite);
         if first != pin.suite {
             let reason = format!(
-                "{version} has suite {}, and another key of the table {first}",
+                "{version} has suite {}, but another key in the table has suite {first}",
                 pin.suite
             );
             return Err(ConfigError::value(at(&dta.name), reason));

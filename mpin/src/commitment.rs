@@ -1,4 +1,4 @@
-//! `C = s * G1`: the one value of a master secret that may be public, and what clients pin.
+//! `C = s * G1`: the only value derived from a master secret that may be public. Clients pin it.
 
 use std::fmt;
 
@@ -24,8 +24,8 @@ impl<C: Curve> Commitment<C> {
         C::g1_to_compressed(&self.point)
     }
 
-    /// The commitment to the sum of the secrets: what a combined share belongs to. Refuses equal
-    /// commitments and a sum at infinity.
+    /// The commitment to the sum of the secrets, which a combined share matches. Refuses equal commitments and a sum at
+    /// infinity.
     pub fn combine(commitments: &[Self]) -> Result<Self, CombineError> {
         let point = sum_of_distinct(
             commitments.iter().map(|commitment| &commitment.point),

@@ -1,10 +1,10 @@
 //! The device's side of a login.
 //!
-//! Two-pass: the device sends `U = x * A`, is sent `y`, answers `V = -(x + y) * S`, where
-//! `S = token + PIN * A`. Under a permit the base is `A + A_T` and the permit is added to `S`.
-//! One-pass: the device makes `y` itself from time, `U` and a message.
+//! Two-pass: the device sends `U = x * A`, receives `y`, and answers `V = -(x + y) * S`, where `S = token + PIN * A`.
+//! With a permit, the base is `A + A_T` and the permit is added to `S`. One-pass: the device derives `y` itself from
+//! the time, `U` and a message.
 //!
-//! `x` serves one login: it is made inside, moved in, and gone with the answer.
+//! Each `x` serves one login. The login owns it, and answering the challenge consumes it.
 
 use std::fmt;
 
@@ -22,7 +22,7 @@ use crate::{
 pub struct Factors<'a, C: Curve = DefaultCurve> {
     /// The suite of the customer's key.
     pub suite: Suite,
-    /// Who logs in.
+    /// The identity that logs in.
     pub identity: &'a Identity,
     /// What the device has.
     pub token: &'a Token<C>,
@@ -39,14 +39,14 @@ pub struct DatedPermit<'a, C: Curve = DefaultCurve> {
     pub permit: &'a TimePermit<C>,
 }
 
-/// A device with token and PIN put together, ready to log in.
+/// A device that has recombined its token and PIN, ready to log in.
 pub struct Device<C: Curve = DefaultCurve> {
     claim: Claim<C>,
     secret: ClientShare<C>,
 }
 
 impl<C: Curve> Device<C> {
-    /// Puts the factors together, for logins without a permit.
+    /// Combines the factors, for logins without a permit.
     pub fn without_permit(factors: &Factors<'_, C>) -> Result<Self, TokenError> {
         let claim = Claim::without_permit(factors.suite, factors.identity);
         let secret = factors
@@ -55,7 +55,7 @@ impl<C: Curve> Device<C> {
         Ok(Self { claim, secret })
     }
 
-    /// Puts the factors and a permit together.
+    /// Combines the factors and a permit.
     pub fn with_permit(
         factors: &Factors<'_, C>,
         dated: &DatedPermit<'_, C>,
@@ -68,7 +68,7 @@ impl<C: Curve> Device<C> {
         Ok(Self { claim, secret })
     }
 
-    /// What the device tells the server of itself.
+    /// The identity and permit day that the device claims.
     pub fn claim(&self) -> &Claim<C> {
         &self.claim
     }
@@ -78,7 +78,7 @@ impl<C: Curve> Device<C> {
         Ok(self.begin_with(Ephemeral::random()?))
     }
 
-    /// Begins a two-pass login with the caller's `x`, for known answers.
+    /// Begins a two-pass login with the caller's `x`, for known-answer tests.
     pub fn begin_with(&self, x: Ephemeral<C>) -> TwoPass<'_, C> {
         let u = LoginPoint {
             point: C::g1_mul(&self.claim.base(), &x.0),
@@ -116,7 +116,7 @@ impl<C: Curve> fmt::Debug for Device<C> {
     }
 }
 
-/// A two-pass login under way. Answering ends it, so that `x` is used once.
+/// A two-pass login in progress. Answering consumes it, so `x` is used only once.
 pub struct TwoPass<'a, C: Curve = DefaultCurve> {
     device: &'a Device<C>,
     x: Ephemeral<C>,
@@ -150,23 +150,23 @@ impl<C: Curve> fmt::Debug for TwoPass<'_, C> {
     }
 }
 
-/// `x`, the device's secret scalar of one login; not zero, wiped on drop.
+/// `x`, the device's secret scalar for one login. Never zero, and wiped on drop.
 pub struct Ephemeral<C: Curve = DefaultCurve>(Zeroizing<C::Scalar>);
 
 impl<C: Curve> Ephemeral<C> {
-    /// A fresh one.
+    /// Generates a random `x`.
     pub fn random() -> Result<Self, RandomError> {
         Ok(Self(Zeroizing::new(random::nonzero_scalar::<C>()?)))
     }
 
-    /// From 64 fresh random bytes, for a host that brings its own randomness.
+    /// Derives `x` from 64 fresh random bytes, for a host that supplies its own randomness.
     pub fn from_random(bytes: &[u8; 64]) -> Result<Self, ScalarError> {
         Self::from_be_bytes(&C::scalar_to_be_bytes(&Zeroizing::new(C::scalar_reduce(
             bytes,
         ))))
     }
 
-    /// Reads 32 bytes, big endian, for known answers. Using one twice gives the secret away.
+    /// Reads 32 bytes, big endian, for known-answer tests. Using the same `x` twice reveals the secret.
     pub fn from_be_bytes(bytes: &[u8; 32]) -> Result<Self, ScalarError> {
         Ok(Self(Zeroizing::new(scalar_from_be_bytes::<C>(bytes)?)))
     }
@@ -178,13 +178,13 @@ impl<C: Curve> fmt::Debug for Ephemeral<C> {
     }
 }
 
-/// Why a device gives no answer.
+/// Why a device cannot answer.
 #[derive(Debug, thiserror::Error)]
 pub enum DeviceError {
-    /// `x + y = 0`: no honest server's challenge does that.
+    /// `x + y = 0`. An honest server's challenge never causes this.
     #[error("the server's challenge cancels the device's own scalar")]
     Cancelled,
     /// No randomness for `x`.
-    #[error("no scalar for the login")]
+    #[error("cannot generate a scalar for the login")]
     Random(#[from] RandomError),
 }

@@ -1,4 +1,4 @@
-//! The four wire forms of points, both ways.
+//! Encodes and decodes points in their four wire forms.
 //!
 //! | encoding | G1 | G2 |
 //! |---|---|---|
@@ -7,9 +7,8 @@
 //! | [`Encoding::Milagro`] | 97 bytes, `04 \|\| x \|\| y` | 192, `x.c0 \|\| x.c1 \|\| y.c0 \|\| y.c1` |
 //! | [`Encoding::Miracl`] | 97 bytes, `04 \|\| x \|\| y` | 193, `04 \|\|` as uncompressed |
 //!
-//! Decoding refuses whatever is not exactly one point of the prime-order subgroup: another
-//! length, a coordinate that is not below `p`, stray flag bits, points off the curve, points of
-//! another order, and infinity.
+//! Decoding accepts only exactly one point of the prime-order subgroup. It refuses a wrong length, a coordinate that is
+//! not below `p`, stray flag bits, points off the curve, points of another order, and infinity.
 
 use std::fmt;
 use std::str::FromStr;
@@ -84,7 +83,7 @@ impl fmt::Display for Encoding {
     }
 }
 
-/// A name that is none of the encodings.
+/// An unknown encoding name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("\"{0}\" is not an encoding, expected compressed, uncompressed, milagro or miracl")]
 pub struct UnknownEncoding(String);
@@ -100,10 +99,10 @@ impl FromStr for Encoding {
     }
 }
 
-/// Why bytes are not a point that we take.
+/// Why bytes do not decode to a valid point.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
-    /// Another number of bytes.
+    /// The wrong number of bytes.
     #[error("a point in this encoding has {expected} bytes, found {found}")]
     Length {
         /// Bytes expected.
@@ -120,10 +119,10 @@ pub enum DecodeError {
     /// The encoding of infinity.
     #[error("the point is infinity")]
     Infinity,
-    /// No such point.
+    /// The point is not on the curve.
     #[error("the point is not on the curve")]
     NotOnCurve,
-    /// On the curve, with a part of small order.
+    /// The point is on the curve, but has a small-order component.
     #[error("the point is not in the subgroup of prime order")]
     NotInSubgroup,
 }
@@ -214,7 +213,7 @@ fn swap_halves(mut bytes: [u8; 192]) -> [u8; 192] {
     bytes
 }
 
-/// The caller has compared the length.
+/// The caller has already checked the length.
 fn array<const N: usize>(bytes: &[u8]) -> Zeroizing<[u8; N]> {
     let mut out = Zeroizing::new([0; N]);
     out.copy_from_slice(bytes);
@@ -238,7 +237,7 @@ fn without_sec1_prefix(bytes: &[u8]) -> Result<&[u8], DecodeError> {
     }
 }
 
-/// Flags and ranges of a compressed point: one coordinate of one or two field elements.
+/// Checks the flags and range of a compressed point, which is one coordinate of one or two field elements.
 fn check_compressed(bytes: &[u8]) -> Result<(), DecodeError> {
     if bytes[0] & COMPRESSED == 0 {
         return Err(DecodeError::Form);
@@ -249,7 +248,7 @@ fn check_compressed(bytes: &[u8]) -> Result<(), DecodeError> {
     check_field_elements(bytes, bytes[0] & !FLAGS)
 }
 
-/// Flags and ranges of an uncompressed point in Zcash/IETF order.
+/// Checks the flags and ranges of an uncompressed point in Zcash/IETF order.
 fn check_uncompressed(bytes: &[u8]) -> Result<(), DecodeError> {
     if bytes[0] & INFINITY != 0 {
         return Err(infinity_or_malformed(bytes, INFINITY));
@@ -268,8 +267,8 @@ fn infinity_or_malformed(bytes: &[u8], flags: u8) -> DecodeError {
     DecodeError::Form
 }
 
-/// Whether each 48 bytes are below `p`, with the first byte replaced (its flags removed).
-/// Byte strings of one length compare as big-endian numbers do.
+/// Checks that each 48-byte element is below `p`. `first_byte` replaces the first byte, without its flags. Byte strings
+/// of equal length compare like big-endian numbers.
 fn check_field_elements(bytes: &[u8], first_byte: u8) -> Result<(), DecodeError> {
     let (first, rest) = bytes.split_at(48);
     let first_fits = (first_byte, &first[1..]) < (FIELD[0], &FIELD[1..]);

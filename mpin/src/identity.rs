@@ -1,4 +1,4 @@
-//! Who a share is for, and for which day a permit is.
+//! The identity that a share is for, and the day that a permit is for.
 
 use std::fmt;
 use std::str::FromStr;
@@ -61,19 +61,19 @@ impl FromStr for Identity {
 /// Why a text is not an identity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum IdentityError {
-    /// It has another length.
+    /// The wrong length.
     #[error("an identity is 64 hexadecimal digits, found {found} characters")]
     Length {
         /// Characters found.
         found: usize,
     },
-    /// It has the length, but not the digits.
-    #[error("an identity is 64 hexadecimal digits, found another character")]
+    /// The length is right, but a character is not a hex digit.
+    #[error("an identity is 64 hexadecimal digits, found a non-hexadecimal character")]
     NotHex,
 }
 
 impl IdentityError {
-    /// What a person may do about it.
+    /// What the user can do about this error.
     pub fn remedy(&self) -> Option<&'static str> {
         Some("send the SHA-256 of the mpin_id in hexadecimal, not the mpin_id itself")
     }

@@ -1,26 +1,24 @@
 //! M-Pin mathematics over BLS12-381: what a D-TA issues, what a device and a server do with it.
 //!
-//! This crate has no I/O, no clock and no configuration: days, times and protocol messages come
-//! from the caller. Randomness for a secret is drawn from the operating system at the place
-//! where the secret is made; each such function has a `..._with` sibling that takes it from the
-//! caller, for known answers.
+//! This crate has no I/O, no clock and no configuration. The caller supplies days, times and protocol messages. A
+//! function that creates a secret gets its randomness from the operating system. Each such function has a `..._with`
+//! variant that takes the randomness from the caller, for known-answer tests.
 //!
 //! | module | what |
 //! |---|---|
-//! | [`Curve`], [`Blst`], [`Zkcrypto`] | the one group interface and its two backends |
-//! | [`Suite`], [`Identity`], [`Day`] | which hash to the curve, over what |
+//! | [`Curve`], [`Blst`], [`Zkcrypto`] | the group interface and its two backends |
+//! | [`Suite`], [`Identity`], [`Day`] | the choice of hash to the curve, and its inputs |
 //! | [`IdentityPoint`], [`PermitPoint`] | `A = H1(identity)`, `A_T = H1(day, identity)` |
 //! | [`MasterSecret`], [`Commitment`] | `s` and `C = s * G1` |
 //! | [`ClientShare`], [`TimePermit`], [`ServerShare`] | `s * A`, `s * A_T`, `s * Q`; combining |
-//! | [`KnowledgeProof`], [`ShareProof`] | who made `C` knows `s`; shares belong to `C` |
+//! | [`KnowledgeProof`], [`ShareProof`] | proofs that the publisher of `C` knows `s`, and that shares match `C` |
 //! | [`device`], [`server`] | the login protocol, two-pass and one-pass, both sides |
 //!
-//! What it refuses: points that are not on the curve, not in the prime-order subgroup, or
-//! infinity; scalars that are zero or not below the group order; combining equal shares or
-//! shares that sum to infinity.
+//! The crate refuses infinity and points outside the curve or the prime-order subgroup. It refuses scalars that are
+//! zero or not below the group order. It does not combine equal shares, or shares that sum to infinity.
 //!
-//! Every type that holds a point or a scalar takes the backend as a type parameter which is
-//! [`Blst`] unless said otherwise, and [`Zkcrypto`] without the feature `blst`.
+//! Every type that holds a point or a scalar takes the backend as a type parameter. The default is [`Blst`], or
+//! [`Zkcrypto`] without the feature `blst`.
 #![warn(missing_docs)]
 
 mod commitment;

@@ -70,7 +70,7 @@ impl<C: Curve> fmt::Debug for Claim<C> {
     }
 }
 
-/// `U` or `V` as it travels: a point of G1 in the prime-order subgroup, never infinity.
+/// `U` or `V` as sent: a point of G1 in the prime-order subgroup, never infinity.
 pub struct LoginPoint<C: Curve = DefaultCurve> {
     pub(crate) point: C::G1,
 }
@@ -93,7 +93,7 @@ impl<C: Curve> LoginPoint<C> {
         C::g1_to_compressed(&self.point)
     }
 
-    /// Any encoding.
+    /// Encodes the point in the given encoding.
     pub fn encode(&self, encoding: Encoding) -> Vec<u8> {
         encode_g1::<C>(encoding, &self.point).to_vec()
     }
@@ -153,7 +153,7 @@ impl<C: Curve> fmt::Debug for Challenge<C> {
     }
 }
 
-/// Why 32 bytes are not a scalar of the protocol.
+/// Why 32 bytes are not a valid scalar for the protocol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum ScalarError {
     /// All bytes are zero.
@@ -172,7 +172,7 @@ pub(crate) fn scalar_from_be_bytes<C: Curve>(bytes: &[u8; 32]) -> Result<C::Scal
     Ok(scalar)
 }
 
-/// The one message of a one-pass login.
+/// The only message of a one-pass login.
 #[derive(Debug)]
 pub struct OnePassLogin<C: Curve = DefaultCurve> {
     /// Unix seconds on the device's clock.

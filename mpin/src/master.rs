@@ -27,7 +27,7 @@ impl<C: Curve> MasterSecret<C> {
         Ok(Self::new(random::nonzero_scalar::<C>()?))
     }
 
-    /// Reads 32 bytes, big endian. Refuses 0 and whatever is not below the group order.
+    /// Reads 32 bytes, big endian. Refuses 0 and any value that is not below the group order.
     pub fn from_be_bytes(bytes: &[u8; 32]) -> Result<Self, MasterSecretError> {
         let scalar = C::scalar_from_be_bytes(bytes).ok_or(MasterSecretError::NotBelowOrder)?;
         if random::is_zero::<C>(&scalar) {

@@ -1,7 +1,7 @@
-//! PIN extraction and recombination: what makes a device's secret two factors.
+//! PIN extraction and recombination, which split a device's secret into two factors.
 //!
-//! `token = D - PIN * A` is what a device stores; the PIN is in the user's head. A token that was
-//! stolen alone says nothing of the PIN, and there is no way here to test a PIN against a token.
+//! The device stores `token = D - PIN * A`, and the user remembers the PIN. A stolen token alone reveals nothing about
+//! the PIN, and this module offers no way to test a PIN against a token.
 
 use std::fmt;
 
@@ -12,8 +12,8 @@ use crate::{ClientShare, Curve, DecodeError, DefaultCurve, Encoding, IdentityPoi
 
 /// A PIN of 4 to 8 digits, read as a number. Wiped on drop.
 ///
-/// Clients built on Milagro or MIRACL Core know four digits only. Leading zeros do not count:
-/// `01234` is `1234`.
+/// Clients built on Milagro or MIRACL Core support only four digits. Leading zeros are ignored, so `01234` equals
+/// `1234`.
 pub struct Pin(Zeroizing<u32>);
 
 impl Pin {
@@ -53,13 +53,13 @@ impl fmt::Debug for Pin {
     }
 }
 
-/// Not a PIN. Does not repeat what was typed.
+/// The input is not a PIN. The message never includes the input.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("a PIN is 4 to 8 decimal digits")]
 pub struct PinError;
 
 impl PinError {
-    /// What a person may do about it.
+    /// What the user can do about this error.
     pub fn remedy(&self) -> Option<&'static str> {
         Some("type 4 to 8 digits, without spaces")
     }
@@ -72,8 +72,7 @@ pub struct Token<C: Curve = DefaultCurve> {
 }
 
 impl<C: Curve> Token<C> {
-    /// Takes the PIN out of a client share, which is destroyed: a device that kept it would
-    /// need no PIN.
+    /// Subtracts the PIN from a client share and destroys the share. A device that kept the share would need no PIN.
     pub fn extract(
         share: ClientShare<C>,
         identity: &IdentityPoint<C>,
@@ -83,8 +82,7 @@ impl<C: Curve> Token<C> {
         Self::new(C::g1_add(&share.point, &minus_pin))
     }
 
-    /// Puts the PIN back: `token + PIN * A`. With a wrong PIN this is another point, and nothing
-    /// here can tell.
+    /// Adds the PIN back: `token + PIN * A`. A wrong PIN gives a different point, which this function cannot detect.
     pub fn recombine(
         &self,
         identity: &IdentityPoint<C>,
@@ -115,7 +113,7 @@ impl<C: Curve> Token<C> {
         Zeroizing::new(C::g1_to_compressed(&self.point))
     }
 
-    /// Any encoding.
+    /// Encodes the token in the given encoding.
     pub fn encode(&self, encoding: Encoding) -> Zeroizing<Vec<u8>> {
         crate::encoding::encode_g1::<C>(encoding, &self.point)
     }
@@ -136,7 +134,7 @@ impl<C: Curve> fmt::Debug for Token<C> {
     }
 }
 
-/// Share and PIN cancel one another, which happens only by design.
+/// The share and the PIN cancel out. Only a crafted share does this.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the client share and the PIN cancel one another")]
+#[error("the client share and the PIN cancel out")]
 pub struct TokenError;

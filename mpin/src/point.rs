@@ -1,9 +1,8 @@
 //! Hashing identities to the curve: `A = H1(identity)` and `A_T = H1(day, identity)`.
 //!
-//! The D-TA does all of this itself, with another domain separation tag for permits, so that
-//! nobody can ask for the client share of a crafted hash and get tomorrow's permit. (Suite
-//! `MILAGRO` has that hole by construction.) Points are public to whoever knows the identity;
-//! time and branches may depend on them.
+//! The D-TA does all the hashing itself, and uses a separate domain separation tag for permits. So nobody can request
+//! the client share of a crafted hash and get tomorrow's permit. (Suite `MILAGRO` has that flaw by construction.)
+//! Anyone who knows the identity can compute these points, so timing and branches may depend on them.
 
 use std::fmt;
 
@@ -62,7 +61,7 @@ impl<C: Curve> PermitPoint<C> {
 macro_rules! public_point {
     ($name:ident) => {
         impl<C: Curve> $name<C> {
-            /// The 48 bytes by which limits, revocations and the audit log know this point.
+            /// The 48 bytes that identify this point in limits, revocations and the audit log.
             pub fn to_compressed(&self) -> [u8; 48] {
                 C::g1_to_compressed(&self.point)
             }
@@ -110,10 +109,10 @@ pub(crate) fn mhash(n: u32, parts: &[&[u8]]) -> [u8; 32] {
     hash.finalize().into()
 }
 
-/// Milagro's `mapit(0^16 || hash)`: from `x = hash` upwards, the first `x` with a point on the
-/// curve whose product with the cofactor is not infinity; the even `y`.
+/// Milagro's `mapit(0^16 || hash)`. Counts up from `x = hash` to the first point on the curve whose product with the
+/// cofactor is not infinity. Takes the even `y`.
 fn mapit<C: Curve>(hash: &[u8; 32]) -> C::G1 {
-    // A hash has 256 bits and p has 381, so `x` starts below p, and no run of misses gets there.
+    // A hash has 256 bits and p has 381, so `x` starts below p and the search never reaches p.
     let mut x = [0; 48];
     x[16..].copy_from_slice(hash);
     loop {

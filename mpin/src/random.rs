@@ -1,18 +1,18 @@
-//! Fresh randomness from the operating system, where a secret is made.
+//! Randomness for secrets, from the operating system.
 
 use zeroize::Zeroizing;
 
 use crate::Curve;
 
-/// The operating system gave no random bytes.
+/// The operating system's random generator failed.
 #[derive(Debug, thiserror::Error)]
-#[error("the operating system gave no random bytes")]
+#[error("cannot get random bytes from the operating system")]
 pub struct RandomError(#[source] getrandom::Error);
 
 impl RandomError {
-    /// What a person may do about it.
+    /// What the user can do about this error.
     pub fn remedy(&self) -> Option<&'static str> {
-        Some("check that getrandom(2) is allowed to this process (seccomp, container profile)")
+        Some("check that this process may call getrandom(2) (seccomp, container profile)")
     }
 }
 

@@ -1,13 +1,16 @@
 //! The M-Pin server's side of a login.
 //!
-//! A login is accepted when `e(V, Q) * e(U + y * A, s * Q) = 1`, with `A + A_T` in place of `A`
-//! under a permit. When it is not, the PIN was wrong, or the token, or the permit: the equation
-//! does not say which, and recovering the distance of a wrong PIN is not offered.
+//! The server accepts a login when `e(V, Q) * e(U + y * A, s * Q) = 1`. With a permit, `A + A_T` replaces `A`. If the
+//! equation fails, the PIN, the token or the permit was wrong, but the server cannot tell which. This module offers no
+//! way to compute how far off a wrong PIN was.
 //!
-//! What it refuses before it looks at the equation: infinity and points outside the subgroup
-//! (they cannot be a [`LoginPoint`]); a login without a day where permits are required; a day
-//! other than today; one-pass logins that are too old, too new, or seen before. A challenge
-//! serves one login: answering consumes it.
+//! Before it checks the equation, the server refuses:
+//! - infinity and points outside the subgroup, which cannot be a [`LoginPoint`];
+//! - a login without a day, if permits are required;
+//! - a day other than today;
+//! - a one-pass login that is too old, too new, or replayed.
+//!
+//! Each challenge serves one login, because checking the answer consumes it.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -20,10 +23,10 @@ use crate::{
     Challenge, Claim, Curve, Day, DefaultCurve, LoginPoint, OnePassLogin, RandomError, ServerShare,
 };
 
-/// Whether users need a permit of today.
+/// Whether users need today's permit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PermitPolicy {
-    /// Without today's permit nobody logs in: this is what makes revocation work.
+    /// Nobody can log in without today's permit. Revocation depends on this.
     Required,
     /// A login may name today or no day at all.
     NotRequired,
@@ -31,11 +34,11 @@ pub enum PermitPolicy {
 
 /// How a login ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[must_use = "a login that is not looked at lets everybody in"]
+#[must_use = "ignoring the result of a login lets everybody in"]
 pub enum Login {
     /// PIN, token and permit are right.
     Accepted,
-    /// The equation does not hold: wrong PIN, token or permit. Count it and lock out.
+    /// The equation fails: the PIN, token or permit is wrong. The caller should count failures and lock the user out.
     BadPin,
 }
 
@@ -63,7 +66,7 @@ impl<C: Curve> Verifier<C> {
         self.open_with(claim, today, u, y)
     }
 
-    /// As [`Verifier::open`], with the caller's challenge, for known answers.
+    /// As [`Verifier::open`], with the caller's challenge, for known-answer tests.
     pub fn open_with(
         &self,
         claim: &Claim<C>,
@@ -93,7 +96,8 @@ impl<C: Curve> Verifier<C> {
         self.finish_for(pending, v, &DeviceKey(C::g2_generator()))
     }
 
-    /// The same for a device that has multiplied its share by a secret of its own. Its identity must commit to `key`.
+    /// Finishes a login for a device that has multiplied its share by its own secret. The device's identity must commit
+    /// to `key`.
     pub fn finish_for(
         &self,
         pending: PendingLogin<C>,
@@ -148,7 +152,7 @@ impl<C: Curve> Verifier<C> {
     }
 }
 
-/// `z^-1 * Q`, where `z` is the secret of one of MIRACL's devices.
+/// `z^-1 * Q`, where `z` is a MIRACL device's own secret.
 pub struct DeviceKey<C: Curve = DefaultCurve>(C::G2);
 
 impl<C: Curve> DeviceKey<C> {
@@ -181,20 +185,20 @@ impl<C: Curve> fmt::Debug for PendingLogin<C> {
     }
 }
 
-/// What a one-pass server allows.
+/// A server's limits for one-pass logins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OnePassLimits {
-    /// Seconds for which a login is good.
+    /// How long a login stays valid, in seconds.
     pub max_age: u32,
     /// Seconds by which a device's clock may run ahead.
     pub max_skew: u32,
-    /// Accepted logins that are remembered at once; further ones are refused, not forgotten.
+    /// How many accepted logins the cache can hold. A full cache refuses new logins rather than forget old ones.
     pub capacity: usize,
 }
 
-/// Accepted one-pass logins of the last `max_age` seconds. Holds no clock: the caller's `now`
-/// drives it, and a `now` that runs backwards forgets nothing. A server that restarts has an empty
-/// one: let it refuse one-pass logins for `max_age + max_skew` seconds.
+/// The one-pass logins accepted in the last `max_age` seconds. The cache has no clock and uses the caller's `now`. If
+/// `now` goes backwards, the cache forgets nothing. It is empty after a restart, so the server should then refuse
+/// one-pass logins for `max_age + max_skew` seconds.
 #[derive(Debug)]
 pub struct ReplayCache {
     limits: OnePassLimits,
@@ -210,17 +214,17 @@ impl ReplayCache {
         }
     }
 
-    /// Logins remembered.
+    /// The number of cached logins.
     pub fn len(&self) -> usize {
         self.seen.len()
     }
 
-    /// Whether none is remembered.
+    /// Whether the cache is empty.
     pub fn is_empty(&self) -> bool {
         self.seen.is_empty()
     }
 
-    /// Checks the time and that this `U` is new and has room.
+    /// Checks the time, that this `U` is new, and that the cache has room for it.
     fn slot<C: Curve>(
         &mut self,
         base: &C::G1,
@@ -264,21 +268,21 @@ struct Slot {
     good_until: u64,
 }
 
-/// Why a login was refused before the equation was looked at.
+/// Why the server refused a login before checking the equation.
 #[derive(Debug, thiserror::Error)]
 pub enum LoginError {
-    /// No day named where one is needed.
-    #[error("a time permit is required, and the login names no day")]
+    /// A permit is required, but the login names no day.
+    #[error("a time permit is required, but the login names no day")]
     PermitRequired,
-    /// A permit of another day.
-    #[error("the login names day {}, today is day {}", named.number(), today.number())]
+    /// The permit is for another day.
+    #[error("the login is for day {}, but today is day {}", named.number(), today.number())]
     WrongDay {
         /// The day of the permit.
         named: Day,
         /// The server's day.
         today: Day,
     },
-    /// A one-pass login past its time.
+    /// An expired one-pass login.
     #[error("the login is {by} seconds too old")]
     TooOld {
         /// Seconds past the limit.
@@ -291,25 +295,25 @@ pub enum LoginError {
         by: u64,
     },
     /// A one-pass login seen before.
-    #[error("the login was used before")]
+    #[error("the login has already been used")]
     Replayed,
     /// No room to remember another login.
-    #[error("too many logins at once, none can be remembered")]
+    #[error("too many logins at once: the replay cache is full")]
     CacheFull,
     /// No randomness for the challenge.
-    #[error("no challenge for the login")]
+    #[error("cannot generate a challenge for the login")]
     Random(#[from] RandomError),
 }
 
 impl LoginError {
-    /// What a person may do about it.
+    /// What the user can do about this error.
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
             LoginError::PermitRequired | LoginError::WrongDay { .. } => {
                 Some("fetch today's time permit and log in with it")
             }
             LoginError::TooOld { .. } | LoginError::TooEarly { .. } => {
-                Some("set the device's clock and log in again")
+                Some("correct the device's clock and log in again")
             }
             LoginError::Replayed => Some("log in again"),
             LoginError::CacheFull => Some("log in again in a minute"),

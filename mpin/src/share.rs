@@ -38,7 +38,7 @@ macro_rules! share {
                 Zeroizing::new(C::$to_compressed(&self.point))
             }
 
-            /// Any encoding; the lengths and byte orders are those of [`Encoding`].
+            /// Encodes the share in the given encoding. See [`Encoding`] for lengths and byte orders.
             pub fn encode(&self, encoding: Encoding) -> Zeroizing<Vec<u8>> {
                 $encode::<C>(encoding, &self.point)
             }
@@ -105,16 +105,16 @@ impl<C: Curve> ServerShare<C> {
     }
 }
 
-/// The share was made under another secret than the commitment.
+/// The share was not made with the secret behind the commitment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the share does not belong to the pinned commitment")]
+#[error("the share does not match the pinned commitment")]
 pub struct ShareMismatch;
 
 impl ShareMismatch {
-    /// What a person may do about it.
+    /// What the user can do about this error.
     pub fn remedy(&self) -> Option<&'static str> {
         Some(
-            "compare the pinned commitment with the D-TA's operators; the key may have been rotated",
+            "check the pinned commitment with the D-TA's operators; the key may have been rotated",
         )
     }
 }
@@ -125,26 +125,26 @@ pub enum CombineError {
     /// Nothing to combine.
     #[error("there is no share to combine")]
     Empty,
-    /// The same share twice, so one D-TA twice.
+    /// Two shares are equal, so they came from the same D-TA.
     #[error("shares {first} and {second} are equal, expected one from each D-TA")]
     Equal {
-        /// Position of the one.
+        /// Position of the first share.
         first: usize,
-        /// Position of the other.
+        /// Position of the second share.
         second: usize,
     },
-    /// They cancel one another.
+    /// The shares cancel out.
     #[error("the shares sum to infinity")]
     ZeroSum,
 }
 
 impl CombineError {
-    /// What a person may do about it.
+    /// What the user can do about this error.
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
             CombineError::Empty => Some("name at least one D-TA"),
             CombineError::Equal { .. } => Some("check that no D-TA is configured twice"),
-            CombineError::ZeroSum => Some("do not use these D-TAs together: one answers the other"),
+            CombineError::ZeroSum => Some("do not use these D-TAs together: one cancels out the other's share"),
         }
     }
 }

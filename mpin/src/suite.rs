@@ -1,4 +1,4 @@
-//! The three ways of hashing to G1, fixed per master key and never mixed under one.
+//! The three ways of hashing to G1. Each master key uses exactly one.
 
 use std::fmt;
 use std::str::FromStr;
@@ -38,7 +38,7 @@ impl fmt::Display for Suite {
     }
 }
 
-/// A name that is none of the suites.
+/// An unknown suite name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("\"{0}\" is not a suite, expected RO, NU or MILAGRO")]
 pub struct UnknownSuite(String);

@@ -177,7 +177,7 @@ fn infinity_is_refused_in_every_form<C: Curve>() {
     for (encoding, bytes) in g2 {
         assert_eq!(refused_g2::<C>(encoding, &bytes), DecodeError::Infinity);
     }
-    // All-zero coordinates, and MIRACL's own (0, 1), are on no curve of ours.
+    // Neither all-zero coordinates nor MIRACL's (0, 1) are on our curves.
     let mut zero_one = zeros(4, 97);
     assert_eq!(
         refused::<C>(Encoding::Milagro, &zero_one),
@@ -192,7 +192,7 @@ fn infinity_is_refused_in_every_form<C: Curve>() {
         refused_g2::<C>(Encoding::Milagro, &[0; 192]),
         DecodeError::NotOnCurve
     );
-    // A half-written infinity is no infinity.
+    // The infinity flag with stray bits is not a valid encoding of infinity.
     let mut stray = zeros(0xc0, 48);
     stray[47] = 1;
     assert_eq!(
@@ -248,7 +248,7 @@ fn a_point_off_the_curve_is_refused<C: Curve>() {
             "the point is not on the curve"
         );
     }
-    // x = 1: no y fits.
+    // No point has x = 1.
     let mut compressed = [0; 48];
     (compressed[0], compressed[47]) = (0x80, 1);
     assert_eq!(
@@ -308,7 +308,7 @@ proptest! {
 
     #[test]
     fn both_backends_say_the_same_of_any_48_bytes(bytes in proptest::array::uniform32(any::<u8>()), first in any::<u8>()) {
-        // x below 2^256 is below p, so that curve and subgroup are reached.
+        // An x below 2^256 is below p, so decoding reaches the curve and subgroup checks.
         let mut g1 = [0; 48];
         g1[16..].copy_from_slice(&bytes);
         g1[0] = first;

@@ -1,4 +1,4 @@
-//! Known answers: RFC 9380, Apache Milagro, and the pinned ones of our own formats.
+//! Known-answer tests: RFC 9380, Apache Milagro, and the pinned vectors of our own formats.
 #![allow(clippy::unwrap_used)]
 
 mod common;

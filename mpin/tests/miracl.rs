@@ -1,5 +1,5 @@
-//! Interop with MIRACL Core (`miracl_core_bls12381` 4.2.2): it plays device and server with our
-//! shares. A test oracle only: its multiplication is not constant time, it checks no subgroup.
+//! Interop with MIRACL Core (`miracl_core_bls12381` 4.2.2), which acts as device and server with our shares. It is only
+//! a test oracle: its multiplication is not constant time, and it has no subgroup checks.
 #![allow(clippy::unwrap_used)]
 
 mod common;
@@ -157,7 +157,7 @@ fn miracl_refuses_when_a_share_is_missing_on_either_side() {
             miracl_server(&id, &Y, &world.server(), &u, &v),
             miracl::BAD_PIN
         );
-        // Both halves of one D-TA fit each other: only the sum needs both D-TAs.
+        // One D-TA's client and server shares match each other. Only the sum needs both D-TAs.
         assert_eq!(
             miracl_server(&id, &Y, &world.servers[held], &u, &v),
             ACCEPTED

@@ -164,13 +164,13 @@ fn a_share_proof_holds_for_its_own_commitment_context_and_order_only<C: Curve>()
     let mut swapped = statements(&shares);
     swapped.swap(0, 1);
     assert_refused(proof.verify(&commitment, &swapped, CONTEXT));
-    // The share of one user is not that of another.
+    // One user's share does not verify for another user.
     let crossed = [Statement::client_share(&shares[0].0, &shares[1].1)];
     assert_refused(proof.verify(&commitment, &crossed, CONTEXT));
 }
 
 fn shares_whose_errors_cancel_are_refused<C: Curve>() {
-    // D_1 + E and D_2 - E: the sum of all shares is right, each of the two is not.
+    // D_1 + E and D_2 - E: the sum is right, but both shares are wrong.
     let master = secret::<C>(1);
     let mut shares = shares(&master, 2);
     let error = C::hash_to_g1(b"error", b"test");
@@ -255,7 +255,7 @@ fn a_stuck_generator_does_not_repeat_a_nonce<C: Curve>() {
     ];
     let distinct: std::collections::HashSet<_> = nonces.iter().collect();
     assert_eq!(distinct.len(), nonces.len());
-    // The same statement gives the same proof, which says nothing new.
+    // The same statement gives the same proof, which reveals nothing new.
     let again = master.prove_knowledge_with(b"one", &stuck).to_bytes();
     assert_eq!(
         again,

@@ -157,7 +157,7 @@ fn combining_does_not_depend_on_the_order<C: Curve>() {
 }
 
 fn a_permit_and_a_client_share_of_the_same_bytes_differ_in_ro_and_nu<C: Curve>() {
-    // The tags differ, so even one and the same message gives two points.
+    // The tags differ, so even the same message gives two different points.
     let message = [7; 36];
     let client = C::hash_to_g1(&message, b"DTA-V1-CLIENT_BLS12381G1_XMD:SHA-256_SSWU_RO_");
     let permit = C::hash_to_g1(&message, b"DTA-V1-PERMIT_BLS12381G1_XMD:SHA-256_SSWU_RO_");

@@ -1,6 +1,7 @@
-//! What a device computes. The PIN page runs it as WebAssembly, and `dta device` runs it as it is.
+//! A device's computations. The PIN page runs them as WebAssembly, and `dta device` runs them natively.
 //!
-//! The client share exists only in here: sealed shares and a PIN go in, and the token comes out. The caller brings all randomness.
+//! The client share never leaves this crate: sealed shares and a PIN go in, and the token comes out. The caller
+//! supplies all randomness.
 #![forbid(unsafe_code)]
 
 use base::Hex;
@@ -15,10 +16,10 @@ use zeroize::Zeroizing;
 
 type Outcome<T> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
-/// The suite of every such device. In it a stored permit tests no PIN.
+/// The suite that all these devices use. With this suite, a stored permit cannot be used to test PINs.
 pub const SUITE: Suite = Suite::Ro;
 
-/// One D-TA's reply, sealed to the device, and what it is checked against.
+/// One D-TA's reply, sealed to the device, and the values to verify it against.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct SealedShare {
     pub dta: String,
@@ -34,14 +35,14 @@ pub struct SealedShare {
     pub ciphertext: Vec<u8>,
 }
 
-/// The combined permit of a day. Days count from 1970.
+/// The combined permit for one day. Days count from 1970.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Permit {
     pub day: u32,
     pub permit: Hex<48>,
 }
 
-/// Opens and checks each share, adds them, and takes the PIN off.
+/// Opens and verifies each share, adds them, and subtracts the PIN.
 pub fn token(
     key: &PrivateKey,
     shares: &[SealedShare],
@@ -57,7 +58,7 @@ pub fn token(
     Ok(Token::extract(share, &point, pin)?)
 }
 
-/// Puts token, PIN and permit together.
+/// Combines the token, PIN and permit.
 pub fn device(
     identity: &Identity,
     token: &Token,
@@ -88,7 +89,7 @@ fn open(key: &PrivateKey, sealed: &SealedShare, point: &IdentityPoint) -> Outcom
         .open(&sealed.enc.0, &sealed.info, &sealed.ciphertext, &[])
         .ok_or("it is not sealed to this device")?;
     let reply: Reply<'_> =
-        serde_json::from_slice(&body).map_err(|_| "it is no share with a proof")?;
+        serde_json::from_slice(&body).map_err(|_| "it is not a share with a proof")?;
     let share = ClientShare::from_compressed(&*secret::<48>(reply.share)?)?;
     let commitment = Commitment::from_compressed(&sealed.commitment.0)?;
     ShareProof::from_bytes(&hex::decode(reply.proof)?)?.verify(
@@ -99,11 +100,11 @@ fn open(key: &PrivateKey, sealed: &SealedShare, point: &IdentityPoint) -> Outcom
     Ok(share)
 }
 
-/// What the page's script asks, as JSON. Secrets are borrowed, so that wiping the request wipes them.
+/// A JSON request from the page's script. Secrets are borrowed, so wiping the request wipes them too.
 #[derive(Deserialize)]
 #[serde(rename_all = "lowercase")]
 enum Request<'a> {
-    /// The X25519 public key of 32 random bytes.
+    /// Derives an X25519 public key from 32 random bytes.
     Recipient { seed: &'a str },
     Token {
         seed: &'a str,
@@ -111,7 +112,7 @@ enum Request<'a> {
         identity: Hex<32>,
         pin: &'a str,
     },
-    /// `U`; with `y`, `V`. One `x` must never answer two challenges.
+    /// Computes `U`, or `V` if `y` is given. The same `x` must never answer two challenges.
     Prove {
         identity: Hex<32>,
         token: &'a str,
@@ -125,7 +126,7 @@ enum Request<'a> {
 /// Answers one request of the page's script.
 pub fn answer(request: &[u8]) -> Outcome<Zeroizing<Vec<u8>>> {
     let bytes =
-        match serde_json::from_slice(request).map_err(|_| "the request is not understood")? {
+        match serde_json::from_slice(request).map_err(|_| "cannot parse the request")? {
             Request::Recipient { seed } => PrivateKey::derive(&*secret(seed)?).public().to_vec(),
             Request::Token {
                 seed,

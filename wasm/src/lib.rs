@@ -2,11 +2,13 @@
 //!
 //! The module imports nothing, so every host loads the same file without glue code. A call takes three steps:
 //!
-//! 1. `reserve(length)` gives the address to which the host writes a request: words of ASCII, separated by spaces.
-//! 2. `run()` replaces the request by its answer and gives that length. The answer is `ok` and hex digits, or `no` and a reason.
+//! 1. `reserve(length)` returns the address where the host writes its request: ASCII words, separated by spaces.
+//! 2. `run()` replaces the request with the answer and returns the answer's length. The answer is `ok` and hex digits,
+//!    or `no` and a reason.
 //! 3. The host reads the answer at `address()`, and wipes it with `reserve(0)`.
 //!
-//! The requests are listed in `requests.rs`. With the feature `page` this is `page.wasm`, whose requests are those of that crate.
+//! `requests.rs` lists the requests. With the feature `page`, this crate builds `page.wasm`, which answers the requests
+//! of the `page` crate.
 #![allow(
     unsafe_code,
     reason = "exported names are unmangled; there is no unsafe block"

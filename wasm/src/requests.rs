@@ -1,10 +1,10 @@
-//! What a host can ask. Bytes are in hex, points are compressed, days count from 1970.
+//! The requests that a host can make. Bytes are in hex, points are compressed, and days count from 1970.
 //!
 //! | request | answer |
 //! |---|---|
 //! | `text FILE` | its text in UTF-8, tidied |
 //! | `toml FILE` | its table as JSON |
-//! | `recipient SEED` | the X25519 public key of 32 random bytes |
+//! | `recipient SEED` | the X25519 public key derived from 32 random bytes |
 //! | `open SEED INFO ENC CIPHERTEXT` | the plaintext of a sealed reply |
 //! | `check-client-share SUITE COMMITMENT CONTEXT PROOF IDENTITY SHARE` | empty |
 //! | `check-permits SUITE COMMITMENT CONTEXT PROOF (IDENTITY DAY SHARE)...` | empty |
@@ -87,7 +87,7 @@ pub(crate) fn answer(request: &[u8]) -> Outcome {
                 .collect::<Outcome<Vec<_>>>()?;
             Ok(ServerShare::combine(&points)?.encode(encoding.parse()?))
         }
-        _ => Err("unknown request, or a wrong number of words".into()),
+        _ => Err("unknown request, or the wrong number of words".into()),
     }
 }
 

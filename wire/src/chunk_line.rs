@@ -1,6 +1,6 @@
-//! One line of a streamed reply: a chunk, signed by the response key as the part of the reply that it is.
+//! One line of a streamed reply: a chunk that the response key signs together with its position in the reply.
 //!
-//! A stream has no digest that could be signed before it ends, so every line is signed by itself, over
+//! A stream has no digest to sign until it ends, so each line has its own signature, over:
 //!
 //! ```text
 //! dta chunk v1
@@ -11,9 +11,11 @@
 //! CONTENT      the string `content`: the chunk's JSON, open or sealed
 //! ```
 //!
-//! each but the content ended by a line feed. So a chunk is believed as that part of the answer to that very request,
-//! and a stream that ends before the line that says `last` was cut short, whoever ended it. As every signature over
-//! open shares does, this one covers a `blind`, without which it would be an oracle for them.
+//! Each field except the content ends with a line feed. The signature thus binds a chunk to one position in the reply
+//! to one request. A stream that ends before the line marked `last` was cut short, no matter who ended it.
+//!
+//! Like every signature over unsealed shares, this one also covers a `blind`. Without that, the signature could confirm
+//! a guess at the shares.
 
 use std::fmt;
 use std::str::FromStr;
@@ -39,9 +41,9 @@ fixed_hex!(
 /// A chunk's position in a reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Position {
-    /// Its number, from 0 on.
+    /// The chunk's number, counted from 0.
     pub number: u32,
-    /// Whether no other follows.
+    /// Whether this is the last chunk.
     pub last: bool,
 }
 
@@ -57,13 +59,14 @@ pub struct ChunkLine {
 }
 
 impl ChunkLine {
-    /// Signs a chunk as part of the answer to a request: the line, with its line feed. Secret if the content is.
+    /// Signs a chunk as part of the reply to a request. Returns the line with its line feed, which is secret if the
+    /// content is.
     ///
     /// # Errors
     /// [`KeyError::Library`] if signing fails.
     ///
     /// # Panics
-    /// If the content is not UTF-8: it is JSON.
+    /// If the content is not UTF-8. It must be JSON.
     pub fn sign(
         context: &ReplyContext,
         position: Position,
@@ -94,11 +97,11 @@ impl ChunkLine {
         }
     }
 
-    /// The chunk, if this key has signed it as the answer to this request.
+    /// Returns the chunk's content if this key signed it in reply to this request.
     ///
     /// # Errors
-    /// [`ChunkError::OtherKey`] may mean that the authority was unlocked again: the caller fetches the certificate
-    /// again, once.
+    /// [`ChunkError::OtherKey`] may mean that the authority was unlocked again. The caller should then refetch the
+    /// certificate once.
     pub fn verify(&self, context: &ReplyContext, key: &VerifyingKey) -> Result<&[u8], ChunkError> {
         if self.keyid != key.keyid() {
             return Err(ChunkError::OtherKey {
@@ -122,7 +125,7 @@ impl fmt::Debug for ChunkLine {
     }
 }
 
-/// What a line of a stream is.
+/// One line of a stream.
 #[derive(Debug, PartialEq)]
 pub enum Line {
     /// A chunk, not verified yet.
@@ -155,7 +158,7 @@ pub fn broken_line(problem: &Problem) -> Vec<u8> {
 /// Why a line failed verification.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ChunkError {
-    /// Signed by another key than the certified one.
+    /// Signed by a key other than the certified one.
     #[error("the chunk is signed by key {found}, not by the certified response key {expected}")]
     OtherKey {
         /// The `keyid` of the certified key.
@@ -163,7 +166,7 @@ pub enum ChunkError {
         /// The `keyid` that the line names.
         found: String,
     },
-    #[error("the chunk's signature does not fit: it was altered, moved or answers another request")]
+    #[error("the chunk's signature does not fit: the chunk was altered or moved, or answers another request")]
     BadSignature,
 }
 
@@ -193,7 +196,7 @@ struct BrokenLine {
     problem: Problem,
 }
 
-/// A text that is wiped on drop.
+/// A string that is wiped on drop.
 #[derive(PartialEq, Eq)]
 struct Secret(Zeroizing<String>);
 

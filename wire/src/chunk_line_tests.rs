@@ -91,7 +91,7 @@ fn what_is_signed_is_pinned() {
     assert!(text.contains(&format!("\n{}\n0\nmore\n", hex::encode(ticket.as_bytes()))));
 }
 
-/// Pinned: signed by an implementation of its own, in Python. It is never edited.
+/// An independent Python implementation signed this vector. Never edit it.
 #[test]
 fn the_pinned_line_of_another_implementation_is_believed() {
     let text = include_str!("../../tests/vectors/chunk_line_v1.json");

@@ -1,6 +1,6 @@
-//! Key files as others write them.
+//! Reads key files written by other tools.
 //!
-//! Where a public key is wanted, a file with a private half is refused, so that nobody hands one on by mistake.
+//! Importing a public key refuses any file that contains a private key, so that nobody passes one on by mistake.
 
 use base::text::{self, Block};
 use base64::Engine as _;
@@ -13,10 +13,10 @@ use crate::keys::{KeyError, VerifyingKey};
 use crate::keys::{KeyForm, SigningKey};
 use crate::openssh;
 
-/// The longest file that is looked at, in bytes.
+/// The maximum size of a key file, in bytes.
 pub const LONGEST_KEY: usize = 8 * 1024;
 
-/// Reads a public key of Ed25519 or P-256 out of a file:
+/// Parses an Ed25519 or P-256 public key in any of these formats:
 /// - PEM `PUBLIC KEY` (RFC 7468);
 /// - the line of an OpenSSH `.pub` file;
 /// - DER `SubjectPublicKeyInfo`, 44 or 91 bytes;
@@ -70,7 +70,7 @@ pub fn import_public_key(bytes: &[u8]) -> Result<VerifyingKey, ImportError> {
     }
 }
 
-/// Reads a private key of Ed25519 or P-256 that is not encrypted: PKCS#8 or SEC 1, as PEM or DER, or OpenSSH.
+/// Parses an unencrypted Ed25519 or P-256 private key: PKCS#8 or SEC 1 (as PEM or DER), or OpenSSH.
 pub fn import_signing_key(bytes: &[u8]) -> Result<SigningKey, KeyError> {
     let from_der =
         |der: &[u8]| SigningKey::from_pkcs8_der(der).or_else(|_| SigningKey::from_sec1_der(der));
@@ -121,7 +121,7 @@ fn contents(block: &Block) -> Result<Zeroizing<Vec<u8>>, KeyForm> {
 }
 
 fn from_block(block: &Block) -> Result<VerifyingKey, KeyError> {
-    /// The length of a `SubjectPublicKeyInfo` of P-256 with a point of 33 bytes.
+    /// The length of a P-256 `SubjectPublicKeyInfo` with a compressed, 33-byte point.
     const COMPRESSED: usize = 59;
     let der = contents(block)?;
     VerifyingKey::from_spki_der(&der).map_err(|error| match error {
@@ -133,13 +133,13 @@ fn from_block(block: &Block) -> Result<VerifyingKey, KeyError> {
 
 fn from_jwk(text: &str) -> Result<VerifyingKey, ImportError> {
     let members: Map<String, Value> = serde_json::from_str(text)
-        .map_err(|error| ImportError::Jwk(format!("is no JSON object: {error}")))?;
+        .map_err(|error| ImportError::Jwk(format!("is not a JSON object: {error}")))?;
     if members.contains_key("d") {
         return Err(ImportError::Private);
     }
     if members.contains_key("keys") {
         return Err(ImportError::Jwk(
-            "is a set of keys; give one key of it".into(),
+            "is a key set; pass a single key from it".into(),
         ));
     }
     let member = |name: &str| members.get(name).and_then(Value::as_str);
@@ -164,14 +164,14 @@ fn from_jwk(text: &str) -> Result<VerifyingKey, ImportError> {
     }
 }
 
-/// A file that holds no public key of ours.
+/// Why a file is not a supported public key.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ImportError {
     #[error("it has {0} bytes; a public key has at most {LONGEST_KEY}")]
     TooLong(usize),
-    #[error("it holds a private key; only the public half belongs here")]
+    #[error("it contains a private key, but only the public key is needed here")]
     Private,
-    #[error("it holds a private SSH key; only the public half belongs here")]
+    #[error("it contains a private SSH key, but only the public key is needed here")]
     PrivateSsh,
     #[error("the JWK {0}")]
     Jwk(String),
@@ -184,11 +184,11 @@ pub enum ImportError {
 impl ImportError {
     pub fn remedy(&self) -> &'static str {
         match self {
-            Self::Private => "`openssl pkey -in FILE -pubout -out FILE.pub` gives the public half",
-            Self::PrivateSsh => "`ssh-keygen -y -f FILE >FILE.pub` gives the public half",
+            Self::Private => "extract the public key: `openssl pkey -in FILE -pubout -out FILE.pub`",
+            Self::PrivateSsh => "extract the public key: `ssh-keygen -y -f FILE >FILE.pub`",
             Self::Key(KeyError::Form(form)) => form.remedy(),
             _ => {
-                "give an Ed25519 or P-256 public key, such as the NAME.pub of `dta request new-key`"
+                "pass an Ed25519 or P-256 public key, such as the NAME.pub from `dta request new-key`"
             }
         }
     }

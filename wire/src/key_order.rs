@@ -1,7 +1,7 @@
-//! Key orders: what a customer, or two approvers, sign so that a further signing key is registered.
+//! Key orders: the text that a customer, or two approvers, sign to register an additional signing key.
 //!
-//! A text of eleven lines, each ended by a line feed and written in exactly one way, so that people read
-//! what they sign and `openssl pkeyutl -sign -rawin` can sign it:
+//! An order has eleven lines, each ending in a line feed, and exactly one valid spelling. So people can read what they
+//! sign, and `openssl pkeyutl -sign -rawin` can sign it:
 //!
 //! ```text
 //! dta key order v1
@@ -17,11 +17,11 @@
 //! expires SECONDS                        at most seven days later
 //! ```
 //!
-//! A customer's signature is over these bytes, and follows them in two more lines, `signed-by KEYID` and
-//! `signature`, 128 hex digits. The first line keeps it apart from whatever else such a key signs:
-//! signature bases begin with `"@method"`, tickets are base64url.
+//! A customer's signature covers these bytes. It follows them in two more lines: `signed-by KEYID`, and `signature`
+//! with 128 hex digits. The first line separates an order from everything else that such a key signs, because signature
+//! bases begin with `"@method"` and tickets are base64url.
 //!
-//! An order is used once: a key id is registered once and for all, even when the key is revoked.
+//! An order works only once, because a key id can never be registered again, even after the key is revoked.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -34,30 +34,30 @@ use crate::keys::{KeyError, SIGNATURE_LEN, SigningKey, VerifyingKey};
 
 /// The first line.
 pub const HEADER: &str = "dta key order v1";
-/// A file with an order is never longer, in bytes.
+/// The maximum size of a key order file, in bytes.
 pub const LONGEST_KEY_ORDER: usize = 2_048;
 /// The longest time from `created` to `expires`: seven days.
 pub const LIFE_SECONDS: u64 = 7 * 86_400;
-/// An order may have been made so long from now, by a clock that is ahead.
+/// How far `created` may be in the future, in seconds, to allow for a fast clock.
 const CLOCKS_DIFFER: u64 = 300;
 
-/// What is to be registered, where and for whom.
+/// The key to register, with its authority and customer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyOrder {
     pub authority: AuthorityIdHex,
-    /// Whose key it will be: 1 to 64 of `a-z 0-9 -`, not beginning with a hyphen.
+    /// The customer that will own the key: 1 to 64 characters from `a-z 0-9 -`, not beginning with a hyphen.
     pub customer: String,
     /// The new key.
     pub key: VerifyingKey,
-    /// What it may be used for, at least one.
+    /// The key's roles, at least one.
     pub roles: BTreeSet<Role>,
-    /// Not valid before, seconds since 1970.
+    /// When the key becomes valid, in seconds since 1970.
     pub not_before: Option<u64>,
-    /// Not valid from here on.
+    /// When the key stops being valid.
     pub not_after: Option<u64>,
     /// When the order was made.
     pub created: u64,
-    /// Until when it may be carried out.
+    /// The deadline for carrying out the order.
     pub expires: u64,
 }
 
@@ -70,14 +70,14 @@ pub struct SignedKeyOrder {
 }
 
 impl KeyOrder {
-    /// Reads the eleven lines, and nothing but them.
+    /// Parses exactly eleven lines.
     ///
     /// # Errors
-    /// [`KeyOrderError`] names the line that does not fit.
+    /// [`KeyOrderError`] names the invalid line.
     pub fn parse(bytes: &[u8]) -> Result<Self, KeyOrderError> {
         let text = text(bytes)?;
         let order = Self::read(&mut text.lines())?;
-        // There is one way to write each order.
+        // Each order has exactly one valid spelling.
         if order.to_text() != text {
             return Err(KeyOrderError::Form);
         }
@@ -109,7 +109,7 @@ impl KeyOrder {
         Sha256::digest(self.to_text()).into()
     }
 
-    /// Whether it may be carried out at `now`, in seconds since 1970.
+    /// Checks that the order may be carried out at `now`, in seconds since 1970.
     ///
     /// # Errors
     /// [`KeyOrderError::Expired`], [`KeyOrderError::Early`].
@@ -176,7 +176,7 @@ impl SignedKeyOrder {
     /// Signs an order with one of the customer's keys.
     ///
     /// # Errors
-    /// When the library fails.
+    /// If the cryptographic library fails.
     pub fn sign(order: KeyOrder, key: &SigningKey) -> Result<Self, KeyError> {
         Ok(Self {
             signature: key.sign(order.to_text().as_bytes())?,
@@ -248,36 +248,36 @@ fn time(text: &str, name: &'static str) -> Result<u64, KeyOrderError> {
     text.parse().map_err(|_| KeyOrderError::Line(name))
 }
 
-/// A text that is no key order, or one that may not be carried out now.
+/// The text is not a valid key order, or the order may not be carried out now.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum KeyOrderError {
     #[error("it has {0} bytes; a key order has at most {LONGEST_KEY_ORDER}")]
     TooLong(usize),
-    #[error("it is no key order: the first line is not {HEADER:?}")]
+    #[error("it is not a key order: the first line is not {HEADER:?}")]
     Header,
-    #[error("the line {0:?} of the key order is missing, or holds something else")]
+    #[error("the key order's {0:?} line is missing or invalid")]
     Line(&'static str),
-    #[error("the line \"key\" of the key order holds no public key: {0}")]
+    #[error("the key order's \"key\" line does not contain a public key: {0}")]
     Key(#[from] KeyError),
-    /// Every value can be read, and it is written otherwise than `dta` writes it.
-    #[error("the key order is written in another way than it must be, or goes on after its end")]
+    /// Every value parses, but the text differs from what `dta` would write.
+    #[error("the key order is not in canonical form, or has extra text at the end")]
     Form,
     /// `expires` is before `created`, or too long after.
-    #[error("the key order is not for between 1 second and 7 days")]
+    #[error("the key order's lifetime is not between 1 second and 7 days")]
     Life,
     #[error("the key order has expired")]
     Expired,
-    #[error("the key order was made in the future, by the clock of this machine")]
+    #[error("the key order is dated in the future, according to this machine's clock")]
     Early,
 }
 
 impl KeyOrderError {
     pub fn remedy(&self) -> &'static str {
         match self {
-            Self::Early => "compare the clocks, then make a new one",
-            Self::Expired | Self::Life => "have a new one made and signed",
-            _ => "take the file as `dta request sign-key` or `dta customer key order` wrote it",
+            Self::Early => "compare the clocks, then create a new key order",
+            Self::Expired | Self::Life => "have a new key order created and signed",
+            _ => "use the file exactly as `dta request sign-key` or `dta customer key order` wrote it",
         }
     }
 }

@@ -120,7 +120,7 @@ fn whatever_is_written_otherwise_is_refused_and_its_line_named() {
     }
     let long = text.replace("acme", &"a".repeat(2_048));
     assert!(message(&long).contains("a key order has at most 2048"));
-    // An order is not a signed one, and a signed one is not an order.
+    // The parsers for signed and unsigned orders refuse each other's input.
     assert!(SignedKeyOrder::parse(text.as_bytes()).is_err());
     let signed = SignedKeyOrder::sign(order(key.verifying_key()), &key).unwrap();
     assert_eq!(message(&signed.to_text()), form);

@@ -1,10 +1,9 @@
 //! Signature keys of customers and nodes: Ed25519 (RFC 8032) and ECDSA over P-256 with SHA-256
 //! (FIPS 186-5, signatures as raw `r || s`).
 //!
-//! A [`VerifyingKey`] cannot hold bytes that are not a public key of its algorithm. A
-//! [`SigningKey`] is never `Clone`, never serialised but as PKCS#8 on request, and wiped on drop by
-//! the library that holds it. Nothing here reads files or picks random numbers by another
-//! generator than the library's own.
+//! A [`VerifyingKey`] always holds a valid public key of its algorithm. A [`SigningKey`] is not `Clone`, and is
+//! serialised only on request, as PKCS#8. The cryptographic library wipes it on drop. This module reads no files, and
+//! uses only that library's random generator.
 
 use std::fmt;
 
@@ -66,7 +65,7 @@ impl VerifyingKey {
     /// From the 32 bytes of RFC 8032.
     ///
     /// # Errors
-    /// [`KeyError::SmallOrder`] for the points under which anybody can make signatures.
+    /// [`KeyError::SmallOrder`] for a point under which anybody can forge signatures.
     pub fn from_ed25519(bytes: [u8; 32]) -> Result<VerifyingKey, KeyError> {
         if is_small_order(&bytes) {
             return Err(KeyError::SmallOrder);
@@ -200,7 +199,7 @@ impl VerifyingKey {
     /// the name and the key. The hash is checked.
     ///
     /// # Errors
-    /// [`KeyError::Vkey`] says which part does not fit.
+    /// [`KeyError::Vkey`] says which part is invalid.
     pub fn from_vkey(text: &str) -> Result<(String, VerifyingKey), KeyError> {
         let mut parts = text.trim_end().splitn(3, '+');
         let (Some(name), Some(hash), Some(encoded)) = (parts.next(), parts.next(), parts.next())
@@ -222,8 +221,8 @@ impl VerifyingKey {
         Ok((name.to_owned(), key))
     }
 
-    /// The key as a C2SP verifier key under this name; `None` for P-256, which that format lacks,
-    /// and for names that are empty or hold white space or `+`.
+    /// The key as a C2SP verifier key with this name. `None` for P-256, which that format does not support, and for a
+    /// name that is empty or contains white space or `+`.
     pub fn to_vkey(&self, name: &str) -> Option<String> {
         let VerifyingKey::Ed25519(raw) = self else {
             return None;
@@ -326,7 +325,7 @@ impl SigningKey {
         Self::from_pair(Pair::EcdsaP256(pair.map_err(|_| KeyForm::OtherAlgorithm)?))
     }
 
-    /// From a seed or a scalar, and the public key that it must give.
+    /// From a seed or a scalar, which must yield the given public key.
     pub(crate) fn from_parts(
         secret: &[u8; 32],
         public: &VerifyingKey,
@@ -364,7 +363,7 @@ impl fmt::Debug for SigningKey {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
     /// Not PEM with this label.
-    #[error("not PEM of one `{label}` block")]
+    #[error("expected exactly one PEM `{label}` block")]
     Pem {
         /// The label that was expected.
         label: &'static str,
@@ -375,20 +374,20 @@ pub enum KeyError {
     /// Not an Ed25519 or P-256 private key.
     #[error("not an unencrypted PKCS#8 Ed25519 or P-256 private key")]
     Pkcs8,
-    /// A key file of a form that is not taken.
+    /// The key file is in an unsupported form.
     #[error(transparent)]
     Form(#[from] KeyForm),
     /// Not hex.
-    #[error("a raw public key in hex: expected 64 digits (Ed25519) or 130 (P-256)")]
+    #[error("expected a raw public key in hex: 64 digits (Ed25519) or 130 (P-256)")]
     Hex,
     /// Not 32 or 65 bytes.
-    #[error("a raw public key: expected 32 bytes (Ed25519) or 65 (P-256), got {got}")]
+    #[error("expected a raw public key of 32 bytes (Ed25519) or 65 (P-256), got {got}")]
     Length {
         /// The length found.
         got: usize,
     },
     /// Not a point of the curve.
-    #[error("the bytes are not a point of the curve")]
+    #[error("the bytes are not a point on the curve")]
     NotAPoint,
     /// A point under which signatures prove nothing.
     #[error("the Ed25519 key is a point of small order")]
@@ -406,15 +405,15 @@ impl KeyError {
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
             KeyError::Form(form) => Some(form.remedy()),
-            KeyError::Library => Some("repeat; if it happens again, the random source is at fault"),
+            KeyError::Library => Some("try again; if it fails again, the random source is faulty"),
             KeyError::Vkey(_) => Some("copy the whole line of `authority.vkey`"),
-            KeyError::Pkcs8 => Some("make one: `openssl genpkey -algorithm ed25519`"),
-            _ => Some("make the public half: `openssl pkey -in acme.key -pubout`"),
+            KeyError::Pkcs8 => Some("create a key: `openssl genpkey -algorithm ed25519`"),
+            _ => Some("extract the public key: `openssl pkey -in acme.key -pubout`"),
         }
     }
 }
 
-/// What a key file is instead.
+/// What an unusable key file contains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum KeyForm {
@@ -422,9 +421,9 @@ pub enum KeyForm {
     Encrypted,
     #[error("it is an SSH key that is encrypted with a passphrase")]
     EncryptedSsh,
-    #[error("it is a key of PuTTY")]
+    #[error("it is a PuTTY key")]
     Putty,
-    #[error("it is a public key, and signing takes the private one")]
+    #[error("it is a public key, but signing needs the private key")]
     Public,
     #[error("it is a certificate")]
     Certificate,
@@ -432,7 +431,7 @@ pub enum KeyForm {
     Compressed,
     #[error("it is neither an Ed25519 nor a P-256 key")]
     OtherAlgorithm,
-    #[error("its text was changed or cut")]
+    #[error("it was altered or truncated")]
     Damaged,
 }
 
@@ -440,29 +439,29 @@ impl KeyForm {
     /// `FILE` stands for the key file.
     pub fn remedy(self) -> &'static str {
         match self {
-            Self::Encrypted => "`openssl pkey -in FILE -out FILE.plain`, and use that file",
+            Self::Encrypted => "run `openssl pkey -in FILE -out FILE.plain`, then use the new file",
             Self::EncryptedSsh => {
-                "`cp FILE FILE.plain && ssh-keygen -p -N '' -f FILE.plain`, and use that file"
+                "run `cp FILE FILE.plain && ssh-keygen -p -N '' -f FILE.plain`, then use the new file"
             }
-            Self::Putty => "`puttygen FILE -O private-openssh-new -o FILE.ssh`, and use that file",
-            Self::Public => "name the file with the private key",
+            Self::Putty => "run `puttygen FILE -O private-openssh-new -o FILE.ssh`, then use the new file",
+            Self::Public => "use the private key file instead",
             Self::Certificate => {
-                "`openssl x509 -in FILE -pubkey -noout -out FILE.pub`, and use that file"
+                "run `openssl x509 -in FILE -pubkey -noout -out FILE.pub`, then use the new file"
             }
             Self::Compressed => {
-                "`openssl ec -pubin -in FILE -conv_form uncompressed -out FILE.pub`, and use that file"
+                "run `openssl ec -pubin -in FILE -conv_form uncompressed -out FILE.pub`, then use the new file"
             }
             Self::OtherAlgorithm => {
-                "no conversion helps: `dta request new-key --out new.key`, and have new.pub registered"
+                "it cannot be converted: run `dta request new-key --out new.key`, and have new.pub registered"
             }
             Self::Damaged => "use another copy of the file",
         }
     }
 }
 
-/// A signature does not fit key and message. It says no more, on purpose.
+/// A signature does not match the key and message. The error deliberately gives no details.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the signature does not fit key and message")]
+#[error("the signature does not fit the key and message")]
 pub struct SignatureMismatch;
 
 const KEYID_LEN: usize = 22;
@@ -508,7 +507,7 @@ fn vkey_hash(name: &str, raw: &[u8; 32]) -> String {
 
 fn encode_pem(der: &[u8], label: &str) -> Zeroizing<String> {
     let body = Zeroizing::new(STANDARD.encode(der));
-    // Reserved at once: a string that grows leaves copies behind.
+    // Reserve the full size now: a growing string would leave copies of the key in memory.
     let mut pem = Zeroizing::new(String::with_capacity(body.len() * 2 + 128));
     pem.push_str("-----BEGIN ");
     pem.push_str(label);
@@ -523,7 +522,7 @@ fn encode_pem(der: &[u8], label: &str) -> Zeroizing<String> {
     pem
 }
 
-/// The DER of a text that is exactly one PEM block with this label, white space around it allowed.
+/// Decodes exactly one PEM block with this label to DER. Allows white space around the block.
 fn decode_pem(pem: &str, label: &'static str) -> Result<Zeroizing<Vec<u8>>, KeyError> {
     let body = pem
         .trim()

@@ -113,7 +113,7 @@ fn bad_public_keys_are_refused_and_the_reason_said() {
 
 #[test]
 fn the_listed_points_accept_what_nobody_signed_which_is_why_they_are_refused() {
-    // y = 1, the neutral element: R = neutral and S = 0 fit every message.
+    // y = 1 is the neutral element, so R = neutral and S = 0 verify for every message.
     let neutral: [u8; 32] = hex::decode(SMALL_ORDER_Y[1]).unwrap().try_into().unwrap();
     let forged = [&neutral[..], &[0; 32]].concat();
     let unchecked = VerifyingKey::Ed25519(neutral);

@@ -1,21 +1,20 @@
-//! What travels: API types, problem types, and the request and response signatures.
-//! Everything here is pure: bytes in, types out. Clock, randomness, sockets and
-//! key storage belong to the caller.
+//! The public API on the wire: its types, its problem types, and the request and response signatures. Everything here
+//! is pure: bytes in, types out. The caller supplies the clock, randomness, sockets and key storage.
 //!
 //! | module | what |
 //! |---|---|
 //! | [`problem`] | the closed list of problem types, RFC 9457 `application/problem+json` |
-//! | [`problem_page`] | what to do about each of them: the pages behind their URIs |
+//! | [`problem_page`] | the help page behind each problem type's URI |
 //! | [`api`] | bodies of `/v1`, parsed strictly, every error naming its field |
 //! | [`keys`] | customers' and nodes' signature keys: Ed25519 and ECDSA P-256 |
 //! | [`import`] | key files as OpenSSL, OpenSSH and JOSE write them |
-//! | [`key_order`] | what is signed so that a customer gets a further key |
+//! | [`key_order`] | the signed text that registers another key for a customer |
 //! | [`signature`] | the strict RFC 9421 profile `dta-v1`, for requests and for responses |
 //! | [`sealed`] | replies sealed by HPKE to the key that a request names |
-//! | [`ticket`] | single-use tickets, with which a device fetches a share by itself |
+//! | [`ticket`] | single-use tickets that let a device fetch its own share |
 //! | [`chunk_line`] | one line of a streamed reply: a signed chunk |
 //!
-//! The crate refuses to be lenient: whatever has two readings is malformed.
+//! Parsing is strict: any ambiguous input is malformed.
 
 #![forbid(unsafe_code)]
 

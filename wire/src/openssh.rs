@@ -1,4 +1,5 @@
-//! Keys as `ssh-keygen` writes them (PROTOCOL.key of OpenSSH). They are read here because no stock tool converts an Ed25519 one.
+//! Reads keys in the format of `ssh-keygen` (OpenSSH's PROTOCOL.key), because no standard tool converts such an Ed25519
+//! key.
 
 use zeroize::Zeroizing;
 
@@ -31,9 +32,9 @@ pub(crate) fn private_key(bytes: &[u8]) -> Result<SigningKey, KeyError> {
         (private.number()?, private.number()?, private.public_key()?);
     let stored = private.string()?;
     let significant = match public {
-        // The seed, and the public key once more.
+        // The seed, followed by a copy of the public key.
         VerifyingKey::Ed25519(_) => stored.get(..32).ok_or(KeyForm::Damaged)?,
-        // A signed integer in as few bytes as it takes.
+        // A signed integer of minimal length.
         VerifyingKey::EcdsaP256(_) => &stored[stored.len().saturating_sub(32)..],
     };
     let mut secret = Zeroizing::new([0; 32]);

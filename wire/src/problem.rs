@@ -1,9 +1,9 @@
-//! Problems: the closed list of reasons for which a D-TA does not do what it was asked, each with
-//! its HTTP status, and the RFC 9457 document that carries one.
+//! Problems: the closed list of reasons why a D-TA refuses or fails a request, their HTTP statuses, and the RFC 9457
+//! document that reports one.
 //!
-//! *Denied* (the caller must change something) and *failed* (the D-TA cannot just now) are told
-//! apart by [`ProblemType::is_failure`]. A problem never contains anything secret: its details are
-//! made of what the caller sent and of public configuration.
+//! [`ProblemType::is_failure`] distinguishes *denied* (the caller must change something) from *failed* (the D-TA cannot
+//! serve the request now). A problem never contains secrets. Its details come only from the request and from public
+//! configuration.
 
 use std::fmt;
 
@@ -52,7 +52,7 @@ impl Problem {
         self.with("verdict", Value::from(verdict))
     }
 
-    /// Adds an extension member. Names of standard members are ignored: they have their own place.
+    /// Adds an extension member. Ignores the names of standard members, which have their own fields.
     #[must_use]
     pub fn with(mut self, name: &str, value: Value) -> Problem {
         if !STANDARD_MEMBERS.contains(&name) {
@@ -86,7 +86,7 @@ impl Problem {
         self.extension("signature_base")?.as_str()
     }
 
-    /// Seconds after which a repetition makes sense.
+    /// How many seconds to wait before retrying.
     pub fn retry_after(&self) -> Option<u32> {
         u32::try_from(self.extension("retry_after")?.as_u64()?).ok()
     }
@@ -106,8 +106,7 @@ impl Problem {
         self.to_value().to_string().into_bytes()
     }
 
-    /// Reads a problem document. The `type` must be one of ours and `status` must be its status;
-    /// a foreign `title` is ignored.
+    /// Parses a problem document. `type` must be one of ours, and `status` must match it. `title` is ignored.
     ///
     /// # Errors
     /// [`NotAProblem`] says which member is missing or wrong.

@@ -1,231 +1,257 @@
-//! What the page of each problem type says: the text behind `/problems/NAME`, and `docs/problems.md`.
+//! The help page for each problem type, served at `/problems/NAME` and collected in `docs/problems.md`.
 //!
-//! One table makes all three forms, so that no two of them can disagree. A page says what happened, what to do
-//! and which members the problem has besides the standard ones. It is the same for everybody: it holds nothing
-//! about the request that was refused.
+//! The text, HTML and Markdown forms come from one table, so they cannot disagree. A page explains what happened, what
+//! to do, and the problem's extension members. It is the same for everybody and contains nothing about the refused
+//! request.
 
 use std::fmt::Write as _;
 
 use crate::problem::ProblemType;
 
-/// What is known about a problem type before it occurs.
+/// The help text for a problem type.
 #[derive(Clone, Copy, Debug)]
 pub struct Explanation {
     /// What happened.
     pub means: &'static str,
-    /// What to do, the likeliest first.
+    /// What to do, with the most likely fix first.
     pub fixes: &'static [&'static str],
-    /// Extension members: name, and what it holds.
+    /// The name and description of each extension member.
     pub members: &'static [(&'static str, &'static str)],
 }
 
 const RETRY_AFTER: (&str, &str) = (
     "retry_after",
-    "seconds to wait, as in the field Retry-After",
+    "the number of seconds to wait, as in the Retry-After header",
 );
 
 impl ProblemType {
-    /// What the page of this type says.
+    /// The content of this type's page.
     pub const fn explanation(self) -> Explanation {
         let (means, fixes, members): (_, &[&str], &[(&str, &str)]) = match self {
             Self::Sealed => (
-                "The authority has not been unlocked since it started, or was locked: it has no secrets to issue from.",
+                "The authority cannot issue anything because it is sealed. Either it has not been unlocked since it \
+                 started, or it has been locked again.",
                 &[
-                    "Wait, and repeat the request, signed afresh.",
-                    "If it lasts, ask the operators of the D-TA: they see `sealed` in `dta status`, and the holders of the shares unlock it with `dta unlock`.",
+                    "Wait, then retry with a new signature.",
+                    "If the problem persists, contact the D-TA's operators. `dta status` shows them `sealed`, and \
+                     the share holders unlock the authority with `dta unlock`.",
                 ],
                 &[RETRY_AFTER],
             ),
             Self::HsmUnavailable => (
-                "The HSM does not answer, or not with the right key. Issuing does not need it; operators see this.",
+                "The HSM does not respond, or does not have the right key. Issuing does not need the HSM, so this \
+                 problem affects operators' commands.",
                 &[
-                    "Operators: look at the process `dta hsm`, its token and its PIN file, then repeat the command.",
+                    "Operators: check the `dta hsm` process, its token and its PIN file, then run the command again.",
                 ],
                 &[],
             ),
             Self::AuditUnavailable => (
-                "The audit log cannot be written or signed, or the clock went wrong. What is not logged is not issued.",
+                "The D-TA cannot write or sign its audit log, or its clock is wrong. It issues nothing that it cannot log.",
                 &[
-                    "Repeat the request later, signed afresh.",
-                    "Operators: look at the disk under `audit/`, at the HSM and at the clock; `dta status` says which it is.",
+                    "Retry later with a new signature.",
+                    "Operators: check the disk that holds `audit/`, the HSM and the clock. `dta status` shows which one is at fault.",
                 ],
                 &[RETRY_AFTER],
             ),
             Self::Overloaded => (
-                "There is too much to do at once. Nothing was issued or changed for this request.",
+                "The D-TA is too busy to handle the request. It issued nothing and changed nothing.",
                 &[
-                    "Repeat the request after the time in Retry-After, signed afresh, and send fewer at once.",
+                    "Wait for the time in Retry-After, then retry with a new signature. Send fewer requests at once.",
                 ],
                 &[RETRY_AFTER],
             ),
             Self::AuthorityUnavailable => (
-                "The proxy cannot reach its authority, or it did not answer in 15 seconds. Whether it did what was asked is not known; asking again does no harm.",
+                "The proxy cannot reach its authority, or the authority did not answer within 15 seconds. The \
+                 request may or may not have been carried out. It is safe to retry.",
                 &[
-                    "Repeat the request after the time in Retry-After, signed afresh.",
-                    "Operators: look whether `dta authority` runs, and whether the proxy's `authority_socket` or `authority_address` names it.",
+                    "Wait for the time in Retry-After, then retry with a new signature.",
+                    "Operators: check that `dta authority` is running, and that the proxy's `authority_socket` or \
+                     `authority_address` points to it.",
                 ],
                 &[RETRY_AFTER],
             ),
             Self::Internal => (
-                "The D-TA itself went wrong. Its log says more than it says here.",
+                "The D-TA had an internal error. Its log has more details than the reply.",
                 &[
-                    "Repeat the request, signed afresh. If it happens again, report it to the operators with the time.",
+                    "Retry with a new signature. If the error happens again, report it to the operators, with the \
+                     time of the request.",
                 ],
                 &[],
             ),
             Self::Malformed => (
-                "The request has not the documented shape: its body, its query, a header field or the form of its signature. The detail names the field or the parameter, and what was expected.",
+                "The request's body, query, a header or the signature is not in the documented format. The detail \
+                 names the field or parameter, and says what was expected.",
                 &[
-                    "Compare the part that the detail names with docs/api.md or with /v1/openapi.json.",
-                    "A member that is unknown, that occurs twice or that is null is malformed, too.",
+                    "Check the part named in the detail against docs/api.md or /v1/openapi.json.",
+                    "Remove any unknown, duplicate or null members. They also make a request malformed.",
                 ],
                 &[],
             ),
             Self::TooLarge => (
-                "The body is longer than this call takes, or it asks for more than is ever served at once. The detail says how much is allowed.",
-                &["Send fewer identities or fewer days at a time."],
+                "The body exceeds this endpoint's size limit, or asks for more than the D-TA serves in one request. \
+                 The detail gives the limit.",
+                &["Ask for fewer identities or fewer days per request."],
                 &[],
             ),
             Self::NotFound => (
-                "There is nothing at this path; or what the request names, such as a revocation that is to be lifted, is not there.",
+                "The path does not exist, or the request refers to something that does not exist, such as a revocation to lift.",
                 &[
-                    "Compare the path with docs/api.md, letter by letter: no slash at the end, `/v1` in lower case.",
-                    "List what there is: `GET /v1/revocations` for revocations.",
+                    "Check that the path matches docs/api.md exactly, with `/v1` in lower case and no slash at the end.",
+                    "Check that the item exists. `GET /v1/revocations` lists your revocations.",
                 ],
                 &[],
             ),
             Self::MethodNotAllowed => (
-                "There is something at this path, but for another method.",
-                &["Use the method that `allow` names."],
-                &[("allow", "the methods of this path, as in the field Allow")],
+                "The path exists, but requires another method.",
+                &["Use a method listed in `allow`."],
+                &[("allow", "the methods that this path supports, as in the Allow header")],
             ),
             Self::Conflict => (
-                "The present state does not allow this. Nothing was changed.",
+                "The request conflicts with the D-TA's current state. Nothing was changed.",
                 &[
-                    "Read the detail, look at the present state, and change that first.",
-                    "If no more revocations can be kept: lift those of identities that are enrolled nowhere any more.",
+                    "Read the detail, check the current state, and resolve the conflict before you retry.",
+                    "If you have reached the limit on revocations, lift those of identities that are no longer enrolled anywhere.",
                 ],
                 &[],
             ),
             Self::Unsigned => (
-                "The request carries no signature and no ticket, and this call needs one.",
+                "The request has no signature and no ticket. This endpoint requires one of them.",
                 &[
-                    "Sign the request as docs/api.md shows under \"Signing a request\"; `Signature-Input` and `Signature` must both arrive. A device sends its ticket as `Authorization: DTA-Ticket TICKET`.",
+                    "Sign the request as described under \"Signing a request\" in docs/api.md. Both \
+                     `Signature-Input` and `Signature` must reach the D-TA. A device sends its ticket as \
+                     `Authorization: DTA-Ticket TICKET`.",
                 ],
                 &[],
             ),
             Self::BadSignature => (
-                "The signature, its `alg` or the digest of the body does not fit the request that arrived.",
+                "Signature verification failed. The signature, its `alg` or the body's digest does not fit the \
+                 request that the D-TA received.",
                 &[
-                    "Compare `signature_base` with the base that you signed, byte by byte: the first difference is the fault.",
-                    "Look at `@authority` first: it is the public name of the D-TA, with its port unless that is 443.",
-                    "If the bases are equal: sign with the private half of the key that `keyid` names; P-256 as raw r || s, 64 bytes, not DER.",
-                    "If the detail speaks of the digest: the body was changed after it was signed.",
+                    "Compare `signature_base` byte by byte with the base that you signed. The first difference shows the mistake.",
+                    "Check `@authority` first. It must be the D-TA's public name, followed by the port unless that is 443.",
+                    "If the bases are equal, check that you sign with the private key that belongs to `keyid`. A \
+                     P-256 signature must be raw r || s (64 bytes), not DER.",
+                    "If the detail mentions the digest, the body changed after you signed it.",
                 ],
                 &[(
                     "signature_base",
-                    "the signature base that the D-TA built out of the request; absent where there is none",
+                    "the signature base that the D-TA built from the request, if there is one",
                 )],
             ),
             Self::InsufficientCoverage => (
-                "The signature does not cover exactly the components that it must, or has not exactly the parameters that it must.",
+                "The signature does not cover exactly the required components, or does not have exactly the required parameters.",
                 &[
-                    "Cover the components and give the parameters that the detail lists, each once, and no others.",
+                    "Include each component and parameter listed in the detail exactly once, and no others.",
                 ],
                 &[],
             ),
             Self::WrongAuthority => (
                 "The request was signed for another D-TA.",
                 &[
-                    "Put this D-TA's authority id into `dta-authority`, or send the request to the D-TA that it was signed for.",
-                    "Each D-TA gets a request of its own: never send one D-TA's to another.",
+                    "Set `dta-authority` to this D-TA's authority id, or send the request to the D-TA that you signed it for.",
+                    "Sign a separate request for each D-TA. Never send the same request to two of them.",
                 ],
                 &[],
             ),
             Self::Expired => (
-                "The request came more than 5 seconds after its `expires`.",
-                &["Sign the request afresh. If it happens again, set your clock: it is behind."],
+                "The request arrived more than 5 seconds after its `expires` time.",
+                &["Retry with a new signature. If the problem happens again, your clock is behind: correct it."],
                 &[],
             ),
             Self::TooEarly => (
-                "The request's `created` is more than 5 seconds ahead of the D-TA's clock.",
-                &["Set your clock: it is ahead. `GET /v1/authority` shows the D-TA's in `time`."],
+                "The request's `created` time is more than 5 seconds ahead of the D-TA's clock.",
+                &["Your clock is ahead: correct it. `GET /v1/authority` returns the D-TA's clock in `time`."],
                 &[],
             ),
             Self::Replayed => (
-                "This nonce was used before with this key, or this ticket for another request. Nothing was issued for this copy.",
+                "The nonce was already used with this key, or the ticket was already used for a different request. \
+                 The D-TA issued nothing for this request.",
                 &[
-                    "Sign every request afresh, with 16 new random bytes as nonce; a retry as well.",
-                    "A ticket is for one request: repeat that very one, byte for byte, or get another ticket.",
+                    "Sign every request, including every retry, with a new nonce of 16 random bytes.",
+                    "A ticket is valid for one request. Repeat that request byte for byte, or get a new ticket.",
                 ],
                 &[],
             ),
             Self::UnknownKey => (
-                "No customer has a live signing key with this `keyid`: it was never registered here, or it was revoked, or its time has not come or is over.",
+                "No customer has a live signing key with this `keyid`. The key was never registered at this D-TA, \
+                 has been revoked, is not valid yet, or has expired.",
                 &[
-                    "Compute the `keyid` again: 22 characters of base64url of SHA-256 over the DER SubjectPublicKeyInfo.",
-                    "Send the public key to the operators, who run `dta customer key add`.",
+                    "Check the `keyid`. It is the first 22 characters of the base64url-encoded SHA-256 of the DER \
+                     SubjectPublicKeyInfo.",
+                    "Send the public key to the operators, who register it with `dta customer key add`.",
                 ],
                 &[],
             ),
             Self::Suspended => (
-                "The customer is suspended: its keys are known, and nothing is issued to them.",
-                &["Ask the operators of the D-TA."],
+                "The customer is suspended. The D-TA recognises its keys, but issues nothing to them.",
+                &["Contact the D-TA's operators."],
                 &[],
             ),
             Self::NotPermitted => (
-                "The signing key has not the role for this call, or the customer's policy does not allow the operation, or not from this address; or the ticket is for something else, or comes from a web page of an origin that is not registered.",
+                "The signing key lacks the role for this call, or the customer's policy forbids this operation or \
+                 this source address. A request with a ticket also fails this way if it does not match the ticket, \
+                 or comes from a web page whose origin is not registered.",
                 &[
-                    "Sign with a key that has the role that the detail names; `GET /v1/authority`, signed, shows the roles of a key.",
+                    "Sign with a key that has the role named in the detail. A signed `GET /v1/authority` returns the \
+                     signing key's roles.",
                     "Ask the operators to grant the role or to change the policy.",
-                    "With a ticket: name in the body exactly the identity, the recipient and no later day than the ticket does.",
+                    "With a ticket, use exactly the ticket's identity and recipient in the body, and ask for no day \
+                     after the ticket's last day.",
                 ],
                 &[],
             ),
             Self::WrongDay => (
-                "A day that was asked for is outside the permit window: before today (UTC), or further ahead than the customer's `permit_days`. The detail names the days that would be given.",
+                "A requested day is outside the permit window. It is either before today (UTC), or further ahead \
+                 than the customer's `permit_days` allows. The detail lists the allowed days.",
                 &[
-                    "Ask for days from today (UTC) on, as many as `GET /v1/authority`, signed, shows in `limits`.",
+                    "Ask only for today (UTC) and later days. A signed `GET /v1/authority` returns the allowed \
+                     number of days in `limits`.",
                 ],
                 &[],
             ),
             Self::Revoked => (
-                "The one identity that was asked for is revoked for one of the days. Among several, each chunk of the reply names those that are, and the others get their permits.",
+                "The request names a single identity, which is revoked for at least one of the requested days. A \
+                 request for several identities does not fail this way: each chunk of the reply lists the revoked \
+                 identities, and the others get their permits.",
                 &[
-                    "If it was a mistake: `POST /v1/revocations/lift`, with a key of the role `lift`.",
+                    "If the revocation was a mistake, call `POST /v1/revocations/lift` with a key that has the role `lift`.",
                 ],
-                &[("revoked", "that identity, in a list")],
+                &[("revoked", "a list that contains the revoked identity")],
             ),
             Self::RateLimited => (
-                "The customer asks for more than its policy's rate allows. Nothing was issued.",
+                "The customer has exceeded the rate limit in its policy. Nothing was issued.",
                 &[
-                    "Repeat the request after the time in Retry-After, signed afresh.",
-                    "Pace yourself by the fields RateLimit and RateLimit-Policy, which come with every reply about shares and permits.",
+                    "Wait for the time in Retry-After, then retry with a new signature.",
+                    "Pace your requests using the RateLimit and RateLimit-Policy headers, which come with every \
+                     reply to a request for shares or permits.",
                 ],
                 &[RETRY_AFTER],
             ),
             Self::KeyUnknown => (
-                "The customer has no live master key of this version. The detail names those that it has.",
+                "The customer has no live master key with this version. The detail lists the live versions.",
                 &[
-                    "Correct `key`: `GET /v1/authority`, signed, lists the live versions. One that was retired does not come back.",
+                    "Set `key` to a live version. A signed `GET /v1/authority` lists them. A retired version never \
+                     becomes live again.",
                 ],
                 &[],
             ),
             Self::KeyRequired => (
-                "The customer has several live master keys, and the request does not say which it means.",
-                &["Name one in `key`; `GET /v1/authority`, signed, lists them."],
+                "The customer has several live master keys, and the request does not say which one to use.",
+                &["Set `key` to one of the live versions. A signed `GET /v1/authority` lists them."],
                 &[],
             ),
             Self::RecipientRequired => (
-                "The customer's policy has this issued sealed only, and the request names nobody to seal it to.",
+                "The customer's policy requires a sealed reply for this call, but the request has no `recipient` to seal it to.",
                 &[
-                    "Make an X25519 key pair for this one request and name the public half in `recipient`.",
+                    "Generate an X25519 key pair just for this request, and send the public key in `recipient`.",
                 ],
                 &[],
             ),
             Self::ShareRefused => (
-                "A quorum share was not accepted. It occurs on the operators' socket only; shares that were accepted before are kept.",
-                &["Operators: the verdict says why; ask the holder for the share that it names."],
+                "The authority refused a quorum share. It keeps the shares that it has already accepted. This \
+                 problem occurs only on the operator socket.",
+                &["Operators: read the verdict for the reason, then ask the holder for the right share."],
                 &[(
                     "verdict",
                     "duplicate, other-set, stale-epoch, damaged or wrong-holder",
@@ -254,7 +280,7 @@ pub fn text(kind: ProblemType) -> String {
         let _ = writeln!(page, "- {fix}");
     }
     if !about.members.is_empty() {
-        page.push_str("\nMembers of the problem\n");
+        page.push_str("\nAdditional members\n");
         for (name, holds) in about.members {
             let _ = writeln!(page, "- {name}: {holds}");
         }
@@ -262,7 +288,7 @@ pub fn text(kind: ProblemType) -> String {
     page
 }
 
-/// The page as HTML: one file that loads nothing.
+/// The page as self-contained HTML.
 pub fn html(kind: ProblemType) -> String {
     let about = kind.explanation();
     let mut page = format!(
@@ -278,7 +304,7 @@ pub fn html(kind: ProblemType) -> String {
     }
     page.push_str("</ul>\n");
     if !about.members.is_empty() {
-        page.push_str("<h2>Members of the problem</h2>\n<dl>\n");
+        page.push_str("<h2>Additional members</h2>\n<dl>\n");
         for (name, holds) in about.members {
             let _ = writeln!(
                 page,
@@ -291,16 +317,21 @@ pub fn html(kind: ProblemType) -> String {
     page
 }
 
-/// `docs/problems.md`, whole.
+/// The full text of `docs/problems.md`.
 pub fn markdown() -> String {
     let mut guide = String::from(
-        "# Problems\n\n\
-         Every reason for which a D-TA does not do what it was asked. A problem is `application/problem+json` \
-         (RFC 9457): `type`, which is `/problems/NAME`, `title`, `status`, `detail`, and the members that its \
-         section names. The list is closed; match on `type`. Each D-TA serves the section of a type at that very \
-         path. Made from the table in `wire/src/problem_page.rs`; [api.md](api.md#problems) says in which order \
-         they are looked for.\n\n\
-         | name | status | |\n|---|---|---|\n",
+        "# Problems\n\
+         \n\
+         This page lists every reason why a D-TA may refuse or fail a request. Errors are \
+         `application/problem+json` documents (RFC 9457). Each has the members `type` (`/problems/NAME`), `title`, \
+         `status` and `detail`, plus any members listed in its section below. The list of types is closed, so your \
+         code can match on `type`. Each D-TA also serves a type's section at the path in `type`.\n\
+         \n\
+         [api.md](api.md#problems) gives the order in which a D-TA checks for these problems. This page is \
+         generated from `wire/src/problem_page.rs`.\n\
+         \n\
+         | name | status | |\n\
+         |---|---|---|\n",
     );
     for kind in ProblemType::ALL {
         let name = kind.name();
@@ -333,11 +364,11 @@ fn heading(kind: ProblemType) -> String {
 
 fn sentence(kind: ProblemType) -> String {
     let told = if kind.is_failure() {
-        "failed: the same request, signed afresh, may succeed later"
+        "failed: the same request may succeed later, with a new signature"
     } else if matches!(kind, ProblemType::RateLimited) {
-        "denied for now: the same request, signed afresh, may succeed later"
+        "denied for now: the same request may succeed later, with a new signature"
     } else {
-        "denied: change something before you ask again"
+        "denied: fix the cause before you retry"
     };
     format!("HTTP status {}, {told}.", kind.status())
 }

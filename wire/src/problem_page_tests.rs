@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// `DTA_UPDATE_GOLDEN=1` writes the guide again.
+/// `DTA_UPDATE_GOLDEN=1` regenerates the guide.
 #[test]
 fn the_guide_to_the_problems_says_what_the_pages_say() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/problems.md");

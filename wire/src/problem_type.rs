@@ -1,4 +1,4 @@
-//! Every reason for which a D-TA does not do what it was asked: its name, its HTTP status, and what to do.
+//! Every reason why a D-TA refuses or fails a request, with its name, HTTP status and remedy.
 
 use std::fmt;
 
@@ -7,29 +7,29 @@ use std::fmt;
 pub enum ProblemType {
     /// The authority has not been unlocked.
     Sealed,
-    /// The HSM does not answer, or not with the right key.
+    /// The HSM does not respond, or does not have the right key.
     HsmUnavailable,
     /// The audit log cannot be written, so nothing is issued.
     AuditUnavailable,
-    /// Too much work at once.
+    /// The D-TA is overloaded.
     Overloaded,
     /// The proxy cannot reach its authority.
     AuthorityUnavailable,
-    /// The D-TA itself went wrong.
+    /// The D-TA had an internal error.
     Internal,
     /// The request does not have the shape that the API documents.
     Malformed,
     /// The body or the headers are longer than allowed.
     TooLarge,
-    /// There is nothing at this path, or no such customer, session or key.
+    /// No such path, customer, session or key.
     NotFound,
-    /// There is something at this path, for another method; the member `allow` names it.
+    /// The path does not support this method. The member `allow` lists the methods that it does.
     MethodNotAllowed,
-    /// What is to be made exists already, or the state does not allow it now.
+    /// The item to create already exists, or the current state does not allow the operation.
     Conflict,
     /// The request carries no signature.
     Unsigned,
-    /// The signature, its algorithm or the body's digest does not fit.
+    /// The signature, its algorithm or the body's digest does not match the request.
     BadSignature,
     /// The signature does not cover exactly what the profile demands.
     InsufficientCoverage,
@@ -51,13 +51,13 @@ pub enum ProblemType {
     WrongDay,
     /// The identity is revoked for that day.
     Revoked,
-    /// The customer's rate limit is reached.
+    /// The customer has exceeded its rate limit.
     RateLimited,
     /// The customer has no live master key of this version.
     KeyUnknown,
     /// Several master keys are live: the request must name one.
     KeyRequired,
-    /// The reply is only given sealed: the request must name a recipient.
+    /// The reply must be sealed, so the request must name a recipient.
     RecipientRequired,
     /// A quorum share was not accepted; the member `verdict` says why.
     ShareRefused,
@@ -144,7 +144,7 @@ impl ProblemType {
                 "sealed",
                 503,
                 "the authority is sealed",
-                "ask the operators to unlock it: `dta status`, then `dta unlock` by each holder",
+                "ask the operators to unlock it: they run `dta status`, then each holder runs `dta unlock`",
             ),
             Self::HsmUnavailable => (
                 "hsm-unavailable",
@@ -156,31 +156,32 @@ impl ProblemType {
                 "audit-unavailable",
                 503,
                 "the audit log cannot be written",
-                "ask the operators: `dta status` says whether the disk under `audit/` or the HSM's signature is missing",
+                "ask the operators: `dta status` shows whether the disk that holds `audit/` has failed or the HSM's \
+                 signature is missing",
             ),
             Self::Overloaded => (
                 "overloaded",
                 503,
-                "too much work at once",
-                "repeat the request after the time in `Retry-After`",
+                "the D-TA is overloaded",
+                "wait for the time in `Retry-After`, then retry",
             ),
             Self::AuthorityUnavailable => (
                 "authority-unavailable",
                 503,
                 "the proxy cannot reach its authority",
-                "repeat the request after the time in `Retry-After`; the operators see why in the proxy's log",
+                "wait for the time in `Retry-After`, then retry; the operators can find the cause in the proxy's log",
             ),
             Self::Internal => (
                 "internal",
                 500,
-                "the D-TA itself went wrong",
-                "repeat the request; if it happens again, report it with the time",
+                "the D-TA had an internal error",
+                "retry; if the error happens again, report it with the time of the request",
             ),
             Self::Malformed => (
                 "malformed",
                 400,
-                "the request has not the documented shape",
-                "compare the request with docs/api.md; the detail names the part",
+                "the request is malformed",
+                "check the part named in the detail against docs/api.md",
             ),
             Self::TooLarge => (
                 "too-large",
@@ -191,26 +192,26 @@ impl ProblemType {
             Self::NotFound => (
                 "not-found",
                 404,
-                "there is no such thing",
-                "look at what there is first; paths stand in docs/api.md",
+                "the resource does not exist",
+                "check that the item exists; docs/api.md lists the paths",
             ),
             Self::MethodNotAllowed => (
                 "method-not-allowed",
                 405,
-                "this path takes another method",
-                "use the method that `allow` names",
+                "this path requires another method",
+                "use a method listed in `allow`",
             ),
             Self::Conflict => (
                 "conflict",
                 409,
-                "the present state does not allow this",
-                "look at the present state first; nothing was changed",
+                "the current state does not allow this",
+                "check the current state first; nothing was changed",
             ),
             Self::Unsigned => (
                 "unsigned",
                 401,
                 "the request carries no signature",
-                "sign the request as docs/api.md shows",
+                "sign the request as described in docs/api.md",
             ),
             Self::BadSignature => (
                 "bad-signature",
@@ -221,20 +222,20 @@ impl ProblemType {
             Self::InsufficientCoverage => (
                 "insufficient-coverage",
                 401,
-                "the signature does not cover exactly what it must",
-                "cover the components and parameters that the detail lists, and no others",
+                "the signature has the wrong components or parameters",
+                "include exactly the components and parameters listed in the detail",
             ),
             Self::WrongAuthority => (
                 "wrong-authority",
                 403,
                 "the request was signed for another D-TA",
-                "send it to the D-TA whose id is in `dta-authority`, or pin this one's id",
+                "send it to the D-TA whose id is in `dta-authority`, or pin this D-TA's id",
             ),
             Self::Expired => (
                 "expired",
                 401,
                 "the request's time window has passed",
-                "sign the request afresh, a device asks for another ticket; if it happens again, check the clock",
+                "sign the request again, or get a new ticket for a device; if it happens again, check the clock",
             ),
             Self::TooEarly => (
                 "too-early",
@@ -245,8 +246,8 @@ impl ProblemType {
             Self::Replayed => (
                 "replayed",
                 409,
-                "the nonce was used before",
-                "sign every request afresh, with a new random nonce; a device asks for another ticket",
+                "the nonce has already been used",
+                "sign every request with a new random nonce, or get a new ticket for a device",
             ),
             Self::UnknownKey => (
                 "unknown-key",
@@ -258,55 +259,56 @@ impl ProblemType {
                 "suspended",
                 403,
                 "the customer is suspended",
-                "ask the operators of the D-TA",
+                "contact the D-TA's operators",
             ),
             Self::NotPermitted => (
                 "not-permitted",
                 403,
-                "this key may not do that",
-                "the detail says what forbids it: roles of the key and the customer's policy are changed by the operators, a ticket is made anew",
+                "this key is not permitted to make this request",
+                "see the detail for the reason; ask the operators to change the key's roles or the customer's \
+                 policy, or get a new ticket",
             ),
             Self::WrongDay => (
                 "wrong-day",
                 422,
                 "the day is outside the permit window",
-                "ask for days from today (UTC) on, as many as your limits allow",
+                "ask only for today (UTC) and later days, within your limits",
             ),
             Self::Revoked => (
                 "revoked",
                 403,
                 "the identity is revoked",
-                "lift the revocation with a key that has that role, if it was a mistake",
+                "if the revocation was a mistake, lift it with a key that has the role `lift`",
             ),
             Self::RateLimited => (
                 "rate-limited",
                 429,
-                "the rate limit is reached",
-                "repeat the request after the time in `Retry-After`",
+                "the rate limit has been reached",
+                "wait for the time in `Retry-After`, then retry",
             ),
             Self::KeyUnknown => (
                 "key-unknown",
                 422,
                 "there is no such master key",
-                "ask `GET /v1/authority`, signed, for your live key versions",
+                "send a signed `GET /v1/authority` to list your live key versions",
             ),
             Self::KeyRequired => (
                 "key-required",
                 422,
                 "several master keys are live",
-                "name one in `key`; `GET /v1/authority`, signed, lists them",
+                "choose one with `key`; a signed `GET /v1/authority` lists them",
             ),
             Self::RecipientRequired => (
                 "recipient-required",
                 422,
-                "the reply is only given sealed",
-                "name in `recipient` an X25519 key of yours that the reply is to be sealed to",
+                "the reply must be sealed to a recipient",
+                "set `recipient` to your X25519 public key, so that the reply can be sealed to it",
             ),
             Self::ShareRefused => (
                 "share-refused",
                 403,
                 "the quorum share was not accepted",
-                "the verdict says why; shares accepted before are kept",
+                "see the verdict for the reason; the shares already accepted are kept",
             ),
         }
     }

@@ -1,9 +1,9 @@
-//! Sealed replies: a reply's body that only the key named in its request opens, by HPKE (RFC 9180).
+//! Sealed replies: HPKE (RFC 9180) encrypts a reply's body to the key named in the request.
 //!
-//! Base mode, DHKEM(X25519, HKDF-SHA256), HKDF-SHA256, ChaCha20-Poly1305; `aad` is empty. `info` is `dta reply v1`, the
-//! 32 bytes of the authority id and 32 bytes of SHA-256: over the signature base of a signed request, or over ticket
-//! and body of one with a ticket. So a sealed reply opens as the answer to that very request, of that very D-TA, and as
-//! nothing else.
+//! Base mode, DHKEM(X25519, HKDF-SHA256), HKDF-SHA256, ChaCha20-Poly1305, with an empty `aad`. `info` is `dta reply
+//! v1`, the 32-byte authority id, and a SHA-256 of the request. That hash covers the signature base of a signed
+//! request, or the ticket and body of a request with a ticket. So a sealed reply opens only as that D-TA's answer to
+//! that request.
 //!
 //! Sealing hides a reply from everybody between the authority and the recipient. It does not authenticate the sender;
 //! the response signature does.
@@ -24,16 +24,16 @@ use crate::ticket::TicketDigest;
 
 const INFO_PREFIX: &[u8] = b"dta reply v1";
 
-/// The private half of a recipient: opens what was sealed to it. Wiped on drop, prints nothing.
+/// A recipient's private key, which opens the replies sealed to it. Wiped on drop and never printed.
 pub struct RecipientKey(PrivateKey);
 
 impl RecipientKey {
-    /// From 32 random bytes of the caller: the key pair that RFC 9180 `DeriveKeyPair` makes of them.
+    /// Derives a key pair from the caller's 32 random bytes, with RFC 9180 `DeriveKeyPair`.
     pub fn derive(random: &[u8; 32]) -> RecipientKey {
         RecipientKey(PrivateKey::derive(random))
     }
 
-    /// From the 32 bytes of an X25519 private key (RFC 7748). Every 32 bytes are one.
+    /// From the 32 bytes of an X25519 private key (RFC 7748). Any 32 bytes are a valid key.
     pub fn from_bytes(bytes: &[u8; 32]) -> RecipientKey {
         RecipientKey(PrivateKey::from_bytes(bytes))
     }
@@ -43,7 +43,7 @@ impl RecipientKey {
         self.0.to_bytes()
     }
 
-    /// The public half, as requests name it.
+    /// The public key, for a request's `recipient`.
     pub fn public(&self) -> RecipientHex {
         RecipientHex::from_bytes(self.0.public())
     }
@@ -55,7 +55,7 @@ impl fmt::Debug for RecipientKey {
     }
 }
 
-/// What a reply is sealed for: one request to one D-TA.
+/// Binds a sealed reply to one request to one D-TA.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReplyContext {
     authority: AuthorityIdHex,
@@ -63,7 +63,7 @@ pub struct ReplyContext {
 }
 
 impl ReplyContext {
-    /// The answer to a signed request, by its signature base.
+    /// The context for a signed request, derived from its signature base.
     pub fn of_signed(authority: AuthorityIdHex, signature_base: &str) -> ReplyContext {
         ReplyContext {
             authority,
@@ -71,7 +71,7 @@ impl ReplyContext {
         }
     }
 
-    /// The answer to a request with a ticket.
+    /// The context for a request with a ticket.
     pub fn of_ticket(authority: AuthorityIdHex, request: &TicketDigest) -> ReplyContext {
         ReplyContext {
             authority,
@@ -79,7 +79,7 @@ impl ReplyContext {
         }
     }
 
-    /// The log key, handed out on the operator socket to a recipient of its own.
+    /// The context for the log key, which the operator socket hands out sealed to its own recipient.
     pub fn of_log_key(authority: AuthorityIdHex) -> ReplyContext {
         ReplyContext {
             authority,
@@ -97,7 +97,7 @@ impl ReplyContext {
         &self.request
     }
 
-    /// `info` of HPKE.
+    /// HPKE's `info`.
     pub fn info(&self) -> Vec<u8> {
         [INFO_PREFIX, self.authority.as_bytes(), &self.request].concat()
     }
@@ -153,7 +153,7 @@ const TAG: usize = 16;
 pub struct SealedReply {
     /// The encapsulated key.
     pub enc: EncapsulatedHex,
-    /// The body of the open reply, encrypted.
+    /// The reply's body, encrypted.
     pub ciphertext: CiphertextHex,
 }
 
@@ -161,7 +161,7 @@ impl SealedReply {
     /// Seals the body of a reply to the key that its request named.
     ///
     /// # Errors
-    /// [`CannotSeal`] if that key is a point of small order, for which everybody has the key.
+    /// [`CannotSeal`] if that key is a point of small order, because anybody could then open the reply.
     ///
     /// # Panics
     /// If the system has no random numbers.
@@ -181,7 +181,7 @@ impl SealedReply {
     /// Reads a body whose response signature has been verified.
     ///
     /// # Errors
-    /// [`FieldError`] says what is wrong; an open reply is none.
+    /// [`FieldError`] says what is wrong. An unsealed reply is an error too.
     pub fn parse(body: &[u8]) -> Result<SealedReply, FieldError> {
         from_json(body)
     }
@@ -214,7 +214,7 @@ impl SealedReply {
 
 /// Nothing can be sealed to this key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("field `recipient`: nothing can be sealed to this key, a point of small order")]
+#[error("field `recipient`: cannot seal to this key because it is a point of small order")]
 pub struct CannotSeal;
 
 impl From<CannotSeal> for Problem {
@@ -223,9 +223,9 @@ impl From<CannotSeal> for Problem {
     }
 }
 
-/// A sealed reply does not open.
+/// A sealed reply cannot be decrypted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the sealed reply does not open: it is for another key or request, or was changed")]
+#[error("cannot decrypt the sealed reply: it is for another key or request, or was altered")]
 pub struct DoesNotOpen;
 
 #[cfg(test)]

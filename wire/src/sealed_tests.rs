@@ -89,7 +89,7 @@ fn a_sealed_reply_survives_its_json_and_nothing_else_is_one() {
     }
 }
 
-/// Pinned: sealed by an implementation of HPKE of its own, in Python. It is never edited.
+/// An independent HPKE implementation in Python sealed this vector. Never edit it.
 #[test]
 fn the_pinned_reply_of_another_implementation_opens() {
     let text = include_str!("../../tests/vectors/sealed_reply_v1.json");
@@ -115,7 +115,7 @@ proptest! {
         let key = RecipientKey::derive(&[1; 32]);
         let mut sealed = SealedReply::seal(&key.public(), &context(), BODY).unwrap();
         match at.checked_sub(32) {
-            // The top bit of an X25519 point is not part of it, but it is part of what HPKE hashes.
+            // X25519 ignores the top bit of a point, but HPKE includes it in its hash.
             None => {
                 let mut enc = *sealed.enc.as_bytes();
                 enc[at] ^= 1 << bit;

@@ -11,15 +11,15 @@ pub struct Endpoint {
     pub host: String,
     /// The port.
     pub port: u16,
-    /// As signed: the host in brackets if it is an IPv6 address, and the port unless it is 443.
+    /// The form that requests sign: the host, in brackets if it is IPv6, and the port unless it is 443.
     pub public_authority: String,
 }
 
 impl Endpoint {
-    /// From `https://HOST` or `https://HOST:PORT`, a slash at the end allowed.
+    /// Parses `https://HOST` or `https://HOST:PORT`. Allows a trailing slash.
     ///
     /// # Errors
-    /// What was expected instead.
+    /// A message that describes the expected form.
     pub fn parse(url: &str) -> Result<Endpoint, String> {
         let expected = || format!("expected https://HOST or https://HOST:PORT, got {url:?}");
         let uri: http::Uri = url.parse().map_err(|_| expected())?;
@@ -32,7 +32,7 @@ impl Endpoint {
         let host = bare_host(&shown).ok_or_else(expected)?.to_owned();
         let port = match &authority.as_str()[authority.host().len()..] {
             "" => 443,
-            // A port that is no port would silently become 443.
+            // Refuse an invalid port, which would otherwise silently become 443.
             rest => port(rest).ok_or_else(expected)?,
         };
         let public_authority = match port {
@@ -47,7 +47,7 @@ impl Endpoint {
     }
 }
 
-/// A name that a certificate can be for, an IPv4 address, or an IPv6 address that stood in brackets.
+/// Accepts a name that is valid in a certificate, an IPv4 address, or an IPv6 address in brackets, which it removes.
 fn bare_host(shown: &str) -> Option<&str> {
     match shown.strip_prefix('[') {
         Some(rest) => {

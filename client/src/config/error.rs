@@ -1,4 +1,4 @@
-//! What is wrong with a configuration, and where.
+//! Configuration errors, with the file and key at fault.
 
 use std::path::PathBuf;
 
@@ -8,12 +8,12 @@ use wire::keys::KeyError;
 /// Why a configuration is refused.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
-    /// The place of another error.
+    /// Adds the file name to another error.
     #[error("{} is not a usable customer configuration", path.display())]
     In {
         /// The file.
         path: PathBuf,
-        /// What is wrong in it.
+        /// The error in the file.
         source: Box<ConfigError>,
     },
     /// A file cannot be read.
@@ -21,53 +21,53 @@ pub enum ConfigError {
     Read {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         source: std::io::Error,
     },
-    /// Not TOML, a key missing, or a value of another type.
+    /// Invalid TOML, a missing key, or a value of the wrong type.
     #[error("{0}")]
     Toml(String),
-    /// A key that has no meaning here.
+    /// An unknown key.
     #[error("unknown key `{key}`")]
     UnknownKey {
-        /// The key, with its tables.
+        /// The key's full path, including its tables.
         key: String,
-        /// The nearest known one.
+        /// The most similar known key.
         nearest: &'static str,
     },
-    /// No D-TA.
+    /// No D-TA is configured.
     #[error("no D-TA is configured")]
     NoDta,
-    /// A value that does not fit.
+    /// An invalid value.
     #[error("`{key}`: {reason}")]
     Value {
-        /// The key, with its tables.
+        /// The key's full path, including its tables.
         key: String,
         /// What was expected.
         reason: String,
     },
-    /// Two D-TAs that are one.
+    /// Two D-TAs are not distinct.
     #[error("D-TAs {first} and {second} have the same {what}")]
     Same {
-        /// The one.
+        /// The first D-TA's name.
         first: String,
-        /// The other.
+        /// The second D-TA's name.
         second: String,
-        /// What they share.
+        /// The setting that they have in common.
         what: &'static str,
     },
     /// The signing key can be read by others.
-    #[error("the signing key {} can be read by others than its owner", path.display())]
+    #[error("the signing key {} is readable by users other than its owner", path.display())]
     OpenKeyFile {
         /// The file.
         path: PathBuf,
     },
     /// The signing key cannot be used.
-    #[error("the signing key {} cannot be used", path.display())]
+    #[error("cannot use the signing key {}", path.display())]
     KeyFile {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         source: KeyError,
     },
 }
@@ -84,16 +84,16 @@ impl ConfigError {
     pub fn remedy(&self) -> Option<String> {
         match self {
             ConfigError::In { source, .. } => source.remedy(),
-            ConfigError::Read { .. } => Some("check the name and that you may read it".into()),
+            ConfigError::Read { .. } => Some("check the file's name and permissions".into()),
             ConfigError::Toml(_) | ConfigError::NoDta => {
                 Some("compare it with the sample in docs/api.md".into())
             }
             ConfigError::UnknownKey { nearest, .. } => Some(format!("did you mean `{nearest}`?")),
             ConfigError::Value { .. } => {
-                Some("copy the value as the operators of the D-TA published it".into())
+                Some("copy the value exactly as the D-TA's operators published it".into())
             }
             ConfigError::Same { .. } => Some(
-                "configure D-TAs of different operators: one alone could impersonate your users"
+                "configure D-TAs run by different operators: a single operator could impersonate your users"
                     .into(),
             ),
             ConfigError::OpenKeyFile { path } => Some(format!(

@@ -67,7 +67,7 @@ impl DtaTable {
         let at = |key: &str| format!("{place}: {key}");
         let length = self.name.chars().count();
         if !(1..=64).contains(&length) || self.name.contains(char::is_control) {
-            let reason = "must have 1 to 64 characters, no control characters";
+            let reason = "must have 1 to 64 characters and no control characters";
             return Err(ConfigError::value("dta: name", reason));
         }
         let endpoint =
@@ -143,13 +143,13 @@ fn p256(pem: &str) -> Result<VerifyingKey, String> {
     match VerifyingKey::from_pem(pem) {
         Ok(key @ VerifyingKey::EcdsaP256(_)) => Ok(key),
         Ok(VerifyingKey::Ed25519(_)) => {
-            Err("is an Ed25519 key; write it as verifier key under `node_key`".into())
+            Err("is an Ed25519 key; write it as a verifier key under `node_key`".into())
         }
         Err(error) => Err(error.to_string()),
     }
 }
 
-/// The known names, table by table: what `File`, `DtaTable` and `KeyTable` hold.
+/// The known keys of each table: the fields of `File`, `DtaTable` and `KeyTable`.
 const TOP: [&str; 7] = [
     "key_file",
     "timeout_seconds",

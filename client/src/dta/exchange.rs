@@ -1,7 +1,7 @@
 //! Sends calls, signed or with a ticket, and verifies the replies.
 //!
-//! A reply must be signed for this request, by a response key that a pinned node key certifies. The audit log that it
-//! names may only have grown.
+//! A reply must be signed for this request, by a response key that a pinned node key certifies. Its checkpoint must not
+//! show that the audit log has shrunk or changed.
 
 use std::sync::Arc;
 
@@ -29,16 +29,16 @@ use crate::seen::Before;
 pub(crate) enum By<'a> {
     /// The customer's signing key.
     Key(&'a SigningKey),
-    /// A ticket, and the device's key that it is for.
+    /// A ticket, and the device key that it is bound to.
     Ticket(&'a str, &'a RecipientKey),
 }
 
-/// The header fields of a request that is allowed, and what its reply must be bound to.
+/// The header fields that authorise a request, and the values that its reply must be bound to.
 pub(super) struct AllowedRequest {
     pub(super) headers: Vec<(&'static str, String)>,
     pub(super) claim: Claim,
     pub(super) context: ReplyContext,
-    /// What was known of the audit log when it was made.
+    /// The last known state of the audit log when the request was made.
     pub(super) before: Before,
 }
 
@@ -47,7 +47,7 @@ pub(super) enum Claim {
     Ticket(TicketDigest),
 }
 
-/// A positive, verified reply, and what it may be sealed for.
+/// A successful, verified reply, and the context for opening it if it is sealed.
 pub(super) struct Answer {
     pub(super) body: Zeroizing<Vec<u8>>,
     pub(super) context: ReplyContext,
@@ -58,7 +58,7 @@ pub(super) struct Answer {
 pub(super) struct Ask {
     pub(super) method: Method,
     pub(super) path: &'static str,
-    /// Without its `?`.
+    /// Without the leading `?`.
     pub(super) query: Option<String>,
     pub(super) body: Vec<u8>,
     pub(super) repeat: Repeat,
@@ -103,7 +103,7 @@ impl Dta {
         Ok(SealedReply::parse(&answer.body)?.open(recipient, &answer.context)?)
     }
 
-    /// A call within the time allowed, made again where that may help: the positive, verified reply.
+    /// Makes a call, with time limits and retries. Returns the successful, verified reply.
     pub(super) async fn call(&self, by: By<'_>, ask: Ask) -> Result<Answer, DtaError> {
         let attempt = || self.exchange(by, ask.clone());
         self.retry.run(ask.repeat, self.timeout, attempt).await
@@ -135,7 +135,7 @@ impl Dta {
         })
     }
 
-    /// A request with all that allows it, to be sent at once.
+    /// Adds the signature or ticket to a request. Send it immediately.
     pub(super) fn allow(&self, by: By<'_>, ask: &Ask) -> Result<AllowedRequest, DtaError> {
         let before = self.log.before()?;
         match by {
@@ -144,7 +144,7 @@ impl Dta {
         }
     }
 
-    /// The body of a positive reply that the D-TA has signed as the answer to this request.
+    /// Returns the body of a successful reply, after checking that the D-TA signed it for this request.
     pub(super) async fn believe(
         &self,
         reply: Reply,
@@ -161,7 +161,7 @@ impl Dta {
             },
         };
         let verified = match verify(&reply, &binding, response_key) {
-            // Unlocked again since the key was fetched: once more, with the key of now.
+            // The D-TA was unlocked again since we fetched its response key. Verify once more with the current key.
             Err(ResponseError::OtherKey { .. }) => {
                 let fresh = self.fetch_response_key().await?;
                 verify(&reply, &binding, &fresh)
@@ -174,7 +174,7 @@ impl Dta {
         accept(reply, verified.content_type)
     }
 
-    /// Compares the log that a reply names with the one that was known before, and keeps it; on a thread that may block.
+    /// Compares a reply's checkpoint with the one known before the request, and saves it. Runs on a blocking thread.
     async fn compare_log(&self, before: Before, note: String) -> Result<(), DtaError> {
         let log = Arc::clone(&self.log);
         let compared = tokio::task::spawn_blocking(move || log.compare(before, &note)).await;
@@ -228,7 +228,7 @@ impl Dta {
         }
     }
 
-    /// The known response key, or else the one that the D-TA shows.
+    /// Returns the cached response key, or fetches it from the D-TA.
     pub(super) async fn response_key(&self) -> Result<VerifyingKey, DtaError> {
         let known = self.response_key.lock().await.clone();
         match known {
@@ -271,7 +271,7 @@ impl Dta {
     }
 }
 
-/// A key to seal one reply to.
+/// Generates a recipient key for a single sealed reply.
 pub(super) fn fresh_recipient() -> Result<RecipientKey, DtaError> {
     let mut random = Zeroizing::new([0; 32]);
     getrandom::fill(random.as_mut()).map_err(|_| DtaError::Random)?;
@@ -293,7 +293,7 @@ fn verify(
     verify_response(&parts, &reply.body, binding, key, unix_seconds())
 }
 
-/// The body of a positive reply whose signature holds.
+/// Returns the body of a verified reply if the reply is a success.
 fn accept(reply: Reply, content_type: String) -> Result<Zeroizing<Vec<u8>>, DtaError> {
     match (reply.status, content_type.as_str()) {
         (200, JSON_MEDIA_TYPE) => Ok(reply.body),

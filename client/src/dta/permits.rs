@@ -35,7 +35,7 @@ pub(crate) struct VerifiedChunk {
 pub(crate) struct PermitStream<'a> {
     dta: &'a Dta,
     request: TimePermitRequest,
-    /// Made for this request, or the device's that a ticket is for.
+    /// A key generated for this request or, with a ticket, the device's key.
     recipient: Recipient<'a>,
     context: ReplyContext,
     response_key: VerifyingKey,
@@ -61,7 +61,7 @@ impl Recipient<'_> {
 }
 
 impl Dta {
-    /// Asks for permits, sealed and with proofs, from the request's first chunk on.
+    /// Requests sealed permits with proofs, starting at the request's first chunk.
     pub(crate) async fn permit_stream<'a>(
         &'a self,
         by: By<'a>,
@@ -160,10 +160,10 @@ impl PermitStream<'_> {
         }
     }
 
-    /// The chunk's content, signed as the part of the answer that is due, and opened.
+    /// Checks that the chunk is signed as the next part of this reply, and decrypts it.
     async fn believed(&mut self, line: &ChunkLine) -> Result<Zeroizing<Vec<u8>>, DtaError> {
         if let Err(ChunkError::OtherKey { .. }) = line.verify(&self.context, &self.response_key) {
-            // Unlocked again since the key was fetched: once more, with the key of now.
+            // The D-TA was unlocked again since we fetched its response key. Verify once more with the current key.
             let dta = self.dta;
             let fresh = tokio::time::timeout(dta.timeout, dta.fetch_response_key()).await;
             self.response_key = fresh.map_err(|_| DtaError::Timeout(dta.timeout))??;
@@ -179,7 +179,8 @@ impl PermitStream<'_> {
         Ok(SealedReply::parse(sealed)?.open(self.recipient.key(), &self.context)?)
     }
 
-    /// The permits that were asked for, but for those of revoked identities, proven to belong to the pinned commitment.
+    /// Checks that the chunk has exactly the requested permits, except those of revoked identities. Verifies their
+    /// proof against the pinned commitment.
     fn check(&mut self, chunk: PermitChunk) -> Result<Verified<VerifiedChunk>, DtaError> {
         let asked = self.request.key.or(self.key);
         let pin = self.dta.pin(asked, chunk.key, &chunk.commitment)?;

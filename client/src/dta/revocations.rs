@@ -13,7 +13,7 @@ use crate::retry::Repeat;
 use crate::revoke::{Revocations, next_page};
 
 impl Dta {
-    /// A revocation as the D-TA enforces it.
+    /// Revokes an identity. Returns the revocation as the D-TA enforces it.
     pub(crate) async fn revoke(
         &self,
         signer: &SigningKey,
@@ -25,13 +25,13 @@ impl Dta {
         )?)
     }
 
-    /// The revocation that was lifted.
+    /// Lifts a revocation and returns it.
     pub(crate) async fn lift(
         &self,
         signer: &SigningKey,
         request: &LiftRequest,
     ) -> Result<RevocationInfo, DtaError> {
-        // A second time there is nothing to lift any more.
+        // A repeated request would find nothing to lift.
         let ask = Ask {
             repeat: Repeat::IfNotDone,
             ..Ask::post(LIFT_PATH, request.to_json())
@@ -41,7 +41,7 @@ impl Dta {
         )?)
     }
 
-    /// All revocations, page by page.
+    /// Fetches all revocations, page by page.
     pub(crate) async fn revocations(&self, signer: &SigningKey) -> Result<Revocations, DtaError> {
         let (mut all, mut query) = (Revocations::default(), RevocationQuery::default());
         loop {

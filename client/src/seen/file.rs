@@ -5,10 +5,10 @@ use std::io::{self, ErrorKind, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::Path;
 
-/// The longest that is read, in bytes.
+/// The maximum size to read, in bytes.
 const LONGEST: u64 = 65_536;
 
-/// What is in the file; none if there is no file.
+/// The file's content, or `None` if the file does not exist.
 pub(super) fn read(path: &Path) -> io::Result<Option<String>> {
     match File::open(path) {
         Ok(file) => io::read_to_string(io::Read::take(file, LONGEST)).map(Some),
@@ -17,11 +17,11 @@ pub(super) fn read(path: &Path) -> io::Result<Option<String>> {
     }
 }
 
-/// A directory in which nobody else replaces a file for as long as this exists.
+/// A lock on a directory. While it is held, no other process replaces a file there.
 pub(super) struct Locked(File);
 
 impl Locked {
-    /// Waits for the directory of this file, which is made if need be, for its owner only.
+    /// Waits for the lock on this file's directory. Creates the directory if needed, with access for its owner only.
     pub(super) fn around(path: &Path) -> io::Result<Locked> {
         let directory = path.parent().unwrap_or(Path::new("."));
         let mut builder = DirBuilder::new();
@@ -31,7 +31,7 @@ impl Locked {
         Ok(Locked(lock))
     }
 
-    /// Old or new at any moment: write, fsync, rename, fsync of the directory.
+    /// Replaces the file atomically: write, fsync, rename, then fsync the directory.
     pub(super) fn replace(&self, path: &Path, text: &str) -> io::Result<()> {
         let mut draft = path.as_os_str().to_owned();
         draft.push(".new");
@@ -46,7 +46,7 @@ impl Locked {
     }
 }
 
-/// Writes a file that only its owner reads, and overwrites none.
+/// Creates a file that only its owner can read. Never overwrites a file.
 pub(super) fn write_new(path: &Path, text: &str) -> io::Result<()> {
     let mut file = OpenOptions::new()
         .write(true)

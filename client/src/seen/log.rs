@@ -17,47 +17,47 @@ use wire::keys::VerifyingKey;
 use super::file::{self, Locked};
 use crate::config::DtaPins;
 
-/// A checkpoint that a D-TA named is refused, or cannot be kept.
+/// A D-TA's checkpoint was refused, or cannot be saved.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum LogError {
-    /// Not signed by a pinned node key, or not of this D-TA's log.
-    #[error("the audit checkpoint in its reply cannot be believed")]
+    /// The checkpoint is not signed by a pinned node key, or belongs to another log.
+    #[error("the audit checkpoint in its reply failed verification")]
     Checkpoint(#[from] CheckpointFault),
     /// Fewer entries than before.
     #[error(
-        "its audit log has {shown} entries, but had {seen} before: it was cut, or an old state was put back"
+        "its audit log has {shown} entries, but had {seen} before: the log was truncated, or an old state was restored"
     )]
     Shorter {
-        /// How many there are now.
+        /// The number of entries now.
         shown: u64,
-        /// How many there were.
+        /// The number of entries seen earlier.
         seen: u64,
-        /// Where the checkpoint of those is kept.
+        /// The file with the earlier checkpoint.
         path: PathBuf,
     },
-    /// As many entries, but not the same ones.
-    #[error("its audit log of {size} entries has another root than before: it was changed")]
+    /// The same number of entries, but different content.
+    #[error("its audit log still has {size} entries, but a different root: the log was altered")]
     Differs {
         /// How many entries both logs have.
         size: u64,
-        /// Where the checkpoint of before is kept.
+        /// The file with the earlier checkpoint.
         path: PathBuf,
     },
     /// The file does not hold a valid checkpoint.
-    #[error("{} holds no checkpoint of this D-TA", path.display())]
+    #[error("{} does not contain a checkpoint of this D-TA", path.display())]
     Damaged {
         /// The file.
         path: PathBuf,
         /// What is wrong with it.
         source: CheckpointFault,
     },
-    /// What was shown cannot be kept.
-    #[error("the audit checkpoint in its reply cannot be kept in {}", path.display())]
+    /// The checkpoint cannot be saved.
+    #[error("cannot save the audit checkpoint from its reply in {}", path.display())]
     Keep {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         source: io::Error,
     },
 }
@@ -67,36 +67,37 @@ impl LogError {
     pub fn remedy(&self) -> String {
         match self {
             LogError::Checkpoint(_) => {
-                "ask the operators for all node keys and pin them in customer.toml: `more_node_keys`".into()
+                "ask the operators for all their node keys, and pin them under `more_node_keys` in customer.toml".into()
             }
             LogError::Shorter { path, .. } | LogError::Differs { path, .. } => format!(
-                "do not go on: tell the operators and their auditors, and keep what lies beside {0}; only if the operators have \
-                 announced that a lost log was begun anew, move {0} away",
+                "stop, tell the operators and their auditors, and keep the files beside {0}; move {0} away only if \
+                 the operators have announced that they lost the log and started a new one",
                 path.display()
             ),
             LogError::Damaged { path, .. } => {
-                format!("move {} away and keep it; it is of another log, after a recovery for one, or the disk is bad", path.display())
+                format!("move {} away and keep it; either it belongs to another log (after a recovery, for example) \
+                 or the disk is faulty", path.display())
             }
             LogError::Keep { .. } => {
-                "name a directory that you may write as `seen_dir` in customer.toml".into()
+                "set `seen_dir` in customer.toml to a directory that you can write to".into()
             }
         }
     }
 }
 
-/// What one D-TA showed of its log.
+/// Tracks the checkpoints that one D-TA has sent.
 #[derive(Debug)]
 pub(crate) struct SeenLog {
     key: VerifierKey,
     path: PathBuf,
-    /// The latest, once the file was read.
+    /// The latest checkpoint, or `None` until the file has been read.
     known: Mutex<Option<Known>>,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Known(Option<TreeHead>);
 
-/// What was known when a request was sent.
+/// The latest known checkpoint when a request was sent.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Before(Option<TreeHead>);
 
@@ -107,11 +108,11 @@ impl SeenLog {
         let of = |key: &VerifyingKey| match key {
             VerifyingKey::Ed25519(bytes) => VerifierKey::ed25519(origin.clone(), bytes),
             VerifyingKey::EcdsaP256(point) => VerifierKey::p256(origin.clone(), point)
-                .expect("a key that was read is a point, uncompressed"),
+                .expect("a parsed key is an uncompressed point"),
         };
         let key = of(&pins.node_key)
             .or(pins.more_node_keys.iter().map(of))
-            .expect("all of them are of one origin");
+            .expect("all the keys have the same origin");
         Arc::new(SeenLog {
             key,
             path: directory.join(format!("dta-{}.checkpoint", pins.authority)),
@@ -119,7 +120,7 @@ impl SeenLog {
         })
     }
 
-    /// What is known now, before a request is sent.
+    /// The latest known checkpoint. Call this before sending a request.
     pub(crate) fn before(&self) -> Result<Before, LogError> {
         let mut known = self.lock();
         let head = match *known {
@@ -130,7 +131,7 @@ impl SeenLog {
         Ok(Before(head))
     }
 
-    /// Compares the checkpoint in a reply with what is known, and keeps the later one.
+    /// Compares a reply's checkpoint with the known one, and saves the later of the two.
     pub(crate) fn compare(&self, before: Before, note: &str) -> Result<(), LogError> {
         let checkpoint = Checkpoint::open(note, &self.key)?;
         let mut known = self.lock();
@@ -171,7 +172,7 @@ impl SeenLog {
         Err(error)
     }
 
-    /// Keeps a checkpoint, unless another process has kept a later one; the later of the two.
+    /// Saves a checkpoint, unless another process has saved a later one. Returns the later of the two.
     fn keep(&self, checkpoint: &Checkpoint) -> Result<TreeHead, LogError> {
         let failed = |source| LogError::Keep {
             path: self.path.clone(),
@@ -190,7 +191,7 @@ impl SeenLog {
         Ok(checkpoint.head())
     }
 
-    /// The checkpoint in the file; none if there is no file.
+    /// The saved checkpoint, or `None` if the file does not exist.
     fn read(&self) -> Result<Option<TreeHead>, LogError> {
         let failed = |source| LogError::Keep {
             path: self.path.clone(),

@@ -14,36 +14,36 @@ use wire::signature::{CertificateError, ResponseCertificate};
 use super::file::{self, Locked};
 use crate::config::DtaPins;
 
-/// A response key is refused for its age, or its certificate cannot be kept.
+/// A response key is too old, or its certificate cannot be saved.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ResponseKeyError {
-    /// An older certificate than one that was shown before.
+    /// The certificate is older than one seen before.
     #[error(
-        "its response key is from {found}, older than one seen before, from {seen} (seconds since 1970)"
+        "its response key was created at {found}, but a newer one, created at {seen}, was seen before (times in seconds since 1970)"
     )]
     Stale {
         /// When the certified key was made.
         found: u64,
         /// When the newest key seen was made.
         seen: u64,
-        /// Where the certificate of that one is kept.
+        /// The file with the newest key's certificate.
         path: PathBuf,
     },
     /// The file does not hold a valid certificate.
-    #[error("{} holds no certificate of a response key", path.display())]
+    #[error("{} does not contain a response key certificate", path.display())]
     Damaged {
         /// The file.
         path: PathBuf,
         /// What is wrong with it.
         source: serde_json::Error,
     },
-    /// What was shown cannot be kept, or not read again.
-    #[error("the certificate of its response key cannot be kept in {}", path.display())]
+    /// The certificate cannot be saved or read back.
+    #[error("cannot save the certificate of its response key in {}", path.display())]
     Keep {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         source: io::Error,
     },
 }
@@ -53,34 +53,34 @@ impl ResponseKeyError {
     pub fn remedy(&self) -> String {
         match self {
             ResponseKeyError::Stale { path, .. } => format!(
-                "do not go on: somebody may answer in its place with a key of old; tell the operators, and only if they say that \
-                 its clock was set back, move {} away",
+                "stop and tell the operators: someone may be impersonating the D-TA with an old key; move {} away \
+                 only if they confirm that its clock was set back",
                 path.display()
             ),
             ResponseKeyError::Damaged { path, .. } => {
                 format!(
-                    "the disk may be bad: move {} away and keep it",
+                    "the disk may be faulty: move {} away and keep it",
                     path.display()
                 )
             }
             ResponseKeyError::Keep { .. } => {
-                "name a directory that you may write as `seen_dir` in customer.toml".into()
+                "set `seen_dir` in customer.toml to a directory that you can write to".into()
             }
         }
     }
 }
 
-/// Believes the response key of one D-TA, or does not.
+/// Decides whether to trust a D-TA's response key.
 #[derive(Clone, Debug)]
 pub(crate) struct SeenResponseKey {
-    /// Where its newest certificate is kept.
+    /// The file with the newest certificate.
     path: PathBuf,
     authority: AuthorityIdHex,
     /// The keys that may certify it. If all fail, the first key's error is reported.
     node_keys: Vec<VerifyingKey>,
 }
 
-/// When the newest response key that was known was made, before the D-TA was asked for its own.
+/// The creation time of the newest response key known before the request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Newest(Option<u64>);
 
@@ -103,12 +103,12 @@ impl SeenResponseKey {
         certificate: &ResponseCertificate,
     ) -> Result<VerifyingKey, CertificateError> {
         let mut keys = self.node_keys.iter();
-        let first = keys.next().expect("one is always pinned");
+        let first = keys.next().expect("at least one node key is always pinned");
         let verify = |key: &VerifyingKey| certificate.verify(&self.authority, key);
         verify(first).or_else(|refused| keys.find_map(|key| verify(key).ok()).ok_or(refused))
     }
 
-    /// What is known now, before the D-TA is asked.
+    /// The creation time of the newest known key. Call this before asking the D-TA.
     pub(crate) fn newest(&self) -> Result<Newest, ResponseKeyError> {
         let Some(text) = file::read(&self.path).map_err(|source| self.keep_error(source))? else {
             return Ok(Newest(None));
@@ -124,7 +124,8 @@ impl SeenResponseKey {
         Ok(Newest(counts.then_some(certificate.statement.created)))
     }
 
-    /// Refuses a certificate that is older than what was known before, and keeps the newest. It is verified already.
+    /// Refuses a certificate older than the one known before the request, and saves the newest. The caller has already
+    /// verified the certificate.
     pub(crate) fn compare(
         &self,
         before: Newest,
@@ -142,7 +143,7 @@ impl SeenResponseKey {
             return Ok(());
         }
         let locked = Locked::around(&self.path).map_err(|source| self.keep_error(source))?;
-        // Another process may have been shown a newer one in the meantime.
+        // Another process may have saved a newer certificate in the meantime.
         if self.newest()?.0.is_some_and(|other| other >= found) {
             return Ok(());
         }

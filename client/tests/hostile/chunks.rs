@@ -18,7 +18,7 @@ fn a_month() -> DayRange {
     }
 }
 
-/// The chunks that come, and how it ends.
+/// Returns the chunks received and the final result.
 async fn fetch(
     customer: &Customer,
     dtas: &[&TestDta],

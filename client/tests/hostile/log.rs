@@ -41,7 +41,7 @@ async fn the_latest_checkpoint_is_kept_as_it_was_signed_for_its_owner_only() {
     alpha.show_log(9, 2);
     ask(&client).await.unwrap();
     assert_eq!(std::fs::read_to_string(&path).unwrap(), alpha.checkpoint());
-    // The same again is no news.
+    // The same checkpoint again is accepted.
     ask(&client).await.unwrap();
     let files = std::fs::read_dir(path.parent().unwrap()).unwrap();
     assert_eq!(files.count(), 2, "that of the response key, and no draft");
@@ -66,13 +66,13 @@ async fn a_log_that_was_cut_is_noticed_by_the_same_client_and_by_the_next() {
     }
     let path = customer.seen(&alpha);
     assert_eq!(std::fs::read_to_string(&path).unwrap(), kept);
-    // Both words of the D-TA are evidence.
+    // Both of the D-TA's checkpoints are kept as evidence.
     let refused = path.with_extension("refused-checkpoint");
     assert_eq!(
         std::fs::read_to_string(refused).unwrap(),
         alpha.checkpoint()
     );
-    // A log begun again that the operators have told of.
+    // The operators have announced that they started a new log.
     std::fs::rename(&path, path.with_extension("lost")).unwrap();
     ask(&customer.client(&[&alpha])).await.unwrap();
 }
@@ -133,7 +133,7 @@ async fn replies_that_overtake_one_another_are_no_cut_log() {
     let alpha = customer.dta(Setup::named("alpha")).await;
     let client = customer.client(&[&alpha]);
     ask(&client).await.unwrap();
-    // Every reply names one entry more than the one before; they arrive in any order.
+    // Each reply's checkpoint has one more entry than the last, and the replies arrive in any order.
     alpha.play(Trick::GrowingLog);
     let asked = (0..16).map(|_| ask(&client));
     for result in futures_util::future::join_all(asked).await {

@@ -1,4 +1,4 @@
-//! The client against D-TAs on real TLS sockets, honest ones and hostile ones.
+//! Tests the client against honest and hostile D-TAs on real TLS sockets.
 #![allow(clippy::unwrap_used)]
 
 mod chunks;
@@ -76,7 +76,7 @@ impl Customer {
     }
 }
 
-/// What one D-TA's failure was.
+/// Extracts the error of the D-TA that failed.
 fn dta_error<T>(result: Result<T, ClientError>) -> DtaError {
     match result {
         Err(ClientError::Dta { dta, source }) => {
@@ -293,7 +293,7 @@ async fn the_reply_to_another_request_is_refused() {
         .await
         .unwrap();
     alpha.play(Trick::Replay);
-    // The very same question, so that only the binding to the request can tell.
+    // The request body is identical, so only the binding to the request can expose the replay.
     let error = dta_error(client.client_share(&ALICE, None, Source::All).await);
     let DtaError::Unverified { source, .. } = &error else {
         panic!("{error:?}");
@@ -321,7 +321,7 @@ async fn an_authority_that_was_unlocked_anew_is_believed_and_an_older_key_is_not
         .join(format!("seen/dta-{}.response-key", alpha.authority));
     let newest = std::fs::read_to_string(&kept).unwrap();
     alpha.unlock_anew(-1);
-    // Also by a client that has nothing but what the first one kept: the next process.
+    // A new process, which has only the files that the first client saved, refuses it too.
     for client in [client, customer.client(&[&alpha])] {
         let error = dta_error(client.client_share(&ALICE, None, Source::All).await);
         assert!(matches!(error, DtaError::ResponseKey(_)), "{error:?}");

@@ -8,7 +8,7 @@ use wire::{Problem, ProblemType};
 use crate::server::{Failure, Setup, TestDta};
 use crate::{ALICE, Customer, dta_error};
 
-/// A D-TA that fails like that, once for each, and a client that asks up to three times.
+/// A D-TA that fails once with each of `failures`, and a client that makes up to three attempts.
 async fn world(failures: Vec<Failure>) -> (Customer, TestDta, Client) {
     let customer = Customer::new();
     let alpha = customer.dta(Setup::named("alpha")).await;
@@ -16,7 +16,7 @@ async fn world(failures: Vec<Failure>) -> (Customer, TestDta, Client) {
         .config(&[&alpha])
         .replace("attempts = 1", "attempts = 3");
     let client = customer.try_client(&config).unwrap();
-    // Who it is, is known by then.
+    // After this call, the client knows the D-TA's response key.
     client.server_share(None, Source::All).await.unwrap();
     alpha.fail_next(failures);
     (customer, alpha, client)

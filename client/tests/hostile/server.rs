@@ -1,7 +1,7 @@
-//! A D-TA on a real TLS socket, made of the wire types, that can be told to misbehave.
+//! A test D-TA on a real TLS socket, built from the wire types. Tests can make it misbehave.
 //!
-//! It keeps the rules for requests: one that the profile refuses, or a nonce used twice, fails the
-//! test by a signed problem.
+//! It enforces the rules for requests. If a request breaks the profile or reuses a nonce, it returns a signed problem,
+//! which fails the test.
 
 use std::collections::{HashSet, VecDeque};
 use std::io;
@@ -35,17 +35,17 @@ use wire::signature::{
 };
 use wire::{Problem, ProblemType};
 
-/// What a hostile D-TA, or somebody in its place, does.
+/// How a hostile D-TA or an impostor misbehaves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Trick {
     None,
-    /// Leaves the signature of replies to signed requests out.
+    /// Omits the signature from replies to signed requests.
     Unsigned,
     /// Answers `sealed`, unsigned.
     Sealed,
     /// Shows its name, but no response key.
     NoResponseKey,
-    /// Refuses, signed.
+    /// Returns a signed refusal.
     Refuse,
     /// Certifies its response key with another node key.
     OtherNodeKey,
@@ -63,7 +63,7 @@ pub(crate) enum Trick {
     OtherCommitment,
     /// Names another key version.
     OtherVersion,
-    /// Proves to know the secret of a key made for another customer.
+    /// Sends a proof of knowledge made for another customer's key.
     OtherKnowledge,
     /// Publishes a commitment without a proof of knowledge.
     NoKnowledge,
@@ -71,52 +71,52 @@ pub(crate) enum Trick {
     NoProof,
     /// Makes the share of another identity, or the permit of another day.
     OtherPerson,
-    /// Says the permits are of other days than asked for.
+    /// Labels the permits with the wrong days.
     OtherDays,
     /// Leaves the last permit out.
     FewerPermits,
     /// Ends a stream before its last chunk, always.
     Cut,
-    /// Ends a stream before its last chunk, and goes on when asked again.
+    /// Ends a stream before its last chunk, but resumes when asked again.
     CutOnce,
-    /// Calls the first chunk the last.
+    /// Marks the first chunk as the last.
     EarlyLast,
     /// Sends the chunks in another order.
     Swapped,
     /// Ends a stream with a reason.
     Broken,
-    /// Gives the first identity of each chunk nothing.
+    /// Reports the first identity of each chunk as revoked.
     Revoked,
-    /// Sends no point.
+    /// Sends a share that is not a point.
     NoPoint,
-    /// Leaves its replies open, whatever recipient is named.
+    /// Does not seal its replies, even if the request names a recipient.
     Open,
     /// Seals its replies to another key.
     OtherRecipient,
     /// Seals its replies for another request.
     OtherRequest,
-    /// Sends what is not documented.
+    /// Sends a reply in an undocumented form.
     OtherForm,
     /// Sends two megabytes.
     Endless,
     /// Never answers.
     Silent,
-    /// Names a checkpoint that another node key has signed.
+    /// Sends a checkpoint signed by another node key.
     OtherCheckpoint,
-    /// Names a checkpoint of one entry more with every reply, and answers the later the sooner.
+    /// Grows its log by one entry per reply, and answers later requests faster.
     GrowingLog,
 }
 
-/// One request that is not answered, though it was good.
+/// How a valid request fails.
 #[derive(Clone, Debug)]
 pub(crate) enum Failure {
     /// The connection ends.
     HangUp,
-    /// A problem, signed.
+    /// A signed problem.
     Signed(Problem),
-    /// A problem that nobody has signed, as a proxy sends it.
+    /// An unsigned problem, such as a proxy sends.
     Unsigned(Problem),
-    /// A page of something that knows nothing of D-TAs.
+    /// An error page from a server that is not a D-TA.
     Page(u16),
 }
 
@@ -245,12 +245,12 @@ impl TestDta {
         self.state.lock().unwrap().calls
     }
 
-    /// The bodies of the replies to signed requests, as they left.
+    /// The bodies of the replies to signed requests, as sent.
     pub(crate) fn bodies(&self) -> Vec<String> {
         self.state.lock().unwrap().bodies.clone()
     }
 
-    /// Names this log from now on.
+    /// Reports this log size and root from now on.
     pub(crate) fn show_log(&self, size: u64, root: u8) {
         self.state.lock().unwrap().log = TreeHead {
             size,
@@ -258,17 +258,17 @@ impl TestDta {
         };
     }
 
-    /// The checkpoint that it names.
+    /// The checkpoint that it currently sends.
     pub(crate) fn checkpoint(&self) -> String {
         self.state.lock().unwrap().checkpoint()
     }
 
-    /// Has the next good requests fail, each in its way.
+    /// Makes the next valid requests fail, one with each of `failures`.
     pub(crate) fn fail_next(&self, failures: Vec<Failure>) {
         self.state.lock().unwrap().failures = failures.into();
     }
 
-    /// Unlocks again: another response key, made so many seconds after the first.
+    /// Simulates another unlock, with a new response key created `seconds_later` after the first.
     pub(crate) fn unlock_anew(&self, seconds_later: i64) {
         let mut state = self.state.lock().unwrap();
         state.response = SigningKey::generate(Algorithm::Ed25519).unwrap();
@@ -284,7 +284,7 @@ async fn serve(listener: TcpListener, acceptor: TlsAcceptor, state: Arc<Mutex<St
         let (tcp, _) = listener.accept().await.unwrap();
         let (acceptor, state) = (acceptor.clone(), Arc::clone(&state));
         tokio::spawn(async move {
-            // A client that does not trust the certificate ends here.
+            // The handshake fails here if the client does not trust the certificate.
             let Ok(tls) = acceptor.accept(tcp).await else {
                 return;
             };
@@ -324,7 +324,7 @@ async fn answer(
 }
 
 impl State {
-    /// None to hang up.
+    /// Returns `None` to hang up.
     fn reply(&mut self, head: &http::request::Parts, body: &[u8]) -> Option<Reply> {
         if self.trick == Trick::GrowingLog {
             self.log.size += 1;
@@ -408,7 +408,7 @@ impl State {
         &self.response
     }
 
-    /// The reply to an unsigned request: who this is.
+    /// The reply to an unsigned request: the D-TA's public information.
     fn public(&self, parts: &RequestParts<'_>) -> Reply {
         assert_eq!((parts.method, parts.path), ("GET", AUTHORITY_PATH));
         let body = self.info(None).to_json();
@@ -501,7 +501,7 @@ impl State {
         }
     }
 
-    /// What is done to a signed reply on its way.
+    /// Tampers with a reply after it is signed.
     fn spoil(&self, reply: Reply, first: Reply) -> Reply {
         match self.trick {
             Trick::Unsigned => unsigned(reply.status, "application/json", reply.body),
@@ -524,7 +524,7 @@ impl State {
     }
 }
 
-/// A P-256 signature as notes have it: `SEQUENCE { INTEGER r, INTEGER s }`.
+/// Encodes a P-256 signature as signed notes do: `SEQUENCE { INTEGER r, INTEGER s }`.
 fn der(raw: &[u8]) -> Vec<u8> {
     let integer = |bytes: &[u8]| {
         let zeros = bytes.iter().take_while(|byte| **byte == 0).count();

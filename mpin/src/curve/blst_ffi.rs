@@ -1,14 +1,13 @@
 //! The only `unsafe` code of this crate: calls into blst's C functions.
 //!
-//! Why it is needed: blst's safe wrappers speak of signatures only; they neither give the point
-//! `A` itself, which audit and limits key on, nor multiply an arbitrary point. Invariants that
-//! make every call here sound:
+//! blst's safe wrappers cover only signatures. They cannot multiply an arbitrary point, and they do not expose the
+//! point `A`, which the audit log and the limits use as a key. These invariants make every call here sound:
 //! - pointers come from Rust references to initialised, `repr(C)`, plain-old-data values or from
 //!   arrays of exactly the length that the C function reads or writes; none outlives its call;
 //! - blst keeps no state and no pointer after a call, so there is no aliasing across calls;
 //! - outputs are initialised before the call (`default()`), never assumed after a failure.
 //!
-//! What blst demands of *values* (not of memory) is kept by the types in the `blst` module beside this one.
+//! The types in the neighbouring `blst` module enforce blst's requirements on *values*, as opposed to memory.
 #![allow(unsafe_code)]
 
 use ::blst::{
@@ -166,7 +165,7 @@ pub(super) fn g1_serialize(a: &blst_p1) -> [u8; 96] {
     out
 }
 
-/// On the curve, perhaps outside the subgroup.
+/// The result is on the curve, but may be outside the subgroup.
 pub(super) fn g1_uncompress_unchecked(bytes: &[u8; 48]) -> Option<blst_p1> {
     let mut affine = blst_p1_affine::default();
     // SAFETY: reads 48 bytes, writes one point.
@@ -183,7 +182,7 @@ pub(super) fn g1_uncompress(bytes: &[u8; 48]) -> Result<blst_p1, PointFault> {
 
 pub(super) fn g1_deserialize(bytes: &[u8; 96]) -> Result<blst_p1, PointFault> {
     let mut affine = blst_p1_affine::default();
-    // SAFETY: reads at most 96 bytes (it also knows the 48-byte form), writes one point.
+    // SAFETY: reads at most 96 bytes (it also accepts the 48-byte form), writes one point.
     let error = unsafe { blst_p1_deserialize(&mut affine, bytes.as_ptr()) };
     g1_checked(error, &affine)
 }
@@ -197,7 +196,7 @@ fn g1_checked(error: BLST_ERROR, affine: &blst_p1_affine) -> Result<blst_p1, Poi
     Ok(g1_from_affine(affine))
 }
 
-/// blst itself says of `x = 0`, the points of order 3, that they are outside the subgroup.
+/// blst itself reports the points with `x = 0`, which have order 3, as outside the subgroup.
 fn check(error: BLST_ERROR) -> Result<(), PointFault> {
     match error {
         BLST_ERROR::BLST_SUCCESS => Ok(()),
@@ -268,7 +267,7 @@ pub(super) fn g2_uncompress(bytes: &[u8; 96]) -> Result<blst_p2, PointFault> {
 
 pub(super) fn g2_deserialize(bytes: &[u8; 192]) -> Result<blst_p2, PointFault> {
     let mut affine = blst_p2_affine::default();
-    // SAFETY: reads at most 192 bytes (it also knows the 96-byte form), writes one point.
+    // SAFETY: reads at most 192 bytes (it also accepts the 96-byte form), writes one point.
     let error = unsafe { blst_p2_deserialize(&mut affine, bytes.as_ptr()) };
     g2_checked(error, &affine)
 }
@@ -285,7 +284,7 @@ fn g2_checked(error: BLST_ERROR, affine: &blst_p2_affine) -> Result<blst_p2, Poi
     Ok(out)
 }
 
-/// Whether `e(p1, q1) = e(p2, q2)`. No point is infinity.
+/// Whether `e(p1, q1) = e(p2, q2)`. None of the points may be infinity.
 pub(super) fn pairings_equal(
     (p1, q1): (&blst_p1, &blst_p2),
     (p2, q2): (&blst_p1, &blst_p2),

@@ -1,13 +1,12 @@
-//! The one group interface and its two backends.
+//! The group interface and its two backends.
 //!
-//! [`Curve`] is what M-Pin needs of BLS12-381 and nothing more. Its functions are the only place
-//! where a backend is visible; everything above is written once, for any `C: Curve`, and one
-//! provider-generic test suite runs on both.
+//! [`Curve`] provides exactly the BLS12-381 operations that M-Pin needs. Only its functions touch a backend. All other
+//! code is generic over `C: Curve`, and the same test suite runs on both backends.
 //!
 //! Invariants every backend keeps:
 //! - a `Scalar` is a canonical integer below the group order `r`, zero allowed, wiped on drop;
-//! - a `G1` or `G2` lies in the subgroup of order `r`, infinity allowed; the only ways in are the
-//!   generator, hashing, checked decoding and arithmetic on such points;
+//! - a `G1` or `G2` lies in the subgroup of order `r`, infinity allowed; it can only come from the generator, hashing,
+//!   checked decoding or arithmetic on such points;
 //! - multiplying by a scalar takes time that does not depend on the scalar.
 
 #[cfg(feature = "blst")]
@@ -22,10 +21,10 @@ use zeroize::{Zeroize, Zeroizing};
 pub use self::blst::Blst;
 pub use self::zkcrypto::Zkcrypto;
 
-/// The backend of every type that names none.
+/// The backend that a type uses unless it names another.
 #[cfg(feature = "blst")]
 pub type DefaultCurve = Blst;
-/// The backend of every type that names none.
+/// The backend that a type uses unless it names another.
 #[cfg(not(feature = "blst"))]
 pub type DefaultCurve = Zkcrypto;
 
@@ -50,11 +49,11 @@ pub enum PointFault {
 }
 
 mod sealed {
-    /// Keeps [`super::Curve`] to the backends of this crate: its invariants are security.
+    /// Stops other crates from implementing [`super::Curve`], because security depends on its invariants.
     pub trait Sealed {}
 }
 
-/// What M-Pin needs of BLS12-381. Implemented by [`Blst`] and [`Zkcrypto`] only.
+/// The BLS12-381 operations that M-Pin needs. Only [`Blst`] and [`Zkcrypto`] implement it.
 ///
 /// Byte strings are big endian. Points use the Zcash/IETF encodings: 48 (G1) and 96 (G2) bytes
 /// compressed, 96 and 192 uncompressed, coordinates of G2 as `c1 || c0`.

@@ -1,5 +1,5 @@
-//! The second backend: zkcrypto's `bls12_381`, pure Rust. It needs no C compiler, and it is the
-//! independent oracle against which every operation of the first is tested.
+//! The second backend: zkcrypto's `bls12_381`, in pure Rust. It needs no C compiler. The tests also use it as an
+//! independent oracle for every operation of the default backend.
 
 use bls12_381::hash_to_curve::{ExpandMsgXmd, HashToCurve, HashToField};
 use bls12_381::{
@@ -104,11 +104,11 @@ impl Curve for Zkcrypto {
     fn legacy_point(x: &[u8; 48]) -> Option<G1> {
         let mut compressed = *x;
         compressed[0] |= 0x80;
-        // "Unchecked" leaves out the subgroup check only: decompressing finds a point of the curve.
+        // "Unchecked" skips only the subgroup check. Decompression always yields a point on the curve.
         let point: G1Affine = Option::from(G1Affine::from_compressed_unchecked(&compressed))?;
         let y_is_odd = point.to_uncompressed()[95] & 1 == 1;
         let even = if y_is_odd { -point } else { point };
-        // `bls12_381` multiplies by plain double-and-add, right for any point of the curve.
+        // `bls12_381` multiplies by plain double-and-add, which is correct for any point on the curve.
         let mut cofactor = [0; 32];
         cofactor[..16].copy_from_slice(&G1_COFACTOR_LE);
         let cofactor: Option<bls12_381::Scalar> = bls12_381::Scalar::from_bytes(&cofactor).into();

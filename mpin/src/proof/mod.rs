@@ -1,4 +1,4 @@
-//! Proofs that a D-TA gives: it knows `s` behind `C` ([`KnowledgeProof`]), and shares were made with that very `s`
+//! A D-TA's proofs: that it knows the `s` behind `C` ([`KnowledgeProof`]), and that it made shares with the same `s`
 //! ([`ShareProof`]).
 //!
 //! Both are 64 bytes: the challenge `c`, then the response `z = k - c * s`, each a canonical scalar of 32 bytes, big
@@ -27,7 +27,7 @@ use crate::{Curve, MasterSecret, RandomError};
 /// Why making, parsing or verifying a proof failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ProofError {
-    /// Another number of bytes.
+    /// The wrong number of bytes.
     #[error("a proof has 64 bytes, found {found}")]
     Length {
         /// Bytes found.
@@ -36,29 +36,29 @@ pub enum ProofError {
     /// A scalar is not below the group order.
     #[error("a scalar of the proof is not below the group order")]
     Scalar,
-    /// A proof about nothing.
+    /// The list of shares is empty.
     #[error("there is no share to prove")]
     Empty,
-    /// A proof about too much.
+    /// Too many shares for one proof.
     #[error("a proof covers at most {MAX_PROOF_STATEMENTS} shares, found {found}")]
     TooMany {
         /// Shares found.
         found: usize,
     },
-    /// It does not verify.
-    #[error("the proof does not hold for this commitment, context and shares")]
+    /// The proof does not verify.
+    #[error("the proof is not valid for this commitment, context and shares")]
     Refused,
     /// No randomness for the nonce.
-    #[error("no nonce for the proof")]
+    #[error("cannot generate a nonce for the proof")]
     Random(#[from] RandomError),
 }
 
 impl ProofError {
-    /// What a person may do about it.
+    /// What the user can do about this error.
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
             ProofError::Refused => Some(
-                "compare the pinned commitment with the D-TA's operators; the key may have been rotated",
+                "check the pinned commitment with the D-TA's operators; the key may have been rotated",
             ),
             ProofError::Random(error) => error.remedy(),
             _ => None,

@@ -1,4 +1,4 @@
-//! Shares were made with the `s` of the commitment: a batched Chaum-Pedersen proof.
+//! A batched Chaum-Pedersen proof that shares were made with the `s` behind a commitment.
 
 use std::fmt;
 
@@ -51,10 +51,9 @@ impl<'a, C: Curve> Statement<'a, C> {
 /// z    = k - c * s            context string DTA-V1-DLEQ-BLS12381G1-SHA256, points compressed
 /// ```
 ///
-/// One thing is stronger than in RFC 9497: there each weight depends on its own pair only, and a
-/// dishonest prover can choose the errors of many pairs so that they cancel (a generalised
-/// birthday: some 2^28 work for 256 pairs). Here the seed covers all pairs, so changing one
-/// changes every weight.
+/// This proof is stronger than RFC 9497 in one respect. In the RFC, each weight depends only on its own pair, so a
+/// dishonest prover can choose errors in many pairs that cancel out. That is a generalised birthday attack, with about
+/// 2^28 work for 256 pairs. Here the seed covers all pairs, so changing one pair changes every weight.
 pub struct ShareProof<C: Curve = DefaultCurve>(Response<C>);
 
 impl<C: Curve> MasterSecret<C> {
@@ -77,7 +76,7 @@ impl<C: Curve> MasterSecret<C> {
     ) -> Result<ShareProof<C>, ProofError> {
         let batch = Batch::new(&self.commitment(), statements, context)?;
         let base = batch.sum(|statement| statement.base);
-        // Equal to the weighted sum of the shares, by one multiplication instead of n.
+        // Equals the weighted sum of the shares, but takes one multiplication instead of n.
         let image = C::g1_mul(&base, &self.scalar);
         let nonce = hedged_nonce(self, CONTEXT_STRING, fresh, &batch.seed);
         let first_moves = [
@@ -112,7 +111,7 @@ impl<C: Curve> ShareProof<C> {
         Ok(())
     }
 
-    /// `c || z`. To be sent with the shares and kept nowhere.
+    /// `c || z`. Send it with the shares and never store it.
     pub fn to_bytes(&self) -> [u8; 64] {
         self.0.to_bytes()
     }

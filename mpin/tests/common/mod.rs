@@ -1,4 +1,4 @@
-//! What the tests of this crate share: both backends, vectors, secrets by number.
+//! Shared test helpers: both backends, vectors, and numbered secrets.
 #![allow(dead_code, unreachable_pub, clippy::unwrap_used)]
 
 pub mod world;
@@ -52,7 +52,7 @@ pub fn legacy_scalar(hex: &str) -> [u8; 32] {
     bytes[16..].try_into().unwrap()
 }
 
-/// A master secret that every run makes alike.
+/// A master secret that is the same in every run.
 pub fn secret<C: Curve>(number: u64) -> MasterSecret<C> {
     let mut bytes = [0x2a; 32];
     bytes[24..].copy_from_slice(&number.to_be_bytes());

@@ -117,7 +117,7 @@ pub fn device<C: Curve>(
     .unwrap()
 }
 
-/// A two-pass login, every message through its bytes.
+/// Runs a two-pass login, encoding and decoding every message.
 pub fn two_pass<C: Curve>(device: &Device<C>, verifier: &Verifier<C>) -> Result<Login, LoginError> {
     let login = device.begin().unwrap();
     let u = LoginPoint::from_compressed(&login.u().to_compressed()).unwrap();

@@ -1,4 +1,4 @@
-//! The reply of `GET /v1/authority`: who this D-TA is, and what the caller may do here.
+//! The reply to `GET /v1/authority`: who this D-TA is, and what the caller may do there.
 
 use std::fmt;
 use std::str::FromStr;
@@ -26,13 +26,13 @@ pub struct AuthorityInfo {
     pub response_key: Option<ResponseCertificate>,
     /// The authority's clock: seconds since 1970.
     pub time: u64,
-    /// About the caller: only in the reply to a signed request, and never another customer's.
+    /// The caller's own customer record. Present only in the reply to a signed request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub customer: Option<CustomerInfo>,
 }
 
 impl AuthorityInfo {
-    /// Reads a body.
+    /// Parses a body.
     ///
     /// # Errors
     /// [`FieldError`] says what is wrong.
@@ -46,7 +46,7 @@ impl AuthorityInfo {
     }
 }
 
-/// A node key: which node, which algorithm, which public key.
+/// A node's name, and the algorithm and public half of its key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeKeyInfo {
     /// The node's name, from the manifest.
@@ -58,7 +58,7 @@ pub struct NodeKeyInfo {
 }
 
 impl NodeKeyInfo {
-    /// The description of this key of this node.
+    /// Describes this node's key.
     pub fn new(node: impl Into<String>, key: &VerifyingKey) -> NodeKeyInfo {
         let alg = match key {
             VerifyingKey::Ed25519(_) => "ed25519",
@@ -72,7 +72,7 @@ impl NodeKeyInfo {
     }
 }
 
-/// What a D-TA says to a customer about itself.
+/// A customer's own record at this D-TA.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CustomerInfo {
     /// The customer's name in this D-TA's registry.
@@ -92,9 +92,9 @@ pub struct CustomerInfo {
 named!(
     /// Whether a customer is served.
     CustomerStatus, "a status" {
-        /// Served.
+        /// The D-TA serves the customer.
         Active = "active",
-        /// Refused until resumed.
+        /// The D-TA refuses the customer's requests until it is resumed.
         Suspended = "suspended",
     }
 );
@@ -102,15 +102,15 @@ named!(
 named!(
     /// What a signing key may ask for.
     Role, "a role" {
-        /// Client shares.
+        /// Request client shares.
         Enrol = "enrol",
-        /// Time permits.
+        /// Request time permits.
         Permit = "permit",
-        /// Server shares.
+        /// Request server shares.
         ServerShare = "server-share",
-        /// Revocations of identities.
+        /// Revoke identities.
         Revoke = "revoke",
-        /// Lifting such a revocation.
+        /// Lift revocations.
         Lift = "lift",
         /// Sign tickets for devices.
         Ticket = "ticket",
@@ -131,11 +131,11 @@ pub struct MasterKeyInfo {
     pub proof: Option<String>,
 }
 
-/// What one customer may ask for at once.
+/// A customer's limits per request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Limits {
-    /// How many days from today on permits are issued for: 2 is today and tomorrow.
+    /// The length of the permit window in days, starting today. 2 means today and tomorrow.
     pub permit_days: u32,
-    /// The most permits in one request: identities times days.
+    /// The maximum number of permits per request: identities times days.
     pub permits_at_once: u32,
 }

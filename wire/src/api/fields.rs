@@ -1,4 +1,4 @@
-//! The values that occur in bodies: each a newtype that cannot hold a bad one.
+//! The values in request and reply bodies. Each is a newtype that can hold only valid values.
 
 use std::fmt;
 use std::str::FromStr;
@@ -9,11 +9,11 @@ use zeroize::Zeroizing;
 
 use crate::problem::{Problem, ProblemType};
 
-/// A field of a body does not hold what it should.
+/// A field of a body is missing, unknown or invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("field `{field}`: {reason}")]
 pub struct FieldError {
-    /// The field, `identities[3]` for an element; `body` for the object itself.
+    /// The field's name. An array element looks like `identities[3]`, and `body` means the whole object.
     pub field: String,
     /// What was expected, and what was found.
     pub reason: String,
@@ -34,7 +34,7 @@ impl From<FieldError> for Problem {
     }
 }
 
-/// Implements a public newtype over a fixed number of bytes that is hex in text and JSON.
+/// Defines a public newtype for a fixed number of bytes, written as hex in text and JSON.
 macro_rules! fixed_hex {
     ($(#[$doc:meta])* $name:ident, $length:literal) => {
         $(#[$doc])*
@@ -42,7 +42,7 @@ macro_rules! fixed_hex {
         pub struct $name([u8; $length]);
 
         impl $name {
-            /// From the bytes themselves.
+            /// Wraps the raw bytes.
             pub const fn from_bytes(bytes: [u8; $length]) -> Self {
                 $name(bytes)
             }
@@ -56,7 +56,7 @@ macro_rules! fixed_hex {
         impl FromStr for $name {
             type Err = String;
 
-            /// Reads exactly twice as many hex digits as bytes; upper case is accepted.
+            /// Parses exactly two hex digits per byte, in either case.
             fn from_str(text: &str) -> Result<Self, String> {
                 let mut bytes = [0; $length];
                 decode_hex(text, &mut bytes)?;
@@ -80,7 +80,7 @@ macro_rules! fixed_hex {
     };
 }
 
-/// Implements serde by `Display` and `FromStr`.
+/// Implements serde through `Display` and `FromStr`.
 macro_rules! string_serde {
     ($name:ident) => {
         impl Serialize for $name {
@@ -115,12 +115,12 @@ fixed_hex!(
     48
 );
 fixed_hex!(
-    /// `recipient`: the X25519 public key that the reply is to be sealed to, 32 bytes, 64 hex digits.
+    /// `recipient`: the X25519 public key to seal the reply to, 32 bytes, 64 hex digits.
     RecipientHex,
     32
 );
 fixed_hex!(
-    /// `blind`: 32 random bytes in an unsealed reply, so that its digest is no oracle for a share.
+    /// `blind`: 32 random bytes in an unsealed reply, so that its digest cannot confirm a guess at the share.
     Blind,
     32
 );
@@ -133,7 +133,7 @@ impl KeyVersion {
     /// The first version, `k1`.
     pub const FIRST: KeyVersion = KeyVersion(1);
 
-    /// From the number: 1 and more.
+    /// The version with this number, or `None` for 0.
     pub const fn new(number: u32) -> Option<KeyVersion> {
         if number == 0 {
             None
@@ -183,7 +183,7 @@ impl PermitDate {
         date.calendar().map(|_| date)
     }
 
-    /// The day in which this second since 1970 lies.
+    /// The day that contains this Unix time.
     pub fn from_unix_seconds(seconds: u64) -> Option<PermitDate> {
         u32::try_from(seconds / 86_400)
             .ok()
@@ -195,7 +195,7 @@ impl PermitDate {
         self.0
     }
 
-    /// The day so many days later.
+    /// The date `days` days later.
     pub fn plus_days(self, days: u32) -> Option<PermitDate> {
         self.0.checked_add(days).and_then(Self::from_day_number)
     }
@@ -218,7 +218,7 @@ impl FromStr for PermitDate {
     fn from_str(text: &str) -> Result<Self, String> {
         parse_date(text).ok_or_else(|| {
             format!(
-                "expected a date YYYY-MM-DD from 1970-01-01 on, got {}",
+                "expected a date YYYY-MM-DD, 1970-01-01 or later, got {}",
                 quote(text)
             )
         })
@@ -284,7 +284,7 @@ macro_rules! named {
 
         impl fmt::Display for $name {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                // Lists have columns.
+                // `pad` honours the width, so that tables line up.
                 f.pad(self.as_str())
             }
         }
@@ -295,7 +295,7 @@ macro_rules! named {
 pub(crate) use {fixed_hex, named, string_serde};
 
 named!(
-    /// `encoding`: how the points of a reply are written.
+    /// `encoding`: the format of the points in a reply.
     Encoding, "an encoding" {
         /// Zcash/IETF: G1 48 bytes, G2 96 bytes. The default.
         Compressed = "compressed",
@@ -320,12 +320,12 @@ named!(
     }
 );
 
-/// `share`: a point that is secret, in the encoding asked for. Wiped on drop, prints nothing.
+/// `share`: a secret point in the requested encoding. Wiped on drop and never printed.
 #[derive(PartialEq, Eq)]
 pub struct ShareHex(Zeroizing<Vec<u8>>);
 
 impl ShareHex {
-    /// From the encoded point: 48 to 193 bytes, by group and encoding.
+    /// Wraps an encoded point: 48 to 193 bytes, depending on group and encoding.
     pub fn from_bytes(bytes: impl Into<Vec<u8>>) -> ShareHex {
         ShareHex(Zeroizing::new(bytes.into()))
     }
@@ -360,10 +360,10 @@ impl<'de> Deserialize<'de> for ShareHex {
     }
 }
 
-/// `proof`: a proof that shares fit the commitment, of the length that `mpin` defines.
+/// `proof`: a proof that shares match the commitment. `mpin` defines its length.
 ///
-/// Together with a share a proof is harmless; without it, it is an oracle for the share. It is
-/// therefore never logged, and prints nothing.
+/// A proof reveals nothing more to someone who has the share. Anyone else could use it to confirm a guess at the share,
+/// so it is never logged or printed.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ProofHex(Vec<u8>);
 
@@ -403,7 +403,7 @@ impl fmt::Debug for ProofHex {
 
 string_serde!(ProofHex);
 
-/// Fills `bytes` from exactly twice as many hex digits.
+/// Decodes hex into `bytes`. The length must match exactly.
 pub(crate) fn decode_hex(text: &str, bytes: &mut [u8]) -> Result<(), String> {
     let digits = bytes.len() * 2;
     let expected = format!(
@@ -421,11 +421,11 @@ pub(crate) fn decode_hex(text: &str, bytes: &mut [u8]) -> Result<(), String> {
             .bytes()
             .position(|byte| !byte.is_ascii_hexdigit())
             .unwrap_or_default();
-        format!("{expected}, but position {position} holds none")
+        format!("{expected}, but the character at position {position} is not a hex digit")
     })
 }
 
-/// A received text, for a message: escaped and cut.
+/// Escapes and truncates received text for use in a message.
 pub(crate) fn quote(text: &str) -> String {
     let mut shown: String = text.chars().take(40).collect();
     if shown.len() < text.len() {

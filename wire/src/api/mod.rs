@@ -1,12 +1,12 @@
 //! Bodies of the calls under `/v1`.
 //!
-//! **Requests** are parsed strictly: exactly one JSON object, no member twice, no unknown member,
-//! every error naming its field and what was expected there ([`FieldError`], which becomes a
-//! `malformed` problem). **Replies** are authenticated by the response signature before they are
-//! parsed; a member that this version does not know is ignored there, so that a D-TA may say more
-//! without breaking its clients.
+//! **Requests** are parsed strictly: exactly one JSON object, with no duplicate or unknown members. Every error names
+//! the field and the expected value ([`FieldError`], which becomes a `malformed` problem).
 //!
-//! A share in a reply is secret: [`ShareHex`] is wiped on drop and prints nothing.
+//! **Replies** are parsed only after their response signature is verified. Unknown members are ignored, so a D-TA can
+//! add members without breaking its clients.
+//!
+//! A share in a reply is secret, so [`ShareHex`] is wiped on drop and never printed.
 
 mod authority;
 pub(crate) mod fields;
@@ -41,12 +41,13 @@ pub const TIME_PERMITS_PATH: &str = "/v1/time-permits";
 pub const REVOCATIONS_PATH: &str = "/v1/revocations";
 /// `POST`: lifts a revocation.
 pub const LIFT_PATH: &str = "/v1/revocations/lift";
-/// `GET`: who this D-TA is; signed: also what the caller may do here.
+/// `GET`: who this D-TA is. A signed request also returns what the caller may do there.
 pub const AUTHORITY_PATH: &str = "/v1/authority";
-/// The media type of every request body and every positive reply.
+/// The media type of every request body and every successful reply.
 pub const JSON_MEDIA_TYPE: &str = "application/json";
 
-/// Whether a `Content-Type` says JSON. Many libraries add the one charset that JSON has (RFC 9110, section 8.3.1).
+/// Whether a `Content-Type` is JSON. Allows the UTF-8 charset parameter, which many libraries add (RFC 9110, section
+/// 8.3.1).
 pub(crate) fn is_json(content_type: &str) -> bool {
     let content_type = content_type.to_ascii_lowercase();
     let mut parts = content_type.split(';').map(str::trim);
@@ -54,25 +55,26 @@ pub(crate) fn is_json(content_type: &str) -> bool {
         && parts.all(|parameter| matches!(parameter, "" | "charset=utf-8" | "charset=\"utf-8\""))
 }
 
-/// The media type of a reply in lines, to be asked for in `Accept`: time permits only.
+/// The media type of a streamed reply, for time permits only. A client requests it in `Accept`.
 pub const NDJSON_MEDIA_TYPE: &str = "application/x-ndjson";
 
-/// The longest body of a request in bytes, other than for time permits.
+/// The maximum size of a request body in bytes, except for time permits.
 pub const MAX_BODY: usize = 64 * 1024;
-/// The longest body of a request for time permits in bytes.
+/// The maximum size of a request body for time permits, in bytes.
 pub const MAX_TIME_PERMITS_BODY: usize = 256 * 1024;
-/// The most identities in one request for time permits; policy may allow fewer.
+/// The maximum number of identities in a request for time permits. Policy may allow fewer.
 pub const MAX_IDENTITIES: usize = 1000;
-/// The most permits in one chunk of a reply: what one proof of `mpin` covers.
+/// The maximum number of permits in one chunk of a reply, which is as many as one `mpin` proof covers.
 pub const MAX_CHUNK_PERMITS: usize = 256;
-/// The most chunks in one document, which is in memory whole on both sides: 4,096 permits. The next document goes on.
+/// The maximum number of chunks in one document (4,096 permits), because both sides hold the whole document in memory.
+/// The client requests the rest separately.
 pub const MAX_DOCUMENT_CHUNKS: u32 = 16;
-/// The most days in one request for time permits; policy may allow fewer.
+/// The maximum number of days in a request for time permits. Policy may allow fewer.
 pub const MAX_DAYS: u8 = 31;
 
-/// The context of every proof in a reply (`mpin`'s `MasterSecret::prove` and `ShareProof::verify`):
-/// `dta share proof v1`, then authority id (64 hex digits), key version and suite, each on a line
-/// of its own and each line ended by a line feed. Authority and client build it here.
+/// The context of every proof in a reply, for `mpin`'s `MasterSecret::prove` and `ShareProof::verify`. It has four
+/// lines, each ending in a line feed: `dta share proof v1`, the authority id (64 hex digits), the key version and the
+/// suite. The authority and the client both use this function.
 pub fn share_proof_context(authority: &AuthorityIdHex, key: KeyVersion, suite: Suite) -> Vec<u8> {
     format!("dta share proof v1\n{authority}\n{key}\n{suite}\n").into_bytes()
 }

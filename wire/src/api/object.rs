@@ -1,4 +1,4 @@
-//! The strict reader of a flat JSON object: no member twice, none unknown, errors by field name.
+//! A strict parser for flat JSON objects. It refuses duplicate and unknown members, and every error names its field.
 
 use std::fmt;
 use std::str::FromStr;
@@ -8,7 +8,7 @@ use serde_json::{Map, Value};
 
 use super::fields::{FieldError, quote};
 
-/// The members of a body, taken out one by one; [`Fields::finish`] refuses what is left.
+/// The members of a body. The caller takes them one by one, and [`Fields::finish`] refuses any that are left.
 #[derive(Debug)]
 pub struct Fields {
     members: Map<String, Value>,
@@ -29,10 +29,10 @@ impl Fields {
         })
     }
 
-    /// A required member: a string read by `FromStr`.
+    /// Takes a required string member and parses it with `FromStr`.
     ///
     /// # Errors
-    /// If it is missing, not a string, or its text is refused.
+    /// If it is missing, is not a string, or does not parse.
     pub fn required<T: FromStr<Err = String>>(
         &mut self,
         name: &'static str,
@@ -41,10 +41,10 @@ impl Fields {
             .ok_or_else(|| FieldError::new(name, "is missing"))
     }
 
-    /// An optional member: a string read by `FromStr`.
+    /// Takes an optional string member and parses it with `FromStr`.
     ///
     /// # Errors
-    /// If it is not a string (`null` is refused too), or its text is refused.
+    /// If it is not a string (even `null`), or does not parse.
     pub fn optional<T: FromStr<Err = String>>(
         &mut self,
         name: &'static str,
@@ -54,7 +54,7 @@ impl Fields {
             .transpose()
     }
 
-    /// A required member: an array of strings read by `FromStr`: 1 to `most` of them.
+    /// Takes a required array of 1 to `most` strings and parses each with `FromStr`.
     ///
     /// # Errors
     /// If it is missing, not an array, empty or too long, or an element is refused.
@@ -79,7 +79,7 @@ impl Fields {
             .collect()
     }
 
-    /// A required member: an integer from 1 to `most`.
+    /// Takes a required integer from 1 to `most`.
     ///
     /// # Errors
     /// If it is missing, not an integer, or outside that range.
@@ -95,10 +95,10 @@ impl Fields {
             .ok_or_else(|| mistyped(name, &expected, &value))
     }
 
-    /// An optional member: an integer from 0 on; absent is 0.
+    /// Takes an optional non-negative integer. Defaults to 0.
     ///
     /// # Errors
-    /// If it is not an integer, or more than 32 bits hold.
+    /// If it is not an integer, or does not fit in 32 bits.
     pub fn index(&mut self, name: &'static str) -> Result<u32, FieldError> {
         let Some(value) = self.take(name) else {
             return Ok(0);
@@ -106,10 +106,10 @@ impl Fields {
         value
             .as_u64()
             .and_then(|number| u32::try_from(number).ok())
-            .ok_or_else(|| mistyped(name, "an integer from 0 on", &value))
+            .ok_or_else(|| mistyped(name, "a non-negative integer", &value))
     }
 
-    /// An optional member: `true` or `false`; absent is `false`.
+    /// Takes an optional boolean. Defaults to `false`.
     ///
     /// # Errors
     /// If it is anything else.
@@ -121,7 +121,7 @@ impl Fields {
         }
     }
 
-    /// A required member: a string of any content.
+    /// Takes a required string with any content.
     ///
     /// # Errors
     /// If it is missing or not a string.
@@ -133,7 +133,7 @@ impl Fields {
         }
     }
 
-    /// A required member: whole seconds since 1970.
+    /// Takes a required time, in whole seconds since 1970.
     ///
     /// # Errors
     /// If it is missing or anything else.
@@ -146,7 +146,7 @@ impl Fields {
             .ok_or_else(|| mistyped(name, "whole seconds since 1970", &value))
     }
 
-    /// A required member: an object of its own.
+    /// Takes a required nested object.
     ///
     /// # Errors
     /// If it is missing or not an object.
@@ -161,10 +161,10 @@ impl Fields {
         }
     }
 
-    /// Ends the reading.
+    /// Checks that no members are left.
     ///
     /// # Errors
-    /// If a member is left that nobody asked for; the message lists the known ones.
+    /// If an unknown member is left. The message lists the known members.
     pub fn finish(self) -> Result<(), FieldError> {
         match self.members.keys().next() {
             None => Ok(()),
@@ -203,8 +203,7 @@ fn mistyped(name: &str, expected: &str, found: &Value) -> FieldError {
     FieldError::new(name, format!("expected {expected}, got {found}"))
 }
 
-/// A JSON object in which no member occurs twice, at whatever depth; `serde_json` alone would keep the
-/// last.
+/// A JSON object with no duplicate members at any depth. `serde_json` alone would keep the last duplicate.
 struct UniqueMap(Map<String, Value>);
 
 impl<'de> Deserialize<'de> for UniqueMap {
@@ -237,7 +236,7 @@ fn unique_members<'de, A: MapAccess<'de>>(mut access: A) -> Result<Map<String, V
     Ok(members)
 }
 
-/// A JSON value whose objects are unique; numbers are those that bodies have.
+/// A JSON value whose objects have no duplicate members.
 struct Unique(Value);
 
 impl<'de> Deserialize<'de> for Unique {

@@ -1,9 +1,9 @@
 //! Time permits: the request, and the chunks that its reply consists of.
 //!
-//! Permits are given in chunks of at most [`MAX_CHUNK_PERMITS`]: as many whole identities as fit, all days of each. How
-//! many chunks there are, and who is in which, follows from the request alone, so both sides count the same. A chunk has
-//! its own proof, its own seal and its own audit entry. In a document all chunks come at once; in a stream
-//! ([`crate::chunk_line`]) one line is one chunk.
+//! A reply consists of chunks of at most [`MAX_CHUNK_PERMITS`] permits. Each chunk holds as many identities as fit,
+//! with all their days. The request alone determines how identities are split into chunks, so both sides compute the
+//! same split. Each chunk has its own proof, seal and audit entry. A document contains several chunks at once. A stream
+//! ([`crate::chunk_line`]) has one chunk per line.
 
 use std::collections::HashSet;
 use std::ops::Range;
@@ -23,32 +23,31 @@ use super::{MAX_CHUNK_PERMITS, MAX_DAYS, MAX_DOCUMENT_CHUNKS, MAX_IDENTITIES};
 /// Body of `POST /v1/time-permits`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct TimePermitRequest {
-    /// 1 to 1,000 identities, none twice.
+    /// 1 to 1,000 distinct identities.
     pub identities: Vec<IdentityHex>,
     /// The first day, in UTC.
     pub from: PermitDate,
-    /// How many days from then on: 1 to 31.
+    /// The number of days, starting at `from`: 1 to 31.
     pub days: u8,
-    /// The master key; absent: the only live one.
+    /// The master key. Defaults to the only live one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub key: Option<KeyVersion>,
-    /// The key that each chunk is to be sealed to; absent: open chunks.
+    /// The key to seal each chunk to. Without it, the chunks are not sealed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub recipient: Option<RecipientHex>,
-    /// How the shares are to be written; absent: compressed.
+    /// The encoding of the shares. Defaults to compressed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub encoding: Option<Encoding>,
-    /// Whether each chunk is to carry a proof over its permits.
+    /// Whether each chunk should include a proof for its permits.
     #[serde(skip_serializing_if = "is_false")]
     pub proof: bool,
-    /// The number of the first chunk that is wanted: those before it are neither computed nor charged. 0, or absent:
-    /// all.
+    /// The number of the first chunk to return. Earlier chunks are neither computed nor charged. Defaults to 0.
     #[serde(skip_serializing_if = "is_zero")]
     pub first_chunk: u32,
 }
 
 impl TimePermitRequest {
-    /// Reads a body, strictly.
+    /// Parses a body strictly.
     ///
     /// # Errors
     /// [`FieldError`] names the field and what was expected.
@@ -69,15 +68,15 @@ impl TimePermitRequest {
         if let Some(at) = request.identities.iter().position(|one| !seen.insert(one)) {
             return Err(FieldError::new(
                 format!("identities[{at}]"),
-                "was listed before",
+                "is a duplicate",
             ));
         }
         if request.from.plus_days(request.days.into()).is_none() {
-            return Err(FieldError::new("days", "reaches beyond the year 9999"));
+            return Err(FieldError::new("days", "extends past the year 9999"));
         }
         let (first, chunks) = (request.first_chunk, request.chunk_count());
         if first >= chunks {
-            let reason = format!("there are {chunks} chunks, from 0 on, so there is no {first}");
+            let reason = format!("there are {chunks} chunks, numbered from 0, so chunk {first} does not exist");
             return Err(FieldError::new("first_chunk", reason));
         }
         Ok(request)
@@ -88,24 +87,24 @@ impl TimePermitRequest {
         to_json(self)
     }
 
-    /// How many chunks the identities make, those before [`Self::first_chunk`] included.
+    /// The total number of chunks, including those before [`Self::first_chunk`].
     pub fn chunk_count(&self) -> u32 {
         let chunks = self.identities.len().div_ceil(self.identities_in_a_chunk());
-        u32::try_from(chunks).expect("1,000 identities make fewer")
+        u32::try_from(chunks).expect("1,000 identities make at most 1,000 chunks")
     }
 
-    /// The identities of a chunk: none behind the last.
+    /// The identities in a chunk. Empty past the last chunk.
     pub fn identities_of(&self, chunk: u32) -> &[IdentityHex] {
         let mut chunks = self.identities.chunks(self.identities_in_a_chunk());
         chunks.nth(chunk as usize).unwrap_or_default()
     }
 
-    /// The numbers of the chunks that are wanted: from [`Self::first_chunk`] on.
+    /// The numbers of the requested chunks, starting at [`Self::first_chunk`].
     pub fn wanted(&self) -> Range<u32> {
         self.first_chunk..self.chunk_count()
     }
 
-    /// The wanted chunks that fit in one document, at most [`MAX_DOCUMENT_CHUNKS`]. The rest need another request.
+    /// The requested chunks that fit in one document, at most [`MAX_DOCUMENT_CHUNKS`]. The rest need another request.
     pub fn wanted_in_a_document(&self) -> Range<u32> {
         let Range { start, end } = self.wanted();
         start..end.min(start.saturating_add(MAX_DOCUMENT_CHUNKS))
@@ -120,19 +119,19 @@ impl TimePermitRequest {
         before(chunks.end).saturating_sub(before(chunks.start)) * usize::from(self.days)
     }
 
-    /// The last of the days asked for.
+    /// The last requested day.
     pub fn last_day(&self) -> PermitDate {
         let more = u32::from(self.days).saturating_sub(1);
         self.from.plus_days(more).unwrap_or(self.from)
     }
 
-    /// The days asked for, in order.
+    /// The requested days, in order.
     pub fn each_day(&self) -> impl Iterator<Item = PermitDate> + use<> {
         let from = self.from;
         (0..u32::from(self.days)).filter_map(move |offset| from.plus_days(offset))
     }
 
-    /// Every identity and day of a chunk, in the order of the reply: identity by identity, the days of each in a row.
+    /// Every identity and day in a chunk, in reply order: by identity, then by day.
     pub fn permits_of(&self, chunk: u32) -> impl Iterator<Item = (IdentityHex, PermitDate)> + '_ {
         let identities = self.identities_of(chunk).iter();
         identities.flat_map(move |identity| self.each_day().map(|day| (*identity, day)))
@@ -150,11 +149,11 @@ pub struct IssuedPermit {
     pub identity: IdentityHex,
     /// The permit's day, in UTC.
     pub day: PermitDate,
-    /// `s * A_T`, `A_T = H1(day, identity)`: G1 in the encoding asked for.
+    /// `s * A_T`, `A_T = H1(day, identity)`: a G1 point in the requested encoding.
     pub share: ShareHex,
 }
 
-/// An identity that is given none of the days asked for, because it is revoked.
+/// A revoked identity, which gets no permit for any of the requested days.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RevokedIdentity {
     /// The revoked identity.
@@ -166,16 +165,17 @@ pub struct RevokedIdentity {
 /// Some of the permits that a [`TimePermitRequest`] asks for.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PermitChunk {
-    /// One for each of [`TimePermitRequest::permits_of`] whose identity is not in `revoked`, in that order.
+    /// One permit for each entry of [`TimePermitRequest::permits_of`], in that order, except for the identities in
+    /// `revoked`.
     pub permits: Vec<IssuedPermit>,
     /// Identities that get no permits, in request order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub revoked: Vec<RevokedIdentity>,
-    /// The master key they were made with.
+    /// The master key that issued the permits.
     pub key: KeyVersion,
     /// That key's commitment.
     pub commitment: CommitmentHex,
-    /// One proof over all permits in order, if one was asked for and there are any; its context is
+    /// One proof for all the permits, in order. Present if it was requested and the chunk has permits. Its context is
     /// [`super::share_proof_context`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub proof: Option<ProofHex>,
@@ -184,7 +184,7 @@ pub struct PermitChunk {
 }
 
 impl PermitChunk {
-    /// Reads a chunk whose signature has been verified, and that has been opened if it was sealed.
+    /// Parses a chunk. The caller has verified its signature, and decrypted it if it was sealed.
     ///
     /// # Errors
     /// [`FieldError`] says what is wrong.
@@ -202,9 +202,9 @@ impl PermitChunk {
 /// [`SealedReply`](crate::sealed::SealedReply) if a recipient was named.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TimePermitReply<C = PermitChunk> {
-    /// The chunks from [`TimePermitRequest::first_chunk`] on, [`MAX_DOCUMENT_CHUNKS`] at the most.
+    /// At most [`MAX_DOCUMENT_CHUNKS`] chunks, starting at [`TimePermitRequest::first_chunk`].
     pub chunks: Vec<C>,
-    /// The `first_chunk` to ask for next; absent when these were the last.
+    /// The `first_chunk` for the next request. Absent if no chunks remain.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next_chunk: Option<u32>,
 }

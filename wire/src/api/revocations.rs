@@ -7,7 +7,7 @@ use super::fields::{FieldError, IdentityHex, PermitDate};
 use super::object::Fields;
 use super::shares::{from_json, to_json};
 
-/// The most revocations in one page of a list.
+/// The maximum number of revocations on one page.
 pub const MAX_REVOCATIONS: usize = 1000;
 
 /// Body of `POST /v1/revocations`.
@@ -15,13 +15,13 @@ pub const MAX_REVOCATIONS: usize = 1000;
 pub struct RevokeRequest {
     /// SHA-256 of the `mpin_id`.
     pub identity: IdentityHex,
-    /// No permits for this day and later ones, as far as none have been issued; absent: today.
+    /// The first day without permits. Permits already issued stay valid. Defaults to today.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub from: Option<PermitDate>,
 }
 
 impl RevokeRequest {
-    /// Reads a body, strictly.
+    /// Parses a body strictly.
     ///
     /// # Errors
     /// [`FieldError`] names the field and what was expected.
@@ -49,7 +49,7 @@ pub struct LiftRequest {
 }
 
 impl LiftRequest {
-    /// Reads a body, strictly.
+    /// Parses a body strictly.
     ///
     /// # Errors
     /// [`FieldError`] names the field and what was expected.
@@ -71,11 +71,11 @@ impl LiftRequest {
 pub struct RevocationInfo {
     /// The device's identity.
     pub identity: IdentityHex,
-    /// No permit is issued for this day or a later one: never before the day after the last permit that may have left.
+    /// The first day without permits. It is always later than the last permit that the D-TA may have issued.
     pub effective_from: PermitDate,
     /// When it was revoked, seconds since 1970.
     pub revoked_at: u64,
-    /// The roles whose keys can get permits all the same: `enrol` while a master key of suite MILAGRO is served.
+    /// The roles whose keys can still obtain permits: `enrol`, while the D-TA serves a master key of suite MILAGRO.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub not_enforced_against: Vec<Role>,
 }
@@ -98,7 +98,7 @@ impl RevocationInfo {
 /// The query of `GET /v1/revocations`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RevocationQuery {
-    /// `after`: only identities after this one, in their order as numbers.
+    /// `after`: list only identities after this one, in numeric order.
     pub after: Option<IdentityHex>,
 }
 
@@ -120,23 +120,24 @@ impl RevocationQuery {
         Ok(Self { after: Some(after) })
     }
 
-    /// The query, without its `?`; none for the first page.
+    /// The query, without its `?`. `None` for the first page.
     pub fn to_text(&self) -> Option<String> {
         self.after.map(|identity| format!("after={identity}"))
     }
 }
 
-/// Body of the reply to `GET /v1/revocations`: a page of the customer's revocations, in the order of identities.
+/// Body of the reply to `GET /v1/revocations`: a page of the customer's revocations, sorted by identity.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RevocationList {
     /// At most [`MAX_REVOCATIONS`].
     pub revocations: Vec<RevocationInfo>,
-    /// How many there are on all pages.
+    /// The number of revocations on all pages together.
     pub total: u64,
-    /// How many more there are whose identities the D-TA does not know, since it has them from its log: see `docs/api.md`.
+    /// The number of additional revocations that the D-TA recovered from its log, which holds no identities. See
+    /// `docs/api.md`.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub unnamed: u64,
-    /// `after` of the next page; absent on the last.
+    /// The `after` value for the next page. Absent on the last page.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next: Option<IdentityHex>,
 }

@@ -1,4 +1,4 @@
-//! Requests and replies of the calls that issue shares; those for time permits are in `permits`.
+//! Requests and replies for client and server shares. Time permits are in `permits`.
 
 use std::io;
 
@@ -16,22 +16,22 @@ use super::object::Fields;
 pub struct ClientShareRequest {
     /// SHA-256 of the `mpin_id`.
     pub identity: IdentityHex,
-    /// The master key; absent: the only live one.
+    /// The master key. Defaults to the only live one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub key: Option<KeyVersion>,
-    /// The key that the reply is to be sealed to; absent: an open reply.
+    /// The key to seal the reply to. Without it, the reply is not sealed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub recipient: Option<RecipientHex>,
-    /// How the share is to be written; absent: compressed.
+    /// The encoding of the share. Defaults to compressed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub encoding: Option<Encoding>,
-    /// Whether the reply is to carry a proof that the share fits the commitment.
+    /// Whether the reply should include a proof that the share matches the commitment.
     #[serde(skip_serializing_if = "is_false")]
     pub proof: bool,
 }
 
 impl ClientShareRequest {
-    /// Reads a body, strictly.
+    /// Parses a body strictly.
     ///
     /// # Errors
     /// [`FieldError`] names the field and what was expected.
@@ -57,13 +57,13 @@ impl ClientShareRequest {
 /// Body of the reply to [`ClientShareRequest`].
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClientShareReply {
-    /// `s * A`, `A = H1(identity)`: G1 in the encoding asked for, 48 bytes if compressed.
+    /// `s * A`, `A = H1(identity)`: a G1 point in the requested encoding, 48 bytes if compressed.
     pub share: ShareHex,
-    /// The master key it was made with.
+    /// The master key that issued the share.
     pub key: KeyVersion,
     /// That key's commitment. A client compares it with its pin, and trusts only the pin.
     pub commitment: CommitmentHex,
-    /// The proof, if one was asked for; its context is [`super::share_proof_context`].
+    /// The proof, if requested. Its context is [`super::share_proof_context`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub proof: Option<ProofHex>,
     /// 32 random bytes.
@@ -88,19 +88,19 @@ impl ClientShareReply {
 /// Body of `POST /v1/server-shares`; an empty object is enough.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct ServerShareRequest {
-    /// The master key; absent: the only live one.
+    /// The master key. Defaults to the only live one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub key: Option<KeyVersion>,
-    /// The key that the reply is to be sealed to; absent: an open reply.
+    /// The key to seal the reply to. Without it, the reply is not sealed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub recipient: Option<RecipientHex>,
-    /// How the share is to be written; absent: compressed.
+    /// The encoding of the share. Defaults to compressed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub encoding: Option<Encoding>,
 }
 
 impl ServerShareRequest {
-    /// Reads a body, strictly.
+    /// Parses a body strictly.
     ///
     /// # Errors
     /// [`FieldError`] names the field and what was expected.
@@ -124,10 +124,10 @@ impl ServerShareRequest {
 /// Body of the reply to [`ServerShareRequest`].
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServerShareReply {
-    /// `s * Q`: G2 in the encoding asked for, 96 bytes if compressed. It needs no proof: a pairing
+    /// `s * Q`: a G2 point in the requested encoding, 96 bytes if compressed. It needs no proof, because a pairing
     /// checks it against the commitment.
     pub share: ShareHex,
-    /// The master key it was made with.
+    /// The master key that issued the share.
     pub key: KeyVersion,
     /// That key's commitment.
     pub commitment: CommitmentHex,
@@ -159,7 +159,7 @@ pub(crate) fn to_json<T: Serialize>(value: &T) -> Vec<u8> {
     serde_json::to_vec(value).expect("bodies hold strings, integers and booleans only")
 }
 
-/// As [`to_json`], into memory of the right size: a vector that grows leaves copies of shares behind.
+/// As [`to_json`], but sizes the buffer in advance. A growing vector would leave copies of shares in memory.
 pub(crate) fn to_secret_json<T: Serialize>(value: &T) -> Zeroizing<Vec<u8>> {
     let holds = "bodies hold strings, integers and booleans only";
     let mut length = Length(0);
@@ -169,7 +169,7 @@ pub(crate) fn to_secret_json<T: Serialize>(value: &T) -> Zeroizing<Vec<u8>> {
     json
 }
 
-/// Counts what is written.
+/// Counts the bytes written to it.
 struct Length(usize);
 
 impl io::Write for Length {

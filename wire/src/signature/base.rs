@@ -1,13 +1,13 @@
-//! The signature base (RFC 9421 section 2.5), and header fields as it needs them.
+//! Builds the signature base (RFC 9421 section 2.5), and reads the header fields that go into it.
 
 use super::MAX_FIELD;
 use super::structured::{Component, SignatureInput};
 
-/// Builds the signature base: one line for each covered component, then `@signature-params`.
-/// `value` gives the value of a component, or `None` for one that there is no value for.
+/// Builds the signature base: one line for each covered component, then `@signature-params`. `value` returns a
+/// component's value, or `None` if it has none.
 ///
 /// # Errors
-/// The identifier of the component without a value.
+/// The identifier of a component that has no value.
 pub(super) fn signature_base<'v>(
     input: &SignatureInput<'_>,
     value: impl Fn(&Component<'_>) -> Option<std::borrow::Cow<'v, str>>,
@@ -30,8 +30,8 @@ pub(super) fn query_component(query: Option<&str>) -> String {
 
 /// The value of a header field that must occur on at most one line.
 ///
-/// Folded lines, control characters, bytes that are not ASCII and space at either end are refused:
-/// intermediaries treat them differently.
+/// Refuses folded lines, control characters, non-ASCII bytes, and leading or trailing space, because intermediaries
+/// handle them inconsistently.
 ///
 /// # Errors
 /// What is wrong with the field.
@@ -58,7 +58,7 @@ pub(crate) fn single_field<'a>(
     match std::str::from_utf8(value) {
         Ok(text) if !text.is_empty() && clean(text) => Ok(Some(text)),
         _ => Err(format!(
-            "header field `{name}` must hold visible ASCII on one line, not empty, no space around"
+            "header field `{name}` must be visible ASCII on one line, not empty, with no leading or trailing space"
         )),
     }
 }

@@ -1,5 +1,5 @@
-//! The certificate of the response key: the node key's word that this key, made in memory at
-//! unlock, signs this authority's responses.
+//! The response key's certificate. The authority generates that key in memory at unlock, and the node key certifies
+//! that it signs this authority's responses.
 //!
 //! The signed message is `dta response key v1`, a line feed, and the canonical JSON of the
 //! statement: `{"authority":HEX64,"created":SECONDS,"node":NAME,"public_key":HEX64,"v":1}`.
@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::api::AuthorityIdHex;
 use crate::keys::{KeyError, VerifyingKey};
 
-/// What the node key says about the response key.
+/// The statement about the response key that the node key signs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ResponseStatement {
@@ -21,12 +21,12 @@ pub struct ResponseStatement {
     pub node: String,
     /// The response key: Ed25519, 32 bytes in lower-case hex.
     pub public_key: String,
-    /// When it was made: seconds since 1970.
+    /// When the key was created, in seconds since 1970.
     pub created: u64,
 }
 
 impl ResponseStatement {
-    /// The statement about a response key made now.
+    /// The statement for a newly created response key.
     pub fn new(
         authority: AuthorityIdHex,
         node: impl Into<String>,
@@ -48,7 +48,7 @@ impl ResponseStatement {
         [PREFIX, &json].concat()
     }
 
-    /// The certificate, with the node key's signature of 64 bytes over [`Self::message`].
+    /// Builds the certificate from the node key's 64-byte signature over [`Self::message`].
     pub fn certify(self, signature: &[u8; 64]) -> ResponseCertificate {
         ResponseCertificate {
             statement: self,
@@ -68,7 +68,7 @@ pub struct ResponseCertificate {
 }
 
 impl ResponseCertificate {
-    /// Verifies the certificate against pinned values: the response key.
+    /// Verifies the certificate against the pinned values, and returns the response key.
     ///
     /// # Errors
     /// [`CertificateError`] says what is wrong.
@@ -96,10 +96,10 @@ impl ResponseCertificate {
     }
 }
 
-/// A response key's certificate does not hold.
+/// Why a response key's certificate is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CertificateError {
-    /// A later format.
+    /// An unsupported format version.
     #[error("the response key's certificate has version {0}, expected 1")]
     Version(u8),
     /// Not signed by the pinned node key.
@@ -115,7 +115,7 @@ pub enum CertificateError {
     #[error("the certified response key is not an Ed25519 key")]
     NotEd25519,
     /// The certified key cannot be read.
-    #[error("the certified response key: {0}")]
+    #[error("the certified response key is invalid: {0}")]
     Key(#[from] KeyError),
 }
 

@@ -9,7 +9,8 @@ use super::shape::SIGNATURE_INPUT;
 /// Use it only to choose the queue in which the request waits for its signature check.
 pub fn claimed_keyid(parts: &RequestParts<'_>) -> Option<String> {
     let field = single_field(&parts.headers, SIGNATURE_INPUT).ok()??;
-    // The verifier parses the field. No other part of a request that it accepts can hold this text.
+    // A text search is enough, because the verifier parses the field later. In a request that it accepts, this text
+    // cannot occur anywhere else.
     let (_, rest) = field.split_once(";keyid=\"")?;
     Some(rest.split_once('"')?.0.to_owned())
 }

@@ -1,8 +1,8 @@
 //! The strict RFC 9421 profile `dta-v1`, for requests, and `dta-v1-response`, for responses.
 //!
-//! RFC 9421 leaves a verifier many choices; every one of them is made here, once, to the strict
-//! side. A signed request has exactly one signature, over exactly these components, each once, in
-//! any order and without parameters:
+//! RFC 9421 leaves a verifier many choices. This module makes all of them, and always takes the strict option. A signed
+//! request has exactly one signature. It covers exactly these components, each once, in any order and without
+//! parameters:
 //!
 //! `@method @authority @path @query content-digest content-type dta-authority`
 //!
@@ -11,11 +11,11 @@
 //! be in the canonical form of RFC 9651, with one member each, so that there is only one way to
 //! read them. `@authority` is never taken from the request: it is the verifier's own name.
 //!
-//! A response is signed by the response key and bound to its request, see [`verify_response`]; the
-//! node key vouches for the response key, see [`ResponseCertificate`].
+//! The response key signs each response and binds it to its request (see [`verify_response`]). The node key certifies
+//! the response key (see [`ResponseCertificate`]).
 //!
-//! What this module does not do: remember nonces. The authority burns `(keyid, nonce)` after a
-//! request was verified, and keeps it until `expires` plus [`SKEW_SECONDS`].
+//! This module does not remember nonces. The authority burns `(keyid, nonce)` after it verifies a request, and keeps
+//! the pair until `expires` plus [`SKEW_SECONDS`].
 
 mod base;
 mod certificate;
@@ -54,7 +54,7 @@ pub const RESPONSE_TAG: &str = "dta-v1-response";
 pub const WINDOW_SECONDS: u64 = 60;
 /// How far two clocks may differ, in seconds.
 pub const SKEW_SECONDS: u64 = 5;
-/// The longest value of a header field that takes part in a signature, in bytes.
+/// The maximum length of a header field used in a signature, in bytes.
 pub const MAX_FIELD: usize = 1024;
 
 /// The field that carries the authority id of the D-TA that a request is meant for.
@@ -65,7 +65,7 @@ pub const DTA_AUTHORITY: &str = "dta-authority";
 pub struct RequestParts<'a> {
     /// The method, e.g. `POST`.
     pub method: &'a str,
-    /// The path as it stands in the request line: absolute, not decoded, without the query.
+    /// The path as it appears in the request line: absolute, not decoded, without the query.
     pub path: &'a str,
     /// The query without its `?`; `None` if the request line has no `?`.
     pub query: Option<&'a str>,
@@ -78,7 +78,7 @@ pub struct RequestParts<'a> {
 pub struct Nonce(String);
 
 impl Nonce {
-    /// From 16 random bytes of the caller: 22 characters.
+    /// Encodes the caller's 16 random bytes as 22 characters.
     pub fn from_random(bytes: [u8; 16]) -> Nonce {
         Nonce(URL_SAFE_NO_PAD.encode(bytes))
     }

@@ -13,7 +13,7 @@ use super::{DTA_AUTHORITY, Nonce, REQUEST_TAG, RequestParts, WINDOW_SECONDS, con
 use crate::keys::{Algorithm, KeyError, SigningKey, VerifyingKey};
 use crate::problem::{Problem, ProblemType};
 
-/// What the verifier knows itself and never takes from a request.
+/// Values that the verifier knows itself and never takes from a request.
 #[derive(Clone, Copy, Debug)]
 pub struct Expected<'a> {
     /// Its public name, as clients write it in their URL: host in lower case, and the port unless
@@ -32,11 +32,11 @@ pub struct VerifiedRequest {
     pub keyid: String,
     /// Its algorithm.
     pub algorithm: Algorithm,
-    /// The nonce: to be burnt under this `keyid`.
+    /// The nonce. The caller must burn it under this `keyid`.
     pub nonce: Nonce,
     /// When it was signed: seconds since 1970.
     pub created: u64,
-    /// Until when it holds: seconds since 1970.
+    /// When the signature expires, in seconds since 1970.
     pub expires: u64,
     /// The value of the `Signature` field, which the response's signature covers.
     pub signature_field: String,
@@ -52,7 +52,7 @@ pub struct VerifiedRequest {
 /// (`bad-signature`, with the signature base).
 ///
 /// # Errors
-/// A [`Problem`] whose detail says what was expected. It tells nothing that the caller did not send.
+/// A [`Problem`] whose detail says what was expected. It reveals nothing that the caller did not send.
 pub fn verify_request(
     parts: &RequestParts<'_>,
     body: &[u8],
@@ -99,7 +99,7 @@ pub fn signers_time(
     Some((claim.shape.keyid, claim.shape.created))
 }
 
-/// A request whose signature holds, and whose body is still to come.
+/// A request with a valid signature, whose body has not arrived yet.
 pub struct VerifiedHead(Claim);
 
 impl VerifiedHead {
@@ -113,7 +113,7 @@ impl VerifiedHead {
         self.0.shape.keyid.clone()
     }
 
-    /// Compares the body that came with the signed digest.
+    /// Checks the received body against the signed digest.
     ///
     /// # Errors
     /// `bad-signature`, with the signature base.
@@ -122,8 +122,7 @@ impl VerifiedHead {
     }
 }
 
-/// A request of a good shape for this verifier, from a known key. Time, digest and signature are
-/// still to be compared.
+/// A well-formed request for this verifier, naming a known key. Its time, digest and signature are not checked yet.
 struct Claim {
     shape: Shape,
     key: VerifyingKey,
@@ -171,7 +170,7 @@ impl Claim {
     fn check_signature(&self) -> Result<(), Problem> {
         self.key
             .verify(self.shape.base.as_bytes(), &self.shape.signature)
-            .map_err(|_| self.bad("the signature does not fit key and signature base"))
+            .map_err(|_| self.bad("the signature does not fit the key and the signature base"))
     }
 
     fn bad(&self, detail: &str) -> Problem {
@@ -192,7 +191,7 @@ impl Claim {
     }
 }
 
-/// The `keyid` that a request claims, of whatever shape it otherwise is; for counting refusals.
+/// The `keyid` that a request claims, even if the request is otherwise malformed. Used to count refusals.
 pub fn request_keyid(parts: &RequestParts<'_>) -> Option<String> {
     let value = single_field(&parts.headers, SIGNATURE_INPUT).ok()??;
     let input = SignatureInput::parse(value).ok()?;
@@ -214,7 +213,7 @@ pub struct RequestToSign<'a> {
     pub path: &'a str,
     /// The query without its `?`.
     pub query: Option<&'a str>,
-    /// The body, JSON; empty for none.
+    /// The JSON body, or empty if there is none.
     pub body: &'a [u8],
     /// The D-TA's public name, see [`Expected::public_authority`].
     pub public_authority: &'a str,
@@ -227,14 +226,14 @@ pub struct RequestToSign<'a> {
 pub struct Stamp {
     /// Now: seconds since 1970.
     pub created: u64,
-    /// Until when: at most [`WINDOW_SECONDS`] later.
+    /// The expiry time, at most [`WINDOW_SECONDS`] later.
     pub expires: u64,
     /// A nonce that was never used with this key.
     pub nonce: Nonce,
 }
 
 impl Stamp {
-    /// From now for the whole window, with a nonce from 16 random bytes of the caller.
+    /// A stamp valid from now for the whole window, with a nonce made from the caller's 16 random bytes.
     pub fn new(now_unix: u64, random: [u8; 16]) -> Stamp {
         Stamp {
             created: now_unix,
@@ -244,7 +243,7 @@ impl Stamp {
     }
 }
 
-/// A request that was signed.
+/// A signed request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SignedRequest {
     /// The header fields to send with it, names in lower case.
@@ -253,7 +252,7 @@ pub struct SignedRequest {
     pub signature_base: String,
 }
 
-/// Signs a request. A body brings the fields `content-type` and `content-digest` along.
+/// Signs a request. If it has a body, also adds the fields `content-type` and `content-digest`.
 ///
 /// # Errors
 /// [`KeyError::Library`] if signing fails.

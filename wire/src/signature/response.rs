@@ -1,10 +1,11 @@
 //! Signing and verifying responses.
 //!
-//! The response key's signature covers `@status content-digest content-type dta-checkpoint` and, with `;req`, the
-//! request's `@method @path signature`; for an unsigned request only `@method @path`. The response to a request with a
-//! ticket covers the digest of ticket and body in a field of its own, `dta-ticket-digest`, in place of the request's
-//! `signature`. So one request cannot be answered with another's reply. Parameters: `created keyid alg tag`. Every
-//! response of a D-TA has a body, problems too.
+//! The response key's signature covers `@status content-digest content-type dta-checkpoint`. With `;req`, it also
+//! covers the request's `@method @path signature`, or only `@method @path` if the request is unsigned. For a request
+//! with a ticket, the field `dta-ticket-digest` replaces the request's `signature`, and holds the digest of the ticket
+//! and body. So nobody can answer one request with another's reply.
+//!
+//! The parameters are `created keyid alg tag`. Every response from a D-TA has a body, including problems.
 //!
 //! `dta-checkpoint` is the audit log's latest checkpoint, a note signed by the node key, as a byte sequence (RFC 8941,
 //! `:base64:`). This module does not interpret it. The response signature covers it, so nobody on the path can
@@ -35,10 +36,10 @@ pub struct RequestBinding<'a> {
     pub credential: Credential<'a>,
 }
 
-/// What a request came with.
+/// The credential sent with a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Credential<'a> {
-    /// Nothing.
+    /// No credential.
     None,
     /// A signature: the value of its `Signature` field.
     Signature(&'a str),
@@ -47,7 +48,7 @@ pub enum Credential<'a> {
 }
 
 impl<'a> Credential<'a> {
-    /// The credential of a request that is signed if it has this `Signature` field.
+    /// The credential for a request with this `Signature` field, or with none.
     pub fn of_signature(field: Option<&'a str>) -> Credential<'a> {
         field.map_or(Credential::None, Credential::Signature)
     }
@@ -88,7 +89,7 @@ pub struct ResponseToSign<'a> {
     pub checkpoint: &'a str,
 }
 
-/// What of a response is covered besides its request.
+/// The parts of the response itself that the signature covers.
 struct Covered<'a> {
     status: u16,
     digest: &'a str,
@@ -96,8 +97,8 @@ struct Covered<'a> {
     checkpoint: &'a str,
 }
 
-/// Signs a response: the header fields to send with it, names in lower case, `content-type` and
-/// `content-digest` among them.
+/// Signs a response. Returns the header fields to send with it, including `content-type` and `content-digest`, with
+/// lower-case names.
 ///
 /// # Errors
 /// [`KeyError::Library`] if signing fails.
@@ -143,11 +144,11 @@ pub fn sign_response(
     Ok(fields)
 }
 
-/// Verifies a response against the request it is said to answer.
+/// Verifies a response against the request that it claims to answer.
 ///
 /// # Errors
-/// [`ResponseError`] says what is wrong. [`ResponseError::OtherKey`] may mean that the
-/// authority was unlocked again: the caller fetches the certificate again, once.
+/// [`ResponseError`] says what is wrong. [`ResponseError::OtherKey`] may mean that the authority was unlocked again.
+/// The caller should then refetch the certificate once.
 pub fn verify_response(
     parts: &ResponseParts<'_>,
     body: &[u8],
@@ -212,10 +213,10 @@ pub enum ResponseError {
     /// A field cannot be read.
     #[error("the response's signature cannot be read: {0}")]
     Malformed(String),
-    /// Not exactly the components and parameters of the profile.
-    #[error("the response's signature does not cover what it must, bound to this request")]
+    /// The signature does not have exactly the profile's components and parameters.
+    #[error("the response's signature does not cover the required parts of the response and this request")]
     Coverage,
-    /// Signed by another key than the certified one.
+    /// Signed by a key other than the certified one.
     #[error("the response is signed by key {found}, not by the certified response key {expected}")]
     OtherKey {
         /// The `keyid` of the certified key.
@@ -223,11 +224,11 @@ pub enum ResponseError {
         /// The `keyid` that the response names.
         found: String,
     },
-    /// The body is not the signed one.
+    /// The body does not match the signed digest.
     #[error("the response's body does not fit its signed digest")]
     Digest,
-    /// The signature does not fit: forged, altered, or made for another request.
-    #[error("the response's signature does not fit: it was altered or answers another request")]
+    /// The signature is invalid: the response was forged or altered, or answers another request.
+    #[error("the response's signature does not fit: the response was altered or answers another request")]
     BadSignature,
     /// Signed too long ago, or in the future.
     #[error("this machine's clock is {} s {} the D-TA's: the response was signed at {created}, but it is {now} here",
@@ -245,11 +246,11 @@ impl ResponseError {
     /// What the user can do about this error.
     pub fn remedy(&self) -> Option<&'static str> {
         Some(match self {
-            ResponseError::Stale { .. } => "check your clock; the D-TA's may differ by 5 s at most",
+            ResponseError::Stale { .. } => "check your clock; it may differ from the D-TA's by at most 5 s",
             ResponseError::OtherKey { .. } => {
-                "repeat; the authority may have been unlocked anew in between"
+                "try again; the authority may have been unlocked again in the meantime"
             }
-            _ => "do not use the reply: something between you and the D-TA answered instead of it",
+            _ => "do not use the reply: something between you and the D-TA answered in its place",
         })
     }
 }
@@ -280,7 +281,7 @@ fn base(
     signature_base(input, |component| {
         let of_request = !component.parameters.is_empty();
         Some(match (&*component.name, of_request) {
-            // Never the response's own word for it.
+            // Take the digest from the request, never from the response's own field.
             (TICKET_DIGEST, false) => match request.credential {
                 Credential::Ticket(digest) => Cow::from(digest.field()),
                 _ => return None,
@@ -301,7 +302,7 @@ fn base(
     .ok()
 }
 
-/// The `created` of parameters that are exactly the profile's and name this key.
+/// Checks that the parameters are exactly the profile's and name this key. Returns `created`.
 fn check_parameters(
     parameters: &[(&str, Bare<'_>)],
     key: &VerifyingKey,

@@ -28,9 +28,9 @@ const PARAMETERS: [&str; 6] = ["created", "expires", "nonce", "keyid", "alg", "t
 /// Whether a request has a body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Content {
-    /// It has none, or an empty one.
+    /// No body, or an empty one.
     Absent,
-    /// It has one.
+    /// A non-empty body.
     Present,
 }
 
@@ -60,7 +60,7 @@ fn insufficient(detail: impl Into<String>) -> Problem {
     Problem::new(ProblemType::InsufficientCoverage, detail)
 }
 
-/// Everything that can be said of a request without knowing the key or the time.
+/// The parts of a request that can be checked without the key or the time.
 pub(super) struct Shape {
     /// The signature base, with the verifier's own name as `@authority`.
     pub(super) base: String,
@@ -164,7 +164,7 @@ fn base(
     .map_err(|missing| malformed(format!("covered component {missing} is not in the request")))
 }
 
-/// The target must be what an origin server reads one way only.
+/// Refuses a request target that an origin server could read in more than one way.
 pub(crate) fn check_target(parts: &RequestParts<'_>) -> Result<(), Problem> {
     let visible = |text: &str| text.bytes().all(|byte| (b'!'..=b'~').contains(&byte));
     let token = |text: &str| text.bytes().all(|byte| byte.is_ascii_uppercase());
@@ -172,13 +172,13 @@ pub(crate) fn check_target(parts: &RequestParts<'_>) -> Result<(), Problem> {
         return Err(malformed("the method must be upper-case letters"));
     }
     if !parts.path.starts_with('/') || !visible(parts.path) || parts.path.contains(['?', '#']) {
-        return Err(malformed("the path must be absolute and of visible ASCII"));
+        return Err(malformed("the path must be absolute and contain only visible ASCII"));
     }
     if parts
         .query
         .is_some_and(|query| !visible(query) || query.contains('#'))
     {
-        return Err(malformed("the query must be of visible ASCII"));
+        return Err(malformed("the query must contain only visible ASCII"));
     }
     Ok(())
 }

@@ -2,8 +2,8 @@
 //! member, whose value is either an inner list of strings with parameters (`Signature-Input`) or a
 //! byte sequence (`Signature`, `Content-Digest`).
 //!
-//! Only the canonical serialisation is accepted, that is what a conforming serialiser writes.
-//! So no two readers can understand one text differently.
+//! The parser accepts only the canonical serialisation, which is what a conforming serialiser writes. So no two parsers
+//! can read the same text differently.
 
 use std::borrow::Cow;
 use std::fmt::Write as _;
@@ -11,7 +11,7 @@ use std::fmt::Write as _;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
-/// Room for the profile's components, or its parameters.
+/// Enough capacity for the profile's components or parameters.
 const USUAL_MEMBERS: usize = 8;
 
 /// Why a field cannot be read.
@@ -24,7 +24,7 @@ pub(super) struct Unreadable(pub(super) String);
 pub(super) struct Component<'a> {
     /// The name, e.g. `@method`.
     pub(super) name: Cow<'a, str>,
-    /// Boolean parameters as they are written, e.g. `;req`; other kinds are unreadable.
+    /// Boolean parameters as written, e.g. `;req`. The parser refuses other kinds.
     pub(super) parameters: &'a str,
 }
 
@@ -244,7 +244,7 @@ impl<'a> Reader<'a> {
         Ok(self.run(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_' | b'-' | b'.' | b'*')))
     }
 
-    /// Takes ASCII characters for as long as they fit.
+    /// Consumes ASCII characters while `fits` accepts them.
     fn run(&mut self, fits: impl Fn(u8) -> bool) -> &'a str {
         let rest = self.rest();
         let length = rest
@@ -322,7 +322,7 @@ impl<'a> Reader<'a> {
                 Some(c @ ' '..='~') => text.to_mut().push(c),
                 Some(_) => {
                     return Err(Unreadable(
-                        "a string with a character that is not ASCII".into(),
+                        "a string with a non-ASCII character".into(),
                     ));
                 }
                 None => return Err(Unreadable("a string without its end".into())),

@@ -272,7 +272,7 @@ proptest! {
         let flip_text = |text: &mut String| {
             let mut bytes = std::mem::take(text).into_bytes();
             flip(&mut bytes);
-            // Outside ASCII it would not even arrive as text.
+            // A non-ASCII value would not even arrive as text.
             *text = String::from_utf8(bytes).unwrap_or_else(|_| "\u{7f}".to_owned());
         };
         match field {
@@ -293,8 +293,8 @@ proptest! {
         let lookup = |keyid: &str| {
             (keyid == key().verifying_key().keyid()).then(|| key().verifying_key().clone())
         };
-        // Two flips change nothing that counts: the case of hex is not touched here, and the label
-        // is not signed; a new label in one field only is refused, so everything is.
+        // Two kinds of flip could be harmless, but neither is accepted here. The case of hex digits is not touched. The
+        // label is not signed, but changing it in only one field is refused.
         prop_assert!(verify_request(&parts, &body, &expected(NOW), lookup).is_err());
     }
 

@@ -1,7 +1,7 @@
-//! Tickets: a customer's server lets its user's device fetch one share by itself.
+//! Tickets: a customer's server lets a user's device fetch one share directly.
 //!
-//! A ticket is a JWS in compact form (RFC 7515), signed by a key of the role `ticket`, and says who
-//! may have what from which D-TA, until when, and sealed to which key:
+//! A ticket is a JWS in compact form (RFC 7515), signed by a key with the role `ticket`. It states who may fetch what
+//! from which D-TA, until when, and which key the reply is sealed to:
 //!
 //! ```text
 //! {"alg":"EdDSA","kid":KEYID,"typ":"dta-ticket+jwt"}
@@ -9,18 +9,17 @@
 //!  "op":"client-share","sub":IDENTITY}
 //! ```
 //!
-//! One for time permits has `"op":"time-permit"` and, as `last`, the last day for which they may be.
+//! A ticket for time permits has `"op":"time-permit"`, and `last` gives the last day that it allows.
 //!
-//! The device sends it as `Authorization: DTA-Ticket ...` with the body of the call, which must name
-//! that identity, and as `recipient` a key of that thumbprint. The reply is sealed to it: who steals
-//! a ticket can neither read what it gives nor have it given to himself.
+//! The device sends the ticket as `Authorization: DTA-Ticket ...`. The request body must name the ticket's identity,
+//! and a `recipient` key with the ticket's thumbprint. The reply is sealed to that key, so a thief who steals a ticket
+//! can neither read the reply nor redirect it to another key.
 //!
-//! JOSE leaves a verifier many choices; every one is made here. The two parts hold exactly these
-//! members, none twice; a key in the header (`jwk jku x5u x5c`) and `crit` are refused like any other
-//! member. The algorithm is the registered key's. What is not base64url without padding, byte for
-//! byte, is refused.
+//! JOSE leaves a verifier many choices, and this module makes all of them. The header and the claims have exactly these
+//! members, with no duplicates. Any other member is refused, including `crit` and a key in the header (`jwk jku x5u
+//! x5c`). The algorithm must be that of the registered key. Every part must be canonical base64url without padding.
 //!
-//! What this module does not do: remember ids. The authority burns `(keyid, jti)`.
+//! This module does not remember ticket ids. The authority burns `(keyid, jti)`.
 
 mod verify;
 
@@ -46,7 +45,7 @@ pub const SCHEME: &str = "DTA-Ticket";
 pub const TYPE: &str = "dta-ticket+jwt";
 /// The longest time from now to `exp`, in seconds.
 pub const LIFE_SECONDS: u64 = 300;
-/// The field of a response to a request with a ticket: which request it answers.
+/// The response field that identifies the request, if the request had a ticket.
 pub const TICKET_DIGEST: &str = "dta-ticket-digest";
 
 named!(
@@ -59,13 +58,13 @@ named!(
     }
 );
 
-/// What a ticket gives: `op`, and `last` where it has a meaning.
+/// What a ticket grants: `op`, and `last` for time permits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "op", rename_all = "kebab-case")]
 pub enum Grant {
     /// One client share.
     ClientShare,
-    /// Time permits for days that the customer's policy allows, none of them after this one.
+    /// Time permits for the days that the customer's policy allows, up to and including `last`.
     TimePermit {
         /// The last day, in UTC.
         last: PermitDate,
@@ -73,7 +72,7 @@ pub enum Grant {
 }
 
 impl Grant {
-    /// What it is for.
+    /// The operation that this grant allows.
     pub fn operation(self) -> TicketOperation {
         match self {
             Grant::ClientShare => TicketOperation::ClientShare,
@@ -82,16 +81,16 @@ impl Grant {
     }
 }
 
-/// What a ticket says.
+/// A ticket's claims.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Ticket {
     /// The D-TA that it is for.
     #[serde(rename = "aud")]
     pub audience: AuthorityIdHex,
-    /// Whose key opens the reply.
+    /// Identifies the key that opens the reply.
     #[serde(rename = "cnf")]
     pub confirmation: Confirmation,
-    /// Until when it holds: seconds since 1970, at most [`LIFE_SECONDS`] from now.
+    /// When it expires, in seconds since 1970. At most [`LIFE_SECONDS`] from now.
     #[serde(rename = "exp")]
     pub expires: u64,
     /// The customer, by its name in that D-TA's registry.
@@ -100,7 +99,7 @@ pub struct Ticket {
     /// Its id, never used before with this signing key.
     #[serde(rename = "jti", serialize_with = "as_text")]
     pub id: Nonce,
-    /// What it gives.
+    /// What it grants.
     #[serde(flatten)]
     pub grant: Grant,
     /// The identity that the ticket is for.
@@ -116,7 +115,7 @@ pub struct Confirmation {
 }
 
 impl Ticket {
-    /// Signs it: the ticket in compact form.
+    /// Signs the ticket and returns it in compact form.
     ///
     /// # Errors
     /// [`KeyError::Library`] if signing fails.

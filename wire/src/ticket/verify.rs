@@ -13,30 +13,30 @@ use crate::keys::VerifyingKey;
 use crate::problem::{Problem, ProblemType};
 use crate::signature::{Expected, RequestParts, SKEW_SECONDS, check_target, single_field};
 
-/// The longest name of a customer, in characters.
+/// The maximum length of a customer's name, in characters.
 const MAX_ISSUER: usize = 64;
 
-/// A ticket whose signature holds. Its id is not burnt yet, and the body is still to be compared.
+/// A ticket with a valid signature. Its id is not burnt yet, and the request body is not checked yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VerifiedTicket {
     /// The key that signed it.
     pub keyid: String,
-    /// What it says.
+    /// The ticket's claims.
     pub ticket: Ticket,
     text: String,
 }
 
 impl VerifiedTicket {
-    /// The request that it came with.
+    /// The digest of this ticket and the request body.
     pub fn digest(&self, body: &[u8]) -> TicketDigest {
         TicketDigest::of(&self.text, body)
     }
 
-    /// Compares what a body asks for with what the ticket is for.
+    /// Checks that the ticket allows what the body asks for.
     ///
     /// # Errors
-    /// `recipient-required` without a recipient, `not-permitted` for another operation, identity or
-    /// recipient than the ticket's, or a later day.
+    /// `recipient-required` if there is no recipient. `not-permitted` if the operation, identity or recipient differs
+    /// from the ticket's, or a day is too late.
     pub fn check(
         &self,
         asked: Grant,
@@ -53,14 +53,14 @@ impl VerifiedTicket {
             (grant, _) => return denied(format!("the ticket is for {}", grant.operation())),
         }
         if identities != [self.ticket.subject] {
-            return denied("the ticket is for its own identity, and for no other".to_owned());
+            return denied("the ticket is valid only for the identity that it names".to_owned());
         }
         let Some(recipient) = recipient else {
-            let detail = "what a ticket gives is issued sealed only: name `recipient`";
+            let detail = "the reply to a ticket must be sealed: set `recipient`";
             return Err(Problem::new(ProblemType::RecipientRequired, detail));
         };
         if Thumbprint::of(recipient) != self.ticket.confirmation.jkt {
-            return denied("the ticket is for another key than `recipient`".to_owned());
+            return denied("the ticket is for a key other than `recipient`".to_owned());
         }
         Ok(())
     }
@@ -77,14 +77,14 @@ pub fn carried_ticket<'a>(parts: &RequestParts<'a>) -> Option<&'a [u8]> {
     })
 }
 
-/// Verifies the ticket of a request, before its body is there.
+/// Verifies a request's ticket before the body arrives.
 ///
-/// Refusals come in this order: no ticket (`unsigned`), shape (`malformed`), `wrong-authority`,
-/// `unknown-key`, algorithm (`bad-signature`), time (`too-early`, `expired`), signature
-/// (`bad-signature`). `key` finds the key of an id, if it may be used and is of that customer.
+/// Refusals come in this order: no ticket (`unsigned`), shape (`malformed`), `wrong-authority`, `unknown-key`,
+/// algorithm (`bad-signature`), time (`too-early`, `expired`), signature (`bad-signature`). `key` looks up a key id,
+/// and returns the key only if it is usable and belongs to that customer.
 ///
 /// # Errors
-/// A [`Problem`] whose detail says what was expected. It tells nothing that the caller did not send.
+/// A [`Problem`] whose detail says what was expected. It reveals nothing that the caller did not send.
 pub fn verify_ticket(
     parts: &RequestParts<'_>,
     expected: &Expected<'_>,
@@ -109,7 +109,7 @@ pub fn verify_ticket(
     }
     check_time(ticket.expires, expected.now_unix)?;
     key.verify(jws.signed.as_bytes(), &jws.signature)
-        .map_err(|_| bad("the ticket's signature does not fit its key and its parts".to_owned()))?;
+        .map_err(|_| bad("the ticket's signature does not fit its key, header and claims".to_owned()))?;
     Ok(VerifiedTicket {
         keyid: jws.keyid,
         ticket: jws.ticket,
@@ -124,7 +124,7 @@ pub fn claimed_ticket_keyid(parts: &RequestParts<'_>) -> Option<String> {
     Jws::parse(text).ok().map(|jws| jws.keyid)
 }
 
-/// The D-TA that a ticket is for, unverified: so that a device knows where to take it.
+/// The D-TA that a ticket is for, so that a device knows where to send it. Not verified.
 ///
 /// # Errors
 /// If it does not have the shape of a ticket.
@@ -136,7 +136,8 @@ fn malformed(detail: impl Into<String>) -> Problem {
     Problem::new(ProblemType::Malformed, detail)
 }
 
-/// The ticket of a request that has one and nothing beside it that could say otherwise.
+/// Extracts a request's ticket. Refuses a request that also has a signature, a query or anything else that could
+/// conflict with it.
 fn find<'a>(parts: &RequestParts<'a>) -> Result<&'a str, Problem> {
     check_target(parts)?;
     if parts.query.is_some() {
@@ -171,14 +172,15 @@ fn find<'a>(parts: &RequestParts<'a>) -> Result<&'a str, Problem> {
 fn check_time(expires: u64, now: u64) -> Result<(), Problem> {
     if expires.saturating_add(SKEW_SECONDS) < now {
         let detail = format!(
-            "`exp` was {expires}, but it is {now} here: by the D-TA's clock it ended {} s ago",
+            "`exp` was {expires}, but it is {now} here: by the D-TA's clock the ticket expired {} s ago",
             now - expires
         );
         return Err(Problem::new(ProblemType::Expired, detail));
     }
     if expires > now.saturating_add(LIFE_SECONDS + SKEW_SECONDS) {
         let detail = format!(
-            "`exp` is {expires}, more than {LIFE_SECONDS} seconds from now, {now}: it lives {} s too long, or its maker's clock is ahead",
+            "`exp` is {expires}, more than {LIFE_SECONDS} seconds from now ({now}): the ticket's lifetime is {} s \
+             too long, or its issuer's clock is ahead",
             expires - now - LIFE_SECONDS
         );
         return Err(Problem::new(ProblemType::TooEarly, detail));
@@ -186,7 +188,7 @@ fn check_time(expires: u64, now: u64) -> Result<(), Problem> {
     Ok(())
 }
 
-/// A ticket taken apart.
+/// A ticket split into its parts.
 struct Jws<'a> {
     keyid: String,
     algorithm: Algorithm,
@@ -201,7 +203,7 @@ impl<'a> Jws<'a> {
         let parts: Vec<_> = text.split('.').collect();
         let [header, claims, signature] = parts[..] else {
             return Err(malformed(
-                "a ticket has three parts with a dot between them",
+                "a ticket has three parts, separated by dots",
             ));
         };
         let signed = &text[..header.len() + 1 + claims.len()];
@@ -241,7 +243,7 @@ fn header_of(json: &[u8]) -> Result<(String, Algorithm), FieldError> {
         return Err(FieldError::new("kid", "expected 1 to 64 characters"));
     }
     match algorithm.as_str() {
-        // RFC 9864 names the curve where RFC 8037 named the family.
+        // RFC 9864 names the curve, whereas RFC 8037 names the family.
         "EdDSA" | "Ed25519" => Ok((keyid, Algorithm::Ed25519)),
         "ES256" => Ok((keyid, Algorithm::EcdsaP256Sha256)),
         _ => Err(FieldError::new("alg", "expected \"EdDSA\" or \"ES256\"")),

@@ -1,9 +1,9 @@
 //! Malformed and hostile requests, each with the problem type it must get.
 //!
-//! The requests are in `tests/vectors/signature_negative.json`, so that other implementations can
-//! be held to them. They are made here, from one good request each and a change before or after
-//! signing; wherever an attack allows it the signature is a *valid* one over the weaker coverage.
-//! `DTA_WRITE_VECTORS=1 cargo test -p wire --test negative_requests` writes the file again.
+//! The requests are in `tests/vectors/signature_negative.json`, so that other implementations can test against them.
+//! Each is a good request with one change, made before or after signing. Where the attack allows, the signature is
+//! *valid* over the weaker coverage. `DTA_WRITE_VECTORS=1 cargo test -p wire --test negative_requests` regenerates the
+//! file.
 #![allow(clippy::unwrap_used)]
 
 mod suite;
@@ -22,7 +22,7 @@ use crate::suite::later;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Vectors {
-    /// What a reader has to know.
+    /// An explanation for readers of the file.
     about: String,
     now: u64,
     public_authority: String,
@@ -159,7 +159,7 @@ fn the_p256_signature_that_the_forgeries_are_made_of_is_good_itself() {
     assert_eq!(verify(&pinned(), &good), Ok(()));
 }
 
-/// `docs/rfc9421.md` walks the profile point by point and names for each what must be refused.
+/// `docs/rfc9421.md` goes through the profile point by point, and lists the requests that each point refuses.
 #[test]
 fn the_walk_through_rfc_9421_names_every_request_of_the_negative_suite_once() {
     let guide = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../docs/rfc9421.md");
@@ -169,7 +169,7 @@ fn the_walk_through_rfc_9421_names_every_request_of_the_negative_suite_once() {
         let named = guide.matches(&format!("*{}*", case.name)).count();
         assert_eq!(named, 1, "{}", case.name);
     }
-    // Each name stands between two asterisks, and nothing else does.
+    // Each name is between two asterisks, and the guide has no other asterisks.
     assert_eq!(guide.matches('*').count(), 2 * cases.len());
     let count = format!("{} requests", cases.len());
     assert!(guide.contains(&count), "expected \"{count}\" in the guide");

@@ -1,8 +1,8 @@
 //! Malformed and hostile tickets, each with the problem type it must get.
 //!
-//! They are in `tests/vectors/ticket_negative.json`, so that other implementations can be held to
-//! them. Each is a good one with a change; wherever an attack allows it the signature is *valid* for
-//! what is sent. `DTA_WRITE_VECTORS=1 cargo test -p wire --test negative_tickets` writes them again.
+//! The tickets are in `tests/vectors/ticket_negative.json`, so that other implementations can test against them. Each
+//! is a good ticket with one change. Where the attack allows, the signature is *valid* for what is sent.
+//! `DTA_WRITE_VECTORS=1 cargo test -p wire --test negative_tickets` regenerates the file.
 #![allow(clippy::unwrap_used)]
 
 mod suite;

@@ -1,4 +1,4 @@
-//! The tickets of the suite, made for any D-TA: the one of the vectors, or a live one in `tests/system`.
+//! Builds the suite's tickets for any D-TA: the one in the vectors, or a live one in `tests/system`.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::{URL_SAFE, URL_SAFE_NO_PAD};
@@ -34,7 +34,7 @@ pub(crate) fn claims(authority_id: &str) -> String {
 pub(crate) struct Case {
     pub(crate) name: String,
     pub(crate) expect: String,
-    /// Part of the detail.
+    /// A substring of the expected detail.
     pub(crate) detail: String,
     pub(crate) request: Message,
 }
@@ -66,7 +66,7 @@ impl Message {
     }
 }
 
-/// A ticket of any header and claims, signed.
+/// Signs a ticket with any header and claims.
 pub(crate) fn sign(header: &str, claims: &str) -> String {
     let part = |text: &str| URL_SAFE_NO_PAD.encode(text);
     let signed = format!("{}.{}", part(header), part(claims));
@@ -93,21 +93,21 @@ impl Cases {
         });
     }
 
-    /// A change of the header before signing.
+    /// Changes the header before signing.
     fn header(&mut self, name: &str, expect: &str, detail: &str, from: &str, to: &str) {
         assert!(HEADER.contains(from), "{from}");
         let ticket = sign(&HEADER.replacen(from, to, 1), &self.claims);
         self.add(name, expect, detail, Message::with(&ticket));
     }
 
-    /// A change of the claims before signing.
+    /// Changes the claims before signing.
     fn claims(&mut self, name: &str, expect: &str, detail: &str, from: &str, to: &str) {
         assert!(self.claims.contains(from), "{from}");
         let ticket = sign(HEADER, &self.claims.replacen(from, to, 1));
         self.add(name, expect, detail, Message::with(&ticket));
     }
 
-    /// A change of the request after signing.
+    /// Changes the request after signing.
     fn request(
         &mut self,
         name: &str,
@@ -120,7 +120,7 @@ impl Cases {
         self.add(name, expect, detail, message);
     }
 
-    /// A change of the ticket's text after signing.
+    /// Changes the ticket's text after signing.
     fn text(
         &mut self,
         name: &str,

@@ -178,7 +178,7 @@ fn a_response_names_a_checkpoint_that_nobody_on_the_way_can_take_out_or_exchange
     assert_eq!(with(Some(":AAAA:")), ResponseError::BadSignature);
     assert_eq!(with(Some("AAAA")), ResponseError::BadSignature);
 
-    // What does not cover it is refused, even if it is there.
+    // A signature that does not cover the field is refused, even if the field is present.
     let mut uncovered = headers.clone();
     for (name, value) in &mut uncovered {
         if *name == "signature-input" {

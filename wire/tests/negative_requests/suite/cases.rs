@@ -10,7 +10,7 @@ use super::{content, coverage, forgeries, later, shape};
 pub(crate) struct Case {
     pub(crate) name: String,
     pub(crate) expect: String,
-    /// Part of the detail.
+    /// A substring of the expected detail.
     pub(crate) detail: String,
     pub(crate) request: Message,
 }

@@ -1,4 +1,4 @@
-//! Bodies and targets that are not what was signed.
+//! Bodies and targets that differ from the signed ones.
 
 use wire::signature::content_digest;
 

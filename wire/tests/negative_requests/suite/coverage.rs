@@ -220,7 +220,7 @@ pub(crate) fn parameters(c: &mut Cases) {
         ("an empty keyid", "keyid=\"\"", "1 to 64 characters"),
     ];
     for (name, parameter, detail) in values {
-        // A fraction is not in the subset of structured fields that is read at all.
+        // The parser's subset of structured fields has no fractions.
         let detail = if name == "created with a fraction" {
             "expected"
         } else {

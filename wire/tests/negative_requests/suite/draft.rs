@@ -25,11 +25,11 @@ w0EkjqF7xB4FivAxzic30tMM4GF+hR6Dxh71Z50VGGdldkkDXZCnTNnoXQ==
 const P256_SIGNATURE: &str = "5d8137d638c8483c95b965583270563bb848116c1cea8cead68fb7e7d03253bc\
                                          59e19b304cebaf9d37987f8fce1183e2db5dcc5f9cb76d9bba4ae6d9935a5ac4";
 
-/// The D-TA that the requests are made for; time, host and keys are those of the vectors.
+/// The D-TA that the requests are made for. The time, host and keys come from the vectors.
 #[derive(Clone, Debug)]
 pub(crate) struct Target {
     pub(crate) authority_id: String,
-    /// A good signature by `P256` over the good request for it: `r || s` in hex.
+    /// A valid signature by `P256` over this D-TA's good request: `r || s` in hex.
     pub(crate) p256_signature: String,
 }
 
@@ -88,7 +88,7 @@ impl Message {
     }
 }
 
-/// A request before signing, by a signer that signs whatever it is told.
+/// An unsigned request, for a signer that signs whatever it is told.
 pub(crate) struct Draft {
     pub(crate) message: Message,
     pub(crate) authority: String,
@@ -170,7 +170,7 @@ impl Draft {
         params
     }
 
-    /// What is signed.
+    /// The signature base.
     pub(crate) fn base(&self) -> String {
         let mut base = String::new();
         for component in &self.components {

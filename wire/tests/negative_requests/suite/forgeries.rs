@@ -135,7 +135,7 @@ pub(crate) fn forgeries(c: &mut Cases) {
     );
 }
 
-/// Adds the order of the Ed25519 group to S, little endian: the same point, another text.
+/// Adds the order of the Ed25519 group to S, little endian. This gives the same point with a different encoding.
 fn raise_by_group_order(signature: &mut [u8]) {
     let order = hex::decode("edd3f55c1a631258d69cf7a2def9de1400000000000000000000000000000010");
     let mut carry = 0;

@@ -5,7 +5,7 @@ use wire::keys::VerifyingKey;
 use super::cases::Cases;
 use super::draft::{Draft, Message, P256, Target};
 
-/// The order of its group.
+/// The order of the P-256 group.
 const ORDER: &str = "ffffffff00000000ffffffffffffffffbce6faada7179e84f3b9cac2fc632551";
 
 pub(crate) fn later(c: &mut Cases) {
@@ -50,14 +50,14 @@ pub(crate) fn later(c: &mut Cases) {
     }
 }
 
-/// The good request as the other registered key signs it, with this signature.
+/// The good request for the registered P-256 key, with this signature.
 pub(crate) fn signed_by_p256(authority_id: &str, signature: &[u8]) -> Message {
     let mut message = for_p256(authority_id).sign();
     message.signature(|bytes| *bytes = signature.to_vec());
     message
 }
 
-/// The good request before that key signs it.
+/// The good request for the P-256 key, before signing.
 pub(crate) fn for_p256(authority_id: &str) -> Draft {
     let mut draft = Draft::new(authority_id);
     let keyid = VerifyingKey::from_pem(P256).unwrap().keyid();

@@ -1,4 +1,4 @@
-//! The requests of the suite, made for any D-TA: the one of the vectors, or a live one in `tests/system`.
+//! Builds the suite's requests for any D-TA: the one in the vectors, or a live one in `tests/system`.
 
 pub(crate) mod cases;
 mod content;
