@@ -1,8 +1,8 @@
 //! A private `dta hsm` process for an offline ceremony.
 //!
-//! It listens on a socket in a directory that only the caller's user can enter and lives exactly as
-//! long as its [`HsmChild`]: its standard input is a pipe from the parent, and it ends when that
-//! pipe does. So it does not outlive even a parent that was killed.
+//! It listens on a socket in a directory that only the caller's user can enter, and lives exactly as long as its
+//! [`HsmChild`]. Its standard input is a pipe from the parent, and it exits when that pipe closes. So it exits even if
+//! the parent is killed.
 
 use std::ffi::OsString;
 use std::fs;
@@ -19,8 +19,7 @@ use crate::config::Config;
 use crate::error::HsmError;
 use crate::types::LastTry;
 
-/// Set to `stdin` in the environment of a `dta hsm` process that shall end when its standard input
-/// is closed.
+/// If this variable is `stdin`, `dta hsm` exits when its standard input is closed.
 pub(crate) const LIFETIME_VARIABLE: &str = "DTA_HSM_LIFETIME";
 
 const READY_WITHIN: Duration = Duration::from_secs(15);
@@ -36,9 +35,8 @@ pub struct HsmChild {
 }
 
 impl HsmChild {
-    /// Starts `exe hsm --config FILE` with the module, token and PIN file of `config` on a socket of
-    /// its own, and waits until it answers. The environment is inherited (SoftHSM2 needs
-    /// `SOFTHSM2_CONF`).
+    /// Starts `exe hsm --config FILE` on a private socket, with the module, token and PIN file from `config`, and waits
+    /// until it answers. It inherits the environment (SoftHSM2 needs `SOFTHSM2_CONF`).
     ///
     /// # Errors
     /// [`HsmError::Config`]; [`HsmError::CannotStart`] with what the process wrote to standard error.
@@ -61,7 +59,7 @@ impl HsmChild {
         )
     }
 
-    /// As [`HsmChild::spawn_with`], with the directory of its socket inside `place`.
+    /// As [`HsmChild::spawn_with`], but creates the socket's directory inside `place`.
     pub fn spawn_in(
         place: &Path,
         exe: &Path,
@@ -113,7 +111,7 @@ impl Drop for HsmChild {
     }
 }
 
-/// `exe hsm --config`, with the variables of `hsm.env` beside `config`, and as the user who runs the service.
+/// Builds `exe hsm --config` to run as the service's user, with the variables from the `hsm.env` beside `config`.
 pub(crate) fn like_the_service(exe: &Path, config: &Path) -> Result<Command, HsmError> {
     let mut command = Command::new(exe);
     command.args(["hsm", "--config"]);
@@ -131,7 +129,8 @@ pub(crate) fn like_the_service(exe: &Path, config: &Path) -> Result<Command, Hsm
     Ok(command)
 }
 
-/// Root loads the module as the owner of the PIN file: a software token keeps its keys in files, which the service must read.
+/// When run by root, load the module as the PIN file's owner. A software token keeps its keys in files, which the
+/// service must be able to read.
 fn service_user(config: &Config) -> Option<(u32, u32)> {
     let PinSource::File(pin) = &config.pin_file else {
         return None;
@@ -140,8 +139,7 @@ fn service_user(config: &Config) -> Option<(u32, u32)> {
     (rustix::process::geteuid().is_root() && found.uid() != 0).then(|| (found.uid(), found.gid()))
 }
 
-/// Starts `command` as a process that ends with its standard input, and waits until it greets on
-/// `socket`.
+/// Starts `command` as a process that exits when its standard input closes, and waits for its greeting on `socket`.
 pub(crate) fn start(mut command: Command, socket: &Path) -> Result<(Child, HsmClient), HsmError> {
     let program = PathBuf::from(command.get_program());
     let cannot = |problem: String| HsmError::CannotStart {
@@ -175,7 +173,7 @@ pub(crate) fn start(mut command: Command, socket: &Path) -> Result<(Child, HsmCl
     Err(cannot(problem))
 }
 
-/// Asks the process to end by closing its standard input; kills it when it does not.
+/// Asks the process to exit by closing its standard input, and kills it if it does not.
 pub(crate) fn stop(process: &mut Child) {
     drop(process.stdin.take());
     let deadline = Instant::now() + STOPPED_WITHIN;
@@ -185,12 +183,12 @@ pub(crate) fn stop(process: &mut Child) {
             Ok(Some(_)) | Err(_) => return,
         }
     }
-    // Best effort in a destructor: a process that is gone cannot be killed, and that is fine.
+    // Best effort: the process may have exited already.
     let _ = process.kill();
     let _ = process.wait();
 }
 
-/// A running process must never block on a full pipe: passes its log on to our standard error.
+/// Copies the process's log to our standard error, so that it never blocks on a full pipe.
 pub(crate) fn drain_errors(process: &mut Child) {
     if let Some(mut errors) = process.stderr.take() {
         std::thread::spawn(move || std::io::copy(&mut errors, &mut std::io::stderr()));
@@ -200,7 +198,7 @@ pub(crate) fn drain_errors(process: &mut Child) {
 pub(crate) fn errors_of(process: &mut Child) -> String {
     let mut text = String::new();
     if let Some(errors) = process.stderr.take() {
-        // What cannot be read is left out of the message; the exit status is there already.
+        // Ignore read errors: the message already has the exit status.
         let _ = errors.take(4_096).read_to_string(&mut text);
     }
     text.trim_end().to_owned()

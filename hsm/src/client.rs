@@ -1,9 +1,8 @@
-//! The blocking client of the process `dta hsm`.
+//! The blocking client for `dta hsm`.
 //!
-//! One connection, kept open and shared by all callers one after another: the token answers one at
-//! a time anyway. Every call ends within its time limit. When the process was restarted the client
-//! connects again by itself; a request that is safe to repeat is then repeated once, one that makes
-//! a key is not. Inside an async program call it from a blocking thread.
+//! All callers take turns on one open connection, since the token answers one request at a time anyway. Every call has
+//! a time limit. If the process restarts, the client reconnects and retries the request once, provided that is safe. It
+//! never retries a request that creates a key. In an async program, call it from a blocking thread.
 
 use std::io;
 use std::os::unix::net::UnixStream;
@@ -25,14 +24,14 @@ const RSA_KEY_WITHIN: Duration = Duration::from_secs(240);
 /// How long the client waits.
 #[derive(Debug, Clone, Copy)]
 pub struct Timeouts {
-    /// For the process to accept and greet.
+    /// For the process to accept the connection and send its greeting.
     pub connect: Duration,
     /// For the answer to one request.
     pub request: Duration,
 }
 
 impl Default for Timeouts {
-    /// 3 s to connect; 20 s per request, because making a key on a network HSM takes its time.
+    /// 3 s to connect and 20 s per request, because creating a key on a network HSM is slow.
     fn default() -> Self {
         Self {
             connect: Duration::from_secs(3),
@@ -41,7 +40,7 @@ impl Default for Timeouts {
     }
 }
 
-/// A handle on the process `dta hsm`. Clones share one connection.
+/// A handle to the `dta hsm` process. Clones share one connection.
 #[derive(Debug, Clone)]
 pub struct HsmClient {
     shared: Arc<Shared>,
@@ -79,13 +78,12 @@ impl HsmClient {
         }
     }
 
-    /// The socket this client talks to.
     pub fn socket(&self) -> &Path {
         &self.shared.socket
     }
 
-    /// What the token says about itself. A token that answers this may still have lost its keys:
-    /// see [`HsmClient::check_seal_key`].
+    /// The token's description of itself. A token that answers may still have lost its keys: see
+    /// [`HsmClient::check_seal_key`].
     ///
     /// # Errors
     /// If the token cannot be reached.
@@ -96,8 +94,8 @@ impl HsmClient {
         }
     }
 
-    /// Makes an AES-256 seal key (`CKM_AES_KEY_GEN`): sensitive, not extractable, for encryption
-    /// and decryption only. Its attributes are read back.
+    /// Creates an AES-256 seal key (`CKM_AES_KEY_GEN`): sensitive, not extractable, for encryption and decryption only.
+    /// Reads its attributes back to check them.
     ///
     /// # Errors
     /// [`HsmError::AlreadyExists`]: nothing is overwritten. [`HsmError::UnsafeKey`]: the token did
@@ -130,7 +128,7 @@ impl HsmClient {
         self.expect_bytes(&Request::OpenOaep { label, hash, aad }, ciphertext)
     }
 
-    /// The labels of the secret and private keys that begin with `prefix`; at most 500.
+    /// Up to 500 labels of secret and private keys that begin with `prefix`.
     pub fn list_keys(&self, prefix: &str) -> Result<Vec<KeyLabel>, HsmError> {
         let prefix = prefix.parse()?;
         match self.ask(&Request::ListKeys { prefix }, &[])?.head {
@@ -143,22 +141,22 @@ impl HsmClient {
         self.expect_done(&Request::TryData {}, &[])
     }
 
-    /// Makes a signing key: Ed25519 (`CKM_EC_EDWARDS_KEY_PAIR_GEN`) where the token can, else ECDSA
-    /// P-256 (`CKM_EC_KEY_PAIR_GEN`). A test signature is verified outside the token.
+    /// Creates a signing key: Ed25519 (`CKM_EC_EDWARDS_KEY_PAIR_GEN`) if the token supports it, otherwise ECDSA P-256
+    /// (`CKM_EC_KEY_PAIR_GEN`). Verifies a test signature outside the token.
     pub fn create_node_key(&self, label: &str) -> Result<NodeKey, HsmError> {
         self.expect_node_key(&Request::CreateNodeKey {
             label: label.parse()?,
         })
     }
 
-    /// The public half of the node key of that label.
+    /// The public half of the node key with this label.
     pub fn find_node_key(&self, label: &str) -> Result<NodeKey, HsmError> {
         self.expect_node_key(&Request::FindNodeKey {
             label: label.parse()?,
         })
     }
 
-    /// Whether the token holds a seal key of that label. Says nothing about its attributes.
+    /// Whether the token has a seal key with this label. Does not check its attributes.
     ///
     /// # Errors
     /// If the token cannot be reached.
@@ -209,7 +207,7 @@ impl HsmClient {
         }
     }
 
-    /// Opens what [`HsmClient::seal`] made.
+    /// Decrypts the output of [`HsmClient::seal`].
     ///
     /// # Errors
     /// [`HsmError::DoesNotOpen`] if the HSM works but the ciphertext, IV, AAD or key is wrong.
@@ -227,8 +225,8 @@ impl HsmClient {
         self.expect_bytes(&request, &sealed.ciphertext)
     }
 
-    /// Signs `message` with the node key: 64 bytes, Ed25519 over the message, or P-256 `r || s` over
-    /// its SHA-256. At most 32,768 bytes; the caller puts a prefix of its own in front.
+    /// Signs `message` (at most 32,768 bytes) with the node key. Returns 64 bytes: Ed25519 over the message, or P-256
+    /// `r || s` over its SHA-256. The caller adds its own domain prefix.
     pub fn sign(&self, label: &str, message: &[u8]) -> Result<Vec<u8>, HsmError> {
         let bytes = self.expect_bytes(
             &Request::Sign {
@@ -244,11 +242,10 @@ impl HsmClient {
         self.expect_bytes(&Request::Random { bytes }, &[])
     }
 
-    /// Creates the private data object (`CKO_DATA`) of that label or replaces its value. At most
-    /// 32,768 bytes.
+    /// Creates or replaces the private data object (`CKO_DATA`) with this label. At most 32,768 bytes.
     ///
     /// # Errors
-    /// [`HsmError::NoDataObjects`] if the token keeps none.
+    /// [`HsmError::NoDataObjects`] if the token does not support data objects.
     pub fn put_data(&self, label: &str, bytes: &[u8]) -> Result<(), HsmError> {
         self.expect_done(
             &Request::PutData {
@@ -258,7 +255,7 @@ impl HsmClient {
         )
     }
 
-    /// As [`HsmClient::put_data`], but does nothing on a token that keeps no data objects.
+    /// As [`HsmClient::put_data`], but does nothing if the token does not support data objects.
     pub fn put_data_if_kept(&self, label: &str, bytes: &[u8]) -> Result<(), HsmError> {
         match self.put_data(label, bytes) {
             Err(HsmError::NoDataObjects { .. }) => Ok(()),
@@ -266,7 +263,7 @@ impl HsmClient {
         }
     }
 
-    /// The value of the private data object of that label.
+    /// The value of the private data object with this label.
     ///
     /// # Errors
     /// [`HsmError::KeyMissing`] when there is none.
@@ -280,7 +277,7 @@ impl HsmClient {
         Ok(bytes.to_vec())
     }
 
-    /// Destroys the seal key or node key of that label. Fine when there is none.
+    /// Destroys the seal key or node key with this label. A missing key is not an error.
     ///
     /// # Errors
     /// If the token cannot be reached.
@@ -315,7 +312,7 @@ impl HsmClient {
         }
     }
 
-    /// One request, one reply; a failure reported by the process becomes this call's error.
+    /// Sends one request and reads the reply. A failure that the process reports becomes this call's error.
     fn ask(&self, request: &Request, body: &[u8]) -> Result<Frame<Reply>, HsmError> {
         request.check_body(body)?;
         let deadline = Instant::now() + self.patience(request);
@@ -331,8 +328,8 @@ impl HsmClient {
         }
     }
 
-    /// Leaves the connection in place only after a whole reply: after a timeout the late answer
-    /// must not be taken for the answer to the next request.
+    /// Keeps the connection only after a complete reply. Otherwise a late reply could be mistaken for the reply to the
+    /// next request.
     fn exchange(
         &self,
         connection: &mut Option<UnixStream>,
@@ -391,7 +388,7 @@ impl HsmClient {
         HsmError::timeout(doing, waited)
     }
 
-    /// A panic elsewhere cannot leave the connection half used: it is taken out while in use.
+    /// A caller takes the connection out while using it, so a poisoned lock is safe to use.
     fn connection(&self) -> MutexGuard<'_, Option<UnixStream>> {
         self.shared
             .connection
@@ -400,7 +397,7 @@ impl HsmClient {
     }
 }
 
-/// Whether the peer has neither closed nor said anything since the last reply.
+/// Whether the connection is still open and the peer has sent nothing since the last reply.
 fn is_quiet(stream: &UnixStream) -> bool {
     let mut byte = [0; 1];
     let flags = RecvFlags::PEEK | RecvFlags::DONTWAIT;
@@ -433,6 +430,6 @@ fn bounded_aad(aad: &[u8]) -> Result<Vec<u8>, HsmError> {
 
 fn unexpected(reply: &Reply) -> HsmError {
     HsmError::Protocol {
-        problem: format!("the answer does not fit the request: {reply:?}"),
+        problem: format!("the reply does not fit the request: {reply:?}"),
     }
 }

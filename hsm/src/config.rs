@@ -1,8 +1,7 @@
-//! `hsm.toml`: where the module, the token and its PIN are, and who may ask.
+//! `hsm.toml`: where to find the module, the token and its PIN, and who may connect.
 //!
-//! Every key is known by name; an unknown one is refused together with the nearest known name. The
-//! file holds no secret: the PIN is in a file of its own. Relative paths count from the directory of
-//! the configuration file.
+//! An unknown key is refused, and the error suggests the nearest known one. The file holds no secret: the PIN has its
+//! own file. Relative paths are resolved against the configuration file's directory.
 
 use std::path::{Path, PathBuf};
 use std::{fmt, fs};
@@ -29,15 +28,16 @@ pub struct Config {
     /// The vendor's PKCS#11 library. A name without a directory is looked up by the loader.
     pub module: PathBuf,
     pub token_label: String,
-    /// Its serial number; needed where two tokens share the label. A token that has none goes by this one.
+    /// The token's serial number, needed if two tokens share a label. It also identifies a token that has no serial
+    /// number.
     pub token_serial: Option<String>,
     /// Where the user PIN is.
     pub pin_file: PinSource,
     /// The Unix socket to listen on.
     pub socket: PathBuf,
-    /// Users beside root and the process's own that may connect.
+    /// Users who may connect, besides root and the process's own user.
     pub allow_users: Vec<User>,
-    /// No key of the file: only `--spend-last-try` sets it.
+    /// Not read from the file: only `--spend-last-try` sets it.
     pub last_try: LastTry,
 }
 
@@ -78,26 +78,26 @@ impl Config {
             .map_err(|e| refuse(e.to_string()))
     }
 
-    /// Checks the text of a configuration whose relative paths count from `directory`.
+    /// Parses a configuration, resolving relative paths against `directory`.
     fn parse(text: &str, directory: &Path) -> Result<Self, Problem> {
         let table: toml::Table = toml::from_str(text).map_err(Problem::syntax)?;
         if let Some(unknown) = table.keys().find(|key| !KEYS.contains(&key.as_str())) {
             return Err(Problem::unknown(unknown));
         }
         let raw: Raw = toml::from_str(text).map_err(Problem::syntax)?;
-        // Tools cut a label at 32 bytes, even inside its last letter.
+        // Tools truncate a label at 32 bytes, even in the middle of a character.
         let label = raw.token_label.trim_end();
         let fits = label.char_indices().all(|(at, _)| at < LABEL_BYTES);
         let token_label = plain_name(&label[..label.floor_char_boundary(LABEL_BYTES)]);
         if token_label.is_empty() || !fits {
-            return Err(Problem("`token_label` must have 1 to 32 bytes".to_owned()));
+            return Err(Problem("`token_label` must be 1 to 32 bytes long".to_owned()));
         }
         if raw
             .token_serial
             .as_ref()
             .is_some_and(|s| s.is_empty() || s.len() > 16)
         {
-            return Err(Problem("`token_serial` must have 1 to 16 bytes".to_owned()));
+            return Err(Problem("`token_serial` must be 1 to 16 bytes long".to_owned()));
         }
         let is_bare_name = raw.module.parent() == Some(Path::new(""));
         let module = if is_bare_name {
@@ -153,7 +153,7 @@ impl Problem {
             Some((changes, known)) if changes <= known.len() / 2 => {
                 format!("the nearest known key is `{known}`")
             }
-            _ => format!("known are {}", KEYS.join(", ")),
+            _ => format!("the known keys are {}", KEYS.join(", ")),
         };
         Self(format!("unknown key `{key}`; {known}"))
     }
@@ -190,7 +190,7 @@ impl User {
 impl TryFrom<String> for User {
     type Error = String;
 
-    /// A decimal user id, or a name of `/etc/passwd`: service users are there, and a process that
+    /// Accepts a decimal user id or a name from `/etc/passwd`. Service users are listed there, and a process that
     /// guards an HSM should not wait for a directory server.
     fn try_from(name: String) -> Result<Self, String> {
         if let Ok(uid) = name.parse() {

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::types::{PinState, TokenId};
 
-/// Why the HSM, or the process in front of it, did not do what was asked.
+/// Why a request to the HSM or to `dta hsm` failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 #[serde(tag = "cause", rename_all = "kebab-case", deny_unknown_fields)]
 #[non_exhaustive]
@@ -18,27 +18,27 @@ pub enum HsmError {
     /// The PKCS#11 library named in the configuration does not exist.
     #[error("the PKCS#11 module {path} does not exist", path = path.display())]
     ModuleNotFound {
-        /// `module` of the configuration.
+        /// `module` in the configuration.
         path: PathBuf,
     },
-    /// The file exists and is no PKCS#11 library, or refuses to start.
+    /// The file exists, but is not a PKCS#11 library or fails to initialise.
     #[error("the PKCS#11 module {path} cannot be loaded: {problem}", path = path.display())]
     ModuleNotLoadable {
-        /// `module` of the configuration.
+        /// `module` in the configuration.
         path: PathBuf,
         problem: String,
     },
-    /// The module is there and has no token of that label (and serial).
-    #[error("no token {wanted} is present; {}", list_tokens(present))]
+    /// The module loaded, but has no token with this label (and serial).
+    #[error("found no token {wanted}; {}", list_tokens(present))]
     NoSuchToken {
-        /// The label, and serial if configured, that was looked for.
+        /// The configured label, and the serial if there is one.
         wanted: String,
         present: Vec<TokenId>,
     },
-    /// Two tokens carry the label and the configuration does not say which.
+    /// Several tokens have this label, and the configuration does not select one.
     #[error("several tokens are labelled {label:?}: {}", list_tokens(present))]
     AmbiguousToken {
-        /// `token_label` of the configuration.
+        /// `token_label` in the configuration.
         label: String,
         /// The tokens with that label.
         present: Vec<TokenId>,
@@ -46,53 +46,52 @@ pub enum HsmError {
     /// The PIN file is missing, empty or readable by others.
     #[error("the PIN file {path} {problem}", path = path.display())]
     PinFile { path: PathBuf, problem: String },
-    /// The token refused the PIN. The same PIN is not offered again.
+    /// The token refused the PIN. The same PIN is not tried again.
     #[error("the token {token} refused the PIN ({tries})")]
     WrongPin {
         token: TokenId,
-        /// What the token says about the tries left.
+        /// What the token reports about the remaining tries.
         tries: PinState,
     },
-    /// Too many wrong PINs were offered: the token accepts none any more.
+    /// The token locked the user PIN after too many wrong tries.
     #[error("the user PIN of token {token} is locked")]
     PinLocked { token: TokenId },
-    /// The token has no user PIN yet, wants it changed first, or has only one try left.
+    /// The token has no user PIN yet, requires a PIN change, or has only one try left.
     #[error("the user PIN of token {token} is not usable: {problem}")]
     PinUnusable { token: TokenId, problem: String },
     #[error("the token {token} refused the security officer's PIN ({tries})")]
     WrongSoPin {
         token: TokenId,
-        /// What the token says about the tries left.
+        /// What the token reports about the remaining tries.
         tries: PinState,
     },
-    /// The token takes no PIN of the security officer any more.
     #[error("the security officer's PIN of token {token} is locked")]
     SoPinLocked { token: TokenId },
     #[error(
-        "the security officer's PIN of token {token} was not tried: one try is left (FINAL_TRY)"
+        "did not try the security officer's PIN of token {token}: only one try is left (FINAL_TRY)"
     )]
     SoFinalTry { token: TokenId },
-    /// Another login on the token excludes that of the security officer.
+    /// Another login on the token blocks the security officer's.
     #[error("the security officer cannot log in to token {token} now: {problem}")]
     OfficerBlocked { token: TokenId, problem: String },
-    /// The token has a PIN pad and takes no PIN from a program.
-    #[error("the token {token} takes PINs only on a device of its own")]
+    /// The token has a PIN pad and does not accept PINs from a program.
+    #[error("the token {token} accepts PINs only from its own PIN pad")]
     OfficerUnsupported { token: TokenId },
-    /// The token does not accept a new PIN; the old one is in force.
-    #[error("the token {token} does not take the new {whose} PIN: {problem}")]
+    /// The token refused a new PIN. The old one is still valid.
+    #[error("the token {token} refused the new {whose} PIN: {problem}")]
     NewPinRefused {
         token: TokenId,
         /// `user` or `security officer's`.
         whose: String,
         problem: String,
     },
-    /// The token said that the security officer's PIN was changed, and then refused it.
+    /// The token reported that it changed the security officer's PIN, then refused the new one.
     #[error(
-        "the token {token} said that the security officer's PIN was changed and does not accept it: {problem}"
+        "the token {token} reported that it changed the security officer's PIN, but refuses the new one: {problem}"
     )]
     SoPinUnsure { token: TokenId, problem: String },
-    /// The security officer's process ended before it answered; whether it was done is not known.
-    #[error("the security officer's process ended while {doing}: it may have been done or not")]
+    /// The security officer's process exited before it replied, so the outcome is unknown.
+    #[error("the security officer's process exited while {doing}: the outcome is unknown")]
     OfficerLost { doing: String },
     #[error("the token {token} was removed or does not answer ({problem})")]
     TokenRemoved {
@@ -100,17 +99,17 @@ pub enum HsmError {
         /// The PKCS#11 call that failed, with its code.
         problem: String,
     },
-    /// No key or object of that label.
+    /// No key or object has this label.
     #[error("the token holds no {what} labelled {label:?}")]
     KeyMissing {
         /// `seal key`, `node key` or `data object`.
         what: String,
         label: String,
     },
-    /// An object of that label exists; nothing is overwritten.
+    /// An object with this label exists. It is not overwritten.
     #[error("the token already holds an object labelled {label:?}")]
     AlreadyExists { label: String },
-    /// More than one object answers to the label.
+    /// Several objects have this label.
     #[error("the token holds {count} objects of class {what} labelled {label:?}, expected one")]
     AmbiguousKey {
         /// `seal key`, `node key` or `data object`.
@@ -122,7 +121,7 @@ pub enum HsmError {
     #[error("the key {label:?} has unsafe attributes: {problem}")]
     UnsafeKey {
         label: String,
-        /// The attributes that are not what they must be.
+        /// The attributes that are wrong.
         problem: String,
     },
     #[error("the token {token} does not support {mechanism}")]
@@ -131,14 +130,14 @@ pub enum HsmError {
         /// The mechanism, by its PKCS#11 name.
         mechanism: String,
     },
-    #[error("the token keeps no data objects ({problem})")]
+    #[error("the token cannot store data objects ({problem})")]
     NoDataObjects { problem: String },
-    /// Everything that [`crate::fitness`] found lacking.
-    #[error("this HSM will not do: {}", lacks.join("; "))]
+    /// All the problems that [`crate::fitness`] found.
+    #[error("this HSM is not suitable: {}", lacks.join("; "))]
     Unfit { lacks: Vec<String> },
-    /// The ciphertext, its IV or its AAD is not what was sealed under this key. The HSM is well.
+    /// The ciphertext, IV or AAD differs from what was sealed under this key. The HSM itself works.
     #[error(
-        "the ciphertext does not open under key {label:?}: it, its IV or its context differs from what was sealed"
+        "the ciphertext does not open under key {label:?}: the ciphertext, IV or context differs from what was sealed"
     )]
     DoesNotOpen {
         /// The label of the seal key.
@@ -150,10 +149,10 @@ pub enum HsmError {
         call: String,
         code: String,
     },
-    /// The process `dta hsm` is not there: no socket, or nobody listens on it.
+    /// `dta hsm` is not running: the socket is missing, or nothing listens on it.
     #[error("no dta hsm process answers on {socket}: {problem}", socket = socket.display())]
     NotRunning { socket: PathBuf, problem: String },
-    /// The process went away while it was working on the request.
+    /// The process closed the connection during the request.
     #[error("the dta hsm process on {socket} closed the connection before it answered", socket = socket.display())]
     ConnectionLost { socket: PathBuf },
     #[error("user id {uid} may not use this dta hsm process")]
@@ -161,25 +160,24 @@ pub enum HsmError {
         /// The caller's user id as the kernel reports it.
         uid: u32,
     },
-    #[error("the dta hsm process already serves {limit} connections")]
+    #[error("the dta hsm process has reached its limit of {limit} connections")]
     Busy { limit: usize },
     #[error("the HSM did not answer within {} s while {doing}", *milliseconds as f64 / 1_000.0)]
     Timeout { doing: String, milliseconds: u64 },
-    /// The caller ended or gave up before its turn. Nothing was done.
-    #[error("the caller was gone when its turn came, so nothing was done")]
+    /// The caller exited or gave up before its turn. Nothing was done.
+    #[error("the caller disconnected before its turn, so nothing was done")]
     CallerGone {},
     #[error("protocol error between client and dta hsm: {problem}")]
     Protocol { problem: String },
-    #[error("{what} has {size} bytes, at most {limit} are allowed")]
+    #[error("{what} is {size} bytes long; the limit is {limit}")]
     TooLarge {
         what: String,
-        /// Its size in bytes.
+        /// In bytes.
         size: usize,
-        /// The most that is allowed.
         limit: usize,
     },
-    /// A label that this crate does not use.
-    #[error("{label:?} is not a usable label: {problem}")]
+    /// A label that this crate does not accept.
+    #[error("{label:?} is not a valid label: {problem}")]
     BadLabel { label: String, problem: String },
     #[error("configuration {path}: {problem}", path = path.display())]
     Config {
@@ -187,19 +185,19 @@ pub enum HsmError {
         /// What is wrong, with the nearest known name for an unknown key.
         problem: String,
     },
-    #[error("another process already listens on {socket}", socket = socket.display())]
+    #[error("another process is already listening on {socket}", socket = socket.display())]
     AlreadyRunning {
-        /// `socket` of the configuration.
+        /// `socket` in the configuration.
         socket: PathBuf,
     },
-    /// The socket, or a file beside it, cannot be made.
+    /// The socket, or a file beside it, cannot be created.
     #[error("{path}: {problem}", path = path.display())]
     Io {
         path: PathBuf,
-        /// What was tried and what the system said.
+        /// The operation, and the system's error message.
         problem: String,
     },
-    /// The private child process of a ceremony, or its tools, did not start.
+    /// A ceremony's private child process, or a tool that it needs, did not start.
     #[error("cannot start {program}: {problem}", program = program.display())]
     CannotStart { program: PathBuf, problem: String },
 }
@@ -229,22 +227,22 @@ impl HsmError {
                  plug in or initialise the right one"
             }
             Self::AmbiguousToken { .. } => {
-                "set `token_serial` in hsm.toml to the one that is meant; if their serial numbers are the same, give one another label"
+                "set `token_serial` in hsm.toml to select one; if their serial numbers are the same, relabel one of the tokens"
             }
             Self::PinFile { .. } => {
-                "write the PIN to that file, owned by the user that runs dta, mode 0600; nothing else \
-                 in it"
+                "write the PIN, and nothing else, to that file; it must belong to the user that runs dta and have \
+                 mode 0600"
             }
             Self::WrongPin {
                 tries: PinState::FinalTry,
                 ..
             } => {
-                "one try is left, and no PIN is offered any more: correct `pin_file`, run `dta hsm check --config hsm.toml \
-                 --spend-last-try` once, then `systemctl restart dta-hsm@NAME`"
+                "only one try is left, so dta has stopped trying PINs: correct `pin_file`, run `dta hsm check \
+                 --config hsm.toml --spend-last-try` once, then `systemctl restart dta-hsm@NAME`"
             }
             Self::WrongPin { .. } => {
-                "correct the PIN in `pin_file`; it is read again on the next request and the same PIN \
-                 is not offered again. systemd hands over a copy at the start, so there: systemctl restart dta-hsm@NAME"
+                "correct the PIN in `pin_file`; the next request reads the file again and does not retry the refused \
+                 PIN. systemd copies the file at startup, so under systemd also run: systemctl restart dta-hsm@NAME"
             }
             Self::PinLocked { .. } => {
                 "have the security officer reset the user PIN, write it to `pin_file`, then restart \
@@ -254,20 +252,19 @@ impl HsmError {
                 "set the user PIN with the vendor's tool, then write it to `pin_file`"
             }
             Self::WrongSoPin { .. } => {
-                "do not guess: a real HSM erases itself after a few wrong tries; find out which PIN is \
-                 in force first (dta ceremony admin status)"
+                "do not guess: a real HSM erases itself after a few wrong tries; first find out which PIN is current \
+                 (dta ceremony admin status)"
             }
             Self::SoPinLocked { .. } => {
-                "the token has to be initialised anew, which destroys its keys: recover onto another \
-                 HSM with the domain set first"
+                "the token must be reinitialised, which destroys its keys: first recover onto another HSM with the \
+                 domain set"
             }
             Self::SoFinalTry { .. } => {
-                "make sure of the PIN: after one more wrong try a real HSM erases itself; a right one \
-                 resets the count (say --spend-last-try to go on all the same)"
+                "double-check the PIN: one more wrong try erases a real HSM, and a correct one resets the count \
+                 (pass --spend-last-try to try anyway)"
             }
             Self::OfficerBlocked { .. } => {
-                "stop every process that is logged in to the token (systemctl stop dta-hsm@NAME), then \
-                 again"
+                "stop every process that is logged in to the token (systemctl stop dta-hsm@NAME), then try again"
             }
             Self::OfficerUnsupported { .. } => {
                 "leave the admin set out of the plan: the PED or PIN pad of this HSM has its own keys \
@@ -275,58 +272,56 @@ impl HsmError {
             }
             Self::NewPinRefused { .. } => "choose a PIN within the token's limits",
             Self::SoPinUnsure { .. } | Self::OfficerLost { .. } => {
-                "run dta ceremony admin finish: it tries each PIN that may be in force at most once"
+                "run dta ceremony admin finish: it tries each possible PIN at most once"
             }
             Self::TokenRemoved { .. } => {
                 "plug the token back in or restore its connection; dta hsm logs in again on the next \
                  request"
             }
             Self::KeyMissing { .. } => {
-                "check that this is the token named in the manifest; a key that is gone can only be \
-                 replaced by a recovery ceremony"
+                "check that this is the token named in the manifest; only a recovery ceremony can replace a lost key"
             }
             Self::AlreadyExists { .. } => {
-                "use another label; if the object is a left-over of an abandoned ceremony, remove it \
-                 with the vendor's tool first"
+                "use another label; if the object is left over from an abandoned ceremony, remove it with the \
+                 vendor's tool first"
             }
             Self::AmbiguousKey { .. } => {
-                "remove the object that does not belong there with the vendor's tool"
+                "use the vendor's tool to remove the extra object"
             }
             Self::UnsafeKey { .. } => {
-                "do not use this key; it was not made by `dta ceremony` or the token does not enforce \
-                 its attributes"
+                "do not use this key; either `dta ceremony` did not create it, or the token does not enforce its \
+                 attributes"
             }
             Self::MechanismUnsupported { .. } => {
-                "see what `dta hsm check` says: it needs AES-GCM or RSA-OAEP, and Ed25519 or ECDSA P-256; on a FIPS token check the \
-                 policy of the partition"
+                "run `dta hsm check`: the token must support AES-GCM or RSA-OAEP, and Ed25519 or ECDSA P-256; on a \
+                 FIPS token, check the partition's policy"
             }
             Self::NoDataObjects { .. } => {
-                "leave the admin set out of the plan; if the token is only full, make room"
+                "leave the admin set out of the plan; if the token is just full, free some space on it"
             }
             Self::Unfit { .. } => {
-                "`dta hsm check --config hsm.toml` says what to do about each; docs/hsm.md says what to set on which HSM"
+                "`dta hsm check --config hsm.toml` shows a remedy for each problem; docs/hsm.md lists the settings for each HSM"
             }
             Self::DoesNotOpen { .. } => {
-                "the HSM is well: check that the state directory and the token belong together and \
-                 that no older copy was put back"
+                "the HSM itself works: check that the state directory and the token belong together, and that nobody \
+                 restored an older copy"
             }
             Self::Pkcs11 { .. } => {
-                "look the code up in the vendor's manual; the log of dta hsm has the time"
+                "look up the code in the vendor's manual; the log of dta hsm shows when it occurred"
             }
             Self::NotRunning { .. } => {
                 "start it: systemctl start dta-hsm@NAME, or dta hsm --config hsm.toml"
             }
             Self::ConnectionLost { .. } => {
-                "look at the log of dta hsm for the reason; if it crashed in the vendor's library it is \
-                 restarted by systemd"
+                "check the log of dta hsm for the reason; if it crashed in the vendor's library, systemd restarts it"
             }
             Self::PeerNotAllowed { .. } => {
-                "add the user to `allow_users` in hsm.toml and restart dta hsm, or run the command as a \
-                 user that is there"
+                "add the user to `allow_users` in hsm.toml and restart dta hsm, or run the command as a user listed \
+                 there"
             }
             Self::Busy { .. } => "find out who holds the connections (ss -xp) and try again",
             Self::Timeout { .. } => {
-                "check the HSM and its network connection; if it is well, restart dta hsm"
+                "check the HSM and its network connection; if both work, restart dta hsm"
             }
             Self::Protocol { .. } => "use the same version of dta at both ends",
             Self::AlreadyRunning { .. } => {
@@ -335,7 +330,7 @@ impl HsmError {
             Self::Config { .. } => "correct the file; the sample hsm.toml documents every key",
             Self::BadLabel { .. } => "use 1 to 64 of the characters a-z A-Z 0-9 . _ : -",
             Self::CannotStart { .. } => {
-                "if the program is missing install it (SoftHSM2 on Debian: apt-get install softhsm2)"
+                "if the program is missing, install it (SoftHSM2 on Debian: apt-get install softhsm2)"
             }
             Self::CallerGone {} | Self::TooLarge { .. } | Self::Io { .. } => return None,
         })
@@ -379,37 +374,39 @@ impl HsmError {
 
 fn list_tokens(tokens: &[TokenId]) -> String {
     if tokens.is_empty() {
-        return "the module shows no initialised token".to_owned();
+        return "the module lists no initialised token".to_owned();
     }
     let names: Vec<String> = tokens.iter().map(ToString::to_string).collect();
-    format!("present: {}", names.join(", "))
+    format!("available: {}", names.join(", "))
 }
 
-/// The answers of a token that a person can mend. They are no causes of their own, because an older authority could not read those.
+/// Remedies for return codes that an operator can fix. They have no error variants, because an older authority could
+/// not parse new ones.
 fn remedy_for_answer(said: &str) -> Option<&'static str> {
     said.split([' ', '(', ')']).find_map(|word| {
         Some(match word {
             "FINAL_TRY" => {
-                "make sure of the PIN in `pin_file`, run `dta hsm check --config hsm.toml --spend-last-try` once (a right PIN resets \
-                 the count), then `systemctl restart dta-hsm@NAME`"
+                "double-check the PIN in `pin_file`, run `dta hsm check --config hsm.toml --spend-last-try` once (a \
+                 correct PIN resets the count), then `systemctl restart dta-hsm@NAME`"
             }
             "CKR_PIN_EXPIRED" | "CKR_PIN_TOO_WEAK" => {
-                "the token wants a new PIN: change it with the vendor's tool or `pkcs11-tool --change-pin`, write it to its file, then \
-                 `systemctl restart dta-hsm@NAME`"
+                "the token requires a new PIN: change it with the vendor's tool or `pkcs11-tool --change-pin`, write \
+                 it to the PIN file, then `systemctl restart dta-hsm@NAME`"
             }
             "CKR_USER_PIN_NOT_INITIALIZED" => {
                 "have the security officer set the user PIN, write it to `pin_file`, then `systemctl restart dta-hsm@NAME`"
             }
-            "CKR_DEVICE_MEMORY" => "the token is full: remove objects that nobody needs with the vendor's tool",
-            "CKR_SESSION_COUNT" => "the token has no session left: stop other programs that use it, or raise its limit",
+            "CKR_DEVICE_MEMORY" => "the token is full: use the vendor's tool to remove unused objects",
+            "CKR_SESSION_COUNT" => "the token has no free sessions: stop other programs that use it, or raise its limit",
             "CKR_TOKEN_WRITE_PROTECTED" | "CKR_SESSION_READ_ONLY" => {
-                "let this user write to the token; a library that keeps files needs their directory in ReadWritePaths of dta-hsm@NAME"
+                "let this user write to the token; if the library stores files, add their directory to ReadWritePaths of dta-hsm@NAME"
             }
             "CKR_ACTION_PROHIBITED" | "CKR_FUNCTION_REJECTED" | "CKR_KEY_FUNCTION_NOT_PERMITTED" => {
-                "the HSM's policy forbids it: have its administrator allow it for this user (docs/hsm.md)"
+                "the HSM's policy forbids this operation: ask its administrator to allow it for this user (docs/hsm.md)"
             }
             "CKR_USER_ANOTHER_ALREADY_LOGGED_IN" | "CKR_USER_TOO_MANY_TYPES" => "end the security officer's session in the vendor's tool",
-            "CKR_TOKEN_NOT_RECOGNIZED" => "initialise the token with the vendor's tool if it is new; else check that `module` is its library",
+            "CKR_TOKEN_NOT_RECOGNIZED" => "if the token is new, initialise it with the vendor's tool; otherwise \
+             check that `module` is the right library for it",
             _ => return None,
         })
     })

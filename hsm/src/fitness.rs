@@ -15,7 +15,7 @@ use crate::pin::Pin;
 use crate::seal_key::SealKey;
 use crate::types::{KeyLabel, LastTry, NodeKeyAlg, PinState, THROW_AWAY, TokenInfo};
 
-/// `dta status` waits no longer for the HSM.
+/// How long `dta status` waits for the HSM.
 const SLOW: Duration = Duration::from_secs(2);
 const NO_ADMIN_SET: &str =
     "leave the admin set out of the plan, or change the HSM's policy (docs/hsm.md)";
@@ -37,13 +37,13 @@ pub struct Finding {
     pub remedy: Option<&'static str>,
 }
 
-/// What was found, in the order in which it was tried.
+/// The findings, in the order of the checks.
 #[derive(Debug, Default)]
 pub struct Fitness {
     pub findings: Vec<Finding>,
-    /// The way of sealing that works.
+    /// The sealing method that works.
     pub way: Option<SealWay>,
-    /// How long it took to make both keys, to seal and open once, and to sign once.
+    /// How long it took to create both keys, to seal and open once, and to sign once.
     making: Duration,
     opening: Duration,
     signing: Duration,
@@ -51,7 +51,7 @@ pub struct Fitness {
 }
 
 impl Fitness {
-    /// Tries the token behind `client`. Without a `planned` way of sealing, it finds the best one.
+    /// Tests the token behind `client`. Without a `planned` sealing method, it picks the best one.
     pub fn of(client: &HsmClient, info: &TokenInfo, planned: Option<SealWay>) -> Self {
         let mut fitness = Self::default();
         fitness.token(info);
@@ -72,7 +72,8 @@ impl Fitness {
         fitness
     }
 
-    /// Tries what an admin set does, whose SO PIN has `length` characters. Without `so_pin` only what needs no login is looked at.
+    /// Tests the operations that an admin set needs, for an SO PIN of `length` characters. Without `so_pin`, it runs
+    /// only the checks that need no login.
     pub fn admin_set(
         &mut self,
         officer: &mut Officer,
@@ -89,7 +90,7 @@ impl Fitness {
             lacks.push("it needs data objects".to_owned());
         }
         if info.takes_pins_itself {
-            lacks.push("the token takes PINs only on a device of its own".to_owned());
+            lacks.push("the token accepts PINs only from its PIN pad".to_owned());
         }
         lacks.extend(
             info.check_length(length, "security officer's")
@@ -101,12 +102,12 @@ impl Fitness {
                 None => self.note(
                     Level::Info,
                     TOPIC,
-                    "the security officer was not tried; --so-pin-file does that",
+                    "officer login not tested; pass --so-pin-file to test it",
                 ),
                 Some(Ok(())) => self.note(
                     Level::Ok,
                     TOPIC,
-                    "the officer sets both PINs and writes notes",
+                    "the officer can set both PINs and write notes",
                 ),
                 Some(Err(HsmError::Unfit { lacks: refused })) => lacks = refused,
                 Some(Err(error @ HsmError::Pkcs11 { .. })) => {
@@ -125,7 +126,7 @@ impl Fitness {
         }
     }
 
-    /// Adds how long the calls took, and what that means for holders.
+    /// Reports how long the calls took, and how long holders will wait.
     pub fn times(&mut self) {
         let (signing, opening) = (self.signing.as_secs_f64(), self.opening.as_secs_f64());
         let what = format!(
@@ -138,17 +139,17 @@ impl Fitness {
             false => self.note(
                 Level::Info,
                 "time",
-                format!("{what}; at over 2 s `dta status` calls the HSM unavailable"),
+                format!("{what}; above 2 s, `dta status` reports the HSM as unavailable"),
             ),
         }
         // An unlock finds and checks both keys, opens `k_hsm`, and signs a session, a certificate and checkpoints.
         let unlock = 5.0 * (opening + signing);
-        // A founding makes both keys three times: in this trial, in the dry pass, and for good.
+        // A founding creates both keys three times: in this check, in the dry pass, and for real.
         let founding = 3.0 * (self.making.as_secs_f64() + unlock);
         self.note(
             Level::Info,
             "waiting",
-            format!("holders wait about {unlock:.1} s at an unlock, {founding:.1} s at a founding"),
+            format!("holders wait about {unlock:.1} s to unlock, {founding:.1} s at a founding"),
         );
     }
 
@@ -164,7 +165,7 @@ impl Fitness {
             .map(|one| format!("{}: {}", one.topic, one.what))
     }
 
-    /// The way of sealing, or [`HsmError::Unfit`] with every lack.
+    /// The sealing method, or [`HsmError::Unfit`] with all the problems.
     pub fn verdict(&self) -> Result<SealWay, HsmError> {
         self.way
             .filter(|_| self.will_do())
@@ -193,8 +194,8 @@ impl Fitness {
             Level::Info,
             "key files",
             format!(
-                "{who} keeps keys and objects as files on this host: a destroyed seal key \
-                 lives on in every backup of them"
+                "{who} keeps keys and objects as files on this host: a destroyed seal key survives in every backup \
+                 of those files"
             ),
         );
     }
@@ -219,8 +220,8 @@ impl Fitness {
             self.note(
                 Level::Info,
                 "token",
-                "its serial number is only zeros; a spare or a successor of this make needs \
-                 another one, which `token_serial` in its hsm.toml gives it",
+                "its serial number is all zeros; give a spare or replacement of this make a different one with \
+                 `token_serial` in its hsm.toml",
             );
         }
         if ["ncipher", "nshield", "entrust"]
@@ -233,19 +234,19 @@ impl Fitness {
             PinState::Normal => self.note(
                 Level::Ok,
                 "PIN tries",
-                "the PIN is right, and the token counts no wrong one",
+                "the PIN is correct, with no failed tries counted",
             ),
             tries => self.note(
                 Level::Info,
                 "PIN tries",
-                format!("the PIN is right, and the token still says {tries}"),
+                format!("the PIN is correct, but the token reports {tries}"),
             ),
         }
     }
 
     fn seal_key(&mut self, client: &HsmClient, info: &TokenInfo, planned: Option<SealWay>) {
         const TOPIC: &str = "seal key";
-        // SHA-1 is for a token that has nothing else, so the better ways are tried even if it is planned.
+        // SHA-1 is a last resort, so try the better methods even if the plan names it.
         let is_wanted = |way: &SealWay| {
             planned.is_none_or(|planned| planned == *way || planned == SealWay::RsaOaepSha1)
         };
@@ -267,7 +268,7 @@ impl Fitness {
             return self.note(
                 Level::Fail,
                 TOPIC,
-                format!("SHA-1 is only for a token that has nothing else; this one has {way}"),
+                format!("SHA-1 is only a last resort, and this token supports {way}"),
             );
         }
         self.note(
@@ -280,7 +281,7 @@ impl Fitness {
             },
         );
         for error in refusals {
-            // A token that ignores what one key was asked to be is not trusted with another.
+            // If the token ignores one key's attributes, do not trust it with another key.
             match error {
                 HsmError::UnsafeKey { .. } => self.fail(TOPIC, &error),
                 _ => self.note(Level::Info, TOPIC, error.to_string()),
@@ -351,16 +352,16 @@ impl Fitness {
                 Level::Info,
                 "anchor",
                 format!(
-                    "{error}, so an older disk is told by the seal key's label. Missing: an \
-                     admin set, the log's checkpoint on the token, and the note of an open \
-                     reshare, whose unused key stays if the authority is killed"
+                    "{error}, so only the seal key's label can reveal a rolled-back disk. The token cannot support \
+                     an admin set, store the log's checkpoint or record an open reshare. If the authority is killed \
+                     during a reshare, an unused key stays behind"
                 ),
             ),
             Err(error) => self.fail("anchor", &error),
         }
     }
 
-    /// Runs `work` with a fresh label, and destroys whatever key it made.
+    /// Runs `work` with a fresh label, then destroys any key that it created.
     fn with_label<T>(
         &mut self,
         client: &HsmClient,
@@ -372,7 +373,7 @@ impl Fitness {
             self.findings.push(Finding {
                 level: Level::Fail,
                 topic: "destroying",
-                what: format!("key {label} may be left, and opens nothing ({error})"),
+                what: format!("test key {label} may remain on the token; it opens nothing ({error})"),
                 remedy: error.remedy(),
             });
         }

@@ -11,10 +11,10 @@
 //! }
 //! ```
 //!
-//! SoftHSM2 finds its tokens through `SOFTHSM2_CONF`, one value per process; so each token gets a
-//! process of its own, as in production. That process is the test binary itself, started again with
-//! only the test that [`crate::enable_test_server!`] declares. Any number run in parallel. A
-//! program that has the real executable at hand uses [`SoftHsm::new`] and [`SoftHsm::start_with`].
+//! SoftHSM2 finds its tokens through `SOFTHSM2_CONF`, which has one value per process. So each token gets its own
+//! process, as in production. That process is the test binary itself, running only the test that
+//! [`crate::enable_test_server!`] declares. Any number can run in parallel. A program that has the real executable uses
+//! [`SoftHsm::new`] and [`SoftHsm::start_with`].
 
 use std::ffi::OsString;
 use std::fs;
@@ -41,11 +41,11 @@ const MODULES: [&str; 4] = [
     "/usr/lib64/pkcs11/libsofthsm2.so",
 ];
 
-/// Lets [`SoftHsm::start`] run the server out of this test binary.
+/// Lets [`SoftHsm::start`] run the server from this test binary.
 #[macro_export]
 macro_rules! enable_test_server {
     () => {
-        /// Not a test of its own: what `hsm::harness` starts again as the process `dta hsm`.
+        /// Not a real test: `hsm::harness` runs it as the `dta hsm` process.
         #[test]
         fn dta_hsm_test_server() {
             $crate::harness::serve_if_asked();
@@ -53,7 +53,7 @@ macro_rules! enable_test_server {
     };
 }
 
-/// A `dta hsm` process run out of this test binary or by the real executable. Ended on drop.
+/// A `dta hsm` process, run from this test binary or the real executable. Stopped on drop.
 #[derive(Debug)]
 pub struct TestServer {
     process: Child,
@@ -61,7 +61,7 @@ pub struct TestServer {
 }
 
 impl TestServer {
-    /// Serves the token of any `hsm.toml` out of this test binary, with `environment` added.
+    /// Serves the token of any `hsm.toml` from this test binary, with `environment` added.
     pub fn start(config: &Path, environment: &[(OsString, OsString)]) -> Result<Self, HsmError> {
         let this =
             std::env::current_exe().map_err(|e| io_error(Path::new("/proc/self/exe"), &e))?;
@@ -85,17 +85,15 @@ impl TestServer {
         Self::launch(command, config, environment)
     }
 
-    /// A client of the process.
     pub fn client(&self) -> HsmClient {
         self.client.clone()
     }
 
-    /// Its process id.
     pub fn id(&self) -> u32 {
         self.process.id()
     }
 
-    /// Kills it as a crash in the vendor's library would.
+    /// Kills the process, to simulate a crash in the vendor's library.
     pub fn kill(mut self) {
         self.process.kill().expect("our own child can be killed");
         self.process
@@ -121,17 +119,17 @@ impl Drop for TestServer {
     }
 }
 
-/// A token directory of its own, and maybe the process that serves it. Gone on drop.
+/// A private token directory, and optionally the process that serves it. Removed on drop.
 #[derive(Debug)]
 pub struct SoftHsm {
-    // Declared before the directory: the process ends before its files go.
+    // Declared before the directory, so the process stops before its files are removed.
     server: Option<TestServer>,
     label: String,
     directory: tempfile::TempDir,
 }
 
 impl SoftHsm {
-    /// A fresh token with the process running in front of it.
+    /// A fresh token with a running `dta hsm` process.
     ///
     /// # Panics
     /// When SoftHSM2 is not installed or the test binary lacks [`crate::enable_test_server!`]; the
@@ -161,7 +159,7 @@ impl SoftHsm {
         })
     }
 
-    /// Makes the token and the files of [`SoftHsm::new`] in a directory that the caller keeps.
+    /// Creates the same token and files as [`SoftHsm::new`], in a directory that the caller keeps.
     ///
     /// # Errors
     /// As [`SoftHsm::new`]; a directory that already holds a token is refused.
@@ -172,7 +170,7 @@ impl SoftHsm {
     /// A client of the running process.
     ///
     /// # Panics
-    /// When none was started.
+    /// If no process was started.
     pub fn client(&self) -> HsmClient {
         self.server().client()
     }
@@ -180,19 +178,19 @@ impl SoftHsm {
     /// The running process.
     ///
     /// # Panics
-    /// When none was started.
+    /// If no process was started.
     pub fn server(&self) -> &TestServer {
         self.server
             .as_ref()
             .expect("start(), restart() or start_with() was called")
     }
 
-    /// The directory with everything in it.
+    /// The directory that holds the token and its configuration.
     pub fn directory(&self) -> &Path {
         self.directory.path()
     }
 
-    /// Its `hsm.toml`.
+    /// The path of `hsm.toml`.
     pub fn config_path(&self) -> PathBuf {
         self.directory().join("hsm.toml")
     }
@@ -212,7 +210,6 @@ impl SoftHsm {
         self.directory().join("tokens")
     }
 
-    /// The token's label.
     pub fn label(&self) -> &str {
         &self.label
     }
@@ -225,7 +222,7 @@ impl SoftHsm {
         )
     }
 
-    /// Starts `exe hsm --config hsm.toml` in front of the token: the real binary.
+    /// Serves the token with the real binary: `exe hsm --config hsm.toml`.
     ///
     /// # Errors
     /// [`HsmError::CannotStart`] with what it wrote to standard error.
@@ -240,7 +237,7 @@ impl SoftHsm {
         Ok(())
     }
 
-    /// Stops the process if it runs and starts it again out of the test binary.
+    /// Stops the process if it is running, and starts it again from the test binary.
     ///
     /// # Panics
     /// As [`SoftHsm::start`].
@@ -250,7 +247,7 @@ impl SoftHsm {
         self.server = Some(server.unwrap_or_else(|e| panic!("{}", explain(&e))));
     }
 
-    /// The token's security officer, in a process out of the test binary. Needs the running process.
+    /// Starts the token's security officer from the test binary. The server must be running.
     ///
     /// # Panics
     /// As [`SoftHsm::start`].
@@ -261,10 +258,10 @@ impl SoftHsm {
         officer.unwrap_or_else(|e| panic!("{}", explain(&e)))
     }
 
-    /// The SO PIN that the token was made with.
+    /// The token's initial SO PIN.
     ///
     /// # Panics
-    /// When its file is gone.
+    /// If the SO PIN file is missing.
     pub fn so_pin(&self) -> Pin {
         let file = PinSource::File(self.so_pin_path());
         file.read().unwrap_or_else(|e| panic!("{}", explain(&e)))
@@ -274,20 +271,20 @@ impl SoftHsm {
         self.directory().join("so-pin")
     }
 
-    /// Kills the process as a crash in the vendor's library would; the token stays.
+    /// Kills the process, to simulate a crash in the vendor's library. The token remains.
     pub fn kill(&mut self) {
         if let Some(server) = self.server.take() {
             server.kill();
         }
     }
 
-    /// Stops the process in an orderly way; the token stays.
+    /// Stops the process cleanly. The token remains.
     pub fn stop(&mut self) {
         drop(self.server.take());
     }
 }
 
-/// The security officer of a token of any `hsm.toml`, in a process out of the test binary, with `environment` added.
+/// Starts the security officer for any `hsm.toml` from the test binary, with `environment` added.
 pub fn officer(
     config: &Path,
     token: &TokenId,
@@ -301,7 +298,7 @@ pub fn officer(
     Officer::launch(command, token)
 }
 
-/// Becomes the process `dta hsm` when this test binary was started as one; else does nothing.
+/// Runs as `dta hsm` if the harness started this test binary for that purpose. Otherwise does nothing.
 pub fn serve_if_asked() {
     let Some(config) = std::env::var_os(CONFIG_VARIABLE) else {
         return;
@@ -309,7 +306,7 @@ pub fn serve_if_asked() {
     let code = match crate::server::run_process(Path::new(&config), LastTry::Spare) {
         Ok(()) => 0,
         Err(e) => {
-            // This process has no other way to tell the test that started it.
+            // This process has no other way to report to the test that started it.
             let _ = writeln!(std::io::stderr(), "{e}");
             1
         }
@@ -353,8 +350,8 @@ fn make_token(directory: &Path, label: &str) -> Result<(), HsmError> {
     initialise(&path("softhsm2.conf"), label, (&pin, &so_pin))
 }
 
-/// The PINs go through the command line of softhsm2-util: it knows no other way, and they guard
-/// nothing but a throw-away token.
+/// softhsm2-util accepts PINs only on its command line. That is acceptable here, since they protect only a throw-away
+/// token.
 fn initialise(conf: &Path, label: &str, (pin, so_pin): (&str, &str)) -> Result<(), HsmError> {
     let program = PathBuf::from("softhsm2-util");
     let cannot = |problem| HsmError::CannotStart {
@@ -392,7 +389,7 @@ fn write_private(path: &Path, text: &str) -> Result<(), HsmError> {
         .map_err(|e| io_error(path, &e))
 }
 
-/// 32 hex digits of 16 random bytes.
+/// 16 random bytes as hex.
 fn random_hex() -> Result<String, HsmError> {
     random::<16>().map(hex::encode)
 }

@@ -14,10 +14,11 @@ use crate::{Config, HsmError, Pin};
 
 pub(crate) const ROLE: &str = "new-token";
 
-/// Makes the token that `config` names, in a process of `exe`. A token that has a user PIN is left as it is.
+/// Creates the token that `config` names, in a child process that runs `exe`. Leaves the token unchanged if it already
+/// has a user PIN.
 ///
 /// # Errors
-/// [`HsmError::Config`]; [`HsmError::CannotStart`] with what that process said.
+/// [`HsmError::Config`]; [`HsmError::CannotStart`] with the child's error output.
 pub fn make_software_token(exe: &Path, config: &Path, so_pin: &Pin) -> Result<(), HsmError> {
     let cannot = |problem: String| HsmError::CannotStart {
         program: exe.to_owned(),
@@ -31,7 +32,7 @@ pub fn make_software_token(exe: &Path, config: &Path, so_pin: &Pin) -> Result<()
         .stderr(Stdio::piped());
     let mut process = command.spawn().map_err(|e| cannot(e.to_string()))?;
     if let Some(mut input) = process.stdin.take() {
-        // A process that has ended says why below.
+        // If the process has exited, the code below reports why.
         let _ = input.write_all(so_pin.as_bytes());
     }
     let said = errors_of(&mut process);
@@ -41,11 +42,11 @@ pub fn make_software_token(exe: &Path, config: &Path, so_pin: &Pin) -> Result<()
     }
 }
 
-/// The other end: reads the SO PIN from standard input.
+/// The child's side. Reads the SO PIN from standard input.
 pub(crate) fn serve(config: &Config) -> Result<(), HsmError> {
     initialise(config, &config.pin_file.read()?).map_err(|error| HsmError::Io {
         path: config.module.clone(),
-        problem: format!("made no token: {error}"),
+        problem: format!("cannot create the token: {error}"),
     })
 }
 

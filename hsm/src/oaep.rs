@@ -8,7 +8,7 @@ use aws_lc_rs::rsa::{
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
-/// The hash of OAEP and of its MGF1.
+/// The hash function for OAEP and MGF1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum OaepHash {
@@ -16,7 +16,7 @@ pub enum OaepHash {
     Sha1,
 }
 
-/// `None` if `public_key` is no RSA key of at least 2,048 bits, or `secret` does not fit it.
+/// `None` if `public_key` is not an RSA key of at least 2,048 bits, or `secret` is too long for it.
 pub(crate) fn encrypt(
     public_key: &[u8],
     hash: OaepHash,

@@ -22,16 +22,17 @@ const MAX_PIN_BYTES: u64 = 1_024;
 pub enum PinSource {
     /// A file of mode 0600 or 0400.
     File(PathBuf),
-    /// `$CREDENTIALS_DIRECTORY/NAME`: a credential that systemd hands to this service
-    /// (`LoadCredential=`), in a directory that only this service can enter.
+    /// `$CREDENTIALS_DIRECTORY/NAME`: a credential that systemd passes to this service (`LoadCredential=`), in a
+    /// directory that only this service can enter.
     Credential(String),
 }
 
 impl PinSource {
-    /// `text` as in `pin_file`; a relative path counts from `directory`.
+    /// Parses the value of `pin_file`, resolving a relative path against `directory`.
     pub(crate) fn parse(text: &str, directory: &Path) -> Self {
         match text.strip_prefix("$CREDENTIALS_DIRECTORY/") {
-            // A ceremony is no service. It reads the file beside hsm.toml that the unit hands to the service.
+            // A ceremony does not run as a service. It reads the file beside hsm.toml, which the unit passes to the
+            // service.
             Some(name)
                 if std::env::var_os(CREDENTIALS).is_none()
                     && !name.contains('/')
@@ -47,7 +48,7 @@ impl PinSource {
     /// Reads the PIN: the whole file without its trailing newline.
     ///
     /// # Errors
-    /// [`HsmError::PinFile`] when it is missing, empty, not UTF-8 or open to others.
+    /// [`HsmError::PinFile`] when the file is missing, empty, not UTF-8 or accessible to other users.
     pub fn read(&self) -> Result<Pin, HsmError> {
         match self {
             Self::File(path) => read_pin(path, Readers::OwnerOnly),
@@ -60,7 +61,7 @@ impl PinSource {
                     return Err(refuse("must name a credential without any directory"));
                 }
                 let directory = std::env::var_os(CREDENTIALS).ok_or_else(|| {
-                    refuse("cannot be read: this process was not given credentials by systemd")
+                    refuse("cannot be read: systemd passed no credentials to this process")
                 })?;
                 read_pin(&PathBuf::from(directory).join(name), Readers::Service)
             }
@@ -81,17 +82,17 @@ impl fmt::Display for PinSource {
 pub struct Pin(Zeroizing<String>);
 
 impl Pin {
-    /// The bytes, for a body of the protocol.
+    /// The bytes, for the body of a frame.
     pub(crate) fn as_bytes(&self) -> &[u8] {
         self.0.as_bytes()
     }
 
-    /// How many bytes it has.
+    /// In bytes.
     pub fn length(&self) -> usize {
         self.0.len()
     }
 
-    /// The form in which the binding takes it; zeroises itself too.
+    /// Converts to the binding's PIN type, which is also zeroised on drop.
     pub(crate) fn to_auth(&self) -> AuthPin {
         AuthPin::from(self.0.as_str())
     }
@@ -116,7 +117,7 @@ impl fmt::Debug for Pin {
 
 #[derive(Clone, Copy)]
 enum Readers {
-    /// The usual case: no bit for group or others.
+    /// The usual case: no permissions for group or others.
     OwnerOnly,
     /// systemd may grant its service access by ACL, which shows as a group read bit.
     Service,
@@ -129,7 +130,7 @@ fn read_pin(path: &Path, readers: Readers) -> Result<Pin, HsmError> {
     };
     let failed = |e: std::io::Error| refuse(format!("cannot be read: {e}"));
     let mut file = File::open(path).map_err(failed)?;
-    // Checked on the open file, so that it is the very file whose content is read.
+    // Check the open file, so that nobody can swap it between the check and the read.
     let facts = file.metadata().map_err(failed)?;
     if !facts.is_file() {
         return Err(refuse("is not a regular file".to_owned()));
@@ -153,7 +154,7 @@ fn read_pin(path: &Path, readers: Readers) -> Result<Pin, HsmError> {
     }
     if facts.len() > MAX_PIN_BYTES {
         return Err(refuse(format!(
-            "has {} bytes, at most {MAX_PIN_BYTES} are a PIN",
+            "is {} bytes long; a PIN may have at most {MAX_PIN_BYTES}",
             facts.len()
         )));
     }
@@ -169,22 +170,23 @@ fn read_pin(path: &Path, readers: Readers) -> Result<Pin, HsmError> {
     }
     if let Some(stray) = stray_part(text) {
         return Err(refuse(format!(
-            "has {stray}; it was not offered to the token"
+            "contains {stray}, so the PIN was not tried"
         )));
     }
     Ok(Pin(Zeroizing::new(text.to_owned())))
 }
 
-/// What an editor may have added. Other texts are mended; a PIN is not, because a wrong guess costs one of the token's few tries.
+/// Finds characters that an editor may have added. We clean up other texts, but never a PIN, because a wrong guess
+/// costs one of the token's few tries.
 fn stray_part(pin: &str) -> Option<&'static str> {
     if pin.starts_with('\u{feff}') {
         Some("a byte-order mark")
     } else if pin.contains('\0') {
-        Some("zero bytes, as UTF-16 has")
+        Some("zero bytes (it may be UTF-16)")
     } else if pin.contains(['\r', '\n']) {
         Some("more than one line")
     } else if pin.trim() != pin {
-        Some("a blank before or after the PIN")
+        Some("whitespace before or after the PIN")
     } else if pin.contains(base::text::is_invisible) {
         Some("an invisible character")
     } else {

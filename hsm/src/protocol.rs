@@ -1,4 +1,4 @@
-//! The protocol between [`crate::HsmClient`] and the process `dta hsm`, version 1.
+//! The protocol between [`crate::HsmClient`] and `dta hsm`, version 1.
 //!
 //! A Unix stream socket carries frames:
 //!
@@ -11,11 +11,12 @@
 //! 7 + H   rest   body: raw bytes
 //! ```
 //!
-//! The process speaks first: its greeting is a reply with `{"reply":"hello",...}`, or the error for
-//! which it will not serve this peer. Then the client sends a request and reads one reply, as often
-//! as it likes. Whatever may be secret (a plaintext, an opened key) travels in the body only, which
-//! both ends keep in buffers that are zeroised; heads hold nothing secret. A frame that is too
-//! large, too short, of another version or with an unknown field ends the connection.
+//! The process sends first. Its greeting is either `{"reply":"hello",...}` or an error that says why it refuses this
+//! peer. The client then sends any number of requests, and reads one reply after each.
+//!
+//! Anything that may be secret (a plaintext, an opened key) travels only in the body, which both ends keep in zeroised
+//! buffers. Heads hold nothing secret. The connection ends if a frame is too large, too short, has another version or
+//! has an unknown field.
 
 mod io;
 
@@ -30,34 +31,33 @@ use crate::types::{KeyLabel, NodeKey, TAG_BYTES, TokenInfo};
 
 pub(crate) use self::io::{Broken, has_left, receive, send, wait_for_input};
 
-/// The version of this protocol.
 pub const VERSION: u8 = 1;
-/// The most bytes after the length field of a frame.
+/// The maximum size of a frame, excluding its length field.
 pub const MAX_FRAME_BYTES: usize = 65_536;
-/// The most random bytes one request returns.
+/// The maximum number of random bytes per request.
 pub const MAX_RANDOM_BYTES: usize = 4_096;
-/// The most bytes a plaintext, message or data object may have; a ciphertext has 16 more. Leaves
-/// room for the head.
+/// The maximum size of a plaintext, message or data object. A ciphertext is 16 bytes longer. This leaves room for the
+/// head.
 pub const MAX_BODY_BYTES: usize = 32_768;
-/// The most bytes of AAD; it travels as hex in the head.
+/// The maximum size of the AAD, which travels as hex in the head.
 pub const MAX_AAD_BYTES: usize = 4_096;
 
 const LENGTH_BYTES: usize = 4;
 const HEADER_BYTES: usize = 3;
 
-/// What a client asks for. The body belongs to the variants that say so.
+/// A client's request. Only the variants that mention a body have one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "op", rename_all = "kebab-case", deny_unknown_fields)]
 #[non_exhaustive]
 pub enum Request {
-    /// What the token says about itself.
+    /// The token's description of itself.
     TokenInfo {},
-    /// Make the AES-256 key of that label.
+    /// Create an AES-256 key with this label.
     CreateSealKey {
-        /// Its label; must be free.
+        /// Must be unused.
         label: KeyLabel,
     },
-    /// Make the RSA-2048 key of that label. The reply's body is its public key.
+    /// Create an RSA-2048 key with this label. The reply's body is its public key.
     CreateRsaSealKey { label: KeyLabel },
     /// RSA-OAEP decrypt; body: the ciphertext. The plaintext must begin with SHA-256 of `aad`, and the rest is returned.
     OpenOaep {
@@ -70,14 +70,14 @@ pub enum Request {
     ListKeys { prefix: KeyLabel },
     /// Write a throw-away data object, read it and destroy it.
     TryData {},
-    /// Make the signing key of that label.
+    /// Create a signing key with this label.
     CreateNodeKey {
-        /// Its label; must be free.
+        /// Must be unused.
         label: KeyLabel,
     },
     /// The public half of a signing key.
     FindNodeKey { label: KeyLabel },
-    /// Whether a seal key of that label is there.
+    /// Whether a seal key with this label exists.
     SealKeyExists { label: KeyLabel },
     /// Seal and open a random value with the real key.
     CheckSealKey { label: KeyLabel },
@@ -113,17 +113,17 @@ pub enum Request {
     PutData { label: KeyLabel },
     /// The value of a private data object.
     GetData { label: KeyLabel },
-    /// Destroy the seal key or node key of that label; nothing happens when there is none.
+    /// Destroy the seal key or node key with this label, if there is one.
     DestroyKey { label: KeyLabel },
 }
 
 impl Request {
-    /// What is being done, for messages and logs: `opening a ciphertext`.
+    /// Describes the request in messages and logs, such as `opening a ciphertext`.
     pub fn doing(&self) -> &'static str {
         match self {
             Self::TokenInfo {} => "reading the token's description",
-            Self::CreateRsaSealKey { .. } | Self::CreateSealKey { .. } => "making a seal key",
-            Self::CreateNodeKey { .. } => "making a node key",
+            Self::CreateRsaSealKey { .. } | Self::CreateSealKey { .. } => "creating a seal key",
+            Self::CreateNodeKey { .. } => "creating a node key",
             Self::FindNodeKey { .. } | Self::ListKeys { .. } | Self::SealKeyExists { .. } => {
                 "looking for a key"
             }
@@ -131,14 +131,14 @@ impl Request {
             Self::Seal { .. } => "sealing",
             Self::OpenOaep { .. } | Self::Open { .. } => "opening a ciphertext",
             Self::Sign { .. } => "signing",
-            Self::Random { .. } => "drawing random bytes",
+            Self::Random { .. } => "generating random bytes",
             Self::TryData {} | Self::PutData { .. } => "writing a data object",
             Self::GetData { .. } => "reading a data object",
             Self::DestroyKey { .. } => "destroying a key",
         }
     }
 
-    /// Refuses a body that no request of this kind may have.
+    /// Refuses a body that is invalid for this kind of request.
     pub(crate) fn check_body(&self, body: &[u8]) -> Result<(), HsmError> {
         let limit = match self {
             Self::Open { .. } => MAX_BODY_BYTES + TAG_BYTES,
@@ -155,7 +155,7 @@ impl Request {
         })
     }
 
-    /// Whether doing it twice is the same as doing it once.
+    /// Whether the request is idempotent.
     pub(crate) fn is_repeatable(&self) -> bool {
         !matches!(
             self,
@@ -164,14 +164,14 @@ impl Request {
     }
 }
 
-/// What the process answers. The body belongs to the variants that say so.
+/// The process's reply. Only the variants that mention a body have one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "reply", rename_all = "kebab-case", deny_unknown_fields)]
 #[non_exhaustive]
 pub enum Reply {
-    /// The greeting: this peer is served.
+    /// The greeting: the process accepts this peer.
     Hello {
-        /// The version of the process, for people.
+        /// The process's version, for display.
         server: String,
     },
     /// Done; nothing to return.
@@ -187,9 +187,8 @@ pub enum Reply {
     Labels {
         labels: Vec<KeyLabel>,
     },
-    /// Whether the key is there.
+    /// Whether the key exists.
     Exists {
-        /// True when it is.
         present: bool,
     },
     /// Body: ciphertext and tag.
@@ -200,7 +199,6 @@ pub enum Reply {
     },
     /// Body: the plaintext, signature, random bytes or data value.
     Bytes {},
-    /// It did not work.
     Failed {
         error: HsmError,
     },
@@ -211,7 +209,7 @@ pub enum Reply {
 pub struct Frame<Head> {
     /// The typed JSON head.
     pub head: Head,
-    /// The body; empty for most. `Debug` does not print it.
+    /// Usually empty. `Debug` does not print it.
     pub body: Body,
 }
 
@@ -249,8 +247,7 @@ impl std::fmt::Debug for Body {
 /// Parses what follows the length field of a frame.
 ///
 /// # Errors
-/// [`HsmError::Protocol`] for another version, a head that reaches beyond the frame or is not the
-/// JSON of `Head`.
+/// [`HsmError::Protocol`] if the version differs, or the head overruns the frame or does not parse as `Head`.
 pub fn parse<Head: DeserializeOwned>(frame: &[u8]) -> Result<Frame<Head>, HsmError> {
     let [version, high, low, rest @ ..] = frame else {
         return Err(protocol("the frame is shorter than its header"));
@@ -262,10 +259,10 @@ pub fn parse<Head: DeserializeOwned>(frame: &[u8]) -> Result<Frame<Head>, HsmErr
     }
     let head_length = usize::from(u16::from_be_bytes([*high, *low]));
     let Some((head, body)) = rest.split_at_checked(head_length) else {
-        return Err(protocol("the head reaches beyond the frame"));
+        return Err(protocol("the head extends past the end of the frame"));
     };
     let head = serde_json::from_slice(head)
-        .map_err(|e| protocol(&format!("the head is not understood: {e}")))?;
+        .map_err(|e| protocol(&format!("cannot parse the head: {e}")))?;
     Ok(Frame {
         head,
         body: Body::copy_of(body),
@@ -278,7 +275,7 @@ pub fn parse<Head: DeserializeOwned>(frame: &[u8]) -> Result<Frame<Head>, HsmErr
 /// [`HsmError::TooLarge`] when head and body exceed [`MAX_FRAME_BYTES`].
 pub fn encode<Head: Serialize>(head: &Head, body: &[u8]) -> Result<Zeroizing<Vec<u8>>, HsmError> {
     let head = serde_json::to_vec(head)
-        .map_err(|e| protocol(&format!("the head cannot be written: {e}")))?;
+        .map_err(|e| protocol(&format!("cannot encode the head: {e}")))?;
     let size = HEADER_BYTES + head.len() + body.len();
     let too_large = || HsmError::TooLarge {
         what: "the frame".to_owned(),
@@ -290,7 +287,7 @@ pub fn encode<Head: Serialize>(head: &Head, body: &[u8]) -> Result<Zeroizing<Vec
     }
     let length = u32::try_from(size).map_err(|_| too_large())?;
     let head_length = u16::try_from(head.len()).map_err(|_| too_large())?;
-    // Reserved in full beforehand: growing would leave an unzeroised copy of the body behind.
+    // Reserve the full size first: growing the buffer would leave an unzeroised copy of the body behind.
     let mut frame = Zeroizing::new(Vec::with_capacity(LENGTH_BYTES + size));
     frame.extend_from_slice(&length.to_be_bytes());
     frame.push(VERSION);

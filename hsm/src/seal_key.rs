@@ -1,4 +1,4 @@
-//! A seal key as its users see it, whether the token does AES-GCM or RSA-OAEP.
+//! One interface to a seal key, whether the token uses AES-GCM or RSA-OAEP.
 
 use base::seal::{Seal, SealWay};
 use zeroize::Zeroizing;
@@ -17,7 +17,8 @@ pub struct SealKey<'a> {
 }
 
 impl SealKey<'_> {
-    /// Makes a key and uses it once. Returns what a manifest says about it. After an error the key may exist.
+    /// Creates a key and tests it once. Returns its description for the manifest. The key may exist even after an
+    /// error.
     pub fn make(client: &HsmClient, label: &str, way: SealWay) -> Result<Seal, HsmError> {
         let seal = match way {
             SealWay::AesGcm => client.create_seal_key(label).map(|()| Seal::AesGcm)?,
@@ -57,7 +58,7 @@ impl SealKey<'_> {
             return self.client.seal(self.label, aad, secret);
         };
         let ciphertext = oaep::encrypt(public_key, hash, aad, secret).ok_or_else(|| {
-            HsmError::unsafe_key(self.label, "nothing can be sealed to its public key")
+            HsmError::unsafe_key(self.label, "cannot encrypt to its public key")
         })?;
         Ok(Sealed {
             iv: Vec::new(),

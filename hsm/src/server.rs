@@ -1,4 +1,4 @@
-//! The process `dta hsm`: the only one that loads the vendor's PKCS#11 library.
+//! `dta hsm`, the only process that loads the vendor's PKCS#11 library.
 //!
 //! It listens on a Unix socket and serves only its own user, root and `allow_users`, identified by `SO_PEERCRED`. Each
 //! connection has a thread, which answers requests in order.
@@ -30,27 +30,26 @@ use crate::officer::{self, ROLE, ROLE_VARIABLE};
 use crate::token::Token;
 use crate::types::LastTry;
 
-/// The most connections at a time; each costs a thread.
+/// The limit on concurrent connections. Each costs a thread.
 pub const MAX_CONNECTIONS: usize = 64;
-/// How often it looks whether its socket is still there.
+/// How often the process checks that its socket still exists.
 const LOOK_AGAIN: Timespec = Timespec {
     tv_sec: 0,
     tv_nsec: 500_000_000,
 };
 
 const FIRST_LOGIN_WITHIN: Duration = Duration::from_secs(1);
-/// Some libraries recover only in a new process, and nothing else ends a call that hangs.
+/// Some libraries recover only in a new process, and only exiting ends a hung call.
 const START_ANEW_AFTER: Duration = Duration::from_secs(300);
-/// How long the requests in hand may take after the order to stop.
+/// How long requests in progress may take to finish at shutdown.
 const DRAIN_WITHIN: Duration = Duration::from_secs(10);
 
-/// The body of `dta hsm --config FILE`: runs until SIGTERM or SIGINT. With `DTA_HSM_LIFETIME=stdin`
-/// in its environment it also ends when its standard input is closed; [`crate::HsmChild`] uses that.
-/// With `DTA_HSM_ROLE=security-officer` it is the process behind a [`crate::Officer`] instead.
+/// Runs `dta hsm --config FILE` until SIGTERM or SIGINT. With `DTA_HSM_LIFETIME=stdin` in its environment, it also
+/// exits when its standard input is closed; [`crate::HsmChild`] uses that. With `DTA_HSM_ROLE=security-officer`, it
+/// serves a [`crate::Officer`] instead.
 ///
 /// # Errors
-/// [`HsmError::Config`], [`HsmError::AlreadyRunning`], [`HsmError::Io`]. A token that is away is no
-/// reason not to start.
+/// [`HsmError::Config`], [`HsmError::AlreadyRunning`], [`HsmError::Io`]. It starts even if the token is unavailable.
 pub fn run_process(config_path: &Path, last_try: LastTry) -> Result<(), HsmError> {
     let config = Config {
         last_try,
@@ -71,12 +70,12 @@ pub fn run_process(config_path: &Path, last_try: LastTry) -> Result<(), HsmError
     run(&config, &shutdown)
 }
 
-/// Serves `config.socket` until `shutdown` says so, then removes the socket.
+/// Serves `config.socket` until `shutdown` fires, then removes the socket.
 pub fn run(config: &Config, shutdown: &Shutdown) -> Result<(), HsmError> {
     let mut listener = listener::bind(config)?;
     let token = Token::new(config.clone());
     let first_login = log_in_beside(token.clone())?;
-    // Ends when the thread does. A login that hangs must not keep the process from being ready.
+    // Returns when the thread ends, or after the timeout: a hung login must not stop the process from becoming ready.
     let _ = first_login.recv_timeout(FIRST_LOGIN_WITHIN);
     let connections = Arc::new(Connections::new(token.clone(), config));
     let mut outcome = Ok(());
@@ -84,34 +83,34 @@ pub fn run(config: &Config, shutdown: &Shutdown) -> Result<(), HsmError> {
     supervisor::tell("READY=1");
     while shutdown.wait_for(listener.as_fd()) {
         if supervisor::is_there() && token.away_for(Instant::now()) >= START_ANEW_AFTER {
-            tracing::error!("the token stays away; ending, so that systemd loads its library anew");
+            tracing::error!("the token is still unavailable; exiting so that systemd restarts dta hsm and reloads the library");
             outcome = Err(HsmError::timeout("looking for its token", START_ANEW_AFTER));
             break;
         }
         accept(&listener, &connections);
         if let Err(error) = listener.renew(config) {
-            tracing::error!(%error, "the socket was removed, and cannot be made again");
+            tracing::error!(%error, "the socket was removed and cannot be recreated");
         }
     }
     supervisor::tell("STOPPING=1");
     tracing::info!("dta hsm is stopping");
-    // A socket file that somebody else removed is as good as removed.
+    // Somebody else may have removed the socket file already.
     let _ = fs::remove_file(&config.socket);
     drop(listener);
     if !connections.drain(DRAIN_WITHIN) {
-        tracing::warn!("requests were still being worked on when dta hsm stopped");
+        tracing::warn!("requests were still in progress when dta hsm stopped");
     }
     // Libraries crash if the process ends during a call.
     let _ = first_login.recv_timeout(FIRST_LOGIN_WITHIN);
     outcome
 }
 
-/// Logs in on a thread of its own. The channel closes when that is over.
+/// Logs in on a separate thread. The channel closes when the attempt ends.
 fn log_in_beside(token: Token<'static>) -> Result<mpsc::Receiver<()>, HsmError> {
     let (running, ended) = mpsc::channel();
     let log_in = move || {
         if let Err(error) = token.ping() {
-            tracing::error!(%error, remedy = error.remedy(), "the token is not available; trying on each request");
+            tracing::error!(%error, remedy = error.remedy(), "the token is not available; will retry on each request");
         }
         drop((token, running));
     };
@@ -124,8 +123,8 @@ fn log_in_beside(token: Token<'static>) -> Result<mpsc::Receiver<()>, HsmError> 
     })
 }
 
-/// PIN and opened keys pass through this process: neither a core file nor a debugger of the same user
-/// shall see them.
+/// The PIN and opened keys pass through this process. Keep them out of core files, and away from debuggers run by the
+/// same user.
 fn forbid_core_dumps() -> Result<(), HsmError> {
     use rustix::process::{DumpableBehavior, Resource, Rlimit, set_dumpable_behavior, setrlimit};
     let nothing = Rlimit {
@@ -136,7 +135,7 @@ fn forbid_core_dumps() -> Result<(), HsmError> {
         .and_then(|()| set_dumpable_behavior(DumpableBehavior::NotDumpable));
     forbidden.map_err(|e| HsmError::Io {
         path: "dta hsm".into(),
-        problem: format!("cannot forbid core dumps: {e}"),
+        problem: format!("cannot disable core dumps: {e}"),
     })
 }
 
@@ -146,19 +145,19 @@ fn accept(listener: &UnixListener, connections: &Arc<Connections>) {
         Err(e) if e.kind() == std::io::ErrorKind::WouldBlock => {}
         Err(e) => {
             tracing::error!(error = %e, "cannot accept a connection");
-            // Out of file descriptors: wait for some to come free instead of spinning.
+            // Out of file descriptors: wait for some to be freed instead of spinning.
             std::thread::sleep(Duration::from_millis(100));
         }
     }
 }
 
-/// The order to stop: any of some descriptors becoming readable or being closed at its other end.
+/// The shutdown signal. It fires when one of its descriptors becomes readable or is closed at the other end.
 #[derive(Debug)]
 pub struct Shutdown {
     sources: Vec<OwnedFd>,
 }
 
-/// Gives the order to stop when it is dropped.
+/// Triggers shutdown when dropped.
 #[derive(Debug)]
 pub struct ShutdownHandle {
     _other_end: UnixStream,
@@ -203,7 +202,7 @@ impl Shutdown {
         Ok(())
     }
 
-    /// Waits until `listener` has a caller or a moment has passed (true), or the order to stop has come (false).
+    /// Returns true when `listener` has a connection or a short wait has passed, and false at shutdown.
     fn wait_for(&self, listener: BorrowedFd<'_>) -> bool {
         let mut all: Vec<PollFd<'_>> = self
             .sources
@@ -235,6 +234,6 @@ fn pair() -> Result<(UnixStream, UnixStream), HsmError> {
 fn setup(error: &std::io::Error) -> HsmError {
     HsmError::Io {
         path: "dta hsm".into(),
-        problem: format!("cannot prepare to stop: {error}"),
+        problem: format!("cannot set up shutdown handling: {error}"),
     }
 }

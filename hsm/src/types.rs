@@ -7,13 +7,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::HsmError;
 
-/// Bytes of an AES-GCM IV that we choose.
+/// The size of the AES-GCM IVs that we generate.
 pub(crate) const IV_BYTES: usize = 12;
-/// Bytes of an AES-GCM tag.
+/// The size of an AES-GCM tag.
 pub(crate) const TAG_BYTES: usize = 16;
-/// How the labels of throw-away objects begin.
+/// The label prefix of throw-away objects.
 pub(crate) const THROW_AWAY: &str = "dta-check-";
-/// The AAD of values that are sealed only to see that a key works.
+/// The AAD of values that are sealed only to test a key.
 pub(crate) const PROBE_AAD: &[u8] = b"dta seal key check v1";
 
 /// Bytes from the operating system's generator.
@@ -21,7 +21,7 @@ pub(crate) fn random<const N: usize>() -> Result<[u8; N], HsmError> {
     let mut bytes = [0; N];
     aws_lc_rs::rand::fill(&mut bytes).map_err(|_| HsmError::Io {
         path: "/dev/urandom".into(),
-        problem: "the operating system has no randomness".to_owned(),
+        problem: "the operating system provided no random bytes".to_owned(),
     })?;
     Ok(bytes)
 }
@@ -32,7 +32,7 @@ pub(crate) fn random<const N: usize>() -> Result<[u8; N], HsmError> {
 pub struct KeyLabel(String);
 
 impl KeyLabel {
-    /// A fresh label for an object that is destroyed again at once.
+    /// A fresh label for a temporary object.
     pub(crate) fn throw_away() -> Result<Self, HsmError> {
         Ok(Self(format!("{THROW_AWAY}{}", hex::encode(random::<8>()?))))
     }
@@ -61,7 +61,7 @@ impl FromStr for KeyLabel {
         }
         let allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | ':' | '-');
         if !label.chars().all(allowed) {
-            return refuse("it has a character other than a-z A-Z 0-9 . _ : -");
+            return refuse("it contains a character other than a-z A-Z 0-9 . _ : -");
         }
         Ok(Self(label.to_owned()))
     }
@@ -87,14 +87,14 @@ impl fmt::Display for KeyLabel {
     }
 }
 
-/// What only a seal key opens. The AAD is not part of it.
+/// Data encrypted under a seal key. Does not include the AAD.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Sealed {
     /// The IV that the token used: 12 or 16 bytes for AES-GCM, none for RSA-OAEP.
     #[serde(with = "hex::serde")]
     pub iv: Vec<u8>,
-    /// For AES-GCM it is as long as the plaintext, and the 16-byte tag follows.
+    /// For AES-GCM: as many bytes as the plaintext, then the 16-byte tag.
     #[serde(with = "hex::serde")]
     pub ciphertext: Vec<u8>,
 }
@@ -137,7 +137,7 @@ pub struct NodeKey {
     pub public_key: Vec<u8>,
 }
 
-/// Which token: PKCS#11 slot numbers change, label and serial do not.
+/// Identifies a token. PKCS#11 slot numbers change, but label and serial do not.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TokenId {
@@ -154,10 +154,10 @@ impl TokenId {
     }
 }
 
-/// A token's label or serial number in the form that is compared, and that a manifest can hold.
+/// Normalises a token's label or serial number for comparison and for use in a manifest.
 ///
-/// Padding goes, and so does a last letter that the field's width cut in two. Runs of blanks become one blank. Anything else that
-/// is no letter, digit or ASCII punctuation becomes `?`.
+/// Removes padding, and a final character that the field's width cut in two. Collapses runs of spaces. Replaces
+/// anything else that is not a letter, digit or ASCII punctuation with `?`.
 pub fn plain_name(text: &str) -> String {
     let text = text.trim_end_matches([' ', '\0', char::REPLACEMENT_CHARACTER]);
     let is_plain = |c: char| c == ' ' || c.is_ascii_punctuation() || c.is_alphanumeric();
@@ -173,11 +173,11 @@ impl fmt::Display for TokenId {
     }
 }
 
-/// What the token tells about its user PIN. PKCS#11 has flags, not a number.
+/// The state of the user PIN. PKCS#11 reports flags, not a count.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum PinState {
-    /// No flag is set: no wrong PIN since the last login, or the token does not tell.
+    /// No flag is set: no wrong PIN since the last login, or the token does not report it.
     Normal,
     /// `CKF_USER_PIN_COUNT_LOW`: at least one wrong PIN since the last login.
     CountLow,
@@ -190,7 +190,7 @@ pub enum PinState {
 impl fmt::Display for PinState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Normal => "the token does not tell how many tries are left",
+            Self::Normal => "the token does not report how many tries are left",
             Self::CountLow => "COUNT_LOW: at least one wrong PIN since the last login",
             Self::FinalTry => "FINAL_TRY: the next wrong PIN locks it",
             Self::Locked => "LOCKED",
@@ -198,7 +198,7 @@ impl fmt::Display for PinState {
     }
 }
 
-/// What the token tells about its security officer (`C_GetTokenInfo`); nobody need be logged in.
+/// What the token reports about its security officer (`C_GetTokenInfo`). Needs no login.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct OfficerInfo {
@@ -206,22 +206,20 @@ pub struct OfficerInfo {
     /// The state of the security officer's PIN.
     pub so_pin: PinState,
     pub user_pin: PinState,
-    /// The fewest bytes a PIN may have, when the token tells.
+    /// The minimum PIN length in bytes, if the token reports one.
     pub shortest_pin: Option<usize>,
-    /// The most bytes a PIN may have, when the token tells.
+    /// The maximum PIN length in bytes, if the token reports one.
     pub longest_pin: Option<usize>,
-    /// `CKF_PROTECTED_AUTHENTICATION_PATH`: the token asks for PINs on a device of its own, and takes
-    /// none from a program.
+    /// `CKF_PROTECTED_AUTHENTICATION_PATH`: the token reads PINs from its own PIN pad, never from a program.
     pub takes_pins_itself: bool,
 }
 
-/// What the token says about itself (`C_GetTokenInfo`, `C_GetMechanismList`).
+/// The token's description of itself (`C_GetTokenInfo`, `C_GetMechanismList`).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TokenInfo {
     /// The label given when it was initialised.
     pub label: String,
-    /// Its serial number.
     pub serial: String,
     pub manufacturer: String,
     pub model: String,
@@ -229,10 +227,10 @@ pub struct TokenInfo {
     pub firmware: String,
     /// The state of the user PIN.
     pub pin: PinState,
-    /// The algorithm that a new node key would have; absent when the token can do neither.
+    /// The algorithm that a new node key would have. `None` if the token supports neither.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub node_key_alg: Option<NodeKeyAlg>,
-    /// The mechanisms by their PKCS#11 names, sorted; those the binding does not know are left out.
+    /// The mechanisms' PKCS#11 names, sorted. Omits mechanisms that the binding does not recognise.
     pub mechanisms: Vec<String>,
 }
 
@@ -246,12 +244,12 @@ impl TokenInfo {
     }
 }
 
-/// What to do when the token says that one wrong try is left.
+/// What to do when the token reports that only one try is left.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum LastTry {
     /// Do not try.
     Spare,
-    /// Try all the same.
+    /// Try anyway.
     Spend,
 }

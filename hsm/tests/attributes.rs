@@ -36,7 +36,7 @@ fn keys_cannot_leave_the_token_even_with_the_pin_in_hand() {
     );
 }
 
-/// Not a test of its own: uses the library directly, in a process with the token's SOFTHSM2_CONF.
+/// Not a real test: calls the library directly, in a process with the token's SOFTHSM2_CONF.
 #[test]
 fn thief() {
     let Some(pin_file) = std::env::var_os(PROBE_VARIABLE) else {

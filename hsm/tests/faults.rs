@@ -1,4 +1,4 @@
-//! Every cause that an operator may meet, provoked for real on SoftHSM2.
+//! Reproduces on SoftHSM2 every failure that an operator may meet.
 #![allow(clippy::unwrap_used)]
 
 use std::fs;
@@ -12,7 +12,7 @@ use hsm::{HsmClient, HsmError, PinState, TokenId};
 
 hsm::enable_test_server!();
 
-/// A token that is not served yet, after `change` was made to its hsm.toml.
+/// A token with `change` applied to its hsm.toml. No process serves it yet.
 fn token_with(change: impl Fn(&str) -> String) -> SoftHsm {
     let softhsm = SoftHsm::new().unwrap();
     let config = fs::read_to_string(softhsm.config_path()).unwrap();

@@ -32,7 +32,7 @@ fn a_wrong_pin_costs_one_try_is_not_offered_again_and_the_right_one_resets_the_c
         )
     );
     assert!(wrong.remedy().unwrap().contains("do not guess"));
-    // Were it offered, SoftHSM2 would accept it now.
+    // If the PIN were tried now, SoftHSM2 would accept it.
     let so_pin = so_pin(&softhsm);
     set_so_pin(&softhsm, &so_pin, &pin("00000000"));
     let again = officer
@@ -63,7 +63,7 @@ fn the_user_pin_is_set_anew_while_a_process_is_logged_in_and_the_keys_stay() {
         session.set_user_pin(&new).unwrap();
     }
     officer.check_user_pin(&new).unwrap();
-    // The process that was logged in goes on; once it is started again it needs the new PIN.
+    // The logged-in process keeps working. It needs the new PIN only after a restart.
     client.check_seal_key("seal-1").unwrap();
     softhsm.restart();
     let refused = softhsm.client().check_seal_key("seal-1").unwrap_err();
@@ -81,7 +81,7 @@ fn the_officers_pin_is_changed_and_the_old_one_is_refused() {
     {
         let mut session = officer.log_in(&old, LastTry::Spare).unwrap();
         session.set_so_pin(&new).unwrap();
-        // The session goes on under the new PIN.
+        // The session continues with the new PIN.
         session.set_user_pin(&pin("another user PIN")).unwrap();
         session.set_so_pin(&old).unwrap();
         session.set_so_pin(&new).unwrap();

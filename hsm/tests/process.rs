@@ -1,4 +1,4 @@
-//! The process `dta hsm` and its socket: frames, peers, limits, life and death.
+//! The `dta hsm` process and its socket: frames, peers, limits, startup and shutdown.
 #![allow(clippy::unwrap_used)]
 
 use std::fs;
@@ -238,7 +238,7 @@ fn the_socket_is_closed_to_other_users_unless_some_are_allowed() {
 #[test]
 fn a_second_process_does_not_take_over_the_socket_of_a_live_one() {
     let softhsm = SoftHsm::start();
-    // It answers on the same socket, so `start` believes it ready; the newcomer must be gone.
+    // The first process answers on the same socket, so `start` reports success. The second must have exited.
     let second = TestServer::start(&softhsm.config_path(), &[softhsm.environment()]);
     drop(second);
     softhsm.client().token_info().unwrap();
@@ -347,7 +347,7 @@ fn a_child_that_cannot_start_says_why() {
     );
 }
 
-/// Needs root, to become somebody else; says so and does nothing otherwise.
+/// Needs root to switch user. Without root, it prints a note and passes.
 #[test]
 fn a_foreign_user_is_turned_away_by_the_kernels_word_and_an_allowed_one_is_not() {
     if !rustix::process::geteuid().is_root() {
@@ -369,7 +369,7 @@ fn a_foreign_user_is_turned_away_by_the_kernels_word_and_an_allowed_one_is_not()
     assert_eq!(as_nobody(&softhsm), "served");
 }
 
-/// Not a test of its own: what the foreign user runs.
+/// Not a real test: the foreign user runs it.
 #[test]
 fn foreign_peer() {
     let Some(socket) = std::env::var_os(PEER_VARIABLE) else {

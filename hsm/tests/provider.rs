@@ -1,6 +1,6 @@
-//! What this project needs of a PKCS#11 module, asked of every module at hand: SoftHSM2 always, and
-//! the one of `DTA_TEST_HSM_CONFIG=/path/to/hsm.toml` if set (its token must be initialised; the
-//! objects made here are destroyed again, except data objects labelled `dta-test-...`).
+//! Tests what this project needs from a PKCS#11 module. The tests always run on SoftHSM2, and also on the module in
+//! `DTA_TEST_HSM_CONFIG=/path/to/hsm.toml` if that is set. Its token must be initialised. The tests destroy the objects
+//! that they create, except data objects labelled `dta-test-...`.
 #![allow(clippy::unwrap_used)]
 
 use std::collections::HashSet;
@@ -14,7 +14,7 @@ use proptest::prelude::*;
 
 hsm::enable_test_server!();
 
-/// Runs `ask` against each module with a label of its own, then destroys the keys of that label.
+/// Runs `ask` against each module with a fresh label, then destroys the keys with that label.
 fn with_each_module(ask: impl Fn(&HsmClient, &str)) {
     let run = |client: &HsmClient| {
         let label = format!("dta-test-{}", hex::encode(&*client.random(8).unwrap()));

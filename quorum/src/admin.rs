@@ -22,33 +22,30 @@ use crate::signing::{HolderSignature, HolderSigningKey, Purpose};
 use crate::verdict::Collector;
 use crate::{Epoch, NotAHolder, SetId};
 
-/// What M holders of the set before sign.
+/// The purpose under which M holders of the previous set sign.
 const RECORD: Purpose = Purpose::new("dta admin record v1");
-/// What a holder of the new set signs who has opened the new share.
+/// The purpose under which a holder of the new set confirms that the new share opens.
 const CONFIRMATION: Purpose = Purpose::new("dta admin confirmation v1");
 
 /// One admin set after genesis. Canonical JSON of these members is hashed.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AdminRecord {
-    /// The version of this format.
     pub v: Version1,
-    /// The D-TA.
     pub authority: AuthorityId,
-    /// The record before; for number 2 the hash of the genesis manifest.
+    /// The hash of the previous record. For record 2, the hash of the genesis manifest.
     pub predecessor: AdminHash,
     /// The set; its epoch is the record's number.
     pub set: SetDescription,
-    /// The serial numbers of the HSMs whose SO PIN it is dealt for.
+    /// The serial numbers of the HSMs whose SO PIN this set holds.
     pub hsms: Vec<Name>,
-    /// The holders of the set who have not confirmed, in the order of their indexes.
+    /// The holders of the set who have not confirmed, in index order.
     pub waived: Vec<ShareIndex>,
-    /// When it was made.
     pub created: Timestamp,
 }
 
 impl AdminRecord {
-    /// Its number, from 2 on.
+    /// The record's number, starting at 2.
     pub fn number(&self) -> u32 {
         self.set.epoch().number()
     }
@@ -59,10 +56,10 @@ impl AdminRecord {
         AdminHash::from_bytes(Sha256::digest(RECORD.frame(&json)).into())
     }
 
-    /// The signature of a holder of `before`, the set that this one replaces.
+    /// Signs as a holder of `before`, the set that this one replaces.
     ///
     /// # Errors
-    /// When the key belongs to nobody in it.
+    /// When the key belongs to no holder of that set.
     pub fn sign(
         &self,
         before: &SetDescription,
@@ -80,17 +77,15 @@ impl AdminRecord {
 pub struct AdminSignature {
     /// The holder's index in the set.
     pub index: ShareIndex,
-    /// The holder's name in it.
     pub name: Name,
-    /// The signature.
     pub signature: HolderSignature,
 }
 
-/// The signature of a holder of the new `set` of `authority` who has opened the new share: over
-/// `dta admin confirmation v1\n` and SHA-256 of the authority id and the canonical JSON of the set.
+/// Confirms that a holder of the new `set` has opened the new share. The signature covers `dta admin confirmation v1\n`
+/// and the SHA-256 of the authority id and the set's canonical JSON.
 ///
 /// # Errors
-/// When the key belongs to nobody in it.
+/// When the key belongs to no holder of `set`.
 pub fn confirm_admin_share(
     authority: &AuthorityId,
     set: &SetDescription,
@@ -101,11 +96,10 @@ pub fn confirm_admin_share(
     Ok(signature_of(holder, key.sign(CONFIRMATION, &message)))
 }
 
-/// A record with its signatures: what is stored, on the disk and on each token.
+/// A record with its signatures, as stored on disk and on each token.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SignedAdminRecord {
-    /// What is signed.
     pub record: AdminRecord,
     /// Signatures of at least M holders of the previous set.
     pub signatures: Vec<AdminSignature>,
@@ -114,7 +108,7 @@ pub struct SignedAdminRecord {
 }
 
 impl SignedAdminRecord {
-    /// Reads JSON. Unknown fields are refused, so nothing is carried that was not signed.
+    /// Parses JSON. Refuses unknown fields, so the record carries nothing unsigned.
     ///
     /// # Errors
     /// When the bytes are not a signed record of this version.
@@ -128,18 +122,18 @@ impl SignedAdminRecord {
     }
 }
 
-/// The admin sets of one D-TA from genesis on, verified.
+/// The verified admin sets of one D-TA, from genesis on.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct AdminChain {
     authority: AuthorityId,
     genesis: SetDescription,
     records: Vec<SignedAdminRecord>,
-    /// The sets of the manifests: a share of one of them is told from a strange one.
+    /// The manifests' sets, so that a share from one of them can be distinguished from a foreign share.
     known: Vec<(SetKind, SetId)>,
 }
 
 impl AdminChain {
-    /// The chain that begins with the admin set of genesis; nothing for a D-TA that has none.
+    /// The chain that begins with the admin set of genesis, or `None` if the D-TA has no admin set.
     pub fn begin(manifests: &ManifestChain) -> Option<Self> {
         Some(Self {
             authority: manifests.authority_id(),
@@ -155,7 +149,7 @@ impl AdminChain {
     /// Adds the next record.
     ///
     /// # Errors
-    /// When it does not follow; the chain is then as before.
+    /// When the record is not a valid successor. The chain is then unchanged.
     pub fn append(&mut self, next: SignedAdminRecord) -> Result<(), AdminChainError> {
         let number = self.number().saturating_add(1);
         self.check(&next, number)
@@ -167,7 +161,7 @@ impl AdminChain {
     /// Adds the records of `others` that this chain lacks. Both must share one history, and the longer one wins.
     ///
     /// # Errors
-    /// When a record does not follow, or differs from this chain's record with the same number.
+    /// When a record is not a valid successor, or differs from this chain's record with the same number.
     pub fn extend(
         &mut self,
         others: impl IntoIterator<Item = SignedAdminRecord>,
@@ -186,12 +180,11 @@ impl AdminChain {
         Ok(())
     }
 
-    /// The D-TA.
     pub fn authority(&self) -> AuthorityId {
         self.authority
     }
 
-    /// The number of the newest set, 1 for that of genesis.
+    /// The number of the newest set. The genesis set is number 1.
     pub fn number(&self) -> u32 {
         self.current().epoch().number()
     }
@@ -203,7 +196,7 @@ impl AdminChain {
             .map_or(&self.genesis, |signed| &signed.record.set)
     }
 
-    /// The set of this number.
+    /// The set with this number.
     pub fn set(&self, number: u32) -> Option<&SetDescription> {
         match number {
             1 => Some(&self.genesis),
@@ -216,7 +209,7 @@ impl AdminChain {
         &self.records
     }
 
-    /// What the next record names as the one before.
+    /// The hash that the next record must name as its predecessor.
     pub fn head(&self) -> AdminHash {
         match self.records.last() {
             Some(signed) => signed.record.hash(),
@@ -290,7 +283,7 @@ impl AdminChain {
     }
 }
 
-/// Every holder of the new set has confirmed or is waived, and M have confirmed.
+/// Checks that every holder of the new set has confirmed or is waived, and that at least M have confirmed.
 fn check_confirmations(next: &SignedAdminRecord) -> Result<(), AdminFault> {
     let AdminRecord {
         authority,
@@ -317,7 +310,7 @@ fn check_confirmations(next: &SignedAdminRecord) -> Result<(), AdminFault> {
     Ok(())
 }
 
-/// Every signature must be a good one of a different holder of `set`. Says whose they are.
+/// Checks that each signature is valid and comes from a different holder of `set`. Returns the signers.
 fn check_each(
     signatures: &[AdminSignature],
     set: &SetDescription,
@@ -360,13 +353,12 @@ fn signature_of(holder: &Holder, signature: HolderSignature) -> AdminSignature {
     }
 }
 
-/// A record that does not follow from those before.
+/// A record that is not a valid successor of the previous one.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("admin record {number} does not hold: {fault}")]
+#[error("admin record {number} is invalid: {fault}")]
 pub struct AdminChainError {
-    /// Which one, 1 being genesis.
+    /// The record's number; genesis is 1.
     pub number: u32,
-    /// What is wrong with it.
     pub fault: AdminFault,
 }
 
@@ -377,70 +369,59 @@ pub enum AdminFault {
     #[error("not an admin record: {0}")]
     Json(String),
     /// The record belongs to another D-TA.
-    #[error("it is of authority {have}")]
+    #[error("it belongs to authority {have}")]
     OtherAuthority {
-        /// The authority it is of.
         have: AuthorityId,
     },
-    /// Not the next one.
+    /// The record's number is out of sequence.
     #[error("its set is number {have}, expected {want}")]
     Number {
-        /// The number it has.
         have: u32,
-        /// The next one.
         want: u32,
     },
-    /// It follows another record.
-    #[error("it does not follow the record before it")]
+    /// It names a different predecessor.
+    #[error("it does not follow the previous record")]
     OtherPredecessor,
-    /// Another record has its number.
-    #[error("there is another record of this number: two histories of the admin set exist")]
+    /// A different record has the same number.
+    #[error("a different record has the same number: the admin set's history has forked")]
     Forked,
     /// Its set id was used before.
     #[error("its set id {set_id} was used before")]
     SetIdAgain {
-        /// The id.
         set_id: SetId,
     },
-    /// It is for no HSM.
     #[error("it names no HSM")]
     NoHsm,
-    /// Somebody signed who is no holder.
-    #[error("{name} signed and is no holder of that set")]
+    /// A signer is not a holder.
+    #[error("{name} signed but is not a holder of that set")]
     Stranger {
-        /// The name given.
+        /// The name in the signature.
         name: Name,
     },
-    /// Two signatures of one holder.
     #[error("{name} signed twice")]
     SignedTwice {
-        /// The holder.
         name: Name,
     },
-    /// A signature that does not verify.
     #[error("the signature of {name} does not verify")]
     BadSignature {
-        /// The holder.
         name: Name,
     },
-    /// Fewer than M of the set before.
-    #[error("it has {have} of the {need} signatures it needs of the set before")]
+    /// Fewer than M holders of the previous set signed.
+    #[error("it has {have} of the {need} signatures it needs from the previous set")]
     TooFewSignatures {
-        /// How many there are.
         have: usize,
-        /// M of the set before.
+        /// M of the previous set.
         need: u8,
     },
-    /// Fewer than M of the new set.
-    #[error("{have} holders of the new set confirmed their shares, {need} are needed")]
+    /// Fewer than M holders of the new set confirmed.
+    #[error("{have} holders of the new set confirmed their shares, but {need} are needed")]
     TooFewConfirmations {
-        /// How many did.
         have: usize,
         /// M of the new set.
         need: u8,
     },
-    /// The waived are not those who did not confirm.
-    #[error("the holders it waives are not those who did not confirm")]
+    /// The waived list differs from the holders who did not confirm.
+    #[error("its list of waived holders does not match the holders who did not confirm")]
     Waived,
 }
 

@@ -33,7 +33,7 @@ fn world(rng: &mut TestRng) -> World {
     }
 }
 
-/// A fresh set, 2 of 3, at the next place of `chain`, with the record for it; holder 3 is waived.
+/// A fresh 2-of-3 set to follow `chain`, with its record. Holder 3 is waived.
 fn next(chain: &AdminChain, rng: &mut TestRng) -> (TestSet, AdminRecord) {
     let fresh = TestSet::deal(
         2,
@@ -173,7 +173,7 @@ fn a_record_needs_m_good_signatures_and_every_holder_confirmed_or_waived() {
         refused(&|s| s.signatures[1].name = "Mallory".parse().unwrap()),
         "Mallory signed and is no holder of that set"
     );
-    // A confirmation is worth nothing as a signature, and the other way round.
+    // A confirmation does not count as a signature, and vice versa.
     assert_eq!(
         refused(&|s| s.signatures[1] = s.confirmations[1].clone()),
         "the signature of holder 2 does not verify"

@@ -20,10 +20,10 @@ use crate::name::Name;
 use crate::set::{SetDescription, SetKind};
 use crate::signing::Purpose;
 
-/// A verified chain: every manifest follows from the one before, back to genesis.
+/// A verified chain: each manifest is a valid successor of the previous one, back to genesis.
 ///
-/// Whether genesis is the right one is for the caller, who compares [`ManifestChain::authority_id`]
-/// with what was pinned.
+/// The caller must check that genesis is the right one, by comparing [`ManifestChain::authority_id`] with the pinned
+/// id.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(transparent)]
 pub struct ManifestChain {
@@ -34,7 +34,7 @@ impl ManifestChain {
     /// Verifies a chain, genesis first.
     ///
     /// # Errors
-    /// With the number of the first manifest (from 1) that does not follow, and why.
+    /// Names the first invalid manifest (counting from 1) and the reason.
     pub fn verify(manifests: Vec<SignedManifest>) -> Result<Self, ChainError> {
         let mut manifests = manifests.into_iter();
         let genesis = manifests.next().ok_or(ChainError::Empty)?;
@@ -51,7 +51,7 @@ impl ManifestChain {
     /// Reads and verifies a chain from JSON, an array of signed manifests.
     ///
     /// # Errors
-    /// When the bytes are no such array, or the chain does not verify.
+    /// When the bytes are not such an array, or the chain does not verify.
     pub fn from_json(bytes: &[u8]) -> Result<Self, ChainError> {
         Self::verify(serde_json::from_slice(bytes).map_err(|e| ChainError::Json(e.to_string()))?)
     }
@@ -64,7 +64,7 @@ impl ManifestChain {
     /// Adds the next manifest.
     ///
     /// # Errors
-    /// When it does not follow from the current one; the chain is then as before.
+    /// When it is not a valid successor of the current manifest. The chain is then unchanged.
     pub fn append(&mut self, next: SignedManifest) -> Result<(), ChainError> {
         check_successor(self, &next).map_err(|fault| ChainError::Fault {
             number: self.manifests.len() + 1,
@@ -74,7 +74,6 @@ impl ManifestChain {
         Ok(())
     }
 
-    /// The manifest in force.
     pub fn current(&self) -> &Manifest {
         &self.manifests[self.manifests.len() - 1].manifest
     }
@@ -94,13 +93,13 @@ impl ManifestChain {
         &self.manifests
     }
 
-    /// The set with this id and what it is for, if this D-TA ever had it in a manifest.
+    /// The set with this id and its kind, if any manifest of this D-TA lists it.
     pub fn find_set(&self, set_id: &SetId) -> Option<(SetKind, &SetDescription)> {
         let mut sets = self.sets();
         sets.find(|(_, set)| set.set_id() == *set_id)
     }
 
-    /// Every set of every manifest, the newest manifest first; one that was kept is there again and again.
+    /// Every set of every manifest, newest manifest first. A set that several manifests list appears several times.
     pub(crate) fn sets(&self) -> impl Iterator<Item = (SetKind, &SetDescription)> {
         let newest_first = self.manifests.iter().rev();
         newest_first.flat_map(|signed| signed.manifest.sets())
@@ -110,60 +109,57 @@ impl ManifestChain {
 /// Why a chain does not verify.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ChainError {
-    /// No manifests at all.
     #[error("the manifest chain is empty")]
     Empty,
     /// Not a JSON array of signed manifests.
     #[error("not a manifest chain: {0}")]
     Json(String),
-    /// One manifest does not follow.
-    #[error("manifest {number} does not hold: {fault}")]
+    /// One manifest is invalid.
+    #[error("manifest {number} is invalid: {fault}")]
     Fault {
-        /// Which one, 1 being genesis.
+        /// The manifest's number; genesis is 1.
         number: usize,
-        /// Why.
         fault: ChainFault,
     },
 }
 
 impl ChainError {
-    /// What a person can do about it; printed after `try:`.
+    /// What the user can do about it; printed after `try:`.
     pub fn remedy(&self) -> &'static str {
         match self {
-            Self::Empty | Self::Json(_) => "give the manifest.json that the ceremony wrote",
+            Self::Empty | Self::Json(_) => "pass the manifest.json that the ceremony wrote",
             Self::Fault { .. } => {
-                "get the manifests again from the operators and compare the authority id with the one \
-                 pinned; if they still do not verify, do not enter a share"
+                "get the manifests from the operators again and compare the authority id with the pinned one; if \
+                 they still do not verify, do not enter a share"
             }
         }
     }
 }
 
-/// Why one manifest does not follow from those before.
+/// Why a manifest is not a valid successor of the earlier ones.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ChainFault {
-    /// It is wrong by itself.
+    /// The manifest is invalid on its own.
     #[error(transparent)]
     Manifest(#[from] ManifestError),
     /// Genesis names a predecessor.
-    #[error("a genesis manifest has no predecessor")]
+    #[error("a genesis manifest must not have a predecessor")]
     GenesisWithPredecessor,
     /// Genesis is not at epoch 1.
-    #[error("a genesis manifest has epoch 1, not {epoch}")]
+    #[error("a genesis manifest must have epoch 1, not {epoch}")]
     GenesisEpoch {
-        /// Its epoch.
         epoch: Epoch,
     },
-    /// It follows another manifest.
+    /// It names a different predecessor.
     #[error("it does not follow manifest {expected}")]
     WrongPredecessor {
-        /// The hash of the manifest before.
+        /// The hash of the previous manifest.
         expected: ManifestHash,
     },
     /// The authority's name changed.
-    #[error("it is of authority {have}, the chain is of {want}")]
+    #[error("it belongs to authority {have}, but the chain belongs to {want}")]
     OtherAuthority {
-        /// The name in it.
+        /// The name in the manifest.
         have: Name,
         /// The name in the chain.
         want: Name,
@@ -171,67 +167,61 @@ pub enum ChainFault {
     /// Neither the same epoch nor the next.
     #[error("epoch {have} cannot follow epoch {current}")]
     EpochJump {
-        /// Its epoch.
         have: Epoch,
-        /// The epoch before.
+        /// The previous manifest's epoch.
         current: Epoch,
     },
-    /// The same epoch with another set or another `k_hsm`.
+    /// The unlock set or `k_hsm` changed within an epoch.
     #[error("it changes the unlock set or the check value but not the epoch")]
     ChangedWithinEpoch,
-    /// Another domain set, or none, within one epoch.
+    /// The domain set changed or was dropped within an epoch.
     #[error("it changes the domain set but not the epoch")]
     DomainSetWithinEpoch,
     /// The manifest drops the domain set.
-    #[error("it has no domain set, but the manifest before has one")]
+    #[error("it has no domain set, but the previous manifest has one")]
     DomainSetDropped,
-    /// A domain set of an earlier epoch that is not the one in force.
-    #[error("its new domain set is of epoch {have}, not of its own epoch {want}")]
+    /// The domain set is from an earlier epoch, but is not the current one.
+    #[error("its new domain set has epoch {have}, but the manifest has epoch {want}")]
     DomainSetEpoch {
         /// The epoch of the set.
         have: Epoch,
         /// The epoch of the manifest.
         want: Epoch,
     },
-    /// Another admin set than genesis has.
-    #[error("it changes the admin set, which only stands in genesis and has a chain of its own")]
+    /// The admin set differs from the one in genesis.
+    #[error("it changes the admin set; manifests must keep the one from genesis, because admin sets have their own chain")]
     AdminSetChanged,
     /// Genesis claims to be a recovery.
-    #[error("a genesis manifest is signed by its own holders, not by a domain set before it")]
+    #[error("a genesis manifest must be signed by its own holders, not by an earlier domain set")]
     GenesisRecovered,
     /// A recovery of a D-TA that has no domain set.
-    #[error("it says that a domain set authorised it, but the manifest before has none")]
+    #[error("it claims that a domain set authorised it, but the previous manifest has none")]
     RecoveredWithoutDomainSet,
     /// A recovery within one epoch.
-    #[error("a recovery begins a new epoch, and it keeps epoch {epoch}")]
+    #[error("a recovery must begin a new epoch, but this one keeps epoch {epoch}")]
     RecoveredWithinEpoch {
-        /// The epoch.
         epoch: Epoch,
     },
-    /// A set id of an earlier epoch.
-    #[error("it uses set id {set_id} again")]
+    /// It reuses a set id from an earlier epoch.
+    #[error("it reuses set id {set_id}")]
     SetIdAgain {
-        /// The set id.
         set_id: SetId,
     },
-    /// A signature of somebody who may not sign.
-    #[error("it is signed by {name} with index {index}, who may not sign it")]
+    /// A signer is not entitled to sign.
+    #[error("it is signed by {name} with index {index}, who is not entitled to sign it")]
     Stranger {
-        /// The index given.
+        /// The index in the signature.
         index: ShareIndex,
-        /// The name given.
+        /// The name in the signature.
         name: Name,
     },
-    /// Two signatures of one holder.
-    #[error("it carries two signatures of {name}")]
+    #[error("{name} signed it twice")]
     SignedTwice {
-        /// The holder.
         name: Name,
     },
-    /// A signature that does not verify.
     #[error("the signature of {name} does not verify")]
     BadSignature {
-        /// The holder it claims.
+        /// The claimed signer.
         name: Name,
     },
     /// Not enough signatures.
@@ -240,17 +230,17 @@ pub enum ChainFault {
         list(missing)
     )]
     TooFewSignatures {
-        /// Good signatures.
+        /// Valid signatures.
         have: usize,
         /// Signatures needed.
         need: usize,
-        /// Who may sign but did not.
+        /// Holders who may sign but did not.
         missing: Vec<Name>,
     },
     /// The node's signature does not verify, or the node is not in the manifest.
     #[error("the signature of node {node} does not verify")]
     BadNodeSignature {
-        /// The node it claims.
+        /// The claimed signer.
         node: Name,
     },
 }
@@ -290,7 +280,8 @@ fn check_successor(chain: &ManifestChain, signed: &SignedManifest) -> Result<(),
     check_signatures(signed, signers, usize::from(signers.threshold().m()))
 }
 
-/// Within an epoch every set stays; the next epoch has a fresh unlock set, and the domain set in force or a fresh one.
+/// Within an epoch, all sets stay the same. The next epoch has a fresh unlock set, and either the current domain set or
+/// a fresh one.
 fn check_sets(chain: &ManifestChain, next: &Manifest) -> Result<(), ChainFault> {
     let current = chain.current();
     let (old, new) = (&current.unlock, &next.unlock);
@@ -328,7 +319,7 @@ fn check_sets(chain: &ManifestChain, next: &Manifest) -> Result<(), ChainFault> 
     }
 }
 
-/// A set id names one split for ever.
+/// A set id identifies one split and is never reused.
 fn refuse_used(chain: &ManifestChain, fresh: &SetDescription) -> Result<(), ChainFault> {
     let set_id = fresh.set_id();
     match chain.find_set(&set_id) {
@@ -351,7 +342,8 @@ fn signers<'c>(current: &'c Manifest, next: &Manifest) -> Result<&'c SetDescript
     Ok(&domain.set)
 }
 
-/// Every signature must be a good one of a different holder of `signers`, and `need` of them there.
+/// Checks that each signature is valid and comes from a different holder of `signers`, and that there are at least
+/// `need`.
 fn check_signatures(
     signed: &SignedManifest,
     signers: &SetDescription,

@@ -1,4 +1,4 @@
-//! Chains with an admin and a domain set: what may change when, who signs a recovery, and which set a share is of.
+//! Chains with an admin and a domain set: what may change when, who signs a recovery, and which set a share belongs to.
 
 #![allow(clippy::unwrap_used)]
 
@@ -44,7 +44,7 @@ fn world(rng: &mut TestRng) -> World {
 }
 
 impl World {
-    /// The next manifest: a new epoch with a fresh unlock set, the others as they are.
+    /// The next manifest: a new epoch with a fresh unlock set. The other sets are unchanged.
     fn next(&self, rng: &mut TestRng) -> Manifest {
         let current = self.chain.current();
         let epoch = current.unlock.epoch().next().unwrap();
@@ -56,7 +56,7 @@ impl World {
         }
     }
 
-    /// The refusal of `next`, signed by the unlock holders.
+    /// The error for `next` when the unlock holders sign it.
     fn refused(&self, next: Manifest) -> String {
         let signed = signed_by(next, &self.chain.current().unlock, [1, 2]);
         self.chain.clone().append(signed).unwrap_err().to_string()

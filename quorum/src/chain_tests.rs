@@ -6,7 +6,7 @@ use super::*;
 use crate::testing::{TestSet, genesis, manifest_of, rng, signed_by, signing_key};
 use crate::{CheckValue, HolderSignature, NodeSignature, SignedManifest, Timestamp};
 
-/// The message of the refusal of `manifests`.
+/// The error message for `manifests`.
 fn refused(manifests: Vec<SignedManifest>) -> String {
     ManifestChain::verify(manifests).unwrap_err().to_string()
 }

@@ -1,10 +1,14 @@
 //! Feldman's verifiable secret sharing of one scalar, over `vsss-rs` and `bls12_381`.
 //!
-//! `vsss-rs` leaves to its caller what matters most here, so this wrapper: owns the polynomial and
-//! wipes it; pins the generator of G1 (the crate would take it from the data); demands exactly M
-//! commitments, each a point of the group and not the identity; verifies every share; and checks that
-//! what was combined lies under the first commitment, because `combine` returns `Ok` with a wrong
-//! secret for a wrong share. No type here can be cloned or printed.
+//! `vsss-rs` leaves the most important safeguards to its caller. So this wrapper:
+//! - owns the polynomial and wipes it;
+//! - pins the generator of G1, which the crate would take from the data;
+//! - requires exactly M commitments, each a point of the group other than the identity;
+//! - verifies every share;
+//! - checks the combined secret against the first commitment, because `combine` returns `Ok` with a wrong secret if a
+//!   share is wrong.
+//!
+//! No type here can be cloned or printed.
 //!
 //! Source: P. Feldman, "A practical scheme for non-interactive verifiable secret sharing", 1987.
 
@@ -25,10 +29,10 @@ use crate::secret::QuorumSecret;
 type Point = PrimeFieldShare<Scalar>;
 type Verifier = ValueGroup<G1Projective>;
 
-/// Splits `secret` into N values of which any M give it back, and M public commitments against which
-/// each value can be checked alone.
+/// Splits `secret` into N values, any M of which reconstruct it. Also returns M public commitments, against which each
+/// value can be checked on its own.
 ///
-/// The values come in the order of their indexes, `1..=n`.
+/// The values are in index order, `1..=n`.
 pub fn split(
     secret: &QuorumSecret,
     threshold: Threshold,
@@ -61,7 +65,6 @@ pub struct ShareValue {
 }
 
 impl ShareValue {
-    /// Its place in the set.
     pub fn index(&self) -> ShareIndex {
         self.index
     }
@@ -73,7 +76,7 @@ impl ShareValue {
         }
     }
 
-    /// From 32 bytes, big endian; none when it is 0 or not below the group order.
+    /// Parses 32 big-endian bytes. Returns `None` if the value is 0 or not below the group order.
     pub(crate) fn from_be_bytes(index: ShareIndex, bytes: &[u8; 32]) -> Option<Self> {
         let mut little_endian = Zeroizing::new(*bytes);
         little_endian.reverse();
@@ -113,8 +116,8 @@ impl Commitments {
     /// From compressed points, the secret's commitment first.
     ///
     /// # Errors
-    /// When there are none or more than 16, or one is not a point of G1 (curve and subgroup are checked)
-    /// or the identity.
+    /// When there are none or more than 16, or one is the identity or not a point of G1 (curve and subgroup are
+    /// checked).
     pub fn from_compressed(points: &[[u8; 48]]) -> Result<Self, CommitmentsError> {
         if points.is_empty() || points.len() > usize::from(Threshold::MAX_HOLDERS) {
             return Err(CommitmentsError::Count { have: points.len() });
@@ -135,12 +138,12 @@ impl Commitments {
         self.verifiers.iter().map(compress).collect()
     }
 
-    /// M: how many values open the secret.
+    /// M: how many values reconstruct the secret.
     pub fn m(&self) -> u8 {
         u8::try_from(self.verifiers.len()).expect("there are at most 16 commitments")
     }
 
-    /// True when `value` is the value of this split at its index.
+    /// Whether `value` is this split's value at its index.
     pub fn accept(&self, value: &ShareValue) -> bool {
         let generator = ValueGroup(G1Projective::generator());
         let pinned: Vec<Verifier> = FeldmanVerifierSet::<Point, _>::with_generator_and_verifiers(
@@ -161,7 +164,7 @@ impl Commitments {
         if points.len() != self.verifiers.len() {
             return None;
         }
-        // With M = 1 every value is the secret; `vsss-rs` has no such sharing.
+        // With M = 1, every value is the secret. `vsss-rs` does not support that case.
         let secret = Zeroizing::new(match points.as_slice() {
             [only] => only.value().0,
             several => several.combine().ok()?.0,
@@ -207,19 +210,18 @@ impl From<Commitments> for Vec<String> {
     }
 }
 
-/// Bytes that are no commitments.
+/// Why bytes are not valid commitments.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum CommitmentsError {
     /// None, or more than 16.
-    #[error("a set has 1 to 16 commitments, one for each holder needed, not {have}")]
+    #[error("a set must have 1 to 16 commitments, one for each holder needed, not {have}")]
     Count {
-        /// How many there are.
         have: usize,
     },
-    /// One is no compressed point of G1.
+    /// A commitment is not a compressed point of G1.
     #[error("commitment {number} is not a compressed point of G1 other than the identity")]
     Point {
-        /// Which one, from 1.
+        /// Its position, counting from 1.
         number: usize,
     },
 }

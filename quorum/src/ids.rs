@@ -1,4 +1,4 @@
-//! The small values that name things: thresholds, indexes, epochs, set ids and hashes.
+//! Small value types: thresholds, indexes, epochs, set ids and hashes.
 //!
 //! Each is a newtype that cannot hold a bad value. Byte ids are written as lower-case hex, in text
 //! and in JSON; they are public and compare in variable time.
@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 /// M of N: `1 <= m <= n <= 16`.
 ///
-/// `m` holders together open, `m - 1` learn nothing. `1 of 1` is allowed and means no split.
+/// Any `m` holders can reconstruct the secret, and `m - 1` learn nothing. `1 of 1` is allowed and means no split.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Threshold {
     m: u8,
@@ -48,7 +48,7 @@ impl Threshold {
         self.n
     }
 
-    /// True when any one holder opens alone, so that there is no split: the tools say so.
+    /// Whether a single holder can reconstruct the secret. There is then no real split, and the tools point that out.
     pub fn opens_alone(self) -> bool {
         self.m == 1
     }
@@ -65,35 +65,30 @@ impl fmt::Display for Threshold {
     }
 }
 
-/// M and N do not make a threshold.
+/// Why M and N are not a valid threshold.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ThresholdError {
     /// `m` is 0.
-    #[error("0 of {n} is no threshold: at least one holder must be needed")]
+    #[error("0 of {n} is not a valid threshold: M must be at least 1")]
     Zero {
-        /// N as asked.
         n: u8,
     },
     /// `n` is over 16.
     #[error("{m} of {n} has too many holders: at most 16 are possible")]
     TooMany {
-        /// M as asked.
         m: u8,
-        /// N as asked.
         n: u8,
     },
     /// `m` is over `n`.
     #[error("{m} of {n} can never be reached: M must not be more than N")]
     MoreThanHolders {
-        /// M as asked.
         m: u8,
-        /// N as asked.
         n: u8,
     },
 }
 
-/// The place of a share in its set, 1..=16; also the x-coordinate of the share. Never 0, where the
-/// secret itself lies.
+/// A share's position in its set, 1..=16, which is also its x-coordinate. Never 0, because the value at 0 is the
+/// secret.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[serde(try_from = "u8", into = "u8")]
 pub struct ShareIndex(u8);
@@ -139,7 +134,7 @@ impl fmt::Display for ShareIndex {
 
 /// A share index outside 1..=16.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("{0} is no share index: indexes go from 1 to 16")]
+#[error("{0} is not a valid share index: indexes run from 1 to 16")]
 pub struct ShareIndexError(pub u8);
 
 /// Counts the sets of a D-TA: 1 at genesis, one more with each reshare.
@@ -151,17 +146,16 @@ impl Epoch {
     /// The epoch of genesis.
     pub const GENESIS: Self = Self(1);
 
-    /// An epoch by number. Whether it is the right one is decided by the chain.
+    /// Accepts any number. The chain checks whether it is the right epoch.
     pub fn new(number: u32) -> Self {
         Self(number)
     }
 
-    /// The number.
     pub fn number(self) -> u32 {
         self.0
     }
 
-    /// Four bytes, big endian, as they enter every derivation.
+    /// Four bytes, big endian, as used in every derivation.
     pub fn to_be_bytes(self) -> [u8; 4] {
         self.0.to_be_bytes()
     }
@@ -180,7 +174,7 @@ impl fmt::Display for Epoch {
 
 /// Hex text that is not an id.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("{what} is {bytes} bytes as {} lower-case hex digits", bytes * 2)]
+#[error("{what} must be {bytes} bytes, written as {} lower-case hex digits", bytes * 2)]
 pub struct IdError {
     what: &'static str,
     bytes: usize,
@@ -244,7 +238,7 @@ macro_rules! hex_id {
 }
 
 hex_id!(
-    /// Names one split: 16 random bytes, fresh for each ceremony that makes shares.
+    /// Identifies one split: 16 random bytes, fresh for each ceremony that creates shares.
     SetId, 16, "a set id"
 );
 hex_id!(
@@ -252,7 +246,7 @@ hex_id!(
     ManifestHash, 32, "a manifest hash"
 );
 hex_id!(
-    /// The name of a D-TA for its whole life: the hash of its genesis manifest.
+    /// The permanent id of a D-TA: the hash of its genesis manifest.
     AuthorityId, 32, "an authority id"
 );
 hex_id!(
@@ -260,7 +254,7 @@ hex_id!(
     AdminHash, 32, "the hash of an admin record"
 );
 hex_id!(
-    /// Tells whether a `k_hsm` is the right one without telling anything about it (made by `state`).
+    /// Shows whether a `k_hsm` is the right one, without revealing anything about it. Computed by `state`.
     CheckValue, 32, "a check value"
 );
 
@@ -280,7 +274,7 @@ impl From<ManifestHash> for AuthorityId {
     }
 }
 
-/// Decodes exactly `2 * N` lower-case hex digits: one text per value, so that text may be compared.
+/// Decodes exactly `2 * N` lower-case hex digits. Each value has one encoding, so ids can be compared as text.
 pub(crate) fn decode_lower_hex<const N: usize>(text: &str) -> Option<[u8; N]> {
     if text.bytes().any(|b| b.is_ascii_uppercase()) {
         return None;

@@ -1,4 +1,4 @@
-//! Canonical JSON: the one spelling of a document that is hashed and signed.
+//! Canonical JSON: the unique encoding of a document, used for hashing and signing.
 
 use serde::Serialize;
 
@@ -9,7 +9,7 @@ use serde::Serialize;
 /// When the document cannot be written as JSON, such as a map whose keys are not strings.
 pub fn canonical_json<T: Serialize + ?Sized>(document: &T) -> Result<Vec<u8>, serde_json::Error> {
     let mut value = serde_json::to_value(document)?;
-    // Sorted anyway, unless some crate in the build asks serde_json to keep the order of insertion.
+    // The keys are already sorted, unless some crate in the build makes serde_json preserve insertion order.
     value.sort_all_objects();
     serde_json::to_vec(&value)
 }

@@ -1,13 +1,11 @@
 //! M-of-N sharing of a set's secret, the manifest chain, and the verdict on each share entered.
 //!
-//! This crate is for everything about a quorum that can be decided without I/O: it splits a fresh
-//! random scalar by Feldman's scheme ([`split`]), encodes one holder's [`Share`], describes a set of
-//! holders in a [`Manifest`] signed by those holders, follows a [`ManifestChain`] from genesis, and
-//! judges shares one at a time in a [`Collector`].
+//! This crate holds all quorum logic that needs no I/O. It splits a fresh random scalar with Feldman's scheme
+//! ([`split`]) and encodes one holder's [`Share`]. It describes a set of holders in a [`Manifest`] that they sign, and
+//! follows a [`ManifestChain`] from genesis. A [`Collector`] checks shares one at a time.
 //!
-//! It refuses to do I/O, to read a clock, and to open anything: what a combined secret unlocks is the
-//! business of `state`. Randomness comes from the caller. A share that does not fit gets a named
-//! [`Verdict`] and never disturbs those already accepted.
+//! It does no I/O, reads no clock and decrypts nothing: `state` handles what a combined secret unlocks. Randomness
+//! comes from the caller. A bad share gets a named [`Verdict`] and never affects the shares already accepted.
 //!
 //! # Example
 //!

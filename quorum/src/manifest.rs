@@ -1,8 +1,8 @@
 //! Manifests: the public description of a D-TA at one moment, signed by its holders.
 //!
-//! A manifest's hash is SHA-256 over `dta manifest v1\n` and the canonical JSON of the manifest
-//! without its signatures. A holder signs `dta manifest v1\n` and that hash. What the signatures are
-//! worth depends on the manifests before: see [`crate::ManifestChain`].
+//! A manifest's hash is SHA-256 over `dta manifest v1\n` and the canonical JSON of the manifest without its signatures.
+//! A holder signs `dta manifest v1\n` and that hash. Earlier manifests decide whose signatures count: see
+//! [`crate::ManifestChain`].
 
 use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED, ED25519, UnparsedPublicKey};
 use base::seal::Seal;
@@ -19,35 +19,31 @@ use crate::signing::{HolderSignature, HolderSigningKey, Purpose, SignatureInvali
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Manifest {
-    /// The version of this format.
     pub version: Version1,
-    /// The name of the D-TA, the same in the whole chain.
+    /// The D-TA's name, which is the same throughout the chain.
     pub authority: Name,
-    /// The hash of the manifest before; absent at genesis.
+    /// The hash of the previous manifest; absent at genesis.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub predecessor: Option<ManifestHash>,
-    /// Who signed it in place of the unlock set of the manifest before: `domain` at a recovery, else absent.
+    /// The set that signed instead of the previous unlock set: `domain` in a recovery, otherwise absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub authorised_by: Option<SetKind>,
-    /// The set that unlocks.
     pub unlock: SetDescription,
-    /// The set that was dealt the SO PIN of the HSM at genesis; absent where there is none. Later ones have a chain of their
-    /// own.
+    /// The set that held the HSM's SO PIN at genesis, if any. Later admin sets have their own chain.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub admin: Option<SetDescription>,
-    /// The set that recovers without the HSM; absent where there is none.
+    /// The set that can recover the D-TA without the HSM, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub domain: Option<DomainSet>,
     /// The seal key of this epoch on each HSM.
     pub hsm_keys: Vec<HsmKey>,
     /// The key of each node, for certificates, unlock sessions and audit checkpoints.
     pub node_keys: Vec<NodeKey>,
-    /// Tells the right `k_hsm`.
+    /// Identifies the correct `k_hsm`.
     pub check_value: CheckValue,
-    /// The hash-to-curve suites that customers' keys may have, in the words of the plan; any where this is absent.
+    /// The hash-to-curve suites allowed for customers' keys, as named in the plan. If absent, all are allowed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub suites: Option<Vec<Name>>,
-    /// When it was made.
     pub created: Timestamp,
 }
 
@@ -59,7 +55,7 @@ impl Manifest {
         ManifestHash::from_bytes(digest.into())
     }
 
-    /// The sets that it describes, with their kinds.
+    /// The manifest's sets, with their kinds.
     pub fn sets(&self) -> impl Iterator<Item = (SetKind, &SetDescription)> {
         let admin = self.admin.as_ref().map(|set| (SetKind::Admin, set));
         let domain = self.domain.as_ref().map(|set| (SetKind::Domain, &set.set));
@@ -75,8 +71,8 @@ impl Manifest {
         sets.find_map(|(have, set)| (have == kind).then_some(set))
     }
 
-    /// A holder's signature, to be put beside those of the others. `signers` is the set whose holders
-    /// sign this manifest: its own at genesis, the predecessor's later.
+    /// Creates one holder's signature. `signers` is the set that signs this manifest: its own at genesis, and the
+    /// predecessor's after that.
     ///
     /// # Errors
     /// When the key belongs to nobody in `signers`.
@@ -104,7 +100,7 @@ impl Manifest {
         self.suites.as_ref().is_none_or(named)
     }
 
-    /// Looks for what no single field can rule out.
+    /// Checks the rules that the field types cannot enforce.
     pub(crate) fn check(&self) -> Result<(), ManifestError> {
         if self.hsm_keys.is_empty() {
             return Err(ManifestError::NoHsm);
@@ -133,7 +129,7 @@ impl Manifest {
         self.check_suites()
     }
 
-    /// No two sets may have one id, and none may be of an epoch still to come.
+    /// No two sets may share an id, and none may belong to a future epoch.
     fn check_sets(&self) -> Result<(), ManifestError> {
         for (at, (kind, set)) in self.sets().enumerate() {
             if set.epoch() > self.unlock.epoch() {
@@ -171,7 +167,7 @@ impl Manifest {
     }
 }
 
-/// The number 1 in `version`; nothing else is read.
+/// The number 1 in `version`. Any other value is refused.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(try_from = "u32", into = "u32")]
 pub struct Version1;
@@ -183,7 +179,7 @@ impl TryFrom<u32> for Version1 {
         match version {
             1 => Ok(Self),
             _ => Err(format!(
-                "version {version} is not known to this program, only 1"
+                "version {version} is not supported; this program reads only version 1"
             )),
         }
     }
@@ -205,7 +201,7 @@ pub struct HsmKey {
     pub token_label: Name,
     /// The label of the key.
     pub key_label: Name,
-    /// The way and the public key. Absent for AES-GCM.
+    /// The sealing method and the public key. Absent for AES-GCM.
     #[serde(default, skip_serializing_if = "Seal::is_aes_gcm")]
     pub seal: Seal,
 }
@@ -225,7 +221,7 @@ impl NodeKey {
     /// uncompressed: `04 || x || y`).
     ///
     /// # Errors
-    /// When the bytes have another shape.
+    /// When the bytes have the wrong length or format.
     pub fn new(
         node: Name,
         algorithm: NodeAlgorithm,
@@ -245,7 +241,6 @@ impl NodeKey {
         })
     }
 
-    /// Its algorithm.
     pub fn algorithm(&self) -> NodeAlgorithm {
         self.algorithm
     }
@@ -258,7 +253,7 @@ impl NodeKey {
     /// Checks a signature of 64 bytes (Ed25519 `R || S`, or P-256 `r || s` over SHA-256) over `bytes`.
     ///
     /// # Errors
-    /// When this key did not make it.
+    /// When the signature is not valid for this key.
     pub fn verify(&self, bytes: &[u8], signature: &[u8]) -> Result<(), SignatureInvalid> {
         let verified = match self.algorithm {
             NodeAlgorithm::Ed25519 => {
@@ -273,7 +268,7 @@ impl NodeKey {
     }
 }
 
-/// How a node signs.
+/// A node's signature algorithm.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum NodeAlgorithm {
     /// Ed25519 (RFC 8032).
@@ -294,21 +289,20 @@ impl NodeAlgorithm {
     }
 }
 
-/// A manifest with its signatures: what is stored and sent.
+/// A manifest with its signatures, as stored and sent.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SignedManifest {
-    /// What is signed.
     pub manifest: Manifest,
     /// The holders' signatures.
     pub signatures: Vec<ManifestSignature>,
-    /// The node's signature, additional to those of the holders.
+    /// The node's signature, in addition to the holders'.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node_signature: Option<NodeSignature>,
 }
 
 impl SignedManifest {
-    /// Reads JSON. Unknown fields are refused, so nothing is carried that was not signed.
+    /// Parses JSON. Refuses unknown fields, so the manifest carries nothing unsigned.
     ///
     /// # Errors
     /// When the bytes are not a signed manifest of this version.
@@ -326,11 +320,10 @@ impl SignedManifest {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ManifestSignature {
-    /// The holder's index in the set that signs.
+    /// The holder's index in the signing set.
     pub index: ShareIndex,
     /// The holder's name in that set.
     pub name: Name,
-    /// The signature.
     pub signature: HolderSignature,
 }
 
@@ -344,16 +337,14 @@ pub struct NodeSignature {
     pub signature: HolderSignature,
 }
 
-/// What is wrong with a manifest by itself.
+/// Why a manifest is invalid on its own, regardless of the chain.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ManifestError {
     /// Not the JSON of a manifest.
     #[error("not a manifest: {0}")]
     Json(String),
-    /// No HSM keys.
     #[error("it names no HSM key")]
     NoHsm,
-    /// No node keys.
     #[error("it names no node key")]
     NoNode,
     /// Two seal keys on one HSM.
@@ -362,49 +353,40 @@ pub enum ManifestError {
         /// The HSM's serial number.
         hsm: Name,
     },
-    /// Two keys of one node.
-    #[error("it names two keys of node {node}")]
+    /// Two keys for one node.
+    #[error("it names two keys for node {node}")]
     NodeTwice {
-        /// The node.
         node: Name,
     },
-    /// One id for two sets.
-    #[error("its {kind} set and its {other} set have one set id")]
+    /// Two sets share an id.
+    #[error("its {kind} set and its {other} set have the same set id")]
     OneIdForTwoSets {
-        /// One of them.
         kind: SetKind,
-        /// The other.
         other: SetKind,
     },
-    /// A set of an epoch after that of the manifest.
-    #[error("its {kind} set is of epoch {epoch}, later than its own")]
+    /// A set's epoch is later than the manifest's.
+    #[error("its {kind} set has epoch {epoch}, which is later than the manifest's")]
     SetOfLaterEpoch {
-        /// Which set.
         kind: SetKind,
-        /// Its epoch.
         epoch: Epoch,
     },
-    /// `authorised_by` names who signs anyway, or who may never sign.
+    /// `authorised_by` names the unlock set, which signs by default, or the admin set, which never may.
     #[error(
-        "it claims to be authorised by the {kind} set; only the domain set is ever named there"
+        "it claims to be authorised by the {kind} set, but only the domain set may be named there"
     )]
     AuthorisedBy {
-        /// The kind it names.
         kind: SetKind,
     },
-    /// A list of suites with nothing on it: no customer could have a key.
+    /// The list of suites is empty, so no customer could have a key.
     #[error("it allows no suite at all")]
     NoSuite,
-    /// One suite twice.
-    #[error("it allows suite {suite} twice")]
+    #[error("it lists suite {suite} twice")]
     SuiteTwice {
-        /// The suite.
         suite: Name,
     },
-    /// Public key bytes of a wrong shape.
-    #[error("the key of node {node} is no {} public key", algorithm.as_str())]
+    /// The public key has the wrong length or format.
+    #[error("the key of node {node} is not a valid {} public key", algorithm.as_str())]
     NodeKeyShape {
-        /// The node.
         node: Name,
         /// The algorithm it claims.
         algorithm: NodeAlgorithm,

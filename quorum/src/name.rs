@@ -1,8 +1,7 @@
 //! Text that people read on screens and sign: names, age recipients, times.
 //!
-//! A name goes onto a ceremony screen and into a signed manifest, so it holds nothing that could
-//! make one name look like another arrangement of text: no control, bidirectional or zero-width
-//! characters, no space at either end.
+//! A name appears on ceremony screens and in signed manifests, so it must not be able to pass for other text. It has no
+//! control, bidirectional or zero-width characters, and no space at either end.
 
 use std::fmt;
 use std::str::FromStr;
@@ -16,10 +15,9 @@ use serde::{Deserialize, Serialize};
 pub struct Name(String);
 
 impl Name {
-    /// The largest length in bytes of UTF-8.
+    /// The maximum length in UTF-8 bytes.
     pub const MAX_BYTES: usize = 64;
 
-    /// The text.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -72,31 +70,29 @@ impl fmt::Display for Name {
     }
 }
 
-/// Text that is no [`Name`].
+/// Why a text is not a valid [`Name`].
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum NameError {
-    /// Nothing.
     #[error("a name must not be empty")]
     Empty,
     /// Over 64 bytes.
-    #[error("a name has at most 64 bytes, this one has {bytes}")]
+    #[error("a name may have at most 64 bytes, but this one has {bytes}")]
     TooLong {
-        /// Its length.
         bytes: usize,
     },
     /// A space at an end, or two in a row.
-    #[error("a name has single spaces, and none at its ends")]
+    #[error("a name must not begin or end with a space, or have two spaces in a row")]
     Spaces,
-    /// A character outside the allowed ones.
-    #[error("a name consists of letters, digits, punctuation and spaces, not of {character:?}")]
+    /// A character that is not allowed.
+    #[error("a name consists of letters, digits, punctuation and spaces; {character:?} is not allowed")]
     Character {
         /// The first one.
         character: char,
     },
 }
 
-/// A holder's age recipient (`age1...`, native or of a plugin): where this holder's shares are
-/// sealed to. The shape is checked here; that it can be sealed to is checked by `ceremony`.
+/// A holder's age recipient (`age1...`, native or from a plugin). The holder's shares are sealed to it. This type
+/// checks only the format; `ceremony` checks that sealing works.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Recipient(String);
@@ -105,7 +101,6 @@ impl Recipient {
     /// Longest accepted text in bytes; a post-quantum recipient has about 2,000.
     pub const MAX_BYTES: usize = 4096;
 
-    /// The text.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -149,9 +144,9 @@ impl fmt::Display for Recipient {
     }
 }
 
-/// Text that is no [`Recipient`].
+/// Text that is not a valid [`Recipient`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("an age recipient begins with age1 and has lower-case letters, digits and hyphens")]
+#[error("an age recipient begins with age1 and contains only lower-case letters, digits and hyphens")]
 pub struct RecipientError;
 
 /// A moment in UTC to the second, written `2026-11-20T18:48:00Z` (RFC 3339), years 1970 to 9999.
@@ -191,7 +186,7 @@ impl FromStr for Timestamp {
     type Err = TimestampError;
 
     fn from_str(text: &str) -> Result<Self, TimestampError> {
-        // Parse loosely, then demand that it prints the same: this refuses 31 February and the like.
+        // Parse loosely, then require that it prints back the same. This refuses dates such as 31 February.
         let number =
             |range: std::ops::Range<usize>| -> Option<u64> { text.get(range)?.parse().ok() };
         let parse = || {
@@ -221,9 +216,9 @@ impl From<Timestamp> for String {
     }
 }
 
-/// Text that is no [`Timestamp`].
+/// Text that is not a valid [`Timestamp`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("a time is written YYYY-MM-DDTHH:MM:SSZ, in UTC")]
+#[error("a time must be written as YYYY-MM-DDTHH:MM:SSZ, in UTC")]
 pub struct TimestampError;
 
 /// Days since 1970-01-01 to (year, month, day) of the Gregorian calendar, counted from 1 March of

@@ -1,7 +1,7 @@
-//! The scalar that the holders of a set share, and what is derived from it: one thing for each kind of set.
+//! The scalar that a set's holders share, and the secret that each kind of set derives from it.
 //!
-//! Everything is HKDF-SHA256 (RFC 5869) of the scalar (32 bytes, big endian) with the set id as salt and an `info` that no
-//! other derivation has, so that none of them tells anything of another.
+//! Every derivation is HKDF-SHA256 (RFC 5869) of the scalar (32 bytes, big endian), with the set id as salt. Each has
+//! its own `info`, so no derived secret reveals anything about another.
 
 use std::fmt;
 
@@ -32,17 +32,18 @@ impl QuorumSecret {
         }
     }
 
-    /// Of an **unlock** set: `k_quorum`, 32 bytes, with info `dta k_quorum v1`.
+    /// For an **unlock** set: `k_quorum`, 32 bytes, with info `dta k_quorum v1`.
     pub fn k_quorum(&self, set_id: &SetId) -> Zeroizing<[u8; 32]> {
         self.derive(set_id, &[b"dta k_quorum v1"])
     }
 
-    /// Of a **domain** set: the X25519 private key to which master secrets are escrowed, with info `dta domain key v1`.
+    /// For a **domain** set: the X25519 private key that opens the escrowed master secrets, with info `dta domain key
+    /// v1`.
     pub fn domain_key(&self, set_id: &SetId) -> DomainSecretKey {
         DomainSecretKey(Box::new(self.derive(set_id, &[b"dta domain key v1"])))
     }
 
-    /// Of an **admin** set: the SO PIN of the HSM with this serial number, with info `dta so pin v1` and the serial.
+    /// For an **admin** set: the SO PIN of the HSM with this serial number, with info `dta so pin v1` and the serial.
     pub fn so_pin(&self, set_id: &SetId, hsm_serial: &str) -> SoPin {
         let bytes = self.derive(set_id, &[b"dta so pin v1", hsm_serial.as_bytes()]);
         let mut pin = Zeroizing::new([0; SoPin::LENGTH]);
@@ -85,7 +86,7 @@ impl DomainSecretKey {
         &self.0
     }
 
-    /// The public key, as it stands in a manifest.
+    /// The public key, as it appears in a manifest.
     pub fn public(&self) -> DomainPublicKey {
         let private = PrivateKey::from_private_key(&X25519, self.as_bytes())
             .expect("every 32 bytes are an X25519 private key");
@@ -109,12 +110,11 @@ impl fmt::Debug for DomainSecretKey {
 pub struct DomainPublicKey([u8; 32]);
 
 impl DomainPublicKey {
-    /// From its 32 bytes. One of small order is found when something is to be sealed to it: HPKE refuses that.
+    /// Accepts any 32 bytes. HPKE refuses a key of small order later, when something is sealed to it.
     pub fn from_bytes(bytes: [u8; 32]) -> Self {
         Self(bytes)
     }
 
-    /// Its 32 bytes.
     pub fn as_bytes(&self) -> &[u8; 32] {
         &self.0
     }
@@ -148,16 +148,16 @@ impl fmt::Debug for DomainPublicKey {
     }
 }
 
-/// Text that is no domain set's public key.
+/// Text that is not a domain set's public key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("the public key of a domain set is 32 bytes as 64 lower-case hex digits")]
+#[error("the public key of a domain set must be 32 bytes, written as 64 lower-case hex digits")]
 pub struct DomainPublicKeyError;
 
 /// The SO PIN of one HSM: 32 characters, 160 bits. Wiped when dropped, neither cloned nor printed; compares in constant time.
 pub struct SoPin(Box<Zeroizing<[u8; SoPin::LENGTH]>>);
 
 impl SoPin {
-    /// How many characters it has.
+    /// In characters.
     pub const LENGTH: usize = 32;
 
     /// Its characters: digits and lower-case letters.
@@ -180,7 +180,7 @@ impl fmt::Debug for SoPin {
     }
 }
 
-/// Digits and lower-case letters without i, l, o and u: nothing that a tool could take for a quote, a space or an option.
+/// Digits and lower-case letters except i, l, o and u. No tool can mistake these for a quote, a space or an option.
 const SO_PIN_ALPHABET: &[u8; 32] = b"0123456789abcdefghjkmnpqrstvwxyz";
 
 #[cfg(test)]

@@ -14,11 +14,11 @@ use crate::signing::HolderKey;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum SetKind {
-    /// Unlocks: the black key.
+    /// Unlocks the D-TA (Luna's black key).
     Unlock,
-    /// Holds the SO PIN of the HSM: the blue key.
+    /// Holds the HSM's SO PIN (Luna's blue key).
     Admin,
-    /// Recovers from a backup without the HSM: the red key.
+    /// Recovers from a backup without the HSM (Luna's red key).
     Domain,
 }
 
@@ -35,7 +35,7 @@ impl SetKind {
         }
     }
 
-    /// What M holders of it do together, to be read after "together they" or "they can".
+    /// What M holders of this set can do. The text follows "together they" or "they can".
     pub fn power(self) -> &'static str {
         match self {
             Self::Unlock => "unlock this authority",
@@ -55,19 +55,19 @@ impl fmt::Display for SetKind {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Holder {
-    /// The place in the roster and of this holder's share.
+    /// The holder's position in the roster, which is also the share's index.
     pub index: ShareIndex,
     /// The holder's name, as on the ceremony's screens.
     pub name: Name,
-    /// Ed25519: what this holder's signatures are checked with.
+    /// The Ed25519 key that verifies this holder's signatures.
     pub sign_key: HolderKey,
-    /// Where this holder's shares are sealed to.
+    /// This holder's shares are sealed to this recipient.
     pub recipient: Recipient,
 }
 
-/// One set of shares: M of N, the N holders in the order of their indexes, the M commitments.
+/// One set of shares: the threshold, the N holders in index order, and the M commitments.
 ///
-/// In JSON an object of `set_id`, `epoch`, `m`, `n`, `roster`, `commitments`.
+/// In JSON, an object with `set_id`, `epoch`, `m`, `n`, `roster` and `commitments`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(try_from = "SetFields", into = "SetFields")]
 pub struct SetDescription {
@@ -79,7 +79,7 @@ pub struct SetDescription {
 }
 
 impl SetDescription {
-    /// A set whose parts fit one another.
+    /// Builds a set, and checks that its parts are consistent.
     ///
     /// # Errors
     /// When the roster does not hold exactly the indexes `1..=n` in order, two holders share a name,
@@ -122,12 +122,10 @@ impl SetDescription {
         })
     }
 
-    /// The name of this split.
     pub fn set_id(&self) -> SetId {
         self.set_id
     }
 
-    /// Its epoch.
     pub fn epoch(&self) -> Epoch {
         self.epoch
     }
@@ -152,62 +150,54 @@ impl SetDescription {
         self.roster.iter().find(|holder| holder.sign_key == *key)
     }
 
-    /// What each share is verified against.
+    /// Each share is verified against these.
     pub fn commitments(&self) -> &Commitments {
         &self.commitments
     }
 }
 
-/// The domain set, with the key that its holders have together.
+/// The domain set, with the public half of the key that its holders share.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct DomainSet {
-    /// The set.
     pub set: SetDescription,
-    /// Where every master secret is escrowed to.
+    /// Every master secret is escrowed to this key.
     pub public_key: DomainPublicKey,
 }
 
-/// Parts of a set that do not fit one another.
+/// Why the parts of a set are inconsistent.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum SetError {
-    /// M and N.
     #[error(transparent)]
     Threshold(#[from] ThresholdError),
-    /// Not N holders.
+    /// The roster does not have N holders.
     #[error("the roster has {have} holders, but N is {n}")]
     RosterSize {
         /// Holders in the roster.
         have: usize,
-        /// N.
         n: u8,
     },
     /// The indexes are not 1..=N in order.
-    #[error("{name} has index {have} at place {want} of the roster")]
+    #[error("{name} has index {have} but is at position {want} in the roster")]
     RosterOrder {
         /// The first misplaced holder.
         name: Name,
-        /// The index given.
         have: ShareIndex,
-        /// The index expected.
         want: ShareIndex,
     },
-    /// Two holders are one.
+    /// Two holders have the same name, signing key or recipient.
     #[error("{first} and {second} have the same {what}")]
     Twins {
-        /// One of them.
         first: Name,
-        /// The other.
         second: Name,
         /// What is the same: `name`, `signing key` or `recipient`.
         what: &'static str,
     },
-    /// Not M commitments.
+    /// The set does not have M commitments.
     #[error("there are {have} commitments, but M is {m}")]
     Commitments {
         /// Commitments in the set.
         have: u8,
-        /// M.
         m: u8,
     },
 }

@@ -1,4 +1,4 @@
-//! One holder's share: what it carries and its bytes.
+//! One holder's share and its encoding.
 //!
 //! Encoding, version 1 (integers big endian; nothing before, between or after):
 //!
@@ -17,8 +17,8 @@
 //! | 65+L | 32 | the value, a scalar in 1..r |
 //! | 97+L | 8 | checksum: the first 8 bytes of SHA-256 over all bytes before |
 //!
-//! The encoding is secret. The checksum finds accidents, not forgers: whether the value belongs to
-//! the set is decided by its commitments.
+//! The encoding is secret. The checksum detects accidents, not forgeries. Only the set's commitments show whether the
+//! value belongs to the set.
 
 use sha2::{Digest, Sha256};
 use zeroize::Zeroizing;
@@ -30,11 +30,11 @@ use crate::name::Name;
 const MAGIC: &[u8; 8] = b"DTASHARE";
 const VERSION: u8 = 1;
 const CHECKSUM_BYTES: usize = 8;
-/// All bytes of a share but those of the holder's name.
+/// The size of a share, excluding the holder's name.
 const FIXED_BYTES: usize = 105;
 
-/// One holder's share, with everything needed to say where it belongs. Wiped when dropped; never
-/// cloned; `Debug` shows all but the value.
+/// One holder's share, with the data that identifies its set. Wiped when dropped and never cloned. `Debug` omits the
+/// value.
 #[derive(Debug)]
 pub struct Share {
     /// The authority it belongs to.
@@ -43,21 +43,18 @@ pub struct Share {
     pub set_id: SetId,
     /// The epoch of that split.
     pub epoch: Epoch,
-    /// M of N of that split.
     pub threshold: Threshold,
-    /// Whose share it is.
     pub holder: Name,
     /// The value, with its index.
     pub value: ShareValue,
 }
 
 impl Share {
-    /// Its place in the set.
     pub fn index(&self) -> ShareIndex {
         self.value.index()
     }
 
-    /// All but the value.
+    /// Everything except the value.
     pub fn header(&self) -> ShareHeader {
         ShareHeader {
             genesis: self.genesis,
@@ -69,7 +66,7 @@ impl Share {
         }
     }
 
-    /// The bytes of the share, 105 plus the length of the name; see the module.
+    /// Encodes the share in 105 bytes plus the length of the name. The module documentation has the layout.
     pub fn encode(&self) -> Zeroizing<Vec<u8>> {
         let name = self.holder.as_str().as_bytes();
         let mut out = Zeroizing::new(Vec::with_capacity(FIXED_BYTES + name.len()));
@@ -90,7 +87,7 @@ impl Share {
     /// Reads the bytes of a share.
     ///
     /// # Errors
-    /// When they are not a share of version 1, whole and undamaged.
+    /// When they are not a complete, undamaged version 1 share.
     pub fn decode(bytes: &[u8]) -> Result<Self, ShareError> {
         behind_version(bytes)?;
         let length = ShareError::Length { have: bytes.len() };
@@ -113,7 +110,7 @@ impl Share {
     }
 }
 
-/// What a share says of itself, without its value: nothing secret. The first 65 + L bytes of its encoding.
+/// A share without its value: the first 65 + L bytes of its encoding. Not secret.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShareHeader {
     /// The authority it belongs to.
@@ -122,19 +119,16 @@ pub struct ShareHeader {
     pub set_id: SetId,
     /// The epoch of that split.
     pub epoch: Epoch,
-    /// Its place in the set.
     pub index: ShareIndex,
-    /// M of N of that split.
     pub threshold: Threshold,
-    /// Whose share it is.
     pub holder: Name,
 }
 
 impl ShareHeader {
-    /// Reads the header that `bytes` begin with; returns it and the bytes behind it.
+    /// Parses the header at the start of `bytes`. Returns it and the remaining bytes.
     ///
     /// # Errors
-    /// When they do not begin like a share of version 1.
+    /// When they do not begin with a version 1 header.
     pub fn decode_prefix(bytes: &[u8]) -> Result<(Self, &[u8]), ShareError> {
         let length = ShareError::Length { have: bytes.len() };
         let mut fields = Fields {
@@ -169,29 +163,26 @@ impl ShareHeader {
     }
 }
 
-/// Bytes that are no share.
+/// Why bytes are not a valid share.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ShareError {
-    /// Something else altogether.
     #[error("this is not a share: it does not begin with DTASHARE")]
     NotAShare,
     /// Made by another version of the program.
-    #[error("this share has version {version}, this program knows version {VERSION}")]
+    #[error("this share has version {version}, but this program reads only version {VERSION}")]
     Version {
-        /// The version found.
         version: u8,
     },
-    /// Cut short, or with something appended.
-    #[error("a share of {have} bytes has not the length its fields say")]
+    /// Truncated, or with extra bytes at the end.
+    #[error("the share is {have} bytes long, which does not match its fields")]
     Length {
-        /// Bytes given.
         have: usize,
     },
     /// Some byte changed.
     #[error("the checksum of the share does not match its content")]
     Checksum,
-    /// A field that no share can have, under a matching checksum.
-    #[error("the {what} in this share is impossible")]
+    /// The checksum matches, but a field has an invalid value.
+    #[error("the {what} in this share is invalid")]
     Field {
         /// `threshold`, `index`, `name` or `value`.
         what: &'static str,
@@ -247,7 +238,7 @@ mod tests {
         TestSet::new(2, 3, &mut rng(1)).share(1).to_vec()
     }
 
-    /// The bytes with a checksum that fits again.
+    /// The bytes with a recomputed checksum.
     fn resummed(mut bytes: Vec<u8>) -> Vec<u8> {
         let body = bytes.len() - CHECKSUM_BYTES;
         let sum = checksum(&bytes[..body]);

@@ -1,8 +1,8 @@
 //! Holders' Ed25519 keys and what they sign.
 //!
-//! Every signature is over `PURPOSE || 0x0a || message`, and no purpose contains a line feed, so a
-//! signature made for one purpose is worthless for any other. Public keys of small order and
-//! non-canonical keys are refused when parsed: under such a key one signature fits many messages.
+//! Every signature covers `PURPOSE || 0x0a || message`, and no purpose contains a line feed. So a signature for one
+//! purpose is invalid for any other. Parsing refuses small-order and non-canonical public keys, because under such a
+//! key one signature is valid for many messages.
 
 use std::fmt;
 use std::str::FromStr;
@@ -21,11 +21,11 @@ impl Purpose {
     /// A manifest; the message is its hash (32 bytes).
     pub const MANIFEST: Self = Self::new("dta manifest v1");
 
-    /// A purpose by its line, for example `dta unlock session v1`.
+    /// Creates a purpose from its line, for example `dta unlock session v1`.
     ///
     /// # Panics
-    /// At compile time when used for a constant: when the line is empty, does not begin with `dta `,
-    /// or holds anything but printable ASCII.
+    /// If the line is empty, does not begin with `dta `, or contains anything but printable ASCII. In a constant, this
+    /// is a compile error.
     pub const fn new(line: &'static str) -> Self {
         let bytes = line.as_bytes();
         assert!(
@@ -120,7 +120,6 @@ impl HolderKey {
         Ok(Self(bytes))
     }
 
-    /// Its 32 bytes.
     pub fn as_bytes(&self) -> &[u8; 32] {
         &self.0
     }
@@ -128,7 +127,7 @@ impl HolderKey {
     /// Checks that `signature` was made by this key over `message` for `purpose`.
     ///
     /// # Errors
-    /// When it was not.
+    /// When the signature is invalid.
     pub fn verify(
         &self,
         purpose: Purpose,
@@ -175,14 +174,14 @@ impl fmt::Debug for HolderKey {
     }
 }
 
-/// Bytes or text that are no holder's key.
+/// Why bytes or text are not a valid holder's key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum HolderKeyError {
     /// Not 64 lower-case hex digits.
-    #[error("a holder's signing key is 32 bytes as 64 lower-case hex digits")]
+    #[error("a holder's signing key must be 32 bytes, written as 64 lower-case hex digits")]
     Hex,
     /// A key under which anybody can sign.
-    #[error("this Ed25519 key is not canonical or of small order, so it proves nothing")]
+    #[error("this Ed25519 key is non-canonical or has small order, so its signatures prove nothing")]
     SmallOrder,
 }
 
@@ -192,12 +191,11 @@ pub enum HolderKeyError {
 pub struct HolderSignature([u8; 64]);
 
 impl HolderSignature {
-    /// From its 64 bytes, `R || S` (RFC 8032). Whether it is valid is for [`HolderKey::verify`].
+    /// From its 64 bytes, `R || S` (RFC 8032). Only [`HolderKey::verify`] checks that it is valid.
     pub fn from_bytes(bytes: [u8; 64]) -> Self {
         Self(bytes)
     }
 
-    /// Its 64 bytes.
     pub fn as_bytes(&self) -> &[u8; 64] {
         &self.0
     }
@@ -223,7 +221,7 @@ impl fmt::Debug for HolderSignature {
     }
 }
 
-/// A signature that was not made by the key over the message for the purpose.
+/// The signature is not valid for this key, message and purpose.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("the signature does not verify")]
 pub struct SignatureInvalid;

@@ -1,4 +1,4 @@
-//! What the tests of this crate share: a reproducible generator, holders, a set with its shares.
+//! Test helpers: a reproducible generator, holders, and a set with its shares.
 
 #![allow(clippy::unwrap_used)]
 
@@ -62,7 +62,7 @@ pub(crate) struct TestSet {
 }
 
 impl TestSet {
-    /// A set of epoch 1 of authority `00..00`.
+    /// A set at epoch 1 for authority `00..00`.
     pub(crate) fn new(m: u8, n: u8, rng: &mut TestRng) -> Self {
         Self::deal(
             m,
@@ -73,7 +73,7 @@ impl TestSet {
         )
     }
 
-    /// A set at an epoch, of the authority that `genesis` makes of it.
+    /// A set at the given epoch. `genesis` computes the authority id from it.
     pub(crate) fn deal(
         m: u8,
         n: u8,

@@ -1,7 +1,7 @@
 //! The verdict on each share that is entered, and the shares collected so far.
 //!
-//! Every share is judged the moment it is offered, against the manifest chain alone. A share that
-//! does not fit is named and forgotten; those accepted stay as they are, whatever is offered later.
+//! Each share is checked as soon as it is offered, using only the manifest chain. A bad share is named and discarded.
+//! Accepted shares are never affected by later ones.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,51 +14,45 @@ use crate::secret::QuorumSecret;
 use crate::set::{Holder, SetDescription, SetKind};
 use crate::share::{Share, ShareError};
 
-/// What became of a share that was offered.
+/// The result of offering a share.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Verdict {
-    /// It is one more share of the set.
+    /// A new, valid share of the set.
     Accepted {
-        /// Its place in the set.
         index: ShareIndex,
-        /// The share's holder.
         holder: Name,
     },
-    /// A copy of it is already there; it counts once.
+    /// This share was already accepted. It counts once.
     Duplicate {
-        /// The place of the one already there.
+        /// The index of the accepted copy.
         of: ShareIndex,
-        /// The share's holder.
         holder: Name,
     },
-    /// It belongs to another authority, to a set this authority never had, or to its set of another kind.
+    /// The share belongs to another authority, to a set that this authority never had, or to one of its sets of another
+    /// kind.
     OtherSet {
-        /// What the set is for, when it is one of this authority; none when nothing is known of it.
+        /// The kind of the share's set, if that is one of this authority's. `None` for an unknown set.
         kind: Option<SetKind>,
-        /// What the set in force is for.
+        /// The kind of set being collected.
         wanted: SetKind,
-        /// The authority it is of.
+        /// The share's authority.
         genesis: AuthorityId,
-        /// The set it is of.
+        /// The share's set.
         set_id: SetId,
     },
-    /// It is of an earlier set of this authority, which a reshare has replaced.
+    /// The share belongs to an earlier set of this authority, which a reshare has replaced.
     StaleEpoch {
-        /// Its epoch.
+        /// The share's epoch.
         epoch: Epoch,
-        /// The epoch in force.
         current: Epoch,
     },
-    /// It is not what was once written, or never was a share of this set.
+    /// The share was altered, or never belonged to this set.
     Damaged {
-        /// What is wrong with it.
         damage: Damage,
     },
     /// It belongs to somebody other than the holder who signed for it.
     WrongHolder {
-        /// Whose share it is.
         belongs_to: Name,
-        /// Its place in the set.
         index: ShareIndex,
     },
 }
@@ -76,7 +70,6 @@ impl Verdict {
         }
     }
 
-    /// True for a share that was taken.
     pub fn is_accepted(&self) -> bool {
         matches!(self, Self::Accepted { .. })
     }
@@ -85,20 +78,20 @@ impl Verdict {
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
             Self::Accepted { .. } => None,
-            Self::Duplicate { .. } => Some("let another holder enter a share"),
+            Self::Duplicate { .. } => Some("ask another holder to enter a share"),
             Self::OtherSet { kind: Some(_), .. } => Some(
-                "keep that share for what its set is for, and enter one of the set that is asked for here",
+                "keep that share for its own purpose, and enter a share from the set that is needed here",
             ),
             Self::OtherSet { kind: None, .. } => {
                 Some("look for the share whose file name begins with this authority's set id")
             }
             Self::StaleEpoch { .. } => {
-                Some("use the share of the latest ceremony; this one opens nothing any more")
+                Some("use the share from the latest ceremony; this one no longer opens anything")
             }
             Self::Damaged { .. } => {
-                Some("use another copy of this share, or let another holder enter one")
+                Some("use another copy of this share, or ask another holder to enter one")
             }
-            Self::WrongHolder { .. } => Some("enter your own share; each holder enters only that"),
+            Self::WrongHolder { .. } => Some("enter your own share; nobody may enter another holder's"),
         }
     }
 }
@@ -112,7 +105,7 @@ impl fmt::Display for Verdict {
             Self::Duplicate { of, holder } => {
                 write!(
                     f,
-                    "share {of} of {holder} was entered before and counts once"
+                    "share {of} of {holder} was already entered and counts only once"
                 )
             }
             Self::OtherSet {
@@ -122,8 +115,8 @@ impl fmt::Display for Verdict {
                 ..
             } => write!(
                 f,
-                "this share belongs to another set: the {kind} set {set_id} of this authority, where the {wanted} set \
-                 is asked for"
+                "this share belongs to another set: this authority's {kind} set {set_id}, but the {wanted} set is \
+                 needed"
             ),
             Self::OtherSet {
                 genesis, set_id, ..
@@ -133,13 +126,13 @@ impl fmt::Display for Verdict {
             ),
             Self::StaleEpoch { epoch, current } => write!(
                 f,
-                "this share is of epoch {epoch}, which epoch {current} has replaced"
+                "this share is from epoch {epoch}, which epoch {current} has replaced"
             ),
             Self::Damaged { damage } => write!(f, "this share is damaged: {damage}"),
             Self::WrongHolder { belongs_to, index } => {
                 write!(
                     f,
-                    "share {index} belongs to {belongs_to}, not to who entered it"
+                    "share {index} belongs to {belongs_to}, not to the holder who entered it"
                 )
             }
         }
@@ -149,14 +142,14 @@ impl fmt::Display for Verdict {
 /// What is wrong with a damaged share.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Damage {
-    /// Its bytes are no whole share.
+    /// The bytes do not parse as a share.
     #[error(transparent)]
     Unreadable(#[from] ShareError),
-    /// It says of the set or its holder what the manifest does not say.
-    #[error("its {0} is not that of the manifest")]
+    /// Its header disagrees with the manifest about the set or the holder.
+    #[error("its {0} does not match the manifest")]
     Header(&'static str),
-    /// Its value is not the one that was dealt: it does not lie under the set's commitments.
-    #[error("its value does not fit the commitments of the manifest")]
+    /// Its value does not match the set's commitments, so it is not the value that was dealt.
+    #[error("its value does not fit the manifest's commitments")]
     Value,
 }
 
@@ -182,7 +175,7 @@ impl Collector {
         )
     }
 
-    /// For the set of this kind in the manifest in force, if it has one.
+    /// For the current manifest's set of this kind, if there is one.
     pub fn of_kind(chain: &ManifestChain, kind: SetKind) -> Option<Self> {
         let set = chain.current().set(kind)?;
         Some(Self::for_set(
@@ -209,12 +202,10 @@ impl Collector {
         }
     }
 
-    /// What the set is for.
     pub fn kind(&self) -> SetKind {
         self.kind
     }
 
-    /// The set.
     pub fn set(&self) -> &SetDescription {
         &self.set
     }
@@ -235,34 +226,33 @@ impl Collector {
         }
     }
 
-    /// The holders whose shares are there, in the order of their indexes.
+    /// The holders whose shares were accepted, in index order.
     pub fn accepted(&self) -> impl Iterator<Item = &Holder> {
         let there = |holder: &&Holder| self.accepted.contains_key(&holder.index);
         self.set.roster().iter().filter(there)
     }
 
-    /// The holders whose shares are not there.
+    /// The holders whose shares are still missing.
     pub fn missing(&self) -> impl Iterator<Item = &Holder> {
         let absent = |holder: &&Holder| !self.accepted.contains_key(&holder.index);
         self.set.roster().iter().filter(absent)
     }
 
-    /// How many shares are there.
+    /// The number of accepted shares.
     pub fn have(&self) -> u8 {
         u8::try_from(self.accepted.len()).expect("there are at most 16 shares")
     }
 
-    /// M of N of the set.
     pub fn threshold(&self) -> Threshold {
         self.set.threshold()
     }
 
-    /// True when M shares are there.
+    /// Whether M shares have been accepted.
     pub fn is_complete(&self) -> bool {
         self.have() >= self.threshold().m()
     }
 
-    /// The secret of the set, from M of the accepted shares, checked against its commitment.
+    /// Reconstructs the set's secret from M accepted shares, and checks it against its commitment.
     ///
     /// # Errors
     /// With fewer than M shares.
@@ -309,7 +299,7 @@ impl Collector {
         Ok(share)
     }
 
-    /// Is the share of this authority and of this set?
+    /// Checks that the share belongs to this authority and this set.
     fn check_origin(&self, share: &Share) -> Result<(), Verdict> {
         let ours = share.genesis == self.authority_id;
         let mut others = self.others.iter().filter(|_| ours);
@@ -346,19 +336,19 @@ impl fmt::Debug for Collector {
     }
 }
 
-/// Why there is no secret yet.
+/// Why the secret cannot be reconstructed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum CombineError {
     /// Fewer than M shares.
-    #[error("{have} of the {need} shares needed are there")]
+    #[error("{have} of the {need} shares needed have been entered")]
     NotEnough {
         /// Shares accepted.
         have: u8,
         /// M.
         need: u8,
     },
-    /// M verified shares gave something else than what was split: the machine miscalculates.
-    #[error("the combined shares do not give the secret that was split")]
+    /// M verified shares gave the wrong secret, so the machine is miscalculating.
+    #[error("the combined shares do not reproduce the original secret")]
     WrongSecret,
 }
 

@@ -1,4 +1,4 @@
-//! Every verdict, in any order, with those already accepted kept.
+//! Tests every verdict, in any order, and that accepted shares are kept.
 
 #![allow(clippy::unwrap_used)]
 
@@ -28,7 +28,7 @@ fn reshared(chain: &ManifestChain, m: u8, n: u8, rng: &mut TestRng) -> (Manifest
     (chain, set)
 }
 
-/// The share at `at`, changed and encoded again with a fitting checksum.
+/// The share at `at`, changed and re-encoded with a valid checksum.
 fn altered(set: &TestSet, at: u8, change: impl FnOnce(&mut Share)) -> Vec<u8> {
     let mut share = Share::decode(set.share(at)).unwrap();
     change(&mut share);
@@ -237,7 +237,7 @@ fn for_every_threshold_one_share_less_stays_sealed_and_m_shares_open() {
     }
 }
 
-/// What somebody may do at the collector.
+/// The ways to offer a share to the collector.
 #[derive(Clone, Copy, Debug)]
 enum Offer {
     Own(u8),

@@ -20,13 +20,11 @@ use crate::error::StateError;
 pub struct AdminNote {
     v: Version1,
     pub authority: AuthorityId,
-    /// The number of the admin set that holds the SO PIN of this token; 0 while it is about to be given
-    /// to the first.
+    /// The number of the admin set that holds this token's SO PIN. 0 while the PIN is being handed to the first set.
     pub number: u32,
 }
 
 impl AdminNote {
-    /// For the set of this number.
     pub fn new(authority: AuthorityId, number: u32) -> Self {
         Self {
             v: Version1,
@@ -40,7 +38,6 @@ impl AdminNote {
         format!("dta-admin-{}", &authority.to_string()[..16])
     }
 
-    /// The bytes of the object.
     pub fn encode(&self) -> Vec<u8> {
         base::json::canonical(self)
     }
@@ -52,16 +49,16 @@ impl AdminNote {
     }
 }
 
-/// The label on a token of the public data object that holds the admin record of this number.
+/// The label of the public data object that holds this admin record on a token.
 pub fn admin_record_label(authority: &AuthorityId, number: u32) -> String {
     format!("{}-{number}", AdminNote::label(authority))
 }
 
 impl StateDir {
-    /// The admin sets from genesis on; nothing for a D-TA without one.
+    /// The admin sets from genesis on, or `None` if the D-TA has no admin set.
     ///
     /// # Errors
-    /// When a record cannot be read or does not follow.
+    /// When a record cannot be read or is not a valid successor.
     pub fn admin_chain(&self) -> Result<Option<AdminChain>, StateError> {
         let Some(mut chain) = AdminChain::begin(self.chain()) else {
             return Ok(None);
@@ -84,10 +81,10 @@ impl StateDir {
         Ok(Some(chain))
     }
 
-    /// Keeps the records of `chain` that are not kept yet, in one transaction.
+    /// Stores the records of `chain` that are not stored yet, in one transaction.
     ///
     /// # Errors
-    /// When `chain` does not go on from what is kept, or writing fails.
+    /// When `chain` conflicts with the stored records, or writing fails.
     pub fn keep_admin_records(&mut self, chain: &AdminChain) -> Result<(), StateError> {
         let Some(mut kept) = self.admin_chain()? else {
             return Err(StateError::Corrupt {
@@ -105,9 +102,9 @@ impl StateDir {
         transaction.commit().map_err(failed)
     }
 
-    /// The number of the admin set that each HSM, by its serial number, is known to follow.
+    /// For each HSM's serial number, the number of the admin set known to hold its SO PIN.
     pub fn admin_numbers(&self) -> Result<BTreeMap<String, u32>, StateError> {
-        let failed = |e| StateError::database("reading which admin set is in force", e);
+        let failed = |e| StateError::database("reading which admin set is current", e);
         let mut statement = self
             .db
             .prepare("SELECT hsm, number FROM admin_hsm")
@@ -118,7 +115,7 @@ impl StateDir {
         rows.collect::<Result<_, _>>().map_err(failed)
     }
 
-    /// Notes that the HSM with this serial number follows the admin set of this number.
+    /// Records that this admin set holds the SO PIN of the HSM with this serial number.
     ///
     /// # Errors
     /// When writing fails.
@@ -128,7 +125,7 @@ impl StateDir {
         self.db
             .execute(sql, params![hsm, number])
             .map(drop)
-            .map_err(|e| StateError::database("noting which admin set is in force", e))
+            .map_err(|e| StateError::database("recording which admin set is current", e))
     }
 }
 

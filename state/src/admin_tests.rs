@@ -48,7 +48,7 @@ fn records_are_there_after_a_restart_and_what_is_kept_is_never_replaced() {
     other.append(World::next_admin(&other)).unwrap();
     let error = state.keep_admin_records(&other).unwrap_err();
     assert!(error.to_string().contains("two histories"), "{error}");
-    // An older copy of the chain takes nothing away.
+    // Storing an older copy of the chain removes nothing.
     state.keep_admin_records(&before).unwrap();
     assert_eq!(state.admin_chain().unwrap(), Some(chain));
 }

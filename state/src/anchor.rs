@@ -11,14 +11,14 @@ use serde::{Deserialize, Serialize};
 pub struct AnchorObject {
     v: Version1,
     pub authority: AuthorityId,
-    /// The manifest in force when it was written.
+    /// The manifest that was current when the object was written.
     pub manifest: ManifestHash,
     /// The epoch of that manifest.
     pub epoch: Epoch,
 }
 
 impl AnchorObject {
-    /// What belongs on the token for this chain.
+    /// The anchor that the token should hold for this chain.
     pub fn of(chain: &ManifestChain) -> Self {
         Self {
             v: Version1,
@@ -33,24 +33,22 @@ impl AnchorObject {
         format!("dta-anchor-{}", &authority.to_string()[..16])
     }
 
-    /// The bytes of the object.
     pub fn encode(&self) -> Vec<u8> {
         base::json::canonical(self)
     }
 
-    /// Reads the bytes of the object.
+    /// Parses the object.
     ///
     /// # Errors
-    /// When they are not an anchor of this version.
+    /// When the bytes are not an anchor of this version.
     pub fn decode(bytes: &[u8]) -> Result<Self, AnchorError> {
         serde_json::from_slice(bytes).map_err(|e| AnchorError::Unreadable(e.to_string()))
     }
 
-    /// Compares what the token says with the chain on the disk.
+    /// Compares the token's anchor with the chain on disk.
     ///
     /// # Errors
-    /// When the token is of another authority, or the disk does not know the token's manifest: it was
-    /// rolled back.
+    /// When the token belongs to another authority, or the disk was rolled back and lacks the token's manifest.
     pub fn compare(&self, chain: &ManifestChain) -> Result<AnchorCheck, AnchorError> {
         if self.authority != chain.authority_id() {
             return Err(AnchorError::OtherAuthority {
@@ -73,10 +71,10 @@ impl AnchorObject {
     }
 }
 
-/// A seal key's label is this, the set id, a dash and the epoch.
+/// A seal key's label is this prefix, the set id, a dash and the epoch.
 pub const SEAL_KEY_PREFIX: &str = "dta-seal-";
 
-/// Compares the token behind `client` with `chain`, which says that the token holds the seal key `key`.
+/// Compares the token behind `client` with `chain`. `key` is the seal key that the chain lists for this token.
 ///
 /// If there is no anchor object, the seal keys' labels decide. The disk is older if its key is gone and a key of a
 /// later epoch exists. If both exist, that proves nothing: the later key may belong to an uncommitted reshare or to
@@ -124,28 +122,29 @@ pub fn checkpoint_label(authority: &AuthorityId) -> String {
     format!("dta-log-{}", &authority.to_string()[..16])
 }
 
-/// What the token says of the disk.
+/// How the token's anchor compares with the disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum AnchorCheck {
-    /// The token knows of no other manifest.
+    /// The token shows no sign of a different manifest.
     Same,
     /// The disk is ahead: a ceremony stopped between writing the disk and the token, or the token has no object. The
     /// caller rewrites the token's object.
     TokenBehind,
 }
 
-/// The token's object does not fit the disk.
+/// The token's anchor does not match the disk.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum AnchorError {
     #[error("the anchor object on the token cannot be read: {0}")]
     Unreadable(String),
-    #[error("the token belongs to authority {token}, the state directory to {disk}")]
+    #[error("the token belongs to authority {token}, but the state directory belongs to {disk}")]
     OtherAuthority {
         token: AuthorityId,
         disk: AuthorityId,
     },
     #[error(
-        "the state directory is at epoch {disk} and does not know the manifest that the token holds, of epoch {token}: an older copy was put back"
+        "the state directory is at epoch {disk} and lacks the manifest that the token records for epoch {token}: an \
+         older copy was put back"
     )]
     RolledBack { token: Epoch, disk: Epoch },
 }

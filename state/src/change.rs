@@ -25,14 +25,14 @@ use crate::policy::Policy;
 use crate::registry::Registry;
 use crate::seal::{MasterHeader, SealError, SealingKey};
 
-/// A change that was made, and is durable.
+/// A committed, durable change.
 #[derive(Debug)]
 pub struct Change<T> {
-    /// The registry's generation after it: belongs into the change's audit entry.
+    /// The registry's generation after the change, for the audit entry.
     pub generation: u64,
-    /// Its root before and after it: belong there too.
+    /// The registry's root before and after the change, for the audit entry.
     pub roots: Roots,
-    /// The registry after it.
+    /// The registry after the change.
     pub registry: Registry,
     pub made: T,
 }
@@ -40,13 +40,13 @@ pub struct Change<T> {
 /// A customer to be registered.
 #[derive(Debug)]
 pub struct NewCustomer {
-    /// The name, not used before.
+    /// Must never have been used.
     pub id: CustomerId,
-    /// What it may ask for; must allow `suite`.
+    /// Must allow `suite`.
     pub policy: Policy,
     /// The suite of the first master key.
     pub suite: Suite,
-    /// The first signing keys; may be none.
+    /// The initial signing keys; may be empty.
     pub signing_keys: Vec<NewSigningKey>,
     pub now: Timestamp,
 }
@@ -54,34 +54,32 @@ pub struct NewCustomer {
 /// A signing key to be registered.
 #[derive(Clone, Debug)]
 pub struct NewSigningKey {
-    /// Its id, never used before by any customer.
+    /// Must never have been used by any customer.
     pub keyid: KeyId,
     pub algorithm: KeyAlgorithm,
     /// Its public bytes, see [`KeyAlgorithm::check`].
     pub public_key: Vec<u8>,
-    /// What it may be used for; not empty.
+    /// Must not be empty.
     pub roles: BTreeSet<Role>,
-    /// Not valid before.
     pub not_before: Option<Timestamp>,
-    /// Not valid from here on.
+    /// The key is invalid from this time on.
     pub not_after: Option<Timestamp>,
 }
 
-/// A master key that was made, with its secret, for the authority to keep.
+/// A new master key with its secret, for the authority to keep.
 #[derive(Debug)]
 pub struct NewMasterKey {
     pub secret: MasterSecret,
-    /// What the registry says of it.
+    /// Its entry in the registry.
     pub key: MasterKey,
 }
 
 impl StateDir {
-    /// Registers a customer with a master secret of its own: random, independent of every other,
-    /// sealed under K and escrowed to the domain set.
+    /// Registers a customer with a fresh, independent master secret, sealed under K and escrowed to the domain set.
     ///
     /// # Errors
-    /// When the name or a key id was used before, a key has no role or a wrong shape, the policy does
-    /// not allow the suite, or the change cannot be written.
+    /// When the name or a key id was used before, a key is malformed or has no role, the policy does not allow the
+    /// suite, or the change cannot be written.
     pub fn add_customer(
         &mut self,
         key: &SealingKey,
@@ -93,7 +91,7 @@ impl StateDir {
         })
     }
 
-    /// Registers several customers in one change. Each change reads the whole registry, so a large one is filled this way.
+    /// Registers several customers in one change. Use this to fill a large registry, since each change reads all of it.
     ///
     /// # Errors
     /// As [`StateDir::add_customer`].
@@ -111,10 +109,10 @@ impl StateDir {
         })
     }
 
-    /// Suspends a customer or serves it again.
+    /// Suspends or resumes a customer.
     ///
     /// # Errors
-    /// When there is no such customer, or its status is that already.
+    /// When there is no such customer, or it already has this status.
     pub fn set_status(
         &mut self,
         key: &SealingKey,
@@ -135,7 +133,7 @@ impl StateDir {
         })
     }
 
-    /// Gives a customer another policy.
+    /// Replaces a customer's policy.
     ///
     /// # Errors
     /// When there is no such customer.
@@ -152,11 +150,10 @@ impl StateDir {
         })
     }
 
-    /// Registers one more signing key of a customer.
+    /// Adds a signing key to a customer.
     ///
     /// # Errors
-    /// When there is no such customer, the key id was used before by anybody, or the key has no role or
-    /// a wrong shape.
+    /// When there is no such customer, any customer has used the key id before, or the key is malformed or has no role.
     pub fn add_signing_key(
         &mut self,
         key: &SealingKey,
@@ -172,10 +169,10 @@ impl StateDir {
         })
     }
 
-    /// Revokes a signing key, for good. It stays in the registry.
+    /// Revokes a signing key permanently. It stays in the registry.
     ///
     /// # Errors
-    /// When there is no such key, or it was revoked before.
+    /// When there is no such key, or it is already revoked.
     pub fn revoke_signing_key(
         &mut self,
         key: &SealingKey,
@@ -305,7 +302,7 @@ impl Puts {
         Ok(made)
     }
 
-    /// Refuses the same key twice in one change; the registry only knows those before it.
+    /// Refuses the same key twice in one change. The registry only holds keys from earlier changes.
     fn signing_key(&mut self, key: &SigningKey) -> Result<(), ChangeError> {
         let id = key.keyid.to_string();
         if self.0.contains_key(&(Table::SigningKey, id.clone())) {
@@ -368,7 +365,7 @@ fn signing_key(
     })
 }
 
-/// The master key that is to be made.
+/// Describes the master key to create.
 pub(crate) struct NewVersion<'a> {
     pub(crate) customer: &'a CustomerId,
     pub(crate) version: KeyVersion,

@@ -1,4 +1,4 @@
-//! Changes that are made, changes that are refused, and changes on a full disk.
+//! Successful changes, refused changes, and changes on a full disk.
 
 #![allow(clippy::unwrap_used)]
 

@@ -17,9 +17,7 @@ use crate::seal::{MasterHeader, SealedSecret};
 #[serde(deny_unknown_fields)]
 pub struct Customer {
     pub id: CustomerId,
-    /// Whether it is served.
     pub status: CustomerStatus,
-    /// What it may ask for.
     pub policy: Policy,
     /// When it was registered.
     pub created: Timestamp,
@@ -61,17 +59,15 @@ pub struct SigningKey {
     /// Its public bytes, see [`KeyAlgorithm::check`]; hex in JSON.
     #[serde(with = "hex::serde")]
     pub public_key: Vec<u8>,
-    /// What it may be used for.
     pub roles: BTreeSet<Role>,
     /// When it was registered.
     pub created: Timestamp,
-    /// Not valid before.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub not_before: Option<Timestamp>,
-    /// Not valid from here on.
+    /// The key is invalid from this time on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub not_after: Option<Timestamp>,
-    /// Revoked; it stays in the registry so that its id is never given again.
+    /// A revoked key stays in the registry, so that its id is never reused.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revoked_at: Option<Timestamp>,
 }
@@ -91,14 +87,13 @@ impl SigningKey {
     }
 }
 
-/// Whether a signing key may be used at a moment.
+/// Whether a signing key may be used at a given time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum KeyValidity {
-    /// It may.
     Valid,
-    /// Its time has not come.
+    /// Before `not_before`.
     NotYet,
-    /// Its time is over.
+    /// At or after `not_after`.
     Expired,
     Revoked,
 }
@@ -117,7 +112,7 @@ pub enum KeyAlgorithm {
 impl KeyAlgorithm {
     const ALL: [Self; 2] = [Self::Ed25519, Self::EcdsaP256Sha256];
 
-    /// The name of RFC 9421: `ed25519` or `ecdsa-p256-sha256`.
+    /// The name from RFC 9421: `ed25519` or `ecdsa-p256-sha256`.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Ed25519 => "ed25519",
@@ -125,10 +120,10 @@ impl KeyAlgorithm {
         }
     }
 
-    /// Checks the shape of public bytes. That they are a point is known once a signature verifies.
+    /// Checks a public key's format. Only a valid signature shows that it is a point on the curve.
     ///
     /// # Errors
-    /// When they have another length, or a P-256 key does not begin with 04.
+    /// When the length is wrong, or a P-256 key does not begin with 04.
     pub fn check(self, public_key: &[u8]) -> Result<(), PublicKeyError> {
         let fits = match self {
             Self::Ed25519 => public_key.len() == 32,
@@ -156,9 +151,9 @@ impl FromStr for KeyAlgorithm {
     }
 }
 
-/// Bytes that are no public key.
+/// Bytes that are not a valid public key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("these bytes are no {algorithm} public key")]
+#[error("these bytes are not a valid {algorithm} public key")]
 pub struct PublicKeyError {
     pub algorithm: KeyAlgorithm,
 }
@@ -224,9 +219,8 @@ impl FromStr for Role {
 #[serde(deny_unknown_fields)]
 pub struct MasterKey {
     pub customer: CustomerId,
-    /// Which of the customer's.
     pub version: KeyVersion,
-    /// The suite it was made for and is only used with.
+    /// The key is only ever used with this suite.
     #[serde(with = "suite")]
     pub suite: Suite,
     /// `s * G1`, 48 bytes compressed; hex in JSON.
@@ -241,16 +235,16 @@ pub struct MasterKey {
     pub created: Timestamp,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retired_at: Option<Timestamp>,
-    /// The secret; wiped when it is retired.
+    /// The secret. Wiped when the key is retired.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) sealed: Option<SealedSecret>,
-    /// The secret again, for the domain set; absent where there is none, and wiped when it is retired.
+    /// A copy of the secret for the domain set, if there is one. Wiped when the key is retired.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) escrow: Option<EscrowedSecret>,
 }
 
 impl MasterKey {
-    /// Whether requests can be answered with it.
+    /// Whether the key is in service.
     pub fn is_served(&self) -> bool {
         match self.state {
             KeyState::Live | KeyState::Old => true,
@@ -263,7 +257,7 @@ impl MasterKey {
         self.escrow.as_ref()
     }
 
-    /// What its sealed secret is bound to.
+    /// The header that the sealed secret is bound to.
     pub(crate) fn header(&self) -> MasterHeader<'_> {
         MasterHeader {
             customer: &self.customer,
@@ -274,15 +268,15 @@ impl MasterKey {
     }
 }
 
-/// Where a master key is in its life.
+/// A master key's lifecycle state.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum KeyState {
-    /// The latest that is served: what new devices are enrolled under.
+    /// The latest key in service. New devices enrol under it.
     Live,
-    /// Still served, beside its successor.
+    /// Still in service, alongside its successor.
     Old,
-    /// No longer served; its secret is wiped, and the row stays so that its version is never given again.
+    /// Out of service, with its secret wiped. The row stays so that its version is never reused.
     Retired,
 }
 
@@ -303,7 +297,7 @@ impl fmt::Display for KeyState {
     }
 }
 
-/// A suite by its name; `mpin` knows no serde.
+/// Serialises a suite by name, because `mpin` does not depend on serde.
 mod suite {
     use mpin::Suite;
     use serde::{Deserialize, Deserializer, Serializer, de::Error};

@@ -1,9 +1,8 @@
-//! The SQLite file: its schema, and how it is made and opened.
+//! The SQLite file: its schema, and how it is created and opened.
 //!
-//! Opened in WAL mode with `synchronous=FULL` and an exclusive lock, so that a commit that returned is
-//! on the disk and nobody else reads or writes meanwhile. What is in the schema is compared with what
-//! this program would make, object by object: a trigger put there by hand would change rows behind
-//! our back.
+//! The file is opened in WAL mode with `synchronous=FULL` and an exclusive lock. So a commit is on disk when it
+//! returns, and no other process reads or writes meanwhile. Every object in the schema is compared with what this
+//! program would create, because a trigger added by hand could change rows unnoticed.
 
 use std::path::Path;
 use std::time::Duration;
@@ -40,7 +39,7 @@ const SCHEMA_1: [&str; 9] = [
      mac BLOB NOT NULL) STRICT",
 ];
 
-/// The tables that later versions have beside them: the last one came with version 3, the others with version 2.
+/// The tables added after version 1. Version 3 added the last one, and version 2 the others.
 const ADDED: [&str; 6] = [
     "CREATE TABLE backup_key (id INTEGER PRIMARY KEY CHECK (id = 1), sealed BLOB NOT NULL) STRICT",
     "CREATE TABLE key_escrow (name TEXT PRIMARY KEY, json TEXT NOT NULL) STRICT, WITHOUT ROWID",
@@ -55,11 +54,11 @@ fn schema() -> impl Iterator<Item = &'static str> {
     SCHEMA_1.into_iter().chain(ADDED)
 }
 
-/// Makes an empty database in an empty file. With a rollback journal, so that the file alone is the
+/// Creates an empty database in an empty file. It uses a rollback journal, so that the file alone holds the whole
 /// database once the connection is closed.
 pub(crate) fn make(path: &Path) -> Result<Connection, StateError> {
     let db = connect(path)?;
-    let failed = |e| StateError::database("making the database", e);
+    let failed = |e| StateError::database("creating the database", e);
     let settings = format!(
         "PRAGMA journal_mode = DELETE; PRAGMA synchronous = FULL; \
          PRAGMA application_id = {APPLICATION_ID}; PRAGMA user_version = {SCHEMA_VERSION}; {};",
@@ -69,7 +68,7 @@ pub(crate) fn make(path: &Path) -> Result<Connection, StateError> {
     Ok(db)
 }
 
-/// Opens the database for reading and changing.
+/// Opens the database for reading and writing.
 pub(crate) fn open(path: &Path) -> Result<Connection, StateError> {
     let mut db = connect(path)?;
     if check_versions(&db)? < SCHEMA_VERSION {
@@ -83,7 +82,7 @@ pub(crate) fn open(path: &Path) -> Result<Connection, StateError> {
     )
     .map_err(failed)?;
     check_integrity(&db)?;
-    // A process that was killed may have left pages with what was to be wiped.
+    // A killed process may have left pages with data that should have been wiped.
     empty_log(&db)?;
     Ok(db)
 }
@@ -107,7 +106,7 @@ fn connect(path: &Path) -> Result<Connection, StateError> {
     Ok(db)
 }
 
-/// The schema's version, which this program knows.
+/// Checks that this program supports the schema version, and returns it.
 fn check_versions(db: &Connection) -> Result<i64, StateError> {
     let read = |pragma| {
         db.pragma_query_value(None, pragma, |row| row.get::<_, i64>(0))
@@ -131,9 +130,9 @@ fn check_versions(db: &Connection) -> Result<i64, StateError> {
     }
 }
 
-/// Makes what earlier versions did not have, empty, in one transaction.
+/// Creates the tables that earlier versions lack, in one transaction.
 fn migrate(db: &mut Connection) -> Result<(), StateError> {
-    let failed = |e| StateError::database("going over to the new schema", e);
+    let failed = |e| StateError::database("migrating to the new schema", e);
     let transaction = db
         .transaction_with_behavior(TransactionBehavior::Immediate)
         .map_err(failed)?;
@@ -156,7 +155,7 @@ fn check_schema(db: &Connection) -> Result<(), StateError> {
     let foreign = |(_, sql): &&(String, String)| !schema().any(|known| known == sql);
     if let Some((name, _)) = found.iter().find(foreign) {
         return Err(StateError::NotState {
-            detail: format!("the {name} does not belong there"),
+            detail: format!("the {name} is not part of the expected schema"),
         });
     }
     if found.len() == TABLES {
@@ -168,7 +167,7 @@ fn check_schema(db: &Connection) -> Result<(), StateError> {
     }
 }
 
-/// Type and name, and the SQL, of everything in the schema but the indexes that SQLite makes by itself, which have no SQL.
+/// The type and name, and the SQL, of each schema object. Omits SQLite's automatic indexes, which have no SQL.
 fn objects(db: &Connection) -> Result<Vec<(String, String)>, StateError> {
     let failed = |e| StateError::database("reading the schema", e);
     let sql = "SELECT type, name, sql FROM sqlite_schema WHERE type <> 'index' OR sql IS NOT NULL";

@@ -1,7 +1,7 @@
-//! The state directory: made once, opened by one process at a time.
+//! The state directory: created once, and opened by one process at a time.
 //!
-//! Beside `state.db` lies `state.lock`, held with `flock` for as long as a [`StateDir`] lives. Genesis
-//! is built as `state.db.new`, synced and renamed, so there is either no D-TA or a whole one.
+//! A [`StateDir`] holds an `flock` on `state.lock`, beside `state.db`, for its whole lifetime. Genesis is built as
+//! `state.db.new`, then synced and renamed, so there is either a complete D-TA or none.
 
 use std::fs::{self, OpenOptions};
 use std::path::{Path, PathBuf};
@@ -25,7 +25,7 @@ use crate::origin::{SessionId, check_session};
 use crate::registry::Registry;
 use crate::seal::{SealContext, SealError, SealedKey, SealedSecret, SealingKey};
 
-/// What a D-TA begins with.
+/// The initial state of a D-TA.
 #[derive(Debug)]
 pub struct Genesis<'a> {
     /// The genesis manifest with the signatures of all its holders.
@@ -43,7 +43,7 @@ pub struct StateDir {
     pub(crate) db: Connection,
     chain: ManifestChain,
     wraps: Vec<Wrap>,
-    /// Whether the commit of a reshare or of a change of HSMs failed, so that the next start may find either manifest.
+    /// Whether the commit of a reshare or an HSM change failed, so the next start may find either manifest.
     pub(crate) in_doubt: bool,
     /// Whether the write-ahead log may hold pages from before a reshare.
     pub(crate) has_old_pages: bool,
@@ -56,14 +56,13 @@ pub struct StateDir {
 }
 
 impl StateDir {
-    /// Makes the state of a new D-TA in `path` and opens it: the manifest, the wraps, an empty
-    /// registry at generation 0, and a fresh sealed key for the audit log. The directory is made if it
-    /// is not there. Atomic: interrupted at any moment it leaves nothing or everything.
+    /// Creates a new D-TA's state in `path` and opens it. The state holds the manifest, the wraps, an empty registry at
+    /// generation 0, and a fresh sealed key for the audit log. Creates the directory if necessary. Atomic: an
+    /// interruption leaves everything or nothing.
     ///
     /// # Errors
-    /// [`StateError::Exists`] when there is a D-TA already; when the manifest does not verify or the
-    /// wraps or the key do not belong to it; when the directory is in use or open to others; when
-    /// writing fails.
+    /// [`StateError::Exists`] if the directory already holds a D-TA. Also fails if the manifest does not verify, the
+    /// wraps or the key do not belong to it, the directory is in use or accessible to other users, or writing fails.
     pub fn create(path: &Path, genesis: Genesis<'_>) -> Result<Self, StateError> {
         let chain = ManifestChain::verify(vec![genesis.manifest])?;
         check_wraps(&chain, &genesis.wraps)?;
@@ -73,7 +72,7 @@ impl StateDir {
         })
     }
 
-    /// Makes a state directory whose content `write` writes in one transaction. Nothing or everything.
+    /// Creates a state directory atomically. `write` fills it in one transaction.
     pub(crate) fn make(
         path: &Path,
         write: impl FnOnce(&Connection) -> Result<(), StateError>,
@@ -93,15 +92,14 @@ impl StateDir {
         Self::open_locked(path, lock)
     }
 
-    /// Opens an existing state directory: takes the lock, checks who may enter it, the versions, the
-    /// schema, and the manifest chain. The registry is checked at [`StateDir::unlock`].
+    /// Opens an existing state directory. Takes the lock, then checks permissions, versions, schema and manifest chain.
+    /// [`StateDir::unlock`] checks the registry.
     ///
     /// # Errors
-    /// [`StateError::Missing`], [`StateError::InUse`], [`StateError::NotPrivate`],
-    /// [`StateError::NewerSchema`], [`StateError::NotState`], [`StateError::Chain`], and those of
-    /// reading.
+    /// [`StateError::Missing`], [`StateError::InUse`], [`StateError::NotPrivate`], [`StateError::NewerSchema`],
+    /// [`StateError::NotState`], [`StateError::Chain`], or a read error.
     pub fn open(path: &Path) -> Result<Self, StateError> {
-        // Before taking the lock, which would make a file in a directory that is not ours.
+        // Check first, because taking the lock would create a file in a directory that is not ours.
         if !exists(&path.join(DATABASE))? {
             return Err(StateError::Missing {
                 path: path.to_owned(),
@@ -113,7 +111,6 @@ impl StateDir {
         Self::open_locked(path, lock)
     }
 
-    /// The directory.
     pub fn path(&self) -> &Path {
         &self.path
     }
@@ -128,7 +125,7 @@ impl StateDir {
         self.chain.current().domain.as_ref()
     }
 
-    /// The wraps of `k_hsm`, one for each HSM key of the manifest in force.
+    /// The wraps of `k_hsm`, one for each HSM key in the current manifest.
     pub fn wraps(&self) -> &[Wrap] {
         &self.wraps
     }
@@ -162,11 +159,10 @@ impl StateDir {
         Ok(registry)
     }
 
-    /// Opens the key with which the audit log tags identities, 32 bytes; the same for the whole life of
-    /// the D-TA.
+    /// Opens the 32-byte key with which the audit log tags identities. The key stays the same for the D-TA's lifetime.
     ///
     /// # Errors
-    /// When it was changed on the disk, or the sealing key is another.
+    /// When it was changed on disk, or the sealing key is wrong.
     pub fn log_key(&self, key: &SealingKey) -> Result<Zeroizing<[u8; 32]>, StateError> {
         self.check_sealing_key(key)?;
         Ok(key.open_log_key(&self.sealed_log_key()?)?)
@@ -209,7 +205,7 @@ impl StateDir {
         }))
     }
 
-    /// A D-TA that was founded before there were backups gets its backup key the first time it is unlocked.
+    /// Creates the backup key on first unlock, for a D-TA that was founded without one.
     fn complete(&self, key: &SealingKey) -> Result<(), StateError> {
         if self.sealed_key("backup_key")?.is_some() {
             return Ok(());
@@ -221,7 +217,7 @@ impl StateDir {
         transaction.commit().map_err(failed)
     }
 
-    /// Opens the key that MACs backups; the same for the whole life of the D-TA.
+    /// Opens the backup key, which stays the same for the D-TA's lifetime.
     pub fn backup_key(&self, key: &SealingKey) -> Result<BackupKey, StateError> {
         self.check_sealing_key(key)?;
         Ok(key.open_backup_key(&self.sealed_backup_key()?)?)
@@ -231,7 +227,7 @@ impl StateDir {
         check_sealing_key(&self.chain, key)
     }
 
-    /// What memory holds after a reshare or a change of HSMs.
+    /// Updates the in-memory state after a reshare or an HSM change.
     pub(crate) fn go_over(&mut self, chain: ManifestChain, wraps: Vec<Wrap>) {
         self.chain = chain;
         self.wraps = wraps;
@@ -264,7 +260,7 @@ fn write_database(
     path: &Path,
     write: impl FnOnce(&Connection) -> Result<(), StateError>,
 ) -> Result<(), StateError> {
-    // Made here and not by SQLite, so that it is private from the first moment.
+    // Create the file here rather than in SQLite, so that it is private from the start.
     private_file(path, OpenOptions::new().create_new(true))?;
     let mut db = db::make(path)?;
     let failed = |e| StateError::database("writing the new database", e);
@@ -298,7 +294,7 @@ pub(crate) fn insert_chain(db: &Connection, chain: &ManifestChain) -> Result<(),
         .try_for_each(|(number, signed)| insert_manifest(db, number, signed))
 }
 
-/// Writes a key that there is one of, with its escrow and without an earlier one.
+/// Writes a singleton key and its escrow, replacing any earlier ones.
 pub(crate) fn insert_sealed(
     db: &Connection,
     table: &'static str,
@@ -319,7 +315,7 @@ pub(crate) fn insert_sealed(
     Ok(())
 }
 
-/// What the domain set opens, where there is one.
+/// Escrows a secret to the domain set, if there is one.
 pub(crate) fn escrow(
     domain: Option<&DomainSet>,
     authority: AuthorityId,
@@ -343,7 +339,7 @@ fn does_not_open(what: &str) -> SealError {
     }
 }
 
-/// Writes the manifest with this number, from 1.
+/// Writes the manifest with this number, counting from 1.
 pub(crate) fn insert_manifest(
     db: &Connection,
     number: usize,
@@ -394,7 +390,7 @@ fn read_chain(db: &Connection) -> Result<ManifestChain, StateError> {
     Ok(ManifestChain::verify(manifests)?)
 }
 
-/// The way of each is not in the table: the signed manifest says it.
+/// The table does not store each wrap's sealing method. That comes from the signed manifest.
 fn read_wraps(db: &Connection, chain: &ManifestChain) -> Result<Vec<Wrap>, StateError> {
     let failed = |e| StateError::database("reading the wraps", e);
     let sql =
@@ -426,7 +422,7 @@ fn read_wraps(db: &Connection, chain: &ManifestChain) -> Result<Vec<Wrap>, State
     wraps.collect::<Result<_, _>>().map_err(failed)
 }
 
-/// One wrap for each HSM key of the manifest in force, and no other.
+/// Checks that there is exactly one wrap for each HSM key in the current manifest.
 pub(crate) fn check_wraps(chain: &ManifestChain, wraps: &[Wrap]) -> Result<(), StateError> {
     let keys = &chain.current().hsm_keys;
     if let Some(missing) = keys
@@ -435,7 +431,7 @@ pub(crate) fn check_wraps(chain: &ManifestChain, wraps: &[Wrap]) -> Result<(), S
     {
         return Err(StateError::Corrupt {
             detail: format!(
-                "there is no wrap of k_hsm by key {} of HSM {}",
+                "there is no wrap of k_hsm for key {} of HSM {}",
                 missing.key_label, missing.hsm
             ),
         });

@@ -17,7 +17,7 @@ fn genesis() -> (World, tempfile::TempDir, PathBuf) {
     (world, directory, path)
 }
 
-/// The same with two customers and three signing keys: generation 3.
+/// A closed directory with two customers and three signing keys, at generation 3.
 pub(super) fn populated() -> (World, tempfile::TempDir, PathBuf) {
     let (world, directory, path) = genesis();
     let mut state = StateDir::open(&path).unwrap();
@@ -37,7 +37,7 @@ fn private_directory() -> tempfile::TempDir {
     directory
 }
 
-/// What somebody does with an SQLite shell.
+/// Runs SQL as somebody with an SQLite shell could.
 pub(super) fn by_hand(path: &Path, sql: &str) {
     let db = Connection::open(path.join(DATABASE)).unwrap();
     db.execute_batch(sql).unwrap();
@@ -224,7 +224,7 @@ fn a_newer_schema_is_refused_by_number() {
     );
 }
 
-/// Makes of a database what version 1 of the schema would have been.
+/// Downgrades a database to schema version 1.
 const BACK_TO_VERSION_1: &str = "DROP TABLE backup_key; DROP TABLE key_escrow; DROP TABLE registry_session; PRAGMA user_version = 1";
 
 #[test]

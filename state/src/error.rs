@@ -1,4 +1,4 @@
-//! Why a state directory cannot be made, opened, read, written or changed.
+//! Errors from creating, opening, reading, writing or changing a state directory.
 
 use std::io;
 use std::path::PathBuf;
@@ -11,7 +11,7 @@ use crate::customer::{CustomerStatus, PublicKeyError};
 use crate::names::{CustomerId, KeyId, KeyVersion};
 use crate::seal::SealError;
 
-/// Why a state directory cannot be made, opened, read or written. Carries no secret.
+/// Why a state directory cannot be created, opened, read or written. Carries no secret.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StateError {
@@ -23,14 +23,14 @@ pub enum StateError {
     },
     #[error("there is no state.db in {path}", path = path.display())]
     Missing { path: PathBuf },
-    #[error("{path} already holds a state.db, and nothing is overwritten", path = path.display())]
+    #[error("{path} already holds a state.db, which will not be overwritten", path = path.display())]
     Exists { path: PathBuf },
-    #[error("{path} is open to other users (mode {mode:o})", path = path.display())]
+    #[error("{path} is accessible to other users (mode {mode:o})", path = path.display())]
     NotPrivate { path: PathBuf, mode: u32 },
-    #[error("state.db has schema version {found}, this program knows version {known}")]
+    #[error("state.db has schema version {found}, but this program supports version {known}")]
     NewerSchema { found: i64, known: i64 },
-    /// Not the database of a state directory, or one with additions.
-    #[error("state.db is not as this program made it: {detail}")]
+    /// The file is not a state database, or contains unknown objects.
+    #[error("state.db is not what this program created: {detail}")]
     NotState { detail: String },
     #[error("cannot {doing} {path}", path = path.display())]
     Io {
@@ -38,7 +38,7 @@ pub enum StateError {
         path: PathBuf,
         source: io::Error,
     },
-    #[error("the disk is full: {doing} in state.db did not happen")]
+    #[error("the disk is full: {doing} in state.db failed")]
     DiskFull { doing: &'static str },
     #[error("state.db failed while {doing}")]
     Database {
@@ -47,22 +47,22 @@ pub enum StateError {
     },
     /// A commit failed, and what it wrote may or may not be on the disk.
     #[error(
-        "only the next start shows which manifest is on the disk, for it cannot be synced: {reason}"
+        "the disk cannot be synced, so only a restart will show which manifest it holds: {reason}"
     )]
     InDoubt {
-        /// What failed after it.
+        /// What failed after the commit.
         reason: String,
     },
     #[error("state.db is damaged: {detail}")]
     Corrupt { detail: String },
     #[error("the manifest chain in state.db does not verify")]
     Chain(#[from] ChainError),
-    /// The successor of a backup's manifest was not signed by its domain set, or has another.
+    /// The successor of a backup's manifest is not signed by the backup's domain set, or changes that set.
     #[error(
-        "the successor manifest is not that of a recovery, which the domain set authorises and which keeps it"
+        "the successor manifest is not a valid recovery: the domain set must authorise it and must stay the same"
     )]
     NotARecovery,
-    /// A record of an admin set does not follow from those before.
+    /// An admin record is not a valid successor of the previous one.
     #[error(transparent)]
     AdminChain(#[from] AdminChainError),
     #[error(transparent)]
@@ -72,17 +72,17 @@ pub enum StateError {
     #[error("table {table} in state.db was changed by hand: {detail}")]
     TamperedTable { table: &'static str, detail: String },
     #[error(
-        "state.db is at generation {disk} and the audit log has seen generation {log}: an older copy was put back"
+        "state.db is at generation {disk}, but the audit log records generation {log}: an older copy was put back"
     )]
     OlderThanLog {
         disk: u64,
         /// The last generation in the log.
         log: u64,
     },
-    /// Not an older copy, and yet not the registry that the log knows, nor one that goes on from it.
+    /// The registry is not older, but it neither matches nor continues the one that the log records.
     #[error(
-        "state.db is at generation {disk}, and holds another registry than the one that the audit log knows at generation {log}: a copy \
-         from before a restore was put back, or it was changed by hand"
+        "state.db is at generation {disk}, but its registry has diverged from the one that the audit log records at \
+         generation {log}: a copy from before a restore was put back, or it was changed by hand"
     )]
     OtherThanLog {
         disk: u64,
@@ -90,14 +90,14 @@ pub enum StateError {
         log: u64,
     },
     #[error(
-        "state.db is at generation {disk} and the audit log has seen only generation {log}: entries are missing from the log"
+        "state.db is at generation {disk}, but the audit log ends at generation {log}: entries are missing from the log"
     )]
     LogIsBehind {
         disk: u64,
         /// The last generation in the log.
         log: u64,
     },
-    #[error("the sealing key is not the one of this directory's current epoch")]
+    #[error("the sealing key does not belong to this directory's current epoch")]
     OtherSealingKey,
     #[error(transparent)]
     Seal(#[from] SealError),
@@ -111,25 +111,27 @@ impl StateError {
             Self::Missing { .. } => {
                 "run `dta ceremony run`, or check `state_dir` in authority.toml"
             }
-            Self::Exists { .. } => "give another directory; a D-TA is never made over another",
+            Self::Exists { .. } => "name another directory; an existing D-TA is never overwritten",
             Self::NotPrivate { .. } => {
-                "chmod 700 the directory and chmod 600 state.db, then look into who could read it"
+                "chmod 700 the directory and chmod 600 state.db, then investigate who could have read it"
             }
             Self::NewerSchema { .. } => "use the newer version of dta that wrote it",
             Self::DiskFull { .. } => {
-                "free some space and repeat the command; state.db is as it was before"
+                "free some space and repeat the command; state.db is unchanged"
             }
             Self::InDoubt { .. } => {
-                "see to the disk, then restart the authority; keep the old shares and the new ones until it says which open it"
+                "fix the disk, then restart the authority; keep both the old and the new shares until it shows which ones unlock it"
             }
             Self::NotState { .. } | Self::Corrupt { .. } | Self::Chain(_) | Self::AdminChain(_) => {
                 "restore state.db from the latest backup"
             }
             Self::TamperedRow { .. } | Self::TamperedTable { .. } => {
-                "do not serve from this directory: restore state.db from the latest backup, and look into who could write it"
+                "do not serve from this directory: restore state.db from the latest backup, and investigate who \
+                 could have written to it"
             }
             Self::OtherThanLog { .. } => {
-                "put back the state.db that this log belongs to; if it is lost, `dta ceremony restore` makes it anew from the latest backup"
+                "put back the state.db that this log belongs to; if it is lost, `dta ceremony restore` recreates it \
+                 from the latest backup"
             }
             Self::OlderThanLog { .. } => {
                 "put back the latest copy of the state directory, not an older one"
@@ -139,7 +141,8 @@ impl StateError {
             }
             // SQLite gives no more specific error when the disk has no space for its shared memory.
             Self::Io { .. } | Self::Database { .. } => {
-                "check that the disk of the state directory is there, has room, and lets this user write; then repeat the command"
+                "check that the state directory's disk is mounted, has free space and is writable by this user; then \
+                 repeat the command"
             }
             Self::Anchor(error) => return error.remedy(),
             Self::Seal(error) => return error.remedy(),
@@ -147,7 +150,7 @@ impl StateError {
         })
     }
 
-    /// The exit code of a command that ends with this: 6 for a conflict, 4 for a failed check, else 1.
+    /// The exit code for this error: 6 for a conflict, 4 for a failed check, otherwise 1.
     pub fn exit_code(&self) -> u8 {
         match self {
             Self::InUse { .. } | Self::Exists { .. } | Self::NewerSchema { .. } => 6,
@@ -173,7 +176,7 @@ impl StateError {
         }
     }
 
-    /// What SQLite said, in our words.
+    /// Converts an SQLite error.
     pub(crate) fn database(doing: &'static str, source: rusqlite::Error) -> Self {
         use rusqlite::ErrorCode;
         match source.sqlite_error_code() {
@@ -191,41 +194,40 @@ impl StateError {
 pub enum ChangeError {
     #[error("there is no customer {id}")]
     UnknownCustomer { id: CustomerId },
-    #[error("there already is a customer {id}")]
+    #[error("customer {id} already exists")]
     CustomerExists { id: CustomerId },
-    #[error("customer {id} is {status} already")]
+    #[error("customer {id} is already {status}")]
     StatusAlready {
         id: CustomerId,
         status: CustomerStatus,
     },
     #[error("there is no signing key {keyid}")]
     UnknownKey { keyid: KeyId },
-    #[error("signing key {keyid} is registered already, for customer {customer}")]
+    #[error("signing key {keyid} is already registered to customer {customer}")]
     KeyExists { keyid: KeyId, customer: CustomerId },
-    #[error("signing key {keyid} was revoked before")]
+    #[error("signing key {keyid} is already revoked")]
     AlreadyRevoked { keyid: KeyId },
     #[error("signing key {keyid} has no role")]
     NoRole { keyid: KeyId },
-    #[error("signing key {keyid} ends before it begins")]
+    #[error("signing key {keyid} expires before it becomes valid")]
     NeverValid { keyid: KeyId },
     #[error("customer {id} has no master key {version}")]
     UnknownMasterKey { id: CustomerId, version: KeyVersion },
-    #[error("master key {version} of customer {id} is retired already")]
+    #[error("master key {version} of customer {id} is already retired")]
     AlreadyRetired { id: CustomerId, version: KeyVersion },
-    #[error("master key {version} is the only one of customer {id} that is served")]
+    #[error("master key {version} is the only key in service for customer {id}")]
     LastKey { id: CustomerId, version: KeyVersion },
-    #[error("customer {id} has had as many master keys as there are numbers")]
+    #[error("customer {id} has run out of master key versions")]
     NoMoreVersions { id: CustomerId },
-    /// Public bytes of a wrong shape.
     #[error(transparent)]
     PublicKey(#[from] PublicKeyError),
     #[error(
-        "there are {} revocations, and no more are kept",
+        "the D-TA has reached its limit of {} revocations",
         crate::Revocations::MOST
     )]
     TooManyRevocations,
-    /// More revocations than one customer may have, so that others have room.
-    #[error("customer {id} has {held} revocations, and may have no more as things are")]
+    /// The customer has reached its share of the revocations, which leaves room for others.
+    #[error("customer {id} has {held} revocations, which is its current limit")]
     TooManyOfCustomer { id: CustomerId, held: usize },
     #[error("the policy does not allow suite {suite}")]
     SuiteNotAllowed { suite: Suite },
@@ -238,20 +240,20 @@ impl ChangeError {
     pub fn remedy(&self) -> Option<&'static str> {
         Some(match self {
             Self::UnknownCustomer { .. } | Self::UnknownKey { .. } => "dta customer list",
-            Self::CustomerExists { .. } => "choose another name; names are never used again",
+            Self::CustomerExists { .. } => "choose another name; names are never reused",
             Self::KeyExists { .. } | Self::AlreadyRevoked { .. } => {
-                "make a new key pair; a key belongs to one customer and is revoked for good"
+                "create a new key pair; a key belongs to one customer, and revoking it is permanent"
             }
             Self::NoRole { .. } => {
                 "name at least one role: enrol, permit, server-share, revoke, lift, ticket"
             }
             Self::UnknownMasterKey { .. } => "`dta customer show` lists the master keys",
             Self::LastKey { .. } => {
-                "make its successor first with `dta customer rotate`; to stop serving the customer, `dta customer suspend`"
+                "create its successor first with `dta customer rotate`; to stop serving the customer, use `dta customer suspend`"
             }
             Self::SuiteNotAllowed { .. } => "allow the suite in the customer's policy, or use RO",
             Self::TooManyRevocations | Self::TooManyOfCustomer { .. } => {
-                "lift those of devices that are enrolled under a retired master key only"
+                "lift the revocations of devices that are enrolled only under a retired master key"
             }
             Self::State(error) => return error.remedy(),
             Self::StatusAlready { .. }
@@ -262,8 +264,7 @@ impl ChangeError {
         })
     }
 
-    /// The exit code of a command that ends with this: 6 for a conflict, else that of the state error
-    /// or 1.
+    /// The exit code for this error: 6 for a conflict, otherwise the state error's code or 1.
     pub fn exit_code(&self) -> u8 {
         match self {
             Self::CustomerExists { .. }

@@ -1,13 +1,14 @@
-//! Escrow: what the domain set opens without the HSM.
+//! Escrow: copies of secrets that the domain set can open without the HSM.
 //!
-//! HPKE (RFC 9180), base mode, DHKEM(X25519, HKDF-SHA256), HKDF-SHA256, ChaCha20-Poly1305, of 32 bytes to the public key of the
-//! domain set; `aad` is empty. `info` says what it is of, so that no escrow can stand in the place of another:
+//! An escrow is 32 bytes sealed to the domain set's public key with HPKE (RFC 9180): base mode, DHKEM(X25519,
+//! HKDF-SHA256), HKDF-SHA256, ChaCha20-Poly1305, and an empty `aad`. `info` identifies the secret, so that one escrow
+//! cannot be substituted for another:
 //!
 //! - a master secret: `dta escrow v1\n` and the canonical JSON of `authority commitment customer domain_set key suite`;
 //! - the audit log's key: `dta log key escrow v1\n` and the canonical JSON of `authority domain_set`;
 //! - the backup key: `dta backup key escrow v1\n` and the same.
 //!
-//! An escrow does not depend on K: a reshare keeps it, unless there is a new domain set.
+//! An escrow does not depend on K, so a reshare keeps it unless there is a new domain set.
 
 use base::hpke::{self, PrivateKey};
 use mpin::MasterSecret;
@@ -19,14 +20,14 @@ use zeroize::Zeroizing;
 use crate::customer::MasterKey;
 use crate::seal::{MasterHeader, SealError};
 
-/// 32 bytes that the domain set opens. In JSON `ciphertext`, `domain_set` and `enc`, all as hex.
+/// 32 bytes sealed to the domain set. In JSON: `ciphertext`, `domain_set` and `enc`, all as hex.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct EscrowedSecret {
     domain_set: SetId,
     #[serde(with = "hex::serde")]
     enc: [u8; 32],
-    /// With its tag of 16 bytes.
+    /// Includes the 16-byte tag.
     #[serde(with = "hex::serde")]
     ciphertext: Vec<u8>,
 }
@@ -58,7 +59,7 @@ impl EscrowedSecret {
         })
     }
 
-    /// Opens it with the key that M domain holders have together.
+    /// Opens the escrow with the key that M domain holders reconstruct.
     pub(crate) fn open(
         &self,
         key: &DomainSecretKey,
@@ -124,7 +125,7 @@ impl Escrowed<'_> {
         [line.as_bytes(), &json].concat()
     }
 
-    /// As a person calls it.
+    /// The name used in messages.
     pub(crate) fn name(&self) -> String {
         match self {
             Self::Master(header) => format!(
@@ -138,7 +139,7 @@ impl Escrowed<'_> {
 }
 
 impl MasterKey {
-    /// SHA-256 of what its escrow says that it is of, for the audit log; none without one.
+    /// The SHA-256 of the header that identifies its escrow, for the audit log. `None` if it has no escrow.
     pub fn escrow_header_hash(&self, authority: AuthorityId) -> Option<[u8; 32]> {
         let escrow = self.escrow.as_ref()?;
         let info = Escrowed::Master(self.header()).info(authority, escrow.domain_set);
@@ -149,7 +150,7 @@ impl MasterKey {
 /// Opens the escrow of a master key and compares the secret with its commitment.
 ///
 /// # Errors
-/// When there is no escrow, it is not of this domain key or of this master key, or it holds another secret.
+/// When there is no escrow, it belongs to another domain key or master key, or it holds a different secret.
 pub fn open_escrow(
     key: &DomainSecretKey,
     authority: AuthorityId,

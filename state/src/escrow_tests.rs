@@ -291,7 +291,7 @@ fn no_file_holds_an_escrow_to_a_dismissed_domain_set() {
     let escrows = registry
         .master_keys()
         .map(|key| base::json::canonical(&key.escrow));
-    // In pieces, since a row may be split over two pages.
+    // Search in pieces, since a row may be split over two pages.
     let ciphertext = |json: Vec<u8>| {
         let longest = json
             .split(|byte| *byte == b'"')

@@ -14,7 +14,7 @@ pub(crate) const DATABASE: &str = "state.db";
 pub(crate) const UNFINISHED: &str = "state.db.new";
 const LOCK: &str = "state.lock";
 
-/// Makes a private directory, durably; one that is there must be private.
+/// Creates a private directory durably. An existing directory must already be private.
 pub(crate) fn make_directory(path: &Path) -> Result<(), StateError> {
     match DirBuilder::new().mode(0o700).create(path) {
         Ok(()) => match path.parent() {
@@ -63,7 +63,7 @@ pub(crate) fn lock(path: &Path) -> Result<Lock, StateError> {
     Ok(Lock(file))
 }
 
-/// Removes what an interrupted genesis left behind. Only under the lock.
+/// Removes what an interrupted genesis left behind. Call it only while holding the lock.
 pub(crate) fn remove_unfinished(path: &Path) -> Result<(), StateError> {
     for name in [UNFINISHED.to_owned(), format!("{UNFINISHED}-journal")] {
         let file = path.join(name);
@@ -77,7 +77,8 @@ pub(crate) fn remove_unfinished(path: &Path) -> Result<(), StateError> {
     Ok(())
 }
 
-/// Opens a file that is private from the moment it is made. A link is not followed: whatever it leads to would be written over.
+/// Opens a file that is private from its creation. Does not follow a symbolic link, which would overwrite the link's
+/// target.
 pub(crate) fn private_file(path: &Path, options: &mut OpenOptions) -> Result<File, StateError> {
     let options = options.read(true).write(true).mode(0o600);
     let options = options.custom_flags(OFlags::NOFOLLOW.bits() as i32);
@@ -86,7 +87,7 @@ pub(crate) fn private_file(path: &Path, options: &mut OpenOptions) -> Result<Fil
 
 /// Refuses a directory or file that other users may enter or read, and a symbolic link.
 pub(crate) fn check_private(path: &Path) -> Result<(), StateError> {
-    let metadata = fs::symlink_metadata(path).map_err(io_error("look at", path))?;
+    let metadata = fs::symlink_metadata(path).map_err(io_error("examine", path))?;
     if metadata.is_symlink() {
         return Err(StateError::NotState {
             detail: format!("{} is a symbolic link", path.display()),
@@ -102,12 +103,12 @@ pub(crate) fn check_private(path: &Path) -> Result<(), StateError> {
     Ok(())
 }
 
-/// Whether there is anything of that name.
+/// Whether anything exists at this path.
 pub(crate) fn exists(path: &Path) -> Result<bool, StateError> {
     match fs::symlink_metadata(path) {
         Ok(_) => Ok(true),
         Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(false),
-        Err(e) => Err(io_error("look at", path)(e)),
+        Err(e) => Err(io_error("examine", path)(e)),
     }
 }
 
@@ -118,7 +119,7 @@ pub(crate) fn sync(path: &Path) -> Result<(), StateError> {
         .map_err(io_error("sync", path))
 }
 
-/// What the system said, in our words.
+/// Converts an I/O error.
 pub(crate) fn io_error<'a>(
     doing: &'static str,
     path: &'a Path,

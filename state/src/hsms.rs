@@ -17,16 +17,16 @@ use crate::registry::Registry;
 use crate::reshare::insert_succession;
 use crate::seal::SealingKey;
 
-/// What a D-TA goes on with when an HSM comes or goes.
+/// A D-TA's new state after an HSM is added or removed.
 #[derive(Debug)]
 pub struct HsmChange<'a> {
-    /// The successor of the manifest in force, of the same epoch, signed by M of its holders.
+    /// The current manifest's successor in the same epoch, signed by M of its holders.
     pub manifest: SignedManifest,
     /// `k_hsm`, wrapped by each HSM key of the successor.
     pub wraps: Vec<Wrap>,
-    /// K, which stays.
+    /// K, which does not change.
     pub key: &'a SealingKey,
-    /// The signed account of how it came to be, which must not be lost when the process dies before it gave it to anybody.
+    /// The signed transcript. It is stored so that it survives if the process dies before delivering it.
     pub transcript: &'a str,
 }
 
@@ -34,9 +34,9 @@ impl StateDir {
     /// Switches to a manifest with the same epoch and different HSM keys.
     ///
     /// # Errors
-    /// When the manifest does not follow or begins another epoch, the wraps do not match its HSM keys, the registry was
-    /// changed by hand, or writing fails. The previous manifest then stays in force in memory. [`StateDir::settle`]
-    /// confirms that for the disk.
+    /// When the manifest is not a valid successor or begins another epoch, the wraps do not match its HSM keys, the
+    /// registry was changed by hand, or writing fails. The previous manifest then stays current in memory.
+    /// [`StateDir::settle`] confirms that for the disk.
     pub fn change_hsms(&mut self, change: HsmChange<'_>) -> Result<Change<()>, StateError> {
         let HsmChange {
             manifest,
@@ -62,7 +62,7 @@ impl StateDir {
         write_session(&transaction, &macs, self.session, &after)?;
         insert_succession(&transaction, &chain, &wraps, generation, transcript)?;
         let registry = Registry::from_rows(generation, &rows)?;
-        // A commit that fails may be on the disk all the same, as in a reshare.
+        // A failed commit may still be on disk, as in a reshare.
         self.in_doubt = true;
         transaction.commit().map_err(failed)?;
         self.go_over(chain, wraps);

@@ -1,4 +1,5 @@
-//! Notices a database that was removed, moved or cut under the process that has it open. SQLite would go on without a word.
+//! Detects a database that was removed, moved or truncated while this process has it open. SQLite would carry on
+//! silently.
 //!
 //! The files are never opened here: closing any descriptor of a file drops SQLite's locks on it.
 
@@ -15,7 +16,7 @@ pub(crate) struct Watched {
     /// Device and inode.
     identity: Option<(u64, u64)>,
     length: u64,
-    /// Nobody knows what was written into it afterwards; a start checks that.
+    /// After a truncation, the file's content cannot be trusted until the next start checks it.
     was_cut: bool,
 }
 
@@ -46,14 +47,15 @@ impl Watched {
 }
 
 impl StateDir {
-    /// `state.db` or its write-ahead log, if the next start would not find it as it is open here.
+    /// The path of `state.db` or its write-ahead log, if the file there is no longer the intact one that this process
+    /// has open.
     pub fn displaced_file(&mut self) -> Option<&Path> {
         [&mut self.database_file, &mut self.log_file]
             .into_iter()
             .find_map(|file| (!file.is_in_place()).then_some(file.path.as_path()))
     }
 
-    /// Empties the write-ahead log, which is the one good reason for it to shrink.
+    /// Empties the write-ahead log. This is the only legitimate way for it to shrink.
     pub(crate) fn empty_log(&mut self) -> Result<(), StateError> {
         self.log_file.length = 0;
         crate::db::empty_log(&self.db)

@@ -20,10 +20,10 @@ use crate::seal::{SealContext, SealError};
 pub struct KHsm(Zeroizing<[u8; 32]>);
 
 impl KHsm {
-    /// A fresh one from the operating system's generator.
+    /// Generates a fresh key from the operating system's generator.
     ///
     /// # Errors
-    /// When the system gives no random bytes.
+    /// When the system provides no random bytes.
     pub fn random() -> Result<Self, SealError> {
         let mut bytes = Zeroizing::new([0; 32]);
         aws_lc_rs::rand::fill(&mut *bytes).map_err(|_| SealError::Random)?;
@@ -55,7 +55,7 @@ impl fmt::Debug for KHsm {
     }
 }
 
-/// `k_hsm` as one HSM keeps it: ciphertext under a key that cannot leave it.
+/// `k_hsm`, encrypted under a key that cannot leave one HSM.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Wrap {
     /// The key, by token and label, as in the manifest.
@@ -75,7 +75,7 @@ pub fn seal_key<'a>(client: &'a HsmClient, key: &'a HsmKey) -> SealKey<'a> {
 /// Wraps `k_hsm` under the seal key `key`.
 ///
 /// # Errors
-/// Whatever the HSM says.
+/// Any error from the HSM.
 pub fn wrap_k_hsm(
     client: &HsmClient,
     key: &HsmKey,
@@ -89,10 +89,10 @@ pub fn wrap_k_hsm(
     })
 }
 
-/// Opens a wrap inside the HSM and compares what comes out with the manifest's check value.
+/// Opens a wrap inside the HSM and compares the result with the manifest's check value.
 ///
 /// # Errors
-/// Whatever the HSM says, or that it opened to something else.
+/// Any error from the HSM, or the result does not match the check value.
 pub fn open_k_hsm(
     client: &HsmClient,
     wrap: &Wrap,
@@ -113,13 +113,13 @@ pub fn open_k_hsm(
     }
 }
 
-/// `k_hsm` cannot be had.
+/// Why `k_hsm` cannot be opened.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum OpenKHsmError {
     #[error(transparent)]
     Hsm(#[from] HsmError),
-    /// The wrap opened to something else than the manifest says.
-    #[error("the wrap opened to a key that is not the one in the manifest")]
+    /// The unwrapped key does not match the manifest's check value.
+    #[error("the unwrapped key does not match the manifest")]
     WrongKey,
 }
 
@@ -128,7 +128,7 @@ impl OpenKHsmError {
         match self {
             Self::Hsm(error) => error.remedy(),
             Self::WrongKey => {
-                Some("restore state.db from the latest backup: this wrap is not of this epoch")
+                Some("restore state.db from the latest backup: this wrap does not belong to this epoch")
             }
         }
     }

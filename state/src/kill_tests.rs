@@ -1,7 +1,7 @@
 //! A process killed at any moment leaves the old content or the new.
 //!
-//! The child is this test binary, started again with only the test [`child`]; SIGKILL hits it after a random delay, before
-//! anything was done and after it, at least once each.
+//! The child is this test binary, running only the test [`child`]. It gets SIGKILL after a random delay: at least once
+//! before it has done any work, and at least once after.
 
 #![allow(clippy::unwrap_used)]
 
@@ -24,7 +24,7 @@ use crate::{
 const CHILD_JOB: &str = "DTA_STATE_TEST_CHILD";
 const CHILD_DIRECTORY: &str = "DTA_STATE_TEST_DIRECTORY";
 
-/// Not a test of its own: what the parent kills. Says on standard output what it has finished.
+/// Not a real test: the process that the parent kills. It prints its progress to standard output.
 #[test]
 fn child() {
     let Some(job) = std::env::var_os(CHILD_JOB) else {
@@ -56,7 +56,7 @@ fn child() {
     }
 }
 
-/// From an odd generation to an even one there is one key more, and then one less.
+/// Each even generation adds a key, and each odd one removes one.
 fn rotate(state: &mut StateDir, world: &World) {
     let (key, bank) = (world.key(), bank());
     for generation in state.generation().unwrap().. {
@@ -72,7 +72,7 @@ fn rotate(state: &mut StateDir, world: &World) {
     }
 }
 
-/// From an odd generation to an even one there is one revocation more, and then one less.
+/// Each even generation adds a revocation, and each odd one removes one.
 fn revoke(state: &mut StateDir, world: &World) {
     let (key, bank) = (world.key(), bank());
     let mut held = state.revocations(&key).unwrap();
@@ -90,7 +90,7 @@ fn revoke(state: &mut StateDir, world: &World) {
     }
 }
 
-/// From an odd generation to an even one there is one HSM more, and then one less.
+/// Each even generation adds an HSM, and each odd one removes one.
 fn change_hsms(state: &mut StateDir, world: &World) {
     let key = world.key();
     loop {
@@ -107,7 +107,7 @@ fn change_hsms(state: &mut StateDir, world: &World) {
     }
 }
 
-/// In each generation there is one signing key more.
+/// Each generation adds a signing key.
 fn add_signing_keys(state: &mut StateDir, world: &World) {
     let (key, bank) = (world.key(), bank());
     for number in state.generation().unwrap().. {
@@ -117,7 +117,7 @@ fn add_signing_keys(state: &mut StateDir, world: &World) {
     }
 }
 
-/// The child's word that this generation is in force.
+/// Tells the parent that this generation is committed.
 fn done(generation: u64) {
     say(&format!("generation {generation}"));
 }
@@ -161,12 +161,12 @@ fn start(job: &str, directory: &Path) -> (Child, BufReader<std::process::ChildSt
     (child, lines)
 }
 
-/// Lets `job` run for this time and gives the last generation it reported.
+/// Kills `job` after `delay`, and returns the last generation that it reported.
 fn killed(job: &str, directory: &Path, delay: Duration) -> Option<u64> {
     let (mut child, lines) = start(job, directory);
     kill_after(&mut child, delay);
     let reported = lines.lines().map_while(Result::ok);
-    // A line that was cut in two has no digits after the word.
+    // A truncated line has no digits after the word.
     reported
         .filter_map(|line| line.strip_prefix("generation ")?.parse().ok())
         .last()
@@ -208,7 +208,7 @@ fn a_genesis_killed_at_any_moment_is_not_done_or_done() {
     }
 }
 
-/// A state directory with the customer `bank`, changed by a child that is killed again and again.
+/// A state directory with the customer `bank`, changed by a child that is killed repeatedly.
 struct Killed {
     world: World,
     directory: tempfile::TempDir,
@@ -219,7 +219,7 @@ struct Killed {
 }
 
 impl Killed {
-    /// The directory at generation 1, when it has not been killed yet.
+    /// The directory at generation 1, before the first round.
     fn founded() -> Self {
         let world = World::new();
         let directory = directory_with(&world);
@@ -258,7 +258,7 @@ impl Killed {
     }
 }
 
-/// What one round left.
+/// The result of one round.
 struct Round {
     state: StateDir,
     registry: Registry,

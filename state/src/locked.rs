@@ -1,8 +1,7 @@
 //! Memory for one key that is never written to swap.
 //!
-//! The key gets pages of its own, so that unlocking them cannot unlock somebody else's. Keeping them
-//! out of core dumps as well (`MADV_DONTDUMP`) has no safe interface; the service makes the whole
-//! process undumpable instead.
+//! The key gets its own pages, so that unlocking them cannot unlock other data. There is no safe interface to exclude
+//! them from core dumps (`MADV_DONTDUMP`), so the service makes the whole process undumpable instead.
 
 use zeroize::Zeroize;
 
@@ -48,7 +47,7 @@ impl Drop for LockedKey {
     }
 }
 
-/// Tries whether this process may lock the memory for so many keys at once.
+/// Checks that this process can lock enough memory for `keys` keys at once.
 pub fn try_locking(keys: usize) -> Result<(), LockMemoryError> {
     (0..keys)
         .map(|_| LockedKey::new(|_| ()))
@@ -63,7 +62,7 @@ pub struct LockMemoryError(String);
 
 impl LockMemoryError {
     pub fn remedy(&self) -> &'static str {
-        "raise the limit of locked memory (LimitMEMLOCK=1M in the systemd unit, ulimit -l in a shell)"
+        "raise the locked-memory limit (LimitMEMLOCK=1M in the systemd unit, ulimit -l in a shell)"
     }
 }
 

@@ -1,12 +1,13 @@
-//! The MACs that make a change by hand visible.
+//! The MACs that reveal manual changes to the registry.
 //!
 //! Each row of a protected table carries a MAC over its table, key and body. Each table has a MAC over the ordered set
-//! of its rows' MACs, and one root MAC covers all tables and the generation. So a row that was changed or added is
-//! named; one that was removed or put back shows in its table; tables of different ages show in the root. All are
-//! HMAC-SHA256 under a key derived from K, over length-prefixed fields (`be64(length) || bytes`):
+//! of its rows' MACs. One root MAC covers all tables and the generation. So a row's MAC identifies a changed or added
+//! row, a table's MAC reveals a removed or rolled-back row, and the root reveals tables from different generations.
+//!
+//! All are HMAC-SHA256 under a key derived from K, over length-prefixed fields (`be64(length) || bytes`):
 //!
 //! - row: `dta registry row v1`, table, key, body;
-//! - table: `dta registry table v1`, table, then for each row in the order of keys its MAC;
+//! - table: `dta registry table v1`, table, then each row's MAC in key order;
 //! - the table of revocations, unless it is empty: `dta registry table v2`, table, be64(number of rows), and the XOR of
 //!   all rows' **elements**: element: `dta registry element v1`, table, key, body;
 //! - root: `dta registry v1`, be64(generation), then the MACs of the tables;
@@ -27,7 +28,7 @@ pub(crate) use crate::mac_rows::{Carried, Row, Rows, Stored, Table, read_generat
 use crate::mac_rows::{table_entry, write_macs, write_table_macs};
 use crate::seal::SealingKey;
 
-/// The XOR of the elements of a set of rows, and how many they are. Never written.
+/// The XOR of the elements of a set of rows, and their count. Never stored.
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct SetHash {
     count: u64,
@@ -35,7 +36,6 @@ pub(crate) struct SetHash {
 }
 
 impl SetHash {
-    /// How many rows.
     pub(crate) fn count(&self) -> u64 {
         self.count
     }
@@ -75,7 +75,7 @@ impl Macs {
         Ok((stored.generation, self.check(&stored)?))
     }
 
-    /// Reads the rows of customers and keys, and of the revocations only the MAC of their table, which the root vouches for.
+    /// Reads the rows of customers and keys. For revocations it reads only the table's MAC, which the root covers.
     pub(crate) fn load_registry(&self, db: &Connection) -> Result<(u64, Rows), StateError> {
         let stored = Stored::read_some(db, |table| table != Table::Revocation)?;
         Ok((stored.generation, self.check(&stored)?))
@@ -90,7 +90,7 @@ impl Macs {
         hash
     }
 
-    /// Puts the element of a row into the sum, or takes it out; the count is the caller's.
+    /// Adds a row's element to the XOR, or removes it. The caller updates the count.
     pub(crate) fn toggle(&self, hash: &mut SetHash, (table, key): (Table, &str), body: &str) {
         let fields = [table.name().as_bytes(), key.as_bytes(), body.as_bytes()];
         let element = self.over("dta registry element v1", fields);
@@ -99,7 +99,7 @@ impl Macs {
         }
     }
 
-    /// Checks that the root vouches for the MACs of all tables, and that of the revocations is over this set.
+    /// Checks that the root covers all table MACs, and that the revocation table's MAC matches this set.
     pub(crate) fn check_carried(
         &self,
         carried: &Carried,
@@ -115,7 +115,7 @@ impl Macs {
         }
         Err(StateError::TamperedTable {
             table: Table::Revocation.name(),
-            detail: "it is not the one that was checked at unlock".to_owned(),
+            detail: "it differs from the table that was checked at unlock".to_owned(),
         })
     }
 
@@ -129,7 +129,7 @@ impl Macs {
         same(&self.session(session, root), mac)
     }
 
-    /// Writes the MACs again after a change of the revocations; returns the root.
+    /// Rewrites the MACs after a change to the revocations, and returns the root.
     pub(crate) fn store_carried(
         &self,
         db: &Connection,
@@ -145,7 +145,7 @@ impl Macs {
         Ok(root)
     }
 
-    /// Checks all MACs of what was read.
+    /// Checks all MACs in `stored`.
     pub(crate) fn check(&self, stored: &Stored) -> Result<Rows, StateError> {
         for table in Table::ALL {
             for (key, row) in stored.rows.table(table) {
@@ -166,7 +166,7 @@ impl Macs {
         Ok(stored.rows.clone())
     }
 
-    /// Rows whose own MACs are made, with those of the tables and the root.
+    /// Adds the table MACs and the root to rows that already have their own MACs.
     pub(crate) fn stored(&self, generation: u64, rows: Rows) -> Stored {
         let table = |table: Table| (table, (rows.count(table), self.table(table, &rows)));
         Stored {
@@ -177,7 +177,7 @@ impl Macs {
         }
     }
 
-    /// Writes the MACs of the tables and the root, which is returned.
+    /// Writes the table MACs and the root, and returns the root.
     pub(crate) fn store(
         &self,
         db: &Connection,
@@ -199,12 +199,12 @@ impl Macs {
         let (written, mac) = &table_entry(stored.tables.get(&table).copied(), table)?;
         if *written != have {
             return Err(tampered(format!(
-                "it has {have} rows, {written} were written"
+                "it has {have} rows, but {written} were written"
             )));
         }
         if !same(&self.table(table, &stored.rows), mac) {
             return Err(tampered(
-                "a row was exchanged for another or for an older one".to_owned(),
+                "a row was replaced with a different or older one".to_owned(),
             ));
         }
         Ok(())
@@ -259,7 +259,7 @@ impl Macs {
 fn not_together(generation: u64) -> StateError {
     StateError::TamperedTable {
         table: "registry",
-        detail: format!("generation {generation} and the tables do not belong together"),
+        detail: format!("generation {generation} does not match the tables"),
     }
 }
 

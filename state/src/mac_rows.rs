@@ -1,4 +1,4 @@
-//! The protected tables as they stand in a database, with their MACs; nothing is checked here.
+//! The protected tables as stored in a database, with their MACs. This module checks nothing.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ pub(crate) enum Table {
     Customer,
     SigningKey,
     MasterKey,
-    /// There may be very many rows here: its MAC is over a set hash.
+    /// This table can be very large, so its MAC covers a set hash.
     Revocation,
 }
 
@@ -46,7 +46,7 @@ pub(crate) struct Row {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Rows {
     tables: BTreeMap<Table, BTreeMap<String, Row>>,
-    /// How many revocations there are, and the MAC of their table, where the rows themselves were not read.
+    /// The number of revocations and their table's MAC, if the rows themselves were not read.
     revocations: Option<(i64, [u8; 32])>,
 }
 
@@ -109,17 +109,16 @@ pub(crate) struct Stored {
     pub(crate) generation: u64,
     pub(crate) root: [u8; 32],
     pub(crate) rows: Rows,
-    /// For each table how many rows were written, and its MAC.
+    /// Each table's recorded row count and MAC.
     pub(crate) tables: BTreeMap<Table, (i64, [u8; 32])>,
 }
 
 impl Stored {
-    /// From a database.
     pub(crate) fn read(db: &Connection) -> Result<Self, StateError> {
         Self::read_some(db, |_| true)
     }
 
-    /// With the rows of some tables only; those of revocations may be left out.
+    /// Reads the rows of some tables only. The revocations may be left out.
     pub(crate) fn read_some(
         db: &Connection,
         wanted: impl Fn(Table) -> bool,
@@ -146,7 +145,7 @@ impl Stored {
         })
     }
 
-    /// Into a database without any.
+    /// Writes the tables into a database that has no rows yet.
     pub(crate) fn write(&self, db: &Connection) -> Result<(), StateError> {
         let failed = |e| StateError::database("writing the registry", e);
         for table in Table::ALL {

@@ -1,6 +1,6 @@
-//! Names in the registry: of customers, of signing keys, of versions of master keys.
+//! Names in the registry: customers, signing keys and master key versions.
 //!
-//! Each has exactly one spelling, so that names can be compared as text and be keys of rows.
+//! Each has exactly one spelling, so names can be compared as text and used as row keys.
 
 use std::fmt;
 use std::str::FromStr;
@@ -55,13 +55,13 @@ impl fmt::Display for CustomerId {
     }
 }
 
-/// Text that is no customer's name.
+/// Text that is not a valid customer name.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("a customer's name has 1 to 64 of a-z, 0-9 and -, and no - at its ends")]
+#[error("a customer's name must be 1 to 64 characters from a-z, 0-9 and -, and must not begin or end with -")]
 pub struct CustomerIdError;
 
-/// The id of a signing key, unique over all customers: the first 22 characters of the base64url
-/// SHA-256 of its SubjectPublicKeyInfo, as `wire` makes it.
+/// A signing key's id, unique across all customers. It is the first 22 characters of the base64url SHA-256 of the key's
+/// SubjectPublicKeyInfo, as `wire` computes it.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct KeyId(String);
@@ -105,7 +105,7 @@ impl fmt::Display for KeyId {
     }
 }
 
-/// Text that is no key id.
+/// Text that is not a valid key id.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("a key id has 22 base64url characters")]
 pub struct KeyIdError;
@@ -124,7 +124,7 @@ impl KeyVersion {
         self.0
     }
 
-    /// The version after this one; none after the last that has a number.
+    /// The next version, or `None` on overflow.
     pub fn next(self) -> Option<Self> {
         self.0.checked_add(1).map(Self)
     }
@@ -166,14 +166,14 @@ impl fmt::Display for KeyVersion {
     }
 }
 
-/// Text that is no key version.
+/// Text that is not a valid key version.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("a key version is k1, k2 and so on")]
 pub struct KeyVersionError;
 
-/// A name outside a closed list.
+/// A name that is not in a fixed list.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("\"{name}\" is none of {known}")]
+#[error("\"{name}\" is not one of {known}")]
 pub struct UnknownName {
     name: String,
     known: String,

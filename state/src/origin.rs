@@ -24,25 +24,25 @@ pub struct Roots {
     pub after: [u8; 32],
 }
 
-/// What the audit log says of the registry.
+/// What the audit log records about the registry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Logged {
-    /// The generation after the last change that has all its entries under a checkpoint.
+    /// The generation after the last change whose entries are all covered by a checkpoint.
     pub generation: Option<u64>,
-    /// The registry's root then. None where only a version before this one wrote.
+    /// The registry's root at that generation. `None` if the entry comes from an older version that logged no roots.
     pub root: Option<[u8; 32]>,
     /// The session of the last unlock.
     pub session: Option<SessionId>,
-    /// The highest generation that any entry names, under a checkpoint or not.
+    /// The highest generation in any entry, whether or not a checkpoint covers it.
     pub latest: Option<u64>,
 }
 
 /// How the registry on disk compares with the audit log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum GenerationCheck {
-    /// Both know the same changes.
+    /// Both record the same changes.
     Same,
-    /// Changes were committed, and the process ended before a checkpoint covered their entries: the caller logs them.
+    /// The process committed changes, but exited before a checkpoint covered their entries. The caller logs them.
     Unlogged {
         /// The generation after the last of them.
         generation: u64,
@@ -50,7 +50,7 @@ pub enum GenerationCheck {
 }
 
 impl StateDir {
-    /// Changes are made in this unlock session from here on.
+    /// Attributes all later changes to this unlock session.
     pub fn work_in(&mut self, session: SessionId) {
         self.session = Some(session);
     }
@@ -91,7 +91,7 @@ impl StateDir {
     }
 }
 
-/// Writes down in which session the registry got this root.
+/// Records the session in which the registry got this root.
 pub(crate) fn write_session(
     db: &Connection,
     macs: &Macs,
@@ -110,7 +110,7 @@ pub(crate) fn write_session(
         .map_err(|e| StateError::database("writing the registry", e))
 }
 
-/// Checks that the registry got its root in the session that the disk names.
+/// Checks that the registry got its root in the session recorded on disk.
 pub(crate) fn check_session(db: &Connection, macs: &Macs) -> Result<(), StateError> {
     let Some((session, mac)) = read_session(db)? else {
         return Ok(());
@@ -119,7 +119,7 @@ pub(crate) fn check_session(db: &Connection, macs: &Macs) -> Result<(), StateErr
         true => Ok(()),
         false => Err(StateError::TamperedTable {
             table: "registry_session",
-            detail: "the registry was not last changed in the session that it names".to_owned(),
+            detail: "the registry's last change was not made in the recorded session".to_owned(),
         }),
     }
 }

@@ -23,7 +23,7 @@ fn begun() -> (World, tempfile::TempDir, StateDir) {
     (world, directory, state)
 }
 
-/// What the log says once the entry of the last change is under a checkpoint.
+/// What the log records once a checkpoint covers the last change's entry.
 fn logged(state: &StateDir, session: SessionId) -> Logged {
     let generation = Some(state.generation().unwrap());
     Logged {
@@ -41,7 +41,7 @@ fn add(world: &World, state: &mut StateDir, name: &str) -> Roots {
         .roots
 }
 
-/// The database alone, as somebody copies it who puts it back later.
+/// A copy of the database alone, to be put back later.
 fn copy(state: &StateDir) -> Vec<u8> {
     crate::db::empty_log(&state.db).unwrap();
     fs::read(state.path().join(DATABASE)).unwrap()
@@ -77,7 +77,7 @@ fn an_older_copy_is_refused_by_the_highest_generation_that_any_entry_names() {
     drop(state);
 
     let state = put_back(directory.path(), &older);
-    // No checkpoint covers the entry of the last change: it is no less a reason to refuse.
+    // The older copy is refused even if no checkpoint covers the last change's entry.
     let unsigned = Logged {
         latest: after.latest,
         ..before
@@ -132,7 +132,7 @@ fn another_registry_of_the_same_generation_is_refused() {
     let lost = copy(&state);
     drop(state);
 
-    // Restored, and as many changes made as were lost.
+    // Restore, then make as many changes as were lost.
     let mut state = put_back(directory.path(), &backup);
     state.work_in(SECOND);
     add(&world, &mut state, "gamma");

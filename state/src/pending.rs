@@ -13,13 +13,12 @@ use crate::anchor::AnchorError;
 pub struct PendingObject {
     v: Version1,
     pub authority: AuthorityId,
-    /// The label of the seal key that is being made; absent when none is.
+    /// The label of the seal key being created, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<Name>,
 }
 
 impl PendingObject {
-    /// For the key with this label, or for none.
     pub fn new(authority: AuthorityId, key: Option<Name>) -> Self {
         Self {
             v: Version1,
@@ -33,15 +32,14 @@ impl PendingObject {
         format!("dta-reshare-{}", &authority.to_string()[..16])
     }
 
-    /// The bytes of the object.
     pub fn encode(&self) -> Vec<u8> {
         base::json::canonical(self)
     }
 
-    /// Reads the bytes of the object.
+    /// Parses the object.
     ///
     /// # Errors
-    /// When they are no such object of this version, or it is of another authority than `authority`.
+    /// When the bytes are not an object of this version, or it does not belong to `authority`.
     pub fn decode(bytes: &[u8], authority: AuthorityId) -> Result<Self, AnchorError> {
         let object: Self =
             serde_json::from_slice(bytes).map_err(|e| AnchorError::Unreadable(e.to_string()))?;

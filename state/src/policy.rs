@@ -23,15 +23,15 @@ use crate::names::UnknownName;
 pub struct Policy {
     /// What may be issued: all three by default.
     pub operations: BTreeSet<Operation>,
-    /// How many days, from today on, permits may be asked for: 2 by default (today and tomorrow).
+    /// How many days of permits may be requested, counting from today: 2 by default (today and tomorrow).
     pub permit_window_days: PermitWindow,
-    /// The most permits in one request, 1 to [`Policy::MOST_PERMITS`]: 31,000 by default.
+    /// The maximum number of permits per request, 1 to [`Policy::MOST_PERMITS`]: 31,000 by default.
     #[serde(deserialize_with = "batch")]
     pub max_batch: u32,
     /// The suites that the customer's master keys may have: `RO` alone by default.
     #[serde(with = "suites")]
     pub suites: Vec<Suite>,
-    /// How fast each operation may be asked for; [`Rate::default_of`] what is not named. See [`Policy::rate`].
+    /// The rate limit for each operation. Those not listed use [`Rate::default_of`]. See [`Policy::rate`].
     pub rates: BTreeMap<Operation, Rate>,
     /// Allowed source addresses, at most [`Policy::MOST_LISTED`] ranges. The default, empty, allows all. Only the
     /// proxies can enforce this, and a compromised proxy can lie about the caller's address.
@@ -45,12 +45,13 @@ pub struct Policy {
 }
 
 impl Policy {
-    /// The most that `max_batch` can be: 1,000 identities for 31 days.
+    /// The upper limit for `max_batch`: 1,000 identities for 31 days.
     pub const MOST_PERMITS: u32 = 31_000;
-    /// The most ranges of addresses, and the most origins.
+    /// The maximum number of address ranges, and of origins.
     pub const MOST_LISTED: usize = 64;
 
-    /// What both policies allow. Where requests may come from is as in `other`: that is decided elsewhere.
+    /// The intersection of both policies. The allowed sources of requests come from `other`, since they are enforced
+    /// elsewhere.
     pub fn meet(&self, other: &Self) -> Self {
         let slower = |operation: Operation| {
             let (one, other) = (self.rate(operation), other.rate(operation));
@@ -71,13 +72,13 @@ impl Policy {
         }
     }
 
-    /// How fast this may be asked for.
+    /// The rate limit for this operation.
     pub fn rate(&self, operation: Operation) -> Rate {
         let named = self.rates.get(&operation).copied();
         named.unwrap_or_else(|| Rate::default_of(operation))
     }
 
-    /// Whether this is only issued sealed.
+    /// Whether replies to this operation must be sealed.
     pub fn requires_sealed(&self, operation: Operation) -> bool {
         self.require_sealed.contains(&operation)
     }
@@ -88,17 +89,16 @@ impl Policy {
         self.ip_ranges.is_empty() || ranges.any(|range| range.contains(address))
     }
 
-    /// Whether a page of this origin, as its browser names it, may redeem tickets.
+    /// Whether a page from this origin, as its browser reports it, may redeem tickets.
     pub fn allows_origin(&self, origin: &str) -> bool {
         self.origins.iter().any(|known| known.as_str() == origin)
     }
 
-    /// Whether a master key of this suite may be made.
+    /// Whether the customer may have a master key with this suite.
     pub fn allows_suite(&self, suite: Suite) -> bool {
         self.suites.contains(&suite)
     }
 
-    /// Whether this may be issued.
     pub fn allows(&self, operation: Operation) -> bool {
         self.operations.contains(&operation)
     }
@@ -187,7 +187,7 @@ impl PermitWindow {
     /// Today and tomorrow.
     pub const DEFAULT: Self = Self(2);
 
-    /// A window of so many days.
+    /// A window of `days` days.
     ///
     /// # Errors
     /// When it is 0 or over 31.
@@ -223,34 +223,33 @@ impl From<PermitWindow> for u32 {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum PolicyError {
     /// Days outside 1..=31.
-    #[error("a permit window has 1 to 31 days, not {days}")]
+    #[error("a permit window must be 1 to 31 days, not {days}")]
     PermitWindow { days: u32 },
     /// Permits outside 1..=31,000.
-    #[error("a batch has 1 to {} permits, not {permits}", Policy::MOST_PERMITS)]
+    #[error("a batch must have 1 to {} permits, not {permits}", Policy::MOST_PERMITS)]
     Batch { permits: u32 },
     /// A rate outside 1..=10,000,000.
-    #[error("{name} is 1 to {}, not {value}", Rate::MOST)]
+    #[error("{name} must be 1 to {}, not {value}", Rate::MOST)]
     Rate {
         /// `per_minute` or `burst`.
         name: &'static str,
         value: u32,
     },
-    #[error("{text:?} is no range of addresses such as 192.0.2.0/24 or 2001:db8::/32")]
+    #[error("{text:?} is not an address range such as 192.0.2.0/24 or 2001:db8::/32")]
     IpRange { text: String },
-    /// An address within a range in place of the range.
+    /// The address has host bits set.
     #[error("{text} has bits set after its prefix; the range is {range}")]
     HostBits { text: String, range: String },
-    #[error("{text:?} is no web origin such as https://app.example, lower case and without a path")]
+    #[error("{text:?} is not a web origin such as https://app.example (lower case, no path)")]
     Origin { text: String },
     #[error(
-        "a list in a policy has at most {} elements, not {length}",
+        "a list in a policy may have at most {} elements, not {length}",
         Policy::MOST_LISTED
     )]
     TooMany { length: usize },
 }
 
-/// Suites as the list of their names, each once and in the order of [`Suite::ALL`]; `mpin` knows no
-/// serde.
+/// Serialises suites as a list of unique names, in the order of [`Suite::ALL`]. `mpin` does not depend on serde.
 mod suites {
     use mpin::Suite;
     use serde::{Deserialize, Deserializer, Serializer, de::Error};

@@ -34,23 +34,23 @@ pub struct OpenedBackup {
 }
 
 impl OpenedBackup {
-    /// The registry, for which the MAC of the file vouches.
+    /// The registry, authenticated by the file's MAC.
     pub fn registry(&self) -> &Registry {
         &self.registry
     }
 
-    /// Every master key that is served; each secret was found to be under its commitment.
+    /// Every master key in service. Each secret has been checked against its commitment.
     pub fn master_keys(&self) -> impl Iterator<Item = &MasterKey> {
         self.masters.iter().map(|(key, _)| key)
     }
 }
 
 impl Backup {
-    /// Opens everything in it with the key that M domain holders have together, without any HSM.
+    /// Opens the whole backup without an HSM, using the key that M domain holders reconstruct.
     ///
     /// # Errors
-    /// When the D-TA has no domain set, the key is not its key, an escrow does not open or holds another secret than its
-    /// commitment says, or no unlocked authority made the file.
+    /// When the D-TA has no domain set, the key is wrong, an escrow does not open or does not match its commitment, or
+    /// the file was not made by an unlocked authority.
     pub fn open_with_domain(&self, key: &DomainSecretKey) -> Result<OpenedBackup, BackupError> {
         let authority = self.chain().authority_id();
         let domain = self.chain().current().domain.as_ref();
@@ -79,27 +79,28 @@ impl Backup {
     }
 }
 
-/// What a recovered D-TA goes on with.
+/// The new state of a recovered D-TA.
 #[derive(Debug)]
 pub struct Recovery<'a> {
     pub backup: &'a Backup,
-    /// The same, opened with the domain key.
+    /// The backup, opened with the domain key.
     pub opened: &'a OpenedBackup,
     /// The successor of the backup's manifest, signed by M holders of its domain set.
     pub manifest: SignedManifest,
     /// The new `k_hsm`, wrapped by each HSM key of the successor.
     pub wraps: Vec<Wrap>,
-    /// K of the epoch that begins.
+    /// K of the new epoch.
     pub sealing_key: &'a SealingKey,
 }
 
 impl StateDir {
-    /// Makes in `path` the state directory of the recovered D-TA, one generation after the backup. Atomic: interrupted at any
-    /// moment it leaves nothing or everything.
+    /// Creates the recovered D-TA's state directory in `path`, one generation after the backup. Atomic: an interruption
+    /// leaves everything or nothing.
     ///
     /// # Errors
-    /// [`StateError::Exists`] when there is a D-TA already; when the manifest does not follow or is no recovery that keeps the
-    /// domain set, or wraps or key do not belong to it; when the directory is in use or open to others; when writing fails.
+    /// [`StateError::Exists`] if the directory already holds a D-TA. Also fails if the manifest is not a valid
+    /// successor, is not a recovery that keeps the domain set, or does not match the wraps or key; if the directory is
+    /// in use or accessible to other users; or if writing fails.
     pub fn recover(path: &Path, recovery: Recovery<'_>) -> Result<Self, StateError> {
         let Recovery {
             backup,
@@ -152,7 +153,7 @@ impl StateDir {
     }
 }
 
-/// The rows of the backup with every master secret under the new key, and with new MACs.
+/// The backup's rows, with every master secret resealed under the new key and with new MACs.
 fn sealed_anew(
     stored: &Stored,
     opened: &OpenedBackup,

@@ -1,4 +1,4 @@
-//! A D-TA on another HSM, out of a backup and the domain key.
+//! Recovering a D-TA onto another HSM from a backup and the domain key.
 #![allow(clippy::unwrap_used)]
 
 use std::convert::Infallible;

@@ -1,7 +1,7 @@
 //! The registry as a plain value: who the customers are and which keys they have.
 //!
-//! It is only ever made from rows whose MACs were checked. The authority keeps one behind a lock and
-//! replaces it after each change.
+//! It is only ever built from rows whose MACs were checked. The authority keeps one behind a lock and replaces it after
+//! each change.
 
 use std::collections::BTreeMap;
 
@@ -54,7 +54,7 @@ impl Registry {
         self.signing_keys.values()
     }
 
-    /// A signing key by its id, whosever it is.
+    /// The signing key with this id, whichever customer it belongs to.
     pub fn signing_key(&self, keyid: &KeyId) -> Option<&SigningKey> {
         self.signing_keys.get(keyid)
     }
@@ -85,7 +85,7 @@ impl Registry {
             .take_while(move |key| key.customer == *customer)
     }
 
-    /// The customer's master keys that are served, oldest first. With more than one, requests must name theirs.
+    /// The customer's master keys in service, oldest first. If there are several, requests must name one.
     pub fn served_keys_of(&self, customer: &CustomerId) -> impl Iterator<Item = &MasterKey> {
         self.master_keys_of(customer).filter(|key| key.is_served())
     }

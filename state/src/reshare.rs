@@ -27,18 +27,18 @@ use crate::origin::{Roots, write_session};
 use crate::registry::Registry;
 use crate::seal::{SealedKey, SealingKey};
 
-/// What a D-TA goes on with.
+/// A D-TA's new state after a reshare.
 #[derive(Debug)]
 pub struct Reshare<'a> {
-    /// The successor of the manifest in force, of the next epoch, signed by M of its holders.
+    /// The current manifest's successor in the next epoch, signed by M of its holders.
     pub manifest: SignedManifest,
     /// The new `k_hsm`, wrapped by each HSM key of the successor.
     pub wraps: Vec<Wrap>,
-    /// K of the epoch that ends.
+    /// K of the old epoch.
     pub from: &'a SealingKey,
-    /// K of the epoch that begins.
+    /// K of the new epoch.
     pub to: &'a SealingKey,
-    /// The signed account of how it came to be, which must not be lost when the process dies before it gave it to anybody.
+    /// The signed transcript. It is stored so that it survives if the process dies before delivering it.
     pub transcript: &'a str,
 }
 
@@ -46,8 +46,9 @@ impl StateDir {
     /// Switches to the next epoch.
     ///
     /// # Errors
-    /// When the manifest does not follow, wraps or keys do not belong to it, something in the registry was changed by
-    /// hand, or writing fails. The old epoch is then in force, on the disk and in memory.
+    /// When the manifest is not a valid successor, the wraps or keys do not belong to it, the registry was changed by
+    /// hand, or writing fails. The old epoch then stays current in memory. After a failed commit, only `settle`
+    /// confirms that for the disk.
     pub fn reshare(&mut self, reshare: Reshare<'_>) -> Result<Change<()>, StateError> {
         let Reshare {
             manifest,
@@ -61,7 +62,8 @@ impl StateDir {
         chain.append(manifest)?;
         check_sealing_key(&chain, to)?;
         check_wraps(&chain, &wraps)?;
-        // Two epochs have two keys; a manifest that stays within one passes the checks above only with the same key.
+        // Each epoch has its own key. A manifest in the same epoch passes the checks above only if both keys are the
+        // same.
         if from.context() == to.context() {
             return Err(StateError::OtherSealingKey);
         }
@@ -114,7 +116,7 @@ impl StateDir {
         self.in_doubt = true;
         transaction.commit().map_err(failed)?;
 
-        // It is done: only from here on does memory know the new epoch.
+        // Switch the in-memory state to the new epoch only after the commit.
         self.go_over(chain, wraps);
         // Old pages hold every master secret's escrow to the previous domain set. Returning an error here would imply
         // that the reshare failed. The caller's next `settle` retries and reports it.
@@ -163,7 +165,7 @@ impl StateDir {
         Ok(())
     }
 
-    /// The transcript that was put there with the change that made this generation.
+    /// The transcript stored with the change that created this generation.
     pub fn transcript_of(&self, generation: u64) -> Result<Option<String>, StateError> {
         let failed = |e| StateError::database("reading a transcript", e);
         let Ok(generation) = i64::try_from(generation) else {
@@ -174,7 +176,7 @@ impl StateDir {
         found.optional().map_err(failed)
     }
 
-    /// Every transcript, the latest first: of reshares and of changes of HSMs.
+    /// The transcripts of all reshares and HSM changes, latest first.
     pub fn transcripts(&self) -> Result<Vec<String>, StateError> {
         let failed = |e| StateError::database("reading the transcripts", e);
         let sql = "SELECT json FROM transcript ORDER BY generation DESC";
@@ -197,8 +199,8 @@ pub(crate) fn insert_transcript(
         .map_err(failed)
 }
 
-/// The body of a row under the new key, escrowed to the new domain set if there is one; only master keys hold something
-/// sealed.
+/// Reseals a row's body under the new key, and escrows it to the new domain set if there is one. Only master keys
+/// contain sealed data.
 fn reseal(
     (table, row): (Table, &Row),
     (from, to): (&SealingKey, &SealingKey),
@@ -211,7 +213,7 @@ fn reseal(
         detail: format!("a master key cannot be read: {e}"),
     };
     let mut master: MasterKey = serde_json::from_str(&row.body).map_err(corrupt)?;
-    // Nothing is left of a retired one but its public half.
+    // A retired key has only its public half.
     if master.sealed.is_some() {
         let secret = from.open_master(&master)?;
         master.sealed = Some(to.seal_master(&master.header(), &secret)?);
@@ -228,7 +230,7 @@ fn reseal(
 #[path = "reshare_tests.rs"]
 mod tests;
 
-/// Writes what every successor brings: its manifest, its wraps in place of the old ones, and its transcript.
+/// Writes a successor's manifest and transcript, and replaces the old wraps with its own.
 pub(crate) fn insert_succession(
     transaction: &rusqlite::Transaction<'_>,
     chain: &ManifestChain,

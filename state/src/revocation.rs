@@ -28,16 +28,16 @@ pub type PointMark = [u8; 16];
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Revocation {
-    /// No permit is issued for this day or a later one. Days since 1970-01-01.
+    /// The first day without a permit, in days since 1970-01-01.
     pub from: u32,
     /// When it was revoked, Unix seconds.
     pub at: u64,
-    /// The points `A` under the suites in the order of [`mpin::Suite::ALL`].
+    /// The point `A` for each suite, in the order of [`mpin::Suite::ALL`].
     #[serde(with = "points")]
     pub points: [PointMark; 3],
 }
 
-/// Every revocation, as it was verified.
+/// All revocations, verified.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Revocations {
     customers: BTreeMap<CustomerId, OfCustomer>,
@@ -47,11 +47,11 @@ pub struct Revocations {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 struct OfCustomer {
     identities: BTreeMap<[u8; 32], Revocation>,
-    /// The earliest day of all identities with this point.
+    /// For each point, the earliest revocation day among the identities that map to it.
     points: HashMap<PointMark, u32>,
 }
 
-/// One revocation before and after a change of it.
+/// One revocation before and after a change.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RevocationStep {
     customer: CustomerId,
@@ -62,29 +62,28 @@ pub struct RevocationStep {
 }
 
 impl RevocationStep {
-    /// Whether it is a lifted one that is meant.
+    /// Whether this step lifts the revocation.
     pub fn lifts(&self) -> bool {
         self.after.is_none()
     }
 
-    /// Whether these are the revocations after it.
+    /// Whether `revocations` already reflects this step.
     pub fn is_made_in(&self, revocations: &Revocations) -> bool {
         revocations.get(&self.customer, &self.identity) == self.after.as_ref()
     }
 }
 
 impl Revocations {
-    /// The most that a D-TA keeps: with them a backup is still one file.
+    /// The limit per D-TA, chosen so that a backup still fits in one file.
     pub const MOST: u64 = 150_000;
     /// The limit per customer, while there is room; see [`Revocations::has_room`].
     pub const MOST_EACH: u64 = 50_000;
 
-    /// How many there are, of all customers.
+    /// The count across all customers.
     pub fn len(&self) -> u64 {
         self.hash.count()
     }
 
-    /// Whether there are none.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -96,7 +95,7 @@ impl Revocations {
         held < Self::MOST_EACH && held < Self::MOST.saturating_sub(self.len())
     }
 
-    /// From which day on this customer's devices with this point get no permits.
+    /// The first day on which this customer's devices with this point get no permits.
     pub fn revoked_from(&self, customer: &CustomerId, point: &PointMark) -> Option<u32> {
         self.customers.get(customer)?.points.get(point).copied()
     }
@@ -110,7 +109,7 @@ impl Revocations {
         of.map_or(0, |of| of.identities.len())
     }
 
-    /// A customer's revocations in the order of identities, those after `after` only.
+    /// A customer's revocations in identity order, starting after `after`.
     pub fn of(
         &self,
         customer: &CustomerId,
@@ -122,7 +121,7 @@ impl Revocations {
         of.flat_map(move |of| of.identities.range::<[u8; 32], _>((begin, Unbounded)))
     }
 
-    /// The change that leaves this identity with `after`: nothing for a lifted one.
+    /// The step that sets this identity's revocation to `after`. `None` lifts it.
     pub fn step(
         &self,
         customer: &CustomerId,
@@ -144,12 +143,12 @@ impl Revocations {
         self.exchange(step, step.after);
     }
 
-    /// Takes back what [`Revocations::apply`] did.
+    /// Reverts [`Revocations::apply`].
     pub fn undo(&mut self, step: &RevocationStep) {
         self.exchange(step, step.before);
     }
 
-    /// Takes over the hash of all rows after a change that is durable.
+    /// Adopts the new hash of all rows once a change is durable.
     pub fn settle(&mut self, made: &RevocationChange) {
         self.hash = made.hash;
     }
@@ -161,7 +160,7 @@ impl Revocations {
             None => of.identities.remove(&step.identity),
         };
         for gone in before.iter().flat_map(|revocation| revocation.points) {
-            // Another identity may have the same point; that is rare, and so are changes.
+            // Another identity may have the same point. A scan is fine, since changes are rare.
             let others = of.identities.values();
             let others = others.filter(|other| other.points.contains(&gone));
             match others.map(|other| other.from).min() {
@@ -213,18 +212,18 @@ impl OfCustomer {
     }
 }
 
-/// A change of one revocation that is durable.
+/// A durable change to one revocation.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RevocationChange {
-    /// The registry's generation after it: belongs into its audit entry.
+    /// The registry's generation after the change, for the audit entry.
     pub generation: u64,
-    /// Its root before and after it: belong there too.
+    /// The registry's root before and after the change, for the audit entry.
     pub roots: Roots,
     hash: SetHash,
 }
 
 impl StateDir {
-    /// Checks the MACs of everything and gives all revocations.
+    /// Checks all MACs and returns all revocations.
     pub fn revocations(&self, key: &SealingKey) -> Result<Revocations, StateError> {
         self.check_sealing_key(key)?;
         let macs = Macs::new(key);

@@ -1,4 +1,4 @@
-//! Revocations that are made, lifted, tampered with, and very many.
+//! Adding, lifting and tampering with revocations, and handling very many.
 
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 
@@ -153,7 +153,7 @@ fn what_was_changed_by_hand_is_not_blessed_by_the_next_change() {
             .contains("it has 1 rows, 2 were written")
     );
 
-    // Nor is a step of another state of things.
+    // A step prepared from an outdated state is refused too.
     let mut open = self::open();
     let stale = open
         .held
@@ -227,7 +227,7 @@ fn a_list_goes_on_after_an_identity() {
     assert_eq!(after(Some(&[9; 32])), [0; 0]);
 }
 
-/// 10,000; as many as are kept with `DTA_TEST_LONG` set.
+/// Uses 10,000 revocations, or the maximum if `DTA_TEST_LONG` is set.
 #[test]
 fn a_change_among_very_many_reads_none_of_the_others() {
     let many = match std::env::var_os("DTA_TEST_LONG") {

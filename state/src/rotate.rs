@@ -16,8 +16,8 @@ use crate::registry::Registry;
 use crate::seal::SealingKey;
 
 impl StateDir {
-    /// Makes the customer's next master key: a fresh secret, independent of every other. Without `suite` it has that of the
-    /// live key; with one, the customer's policy allows that suite from now on.
+    /// Creates the customer's next master key, with a fresh, independent secret. Without `suite`, it uses the live
+    /// key's suite. With `suite`, it also adds that suite to the customer's policy.
     ///
     /// # Errors
     /// When there is no such customer, or the change cannot be written.
@@ -66,11 +66,11 @@ impl StateDir {
         })
     }
 
-    /// Takes a master key out of service for good and wipes its sealed secret. When it was the live one, the latest of
-    /// those that remain is live again: so a rotation is undone.
+    /// Takes a master key out of service permanently and wipes its sealed secret. If it was the live key, the latest
+    /// remaining key becomes live again, which undoes a rotation.
     ///
     /// # Errors
-    /// When there is no such key, it is retired already or the only one that is served, or the change cannot be written.
+    /// When there is no such key, it is already retired or is the only one in service, or the change cannot be written.
     pub fn retire_master_key(
         &mut self,
         key: &SealingKey,

@@ -1,13 +1,13 @@
-//! The two locks and what lies under them.
+//! The two locks and what they protect.
 //!
-//! `K = HKDF-SHA256(ikm = k_hsm || k_quorum, salt = set id, info = "dta seal v1" || be32(epoch))`,
-//! 32 bytes. Under K lie:
+//! `K = HKDF-SHA256(ikm = k_hsm || k_quorum, salt = set id, info = "dta seal v1" || be32(epoch))`, 32 bytes. K
+//! protects:
 //!
 //! - each customer's master secret: AES-256-GCM(K, s), AAD = `dta master key v1\n` and the canonical
 //!   JSON of the whole public header (`authority commitment customer epoch key set_id suite`);
-//! - the audit log's key: AES-256-GCM under `HKDF-Expand(K, "dta log key seal v1")`, AAD =
-//!   `dta log key v1\n` and the canonical JSON of `authority epoch set_id`, with `escrow`, the SHA-256 of the canonical JSON of
-//!   its escrow, where it has one, so that nobody exchanges the escrow unnoticed;
+//! - the audit log's key: AES-256-GCM under `HKDF-Expand(K, "dta log key seal v1")`, AAD = `dta log key v1\n` and the
+//!   canonical JSON of `authority epoch set_id`. If the key has an escrow, the JSON also has `escrow`, the SHA-256 of
+//!   the escrow's canonical JSON, so that nobody can swap the escrow unnoticed;
 //! - the backup key: likewise, under `HKDF-Expand(K, "dta backup key seal v1")`, AAD = `dta backup key v1\n` and the same;
 //! - the MACs of the registry, under `HKDF-Expand(K, "dta registry mac v1")`.
 //!
@@ -33,7 +33,7 @@ use crate::names::{CustomerId, KeyVersion};
 const NONCE_BYTES: usize = 12;
 const TAG_BYTES: usize = 16;
 
-/// Which D-TA, split and epoch a key belongs to. Enters every derivation and every AAD.
+/// The D-TA, split and epoch that a key belongs to. It is an input to every derivation and every AAD.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 pub struct SealContext {
     pub authority: AuthorityId,
@@ -43,7 +43,7 @@ pub struct SealContext {
 }
 
 impl SealContext {
-    /// Of the manifest in force.
+    /// The context of the current manifest.
     pub fn of(chain: &ManifestChain) -> Self {
         let unlock = &chain.current().unlock;
         Self {
@@ -53,7 +53,7 @@ impl SealContext {
         }
     }
 
-    /// Of a genesis manifest, before or after it is signed.
+    /// The context of a genesis manifest, signed or not.
     pub fn of_genesis(genesis: &Manifest) -> Self {
         Self {
             authority: genesis.hash().into(),
@@ -71,7 +71,7 @@ pub struct SealingKey {
 }
 
 impl SealingKey {
-    /// K from both halves; `k_quorum` is [`quorum::QuorumSecret::k_quorum`].
+    /// Derives K from both halves. `k_quorum` comes from [`quorum::QuorumSecret::k_quorum`].
     ///
     /// # Errors
     /// When the system does not let the process lock memory.
@@ -92,7 +92,6 @@ impl SealingKey {
         Ok(Self { key, context })
     }
 
-    /// What this key belongs to.
     pub fn context(&self) -> &SealContext {
         &self.context
     }
@@ -234,7 +233,7 @@ impl fmt::Debug for SealingKey {
     }
 }
 
-/// What a sealed master secret is bound to, beside the [`SealContext`].
+/// What a sealed master secret is bound to, in addition to the [`SealContext`].
 #[derive(Clone, Copy)]
 pub(crate) struct MasterHeader<'a> {
     pub(crate) customer: &'a CustomerId,
@@ -243,8 +242,7 @@ pub(crate) struct MasterHeader<'a> {
     pub(crate) commitment: &'a [u8; 48],
 }
 
-/// AES-256-GCM output: a random nonce of 12 bytes and the ciphertext with its tag of 16. In JSON
-/// both as hex.
+/// AES-256-GCM output: a random 12-byte nonce, and the ciphertext with its 16-byte tag. Both are hex in JSON.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SealedSecret {
@@ -270,7 +268,7 @@ impl SealedSecret {
     }
 }
 
-/// A key that there is one of: sealed under K, and escrowed where there is a domain set.
+/// A singleton key, sealed under K and escrowed to the domain set if there is one.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct SealedKey {
     pub(crate) sealed: SealedSecret,
@@ -291,24 +289,24 @@ impl SealedKey {
     }
 }
 
-/// Something did not seal or open.
+/// Why sealing or opening failed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum SealError {
     #[error("{what} does not open: it was changed, or sealed under another key or epoch")]
     DoesNotOpen { what: String },
-    /// It opened to another secret than its commitment says.
-    #[error("{what} opens to a secret that is not under its commitment")]
+    /// The opened secret does not match its commitment.
+    #[error("the secret of {what} does not match its commitment")]
     OtherCommitment { what: String },
     #[error("{what} is retired, and its secret is wiped")]
     Wiped { what: String },
     #[error("{what} is not escrowed to a domain set")]
     NoEscrow { what: String },
-    /// Key, ciphertext or header of an escrow differ from what was sealed.
-    #[error("the escrow of {what} does not open: it was changed, or is to another domain set")]
+    /// An escrow's key, ciphertext or header differs from what was sealed.
+    #[error("the escrow of {what} does not open: it was changed, or sealed to another domain set")]
     EscrowDoesNotOpen { what: String },
-    #[error("the public key of the domain set is none that anything can be sealed to")]
+    #[error("nothing can be sealed to the domain set's public key")]
     DomainKey,
-    #[error("the system gave no random bytes")]
+    #[error("the system provided no random bytes")]
     Random,
 }
 
@@ -316,15 +314,15 @@ impl SealError {
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
             Self::DoesNotOpen { .. } | Self::OtherCommitment { .. } => Some(
-                "do not serve from this directory; restore the latest backup and look into who changed it",
+                "do not serve from this directory; restore the latest backup and investigate who changed the directory",
             ),
             Self::NoEscrow { .. } => {
-                Some("it was made when there was no domain set; only HSM and unlock set open it")
+                Some("it was created when there was no domain set; only the HSM and the unlock set together can open it")
             }
             Self::EscrowDoesNotOpen { .. } => {
-                Some("use another backup, and look into who changed this one")
+                Some("use another backup, and investigate who changed this one")
             }
-            Self::DomainKey => Some("deal a new domain set by a reshare with [domain] in its plan"),
+            Self::DomainKey => Some("deal a new domain set: run a reshare with [domain] in its plan"),
             Self::Wiped { .. } | Self::Random => None,
         }
     }

@@ -1,4 +1,4 @@
-//! What the tests of this crate share: a small D-TA with its holders, keys and directory.
+//! Test helpers: a small D-TA with its holders, keys and directory.
 
 #![allow(clippy::unwrap_used)]
 
@@ -25,7 +25,7 @@ pub(crate) struct World {
     pub(crate) manifest: SignedManifest,
     k_hsm: [u8; 32],
     k_quorum: [u8; 32],
-    /// The shares of the domain set of its manifest, encoded; none without one.
+    /// The encoded shares of the manifest's domain set. Empty if it has none.
     domain_shares: Vec<Vec<u8>>,
 }
 
@@ -59,7 +59,7 @@ impl World {
         }
     }
 
-    /// The key that the holders of the domain set in force in `chain` have together.
+    /// The key that the holders of the current domain set in `chain` reconstruct.
     pub(crate) fn domain_key(&self, chain: &ManifestChain) -> DomainSecretKey {
         let mut collector = Collector::of_kind(chain, SetKind::Domain).unwrap();
         for (number, share) in [(1, 0), (3, 2)] {
@@ -113,7 +113,7 @@ impl World {
         chain
     }
 
-    /// What this D-TA could go over to: another set, another `k_hsm`, another seal key.
+    /// This D-TA after a reshare, with a new set, `k_hsm` and seal key.
     pub(crate) fn next(&self) -> World {
         self.successor(|_| {})
     }
@@ -128,7 +128,7 @@ impl World {
         }
     }
 
-    /// What this D-TA could become on another HSM.
+    /// This D-TA after a recovery onto another HSM.
     pub(crate) fn recovered(&self) -> World {
         self.successor(|next| {
             next.authorised_by = Some(SetKind::Domain);
@@ -164,7 +164,7 @@ impl World {
         self.changed(&self.manifest.manifest, Some(serial))
     }
 
-    /// The manifest after `current` that has this HSM more, or again none but the first, with the wraps for it.
+    /// The manifest after `current`, with its wraps. It either adds this HSM, or goes back to the first HSM alone.
     pub(crate) fn changed(
         &self,
         current: &Manifest,
@@ -186,7 +186,7 @@ impl World {
         (signed(next, &current.unlock), wraps)
     }
 
-    /// K of `next`, which follows this.
+    /// K of `next`, the successor of this world.
     pub(crate) fn key_of(&self, next: &World) -> SealingKey {
         let unlock = &next.manifest.manifest.unlock;
         let context = SealContext {
@@ -220,7 +220,7 @@ impl World {
         SealingKey::derive(&khsm(self.k_hsm), &self.k_quorum, self.context()).unwrap()
     }
 
-    /// K as it would be with another `k_quorum`.
+    /// K derived from a wrong `k_quorum`.
     pub(crate) fn wrong_key(&self) -> SealingKey {
         SealingKey::derive(&khsm(self.k_hsm), &[0; 32], self.context()).unwrap()
     }

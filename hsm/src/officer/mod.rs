@@ -32,10 +32,10 @@ pub(crate) const ROLE_VARIABLE: &str = "DTA_HSM_ROLE";
 pub(crate) const ROLE: &str = "security-officer";
 
 const READY_WITHIN: Duration = Duration::from_secs(15);
-/// Setting a PIN on a network HSM takes its time.
+/// Setting a PIN on a network HSM can be slow.
 const ANSWER_WITHIN: Duration = Duration::from_secs(60);
 
-/// The security officer's process in front of one token. Ends on drop.
+/// The security officer's process for one token. Stopped on drop.
 #[derive(Debug)]
 pub struct Officer {
     process: Child,
@@ -44,8 +44,8 @@ pub struct Officer {
 }
 
 impl Officer {
-    /// Starts `exe hsm --config FILE` for the token `token` of the module that the file names.
-    /// `environment` is added to the inherited one; never put a secret there.
+    /// Starts `exe hsm --config FILE` for `token`, using the module that the file names. `environment` is added to the
+    /// inherited environment; never put a secret there.
     ///
     /// # Errors
     /// [`HsmError::CannotStart`] with what the process wrote to standard error;
@@ -62,7 +62,7 @@ impl Officer {
         Self::launch(command, token)
     }
 
-    /// Runs `command`, which becomes the process `dta hsm`, as the officer's.
+    /// Runs `command`, which starts `dta hsm`, in the officer's role.
     pub(crate) fn launch(mut command: Command, token: &TokenId) -> Result<Self, HsmError> {
         let program = PathBuf::from(command.get_program());
         let cannot = |problem: String| HsmError::CannotStart {
@@ -76,7 +76,7 @@ impl Officer {
             .stdout(Stdio::null())
             .stderr(Stdio::piped());
         let mut process = command.spawn().map_err(|e| cannot(e.to_string()))?;
-        // It holds the other end of the socket as well.
+        // `command` still holds the child's end of the socket.
         drop(command);
         match receive::<Reply>(&stream, Instant::now() + READY_WITHIN).map(|frame| frame.head) {
             Ok(Reply::Hello { .. }) => drain_errors(&mut process),
@@ -88,7 +88,7 @@ impl Officer {
                 drop(stream);
                 stop(&mut process);
                 let said = errors_of(&mut process);
-                let silent = || format!("it did not greet ({other:?})");
+                let silent = || format!("it sent no greeting ({other:?})");
                 return Err(cannot(if said.is_empty() { silent() } else { said }));
             }
         }
@@ -105,12 +105,11 @@ impl Officer {
         &self.token
     }
 
-    /// The id of the process.
     pub fn id(&self) -> u32 {
         self.process.id()
     }
 
-    /// What the token tells about its PINs. No login, no try.
+    /// What the token reports about its PINs. Needs no login and costs no try.
     ///
     /// # Errors
     /// If the token cannot be reached.
@@ -149,7 +148,7 @@ impl Officer {
         Ok(OfficerSession { officer: self })
     }
 
-    /// Offers a user PIN once, as `dta hsm` will.
+    /// Tries a user PIN once, the way `dta hsm` will.
     pub fn check_user_pin(&mut self, pin: &Pin) -> Result<(), HsmError> {
         let token = self.token.clone();
         self.expect_done(&Request::CheckUserPin { token }, pin.as_bytes())
@@ -162,7 +161,7 @@ impl Officer {
         }
     }
 
-    /// One request, one reply, never repeated.
+    /// Sends one request and reads the reply. Never retries.
     fn ask(&mut self, request: &Request, body: &[u8]) -> Result<(Reply, Vec<u8>), HsmError> {
         let doing = request.doing();
         let deadline = Instant::now() + ANSWER_WITHIN;
@@ -184,7 +183,7 @@ impl Officer {
 
 impl Drop for Officer {
     fn drop(&mut self) {
-        // The child sees the end of its standard input. A socket that is closed already is closed.
+        // This closes the child's standard input. It does not matter if the socket is already closed.
         let _ = self.stream.shutdown(std::net::Shutdown::Both);
         stop(&mut self.process);
     }
@@ -197,7 +196,8 @@ pub struct OfficerSession<'a> {
 }
 
 impl OfficerSession<'_> {
-    /// Does all that an admin set will do, and leaves the PINs as they are. The token must have accepted the PIN in `pin_file` before.
+    /// Tests every operation that an admin set needs, and leaves the PINs unchanged. The token must already have
+    /// accepted the PIN in `pin_file`.
     ///
     /// # Errors
     /// [`HsmError::Unfit`] with everything that the token refused.
@@ -209,8 +209,8 @@ impl OfficerSession<'_> {
         }
     }
 
-    /// Sets the user's PIN, whatever it was (`C_InitPIN`). Keys stay; a process that is logged in
-    /// stays logged in until its session ends.
+    /// Resets the user's PIN (`C_InitPIN`). Keys are kept. A process that is logged in stays logged in until its
+    /// session ends.
     ///
     /// # Errors
     /// [`HsmError::NewPinRefused`]: the old one is still in force.
@@ -223,13 +223,13 @@ impl OfficerSession<'_> {
     ///
     /// # Errors
     /// [`HsmError::NewPinRefused`]: the old one is still in force. [`HsmError::SoPinUnsure`]: the token
-    /// said it was changed and does not accept it. After any other error either may be in force.
+    /// reported a change but refuses the new PIN. After any other error, either PIN may be the valid one.
     pub fn set_so_pin(&mut self, pin: &Pin) -> Result<(), HsmError> {
         self.officer
             .expect_done(&Request::SetSoPin {}, pin.as_bytes())
     }
 
-    /// Creates the public data object of that label or replaces its value.
+    /// Creates or replaces the public data object with this label.
     ///
     /// # Errors
     /// [`HsmError::AlreadyExists`] when another kind of object has that label.
@@ -241,13 +241,13 @@ impl OfficerSession<'_> {
 
 impl Drop for OfficerSession<'_> {
     fn drop(&mut self) {
-        // The process ends in a moment anyway, and with it the login.
+        // The process is about to exit anyway, which ends the login.
         let _ = self.officer.expect_done(&Request::LogOut {}, &[]);
     }
 }
 
 fn unexpected(reply: &Reply) -> HsmError {
     HsmError::Protocol {
-        problem: format!("the answer does not fit the request: {reply:?}"),
+        problem: format!("the reply does not fit the request: {reply:?}"),
     }
 }

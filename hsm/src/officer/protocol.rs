@@ -1,16 +1,16 @@
-//! What an [`super::Officer`] asks its process, in the frames of [`crate::protocol`]. PINs travel in
-//! bodies only.
+//! The requests that an [`super::Officer`] sends to its process, framed as in [`crate::protocol`]. PINs travel only in
+//! bodies.
 
 use serde::{Deserialize, Serialize};
 
 use crate::error::HsmError;
 use crate::types::{KeyLabel, LastTry, OfficerInfo, TokenId};
 
-/// A request. The body belongs to the variants that say so.
+/// A request. Only the variants that mention a body have one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "op", rename_all = "kebab-case", deny_unknown_fields)]
 pub(crate) enum Request {
-    /// What the token tells without a login.
+    /// What the token reports without a login.
     Look {
         token: TokenId,
     },
@@ -32,17 +32,17 @@ pub(crate) enum Request {
     PutNote {
         label: KeyLabel,
     },
-    /// Try all that an admin set does, and change nothing.
+    /// Test every operation that an admin set needs, without changing anything.
     TryDuties {},
     LogOut {},
-    /// Offer the user PIN once; body: the PIN.
+    /// Try the user PIN once; body: the PIN.
     CheckUserPin {
         token: TokenId,
     },
 }
 
 impl Request {
-    /// What is being done, for messages.
+    /// Describes the request in messages.
     pub(crate) fn doing(&self) -> &'static str {
         match self {
             Self::Look { .. } => "reading the token's description",
@@ -51,7 +51,7 @@ impl Request {
             Self::SetUserPin {} => "setting the user PIN",
             Self::SetSoPin {} => "setting the security officer's PIN",
             Self::PutNote { .. } => "writing a data object",
-            Self::TryDuties {} => "trying what an admin set does",
+            Self::TryDuties {} => "testing the operations of an admin set",
             Self::LogOut {} => "logging out",
             Self::CheckUserPin { .. } => "checking the user PIN",
         }
@@ -65,12 +65,11 @@ pub(crate) enum Reply {
     Hello { server: String },
     /// Done; nothing to return.
     Done {},
-    /// The token.
+    /// What the token reports about its security officer.
     Officer { info: OfficerInfo },
-    /// What the token refused of `try-duties`.
+    /// The operations that the token refused during `try-duties`.
     Lacks { lacks: Vec<String> },
     /// Body: the value.
     Bytes {},
-    /// It did not work.
     Failed { error: HsmError },
 }

@@ -1,4 +1,5 @@
-//! The process behind an [`super::Officer`]: one peer, one token login, ended by its standard input.
+//! The process behind an [`super::Officer`]. It has one peer and one token login, and exits when its standard input
+//! closes.
 
 use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
@@ -16,10 +17,10 @@ use super::protocol::{Reply, Request};
 
 const FRAME_WITHIN: Duration = Duration::from_secs(5);
 
-/// Answers requests on standard input, which is a socket, until the peer is gone.
+/// Answers requests on standard input, which is a socket, until the peer disconnects.
 ///
 /// # Errors
-/// When standard input is not a socket. What the token refuses goes to the peer.
+/// When standard input is not a socket. Errors from the token go to the peer instead.
 pub(crate) fn serve(config: &Config) -> Result<(), HsmError> {
     let stream = standard_input()?;
     let mut token = match OfficerToken::load(&config.module) {
@@ -39,7 +40,7 @@ pub(crate) fn serve(config: &Config) -> Result<(), HsmError> {
                 say(&stream, &reply, &body)
             }
             Err(Broken::Invalid(error)) => {
-                // Where the next frame starts is not known any more.
+                // The frame boundaries are lost.
                 let _ = say(&stream, &Reply::Failed { error }, &[]);
                 return Ok(());
             }
@@ -62,7 +63,7 @@ fn answer(
             answer
         }
         Err(error) => {
-            tracing::warn!(doing, %error, "refused or failed");
+            tracing::warn!(doing, %error, "a request was refused or failed");
             (Reply::Failed { error }, Vec::new())
         }
     }
@@ -114,7 +115,7 @@ fn standard_input() -> Result<UnixStream, HsmError> {
         problem,
     };
     let input = std::io::stdin();
-    let not_a_socket = |e| refuse(format!("is no socket of a ceremony: {e}"));
+    let not_a_socket = |e| refuse(format!("is not a socket from a ceremony: {e}"));
     rustix::net::sockopt::socket_peercred(&input).map_err(not_a_socket)?;
     let fd = input
         .as_fd()

@@ -13,16 +13,16 @@ use crate::error::HsmError;
 
 use super::{Frame, LENGTH_BYTES, MAX_FRAME_BYTES, encode, parse};
 
-/// Why no frame came or went.
+/// Why a frame could not be sent or received.
 #[derive(Debug)]
 pub(crate) enum Broken {
     /// The peer closed the connection between two frames.
     Closed,
-    /// It closed or broke the connection within one.
+    /// The connection closed or broke in the middle of a frame.
     Lost,
     /// The deadline passed.
     TimedOut,
-    /// What came is not a frame of this protocol.
+    /// The data received is not a valid frame.
     Invalid(HsmError),
 }
 
@@ -48,7 +48,7 @@ pub(crate) fn send<Head: Serialize>(
     Ok(())
 }
 
-/// Receives one frame before `deadline`; the caller has seen to it that one is on its way.
+/// Receives one frame before `deadline`. Call it only when a frame is expected.
 pub(crate) fn receive<Head: DeserializeOwned>(
     stream: &UnixStream,
     deadline: Instant,
@@ -71,7 +71,7 @@ pub(crate) fn receive<Head: DeserializeOwned>(
     parse(&frame).map_err(Broken::Invalid)
 }
 
-/// Fills `buffer`; on failure also says how many bytes had come.
+/// Fills `buffer`. On failure, also returns how many bytes had arrived.
 fn fill(stream: &UnixStream, buffer: &mut [u8], deadline: Instant) -> Result<(), (usize, Broken)> {
     let mut filled = 0;
     while filled < buffer.len() {
@@ -88,7 +88,7 @@ fn fill(stream: &UnixStream, buffer: &mut [u8], deadline: Instant) -> Result<(),
     Ok(())
 }
 
-/// Waits, as long as it takes, until the peer says something or leaves.
+/// Waits without a time limit until the peer sends data or disconnects.
 pub(crate) fn wait_for_input(stream: &UnixStream) -> bool {
     let mut fds = [PollFd::new(stream, PollFlags::IN)];
     loop {
@@ -100,10 +100,10 @@ pub(crate) fn wait_for_input(stream: &UnixStream) -> bool {
     }
 }
 
-/// Whether the peer has closed the connection or ended. What it sent before may still lie there unread.
+/// Whether the peer has disconnected or exited. There may still be unread data from it.
 pub(crate) fn has_left(stream: &UnixStream) -> bool {
     let mut fds = [PollFd::new(stream, PollFlags::empty())];
-    // Only the peer's end hangs up: when this process stops reading, that does not count.
+    // Only the peer causes a hang-up. Shutting down our own read side does not.
     let at_once = rustix::event::Timespec::default();
     rustix::event::poll(&mut fds, Some(&at_once)).is_ok()
         && fds[0].revents().intersects(PollFlags::HUP | PollFlags::ERR)
@@ -120,7 +120,7 @@ fn remaining(deadline: Instant) -> Result<Duration, Broken> {
 
 fn retry_or_break(error: &std::io::Error) -> Result<(), Broken> {
     match error.kind() {
-        // A timeout shows as WouldBlock; the deadline is looked at before the next attempt.
+        // A timeout appears as WouldBlock. The caller checks the deadline before the next attempt.
         ErrorKind::Interrupted | ErrorKind::WouldBlock | ErrorKind::TimedOut => Ok(()),
         _ => Err(Broken::Lost),
     }

@@ -1,4 +1,4 @@
-//! One thread per connection: greet, then request and reply until the peer leaves.
+//! One thread per connection. It sends the greeting, then answers requests until the peer disconnects.
 
 use std::collections::HashMap;
 use std::net::Shutdown as Direction;
@@ -16,7 +16,7 @@ use crate::types::Sealed;
 
 use super::MAX_CONNECTIONS;
 
-/// How long a frame may take once its first byte is there, and a reply to be taken.
+/// The time limit for receiving a frame after its first byte, and for sending a reply.
 const FRAME_WITHIN: Duration = Duration::from_secs(5);
 
 /// The live connections and the token they share.
@@ -46,7 +46,7 @@ impl Connections {
         }
     }
 
-    /// Serves `stream` in a thread of its own, or turns it away with the reason as greeting.
+    /// Serves `stream` on its own thread, or refuses it and sends the reason as the greeting.
     pub(super) fn serve(self: &Arc<Self>, stream: UnixStream) {
         let admitted = stream
             .set_nonblocking(false)
@@ -57,7 +57,7 @@ impl Connections {
         let number = match admitted {
             Ok(number) => number,
             Err(error) => {
-                tracing::warn!(%error, "turned a connection away");
+                tracing::warn!(%error, "refused a connection");
                 // Best effort: the peer may have left already.
                 let _ = say(&stream, &Reply::Failed { error }, &[]);
                 return;
@@ -80,12 +80,13 @@ impl Connections {
         }
     }
 
-    /// Ends idle connections at once, lets requests in hand finish. False when `within` passed.
+    /// Closes idle connections at once and lets requests in progress finish. Returns false if that takes longer than
+    /// `within`.
     pub(super) fn drain(&self, within: Duration) -> bool {
         let mut live = self.live();
         live.stopping = true;
         for stream in live.streams.values() {
-            // Only reading ends: the reply to a request in hand still goes out.
+            // Shut down reading only, so a request in progress still gets its reply.
             let _ = stream.shutdown(Direction::Read);
         }
         let waited = self
@@ -101,7 +102,7 @@ impl Connections {
     fn admit(&self, stream: &UnixStream) -> Result<u64, HsmError> {
         let peer =
             rustix::net::sockopt::socket_peercred(stream).map_err(|e| HsmError::Protocol {
-                problem: format!("cannot tell who calls: {e}"),
+                problem: format!("cannot identify the caller: {e}"),
             })?;
         let uid = peer.uid.as_raw();
         if !self.allowed.contains(&uid) {
@@ -135,8 +136,8 @@ impl Connections {
                 }
                 Err(Broken::Closed) => return,
                 Err(Broken::Invalid(error)) => {
-                    tracing::warn!(%error, "ended a connection");
-                    // Where the next frame starts is not known any more: say why and end.
+                    tracing::warn!(%error, "closed a connection");
+                    // The frame boundaries are lost: report the error and close.
                     let _ = say(stream, &Reply::Failed { error }, &[]);
                     return;
                 }
@@ -153,13 +154,13 @@ impl Connections {
         self.one_ended.notify_all();
     }
 
-    /// Nothing in `Live` can be left half changed, so a panic elsewhere does not spoil it.
+    /// `Live` stays consistent, so a poisoned lock is safe to use.
     fn live(&self) -> MutexGuard<'_, Live> {
         self.live.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// Takes the connection off the list, also when its thread panics.
+/// Removes the connection from the list, even if its thread panics.
 struct Ended<'a> {
     connections: &'a Connections,
     number: u64,
@@ -188,7 +189,7 @@ fn answer(token: &Token<'_>, request: &Request, body: &Body) -> (Reply, Zeroizin
                 | (_, HsmError::NoDataObjects { .. } | HsmError::MechanismUnsupported { .. }) => {
                     tracing::debug!(doing, microseconds, %error, "answered");
                 }
-                _ => tracing::warn!(doing, %error, "refused or failed"),
+                _ => tracing::warn!(doing, %error, "a request was refused or failed"),
             }
             (Reply::Failed { error }, Zeroizing::default())
         }
@@ -209,12 +210,12 @@ fn perform(
         }),
         Request::CreateSealKey { label } => {
             token.create_seal_key(label)?;
-            tracing::info!(%label, "made a seal key");
+            tracing::info!(%label, "created a seal key");
             bare(Reply::Done {})
         }
         Request::CreateRsaSealKey { label } => {
             let public_key = token.create_rsa_seal_key(label)?;
-            tracing::info!(%label, "made an RSA seal key");
+            tracing::info!(%label, "created an RSA seal key");
             bytes(public_key.into())
         }
         Request::OpenOaep { label, hash, aad } => bytes(token.open_oaep(label, *hash, aad, body)?),
@@ -227,7 +228,7 @@ fn perform(
         }
         Request::CreateNodeKey { label } => {
             let key = token.create_node_key(label)?;
-            tracing::info!(%label, alg = %key.alg, "made a node key");
+            tracing::info!(%label, alg = %key.alg, "created a node key");
             bare(Reply::NodeKey { key })
         }
         Request::FindNodeKey { label } => bare(Reply::NodeKey {

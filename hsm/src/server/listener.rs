@@ -1,4 +1,4 @@
-//! The listening socket: made with the right mode, never taken from a live process.
+//! Creates the listening socket with the right mode, and never takes it over from a live process.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -25,8 +25,8 @@ impl std::ops::Deref for Listener {
     }
 }
 
-/// Binds `config.socket`, mode 0600, or 0660 when other users are allowed: the group of the socket
-/// (the process's own) then decides who reaches it at all, `allow_users` who is served.
+/// Binds `config.socket` with mode 0600, or 0660 if other users are allowed. In that case the socket's group, which is
+/// the process's own, decides who can connect, and `allow_users` decides who is served.
 ///
 /// # Errors
 /// [`HsmError::AlreadyRunning`] when a live process listens there, [`HsmError::Io`].
@@ -39,7 +39,7 @@ pub(super) fn bind(config: &Config) -> Result<Listener, HsmError> {
 }
 
 impl Listener {
-    /// Makes the socket again if somebody removed it.
+    /// Recreates the socket if somebody removed it.
     pub(super) fn renew(&mut self, config: &Config) -> Result<(), HsmError> {
         if fs::symlink_metadata(&config.socket).is_ok() {
             return Ok(());
@@ -48,7 +48,7 @@ impl Listener {
             self.lock = lock_beside(&config.socket)?;
         }
         self.socket = listen(config)?;
-        tracing::info!(socket = %config.socket.display(), "the socket was removed, and is made again");
+        tracing::info!(socket = %config.socket.display(), "the socket was removed; recreating it");
         Ok(())
     }
 }
@@ -72,8 +72,8 @@ fn listen(config: &Config) -> Result<UnixListener, HsmError> {
     Ok(socket)
 }
 
-/// Two processes that start together would both find no live socket: only the holder of this lock
-/// may look. It lasts as long as the process.
+/// Two processes that start together would both find no live socket, so only the holder of this lock may check. The
+/// lock lasts as long as the process.
 fn lock_beside(socket: &Path) -> Result<fs::File, HsmError> {
     let mut name = socket.as_os_str().to_owned();
     name.push(".lock");
@@ -81,7 +81,7 @@ fn lock_beside(socket: &Path) -> Result<fs::File, HsmError> {
     let flags = OFlags::CREATE | OFlags::RDWR | OFlags::CLOEXEC | OFlags::NOFOLLOW;
     let mode = Mode::RUSR | Mode::WUSR;
     let fd = rustix::fs::open(&path, flags, mode)
-        .map_err(|e| io_error(&path, "cannot be made", &e.into()))?;
+        .map_err(|e| io_error(&path, "cannot be created", &e.into()))?;
     // The file outlives this process. After a start by root, the directory's owner must still be able to open it.
     if rustix::process::geteuid().is_root()
         && let Ok(directory) = fs::metadata(socket.with_file_name("."))
@@ -108,14 +108,14 @@ fn remove_stale(path: &Path) -> Result<(), HsmError> {
     if !facts.file_type().is_socket() || (facts.uid() != own && own != 0) {
         return Err(HsmError::Io {
             path: path.to_path_buf(),
-            problem: "exists and is not a socket of this user; it is left alone".to_owned(),
+            problem: "exists and is not a socket owned by this user, so it was not removed".to_owned(),
         });
     }
     match UnixStream::connect(path) {
         Err(e) if e.kind() == ErrorKind::ConnectionRefused => {
             fs::remove_file(path).map_err(|e| io_error(path, "cannot remove the stale socket", &e))
         }
-        // It answered, or it is too busy to: somebody is alive there.
+        // A live process owns the socket: it answered, or is too busy to.
         _ => Err(HsmError::AlreadyRunning {
             socket: path.to_path_buf(),
         }),

@@ -7,18 +7,17 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
 
-/// Sends `state` to `$NOTIFY_SOCKET` if there is one; a supervisor that does not listen is no reason
-/// to fail.
+/// Sends `state` to `$NOTIFY_SOCKET`, if set. It is not an error if the supervisor is not listening.
 pub(super) fn tell(state: &str) {
     let Some(address) = std::env::var_os("NOTIFY_SOCKET") else {
         return;
     };
     if let Err(error) = send(&address, state) {
-        tracing::warn!(%error, state, "the service manager could not be told");
+        tracing::warn!(%error, state, "cannot notify the service manager");
     }
 }
 
-/// Whether systemd started this process, and so starts it again.
+/// Whether systemd started this process, and will therefore restart it.
 pub(super) fn is_there() -> bool {
     std::env::var_os("NOTIFY_SOCKET").is_some()
 }

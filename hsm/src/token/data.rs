@@ -24,7 +24,7 @@ pub(super) enum Readers {
     Everybody,
 }
 
-/// One object of a label.
+/// One of the objects with a given label.
 struct Version {
     object: ObjectHandle,
     number: u64,
@@ -42,7 +42,7 @@ pub(super) fn put(
     if earlier.is_empty() {
         refuse_taken_but(session, ObjectClass::DATA, label)?;
     }
-    // Where somebody made the highest version there is, both count the same until that one goes.
+    // If somebody created an object with the maximum version, the two tie until the old one is destroyed.
     let number = earlier
         .iter()
         .map(|version| version.number)
@@ -60,7 +60,7 @@ pub(super) fn put(
     })?;
     if version(session, object)?.value != bytes {
         let problem = format!(
-            "the data object {:?} reads back other than written",
+            "the data object {:?} reads back differently from what was written",
             label.as_str()
         );
         return Err(Fault::Lost { problem });
@@ -80,12 +80,12 @@ pub(super) fn try_one(session: &Session, readers: Readers, label: &KeyLabel) -> 
     tried.map(drop)
 }
 
-/// NetHSM says that it has no memory for them.
+/// NetHSM has no data objects, and reports that as being out of memory.
 fn keeps_none(error: &Error) -> bool {
     is_unsupported(error) || matches!(error, Error::Pkcs11(RvError::DeviceMemory, _))
 }
 
-/// Makes version `number` beside any other.
+/// Creates version `number` and leaves other versions in place.
 pub(super) fn create(
     session: &Session,
     (readers, number): (Readers, u64),
@@ -108,7 +108,7 @@ pub(super) fn get(session: &Session, readers: Readers, label: &KeyLabel) -> Resu
     if readers == Readers::User && !find(session, Readers::Everybody, label)?.is_empty() {
         tracing::warn!(
             label = label.as_str(),
-            "the token has a public object of this label, which needs no PIN to be made; it is ignored"
+            "ignoring a public object with this label, which anybody could create without a PIN"
         );
     }
     let newest = versions(session, readers, label)?
@@ -150,7 +150,7 @@ fn versions(session: &Session, readers: Readers, label: &KeyLabel) -> Result<Vec
         .collect()
 }
 
-/// An object that somebody else made has version 0: any of ours counts more.
+/// An object that somebody else created has version 0, so any of ours takes priority.
 fn version(session: &Session, object: ObjectHandle) -> Result<Version, Fault> {
     let wanted = [AttributeType::Application, AttributeType::Value];
     let mut version = Version {

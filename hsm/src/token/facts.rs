@@ -62,7 +62,7 @@ fn worst(flags: [bool; 3]) -> PinState {
     }
 }
 
-/// A token that does not say, or says something absurd, limits nothing.
+/// A missing or absurd value means no limit.
 fn length(reported: usize) -> Option<usize> {
     Some(reported).filter(|length| (1..=1_024).contains(length))
 }

@@ -25,7 +25,7 @@ impl Fault {
         }
     }
 
-    /// The error to report about the token that was last seen.
+    /// The error to report. `token` is the token that was last seen.
     pub(super) fn into_error(self, token: Option<&TokenId>) -> HsmError {
         match (self, token) {
             (Self::Told(error), _) => error,
@@ -59,7 +59,7 @@ impl From<Error> for Fault {
     }
 }
 
-/// `C_Login returned CKR_PIN_EXPIRED`.
+/// Formats an error, such as `C_Login returned CKR_PIN_EXPIRED`.
 pub(super) fn answer(error: &Error) -> String {
     match error {
         Error::Pkcs11(code, call) => format!("{} returned {}", call_name(*call), code_name(*code)),
@@ -101,8 +101,8 @@ pub(super) fn is_unsupported(error: &Error) -> bool {
     )
 }
 
-/// SoftHSM2 says `CKR_OBJECT_HANDLE_INVALID` and `CKR_GENERAL_ERROR` when its token is gone, hardware
-/// says anything in this list.
+/// When the token is gone, SoftHSM2 returns `CKR_OBJECT_HANDLE_INVALID` or `CKR_GENERAL_ERROR`. Hardware may return any
+/// code in this list.
 fn may_be_lost(code: RvError) -> bool {
     use RvError as R;
     matches!(

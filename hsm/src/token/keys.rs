@@ -1,4 +1,5 @@
-//! Keys by label: find exactly one, check its attributes before it is used, make, destroy.
+//! Finds, creates and destroys keys by label. A label must match exactly one key, whose attributes are checked before
+//! use.
 
 use std::collections::HashMap;
 
@@ -12,7 +13,7 @@ use super::login::Login;
 use crate::error::HsmError;
 use crate::types::{KeyLabel, NodeKeyAlg};
 
-/// Bytes of an AES-256 key.
+/// The size of an AES-256 key.
 const SEAL_KEY_BYTES: u64 = 32;
 
 /// The number of labels that fit into one frame.
@@ -26,15 +27,16 @@ pub(super) struct CheckedKeys {
     pub(super) node: HashMap<KeyLabel, (ObjectHandle, NodeKeyAlg)>,
 }
 
-/// What a key must say about itself.
+/// The attributes that a key must report.
 ///
-/// `CKA_LOCAL` is not asked for, since NSS never sets it. An imported key shows by `CKA_ALWAYS_SENSITIVE` and `CKA_NEVER_EXTRACTABLE`.
+/// `CKA_LOCAL` is not required, since NSS never sets it. `CKA_ALWAYS_SENSITIVE` and `CKA_NEVER_EXTRACTABLE` reveal an
+/// imported key.
 pub(super) struct Expected {
     /// Must be reported true.
     pub(super) yes: &'static [AttributeType],
     /// Must be reported false.
     pub(super) no: &'static [AttributeType],
-    /// Must not be reported true; a token need not know them.
+    /// Must not be reported true, but a token need not support them.
     pub(super) never: &'static [AttributeType],
 }
 
@@ -58,11 +60,12 @@ const SEAL_KEY: Expected = Expected {
     ],
 };
 
-/// Which precautions a template still has. Tokens refuse different ones, so each is tried in turn. What counts is read back afterwards.
+/// How many protective attributes a template includes. Tokens refuse different ones, so we try each template in turn.
+/// The essential attributes are read back afterwards.
 #[derive(Clone, Copy)]
 enum Template {
     Full,
-    /// For CloudHSM, which fixes or does not know these attributes.
+    /// For CloudHSM, where these attributes are fixed or unsupported.
     Lean,
     /// For tpm2-pkcs11, whose key pairs always both sign and decrypt.
     Leanest,
@@ -90,7 +93,7 @@ impl Template {
         template
     }
 
-    /// Calls `generate` with ever leaner templates, for as long as it fails and makes nothing.
+    /// Calls `generate` with successively leaner templates, as long as it fails without creating a key.
     fn try_each<T>(
         session: &Session,
         label: &KeyLabel,
@@ -106,7 +109,7 @@ impl Template {
     }
 }
 
-/// What every secret or private key is asked to be.
+/// The attributes requested for every secret or private key.
 const KEPT_INSIDE: [Attribute; 5] = [
     Attribute::Private(true),
     Attribute::Sensitive(true),
@@ -152,7 +155,7 @@ pub(super) fn generate_pair(
     })
 }
 
-/// The seal key of that label, its attributes checked at the first use in this session.
+/// The seal key with this label. Checks its attributes on first use in each session.
 pub(super) fn seal_key(login: &mut Login, label: &KeyLabel) -> Result<ObjectHandle, Fault> {
     if let Some(key) = login.keys.seal.get(label) {
         return Ok(*key);
@@ -176,7 +179,7 @@ pub(super) fn seal_key_exists(login: &Login, label: &KeyLabel) -> Result<bool, F
     Ok(!find_all(session, ObjectClass::SECRET_KEY, label)?.is_empty())
 }
 
-/// Only private objects count: anybody can make a public one, without a PIN.
+/// Lists only private objects, since anybody can create a public one without a PIN.
 pub(super) fn list(session: &Session, prefix: &KeyLabel) -> Result<Vec<KeyLabel>, Fault> {
     let mut labels = Vec::new();
     for class in [ObjectClass::SECRET_KEY, ObjectClass::PRIVATE_KEY] {
@@ -197,7 +200,7 @@ pub(super) fn list(session: &Session, prefix: &KeyLabel) -> Result<Vec<KeyLabel>
     Ok(labels)
 }
 
-/// Destroys every secret, private and public key of that label; says how many.
+/// Destroys every secret, private and public key with this label, and returns the count.
 pub(super) fn destroy(login: &mut Login, label: &KeyLabel) -> Result<usize, Fault> {
     login.keys.seal.remove(label);
     login.keys.node.remove(label);
@@ -216,12 +219,12 @@ pub(super) fn destroy(login: &mut Login, label: &KeyLabel) -> Result<usize, Faul
     Ok(destroyed)
 }
 
-/// Nothing is overwritten: any object of that label, whatever its class, is in the way.
+/// Fails if any object has this label, whatever its class, so that nothing is overwritten.
 pub(super) fn refuse_taken(session: &Session, label: &KeyLabel) -> Result<(), Fault> {
     refuse_found(&find_any(session, label)?, label)
 }
 
-/// The same, but for objects of this class.
+/// The same, but ignores objects of this class.
 pub(super) fn refuse_taken_but(
     session: &Session,
     class: ObjectClass,
@@ -251,7 +254,7 @@ fn refuse_found(found: &[ObjectHandle], label: &KeyLabel) -> Result<(), Fault> {
     .into())
 }
 
-/// The one object of that class and label.
+/// The single object with this class and label.
 pub(super) fn find_one(
     session: &Session,
     class: ObjectClass,
@@ -318,7 +321,7 @@ pub(super) fn check_flags(
     .into())
 }
 
-/// `CKR_MECHANISM_INVALID` and its like become the name of what is missing.
+/// Turns `CKR_MECHANISM_INVALID` and similar codes into an error that names the missing mechanism.
 pub(super) fn needs(login: &Login, mechanism: &str, error: Error) -> Fault {
     if !is_unsupported(&error) {
         return error.into();

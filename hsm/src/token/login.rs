@@ -13,7 +13,7 @@ use crate::error::HsmError;
 use crate::pin::Pin;
 use crate::types::{LastTry, PinState, TokenId};
 
-/// A session in which the user is logged in, with what was learnt in it.
+/// A logged-in user session, with the facts cached during it.
 pub(super) struct Login {
     pub(super) session: Session,
     pub(super) pkcs11: Pkcs11,
@@ -22,12 +22,12 @@ pub(super) struct Login {
     pub(super) keys: CheckedKeys,
     pub(super) gcm: GcmCalls,
     pub(super) last_iv: Vec<u8>,
-    /// What the token said about the session right after the login.
+    /// The session state that the token reported right after the login.
     state: Option<SessionState>,
 }
 
 impl Login {
-    /// Offers `pin` once.
+    /// Tries `pin` once.
     pub(super) fn new(
         module: &Module,
         (slot, id): (Slot, TokenId),
@@ -55,12 +55,13 @@ impl Login {
         })
     }
 
-    /// A session that was logged out reports no error on a search. It finds nothing, and a key would pass for destroyed.
+    /// In a logged-out session, a search succeeds but finds nothing, so a key would appear to be destroyed.
     pub(super) fn has_ended(&self) -> bool {
         state_of(&self.session) != self.state
     }
 
-    /// Leaves behind a refused call that is still active. The login is per process and stays.
+    /// Opens a new session, to abandon a refused operation that is still active. The login is per process, so it
+    /// survives.
     pub(super) fn renew_session(&mut self) -> Result<(), Fault> {
         self.session = self.pkcs11.open_rw_session(self.slot)?;
         Ok(())
@@ -82,13 +83,13 @@ pub(super) fn spare_last_try(
     match (tries, last_try) {
         (PinState::FinalTry, LastTry::Spare) => Err(HsmError::PinUnusable {
             token: token.clone(),
-            problem: "one try is left (FINAL_TRY), so it was not offered".to_owned(),
+            problem: "only one try is left (FINAL_TRY), so the PIN was not tried".to_owned(),
         }),
         _ => Ok(()),
     }
 }
 
-/// What a refused login means, or nothing when it was not about the PIN.
+/// The error for a refused login, or `None` if the PIN was not the cause.
 pub(super) fn login_error(error: &Error, token: &TokenId, tries: PinState) -> Option<HsmError> {
     use RvError as R;
     let Error::Pkcs11(code, _) = error else {

@@ -1,4 +1,4 @@
-//! The token, inside the process `dta hsm`: module, session and login, one caller at a time.
+//! The token as `dta hsm` uses it: module, session and login, for one caller at a time.
 //!
 //! The module is loaded once. Label and serial select the token, since slot numbers change. One read-write session
 //! stays logged in. If an error suggests that the token or session is gone, the session is discarded and the library is
@@ -44,7 +44,7 @@ use crate::pin::Pin;
 use crate::protocol::{MAX_RANDOM_BYTES, has_left};
 use crate::types::{KeyLabel, LastTry, NodeKey, Sealed, TokenId, TokenInfo};
 
-/// How long a caller queues while another one's PKCS#11 call does not return.
+/// How long a caller waits for another caller's PKCS#11 call to return.
 const QUEUE_WITHIN: Duration = Duration::from_secs(15);
 
 /// The configured token, which need not be present yet.
@@ -59,30 +59,30 @@ pub(crate) struct Token<'caller> {
 struct Shared {
     config: Config,
     state: Queue<State>,
-    /// When the first of the requests began that have not reached the token.
+    /// When requests began to fail to reach the token.
     away_since: Mutex<Option<Instant>>,
 }
 
-/// What is known and open at the moment.
+/// The current module, session and login state.
 #[derive(Default)]
 struct State {
-    // Declared before the module: a session must be closed before the library goes.
+    // Declared before the module, so the session closes before the library is dropped.
     login: Option<Login>,
     module: Option<Module>,
     refused: Option<RefusedPin>,
-    /// The token of the last login, to tell one that was removed from one that never was.
+    /// The token of the last login. Distinguishes a removed token from one that was never present.
     seen: Option<TokenId>,
-    /// `--spend-last-try` holds for the first PIN that this process offers.
+    /// `--spend-last-try` applies only to the first PIN that this process tries.
     has_offered: bool,
 }
 
-/// A PIN that the token refused, and what it said.
+/// A PIN that the token refused, and the error.
 struct RefusedPin {
     pin: Pin,
     error: HsmError,
 }
 
-/// When an operation is done once more, in a new session.
+/// When to retry an operation in a new session.
 #[derive(Clone, Copy)]
 enum Repeat {
     IfLost,
@@ -105,7 +105,7 @@ impl Token<'static> {
 }
 
 impl Token<'_> {
-    /// A handle that works for the peer of `stream`, and for it alone.
+    /// A handle that works only for the peer of `stream`.
     pub(crate) fn for_caller<'caller>(&self, stream: &'caller UnixStream) -> Token<'caller> {
         Token {
             shared: Arc::clone(&self.shared),
@@ -113,7 +113,7 @@ impl Token<'_> {
         }
     }
 
-    /// Logs in if need be and says to which token.
+    /// Logs in if necessary, and returns the token's id.
     pub(crate) fn ping(&self) -> Result<TokenId, HsmError> {
         self.with(Repeat::IfLost, |login, _| Ok(login.id.clone()))
     }
@@ -124,7 +124,7 @@ impl Token<'_> {
         })
     }
 
-    /// For how long requests have found no token, or have hung in its library.
+    /// How long requests have been failing to find the token, or hanging in its library.
     pub(crate) fn away_for(&self, now: Instant) -> Duration {
         lock(&self.shared.away_since).map_or(Duration::ZERO, |since| now.duration_since(since))
     }
@@ -222,7 +222,7 @@ impl Token<'_> {
 
     pub(crate) fn random(&self, bytes: usize) -> Result<Zeroizing<Vec<u8>>, HsmError> {
         if bytes > MAX_RANDOM_BYTES {
-            let what = "the random value asked for".to_owned();
+            let what = "the requested random value".to_owned();
             return Err(HsmError::TooLarge {
                 what,
                 size: bytes,
@@ -255,12 +255,12 @@ impl Token<'_> {
         })
     }
 
-    /// Says how many objects went.
+    /// Returns the number of objects destroyed.
     pub(crate) fn destroy_key(&self, label: &KeyLabel) -> Result<usize, HsmError> {
         self.with(Repeat::IfLost, |login, _| keys::destroy(login, label))
     }
 
-    /// Makes a key, checks it as at any first use, and destroys it if it is not what was asked for.
+    /// Creates a key, runs the first-use checks, and destroys the key if they fail.
     fn create<T>(
         &self,
         label: &KeyLabel,
@@ -268,7 +268,7 @@ impl Token<'_> {
         accept: impl Fn(&mut Login, &KeyLabel) -> Result<T, Fault>,
     ) -> Result<T, HsmError> {
         let state = &mut *self.turn()?;
-        // Safe to repeat: if the lost session made the key, its label is taken.
+        // Safe to retry: if the lost session created the key, its label is taken.
         self.run(state, Repeat::IfLost, |login, module| {
             keys::refuse_taken(&login.session, label)?;
             generate(login, module)
@@ -282,7 +282,7 @@ impl Token<'_> {
         accepted
     }
 
-    /// Runs `work` in a logged-in session, alone.
+    /// Runs `work` with exclusive use of a logged-in session.
     fn with<T>(
         &self,
         repeat: Repeat,
@@ -306,7 +306,7 @@ impl Token<'_> {
         Ok(state)
     }
 
-    /// Work that fails in an older session is repeated in a new one, as `repeat` says.
+    /// If `work` fails in an existing session, retries it in a new one as `repeat` allows.
     fn run<T>(
         &self,
         state: &mut State,
@@ -336,7 +336,7 @@ impl Token<'_> {
             outcome = self.attempt(state, &work);
         }
         let outcome = outcome.map_err(|fault| state.give_up(fault));
-        // A new process would offer a refused PIN again.
+        // A refused PIN does not count as a missing token: a restarted process would try that PIN again.
         if state.login.is_some() || state.refused.is_some() {
             *lock(&self.shared.away_since) = None;
         }
@@ -413,12 +413,12 @@ impl Token<'_> {
 }
 
 impl State {
-    /// The error to report for `fault`. Unless a good session remains, the next attempt starts from nothing.
+    /// The error to report for `fault`. Unless a good session remains, the next attempt starts from scratch.
     fn give_up(&mut self, fault: Fault) -> HsmError {
         let is_lost = matches!(fault, Fault::Lost { .. });
         let error = fault.into_error(self.seen.as_ref());
         if is_lost {
-            tracing::warn!(%error, "the token session is lost");
+            tracing::warn!(%error, "lost the token session");
         }
         if is_lost || self.login.is_none() {
             self.start_over();
@@ -426,7 +426,7 @@ impl State {
         error
     }
 
-    /// Stops the library, so that it looks for tokens and keys afresh.
+    /// Finalises the library, so that it rescans for tokens and keys.
     fn start_over(&mut self) {
         self.login = None;
         if let Some(module) = &mut self.module {
@@ -435,7 +435,7 @@ impl State {
     }
 }
 
-/// A token that was there in this process's life and is not found now was removed.
+/// Reports a missing token as removed if this process has seen it before.
 fn removed(fault: Fault, seen: Option<&TokenId>) -> Fault {
     match (fault, seen) {
         (

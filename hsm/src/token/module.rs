@@ -1,4 +1,4 @@
-//! The vendor's library: loaded once, initialised, asked which tokens it has.
+//! Loads and initialises the vendor's library, and lists its tokens.
 
 use std::path::{Path, PathBuf};
 
@@ -13,7 +13,7 @@ use super::rawinfo;
 use crate::error::HsmError;
 use crate::types::{NodeKeyAlg, OfficerInfo, PinState, TokenId, TokenInfo};
 
-/// A loaded library. Unloading is left to the end of the process: some libraries do not survive it.
+/// A loaded library. It stays loaded until the process exits, because some libraries crash when unloaded.
 pub(super) struct Module {
     path: PathBuf,
     pkcs11: Pkcs11,
@@ -66,7 +66,7 @@ impl Module {
         }
     }
 
-    /// `C_Finalize`: the next [`Module::start`] looks for tokens afresh. Every session must be gone.
+    /// Calls `C_Finalize`, so that the next [`Module::start`] rescans for tokens. Close all sessions first.
     pub(super) fn stop(&mut self) {
         if self.running {
             self.running = false;
@@ -76,7 +76,7 @@ impl Module {
         }
     }
 
-    /// The slot of the token of that label and, if given, serial.
+    /// The slot of the token with this label and, if given, this serial.
     pub(super) fn find_token(
         &self,
         label: &str,
@@ -89,11 +89,11 @@ impl Module {
                 Ok(_) => {}
                 // One broken token must not hide the others.
                 Err(fault) => {
-                    tracing::warn!(%slot, error = %fault.into_error(None), "a token does not say what it is")
+                    tracing::warn!(%slot, error = %fault.into_error(None), "cannot read a token's description")
                 }
             }
         }
-        // A token without a serial number of its own goes by the one that is asked for.
+        // A token without a serial number takes the configured one.
         if let Some(serial) = serial
             && present.iter().all(|(_, id)| id.serial != serial)
         {
@@ -129,13 +129,13 @@ impl Module {
         self.pkcs11.clone()
     }
 
-    /// What the token says about its user PIN; `Normal` when it does not answer.
+    /// The state of the user PIN, or `Normal` if the token does not answer.
     pub(super) fn pin_state(&self, slot: Slot) -> PinState {
         self.facts(slot)
             .map_or(PinState::Normal, |facts| facts.pin_state())
     }
 
-    /// What the token says about its security officer.
+    /// What the token reports about its security officer.
     pub(super) fn officer_info(&self, slot: Slot, id: &TokenId) -> Result<OfficerInfo, Fault> {
         Ok(OfficerInfo {
             token: id.clone(),
@@ -172,7 +172,7 @@ impl Module {
         }
     }
 
-    /// The mechanisms of the token that the binding knows.
+    /// The token's mechanisms, as far as the binding recognises them.
     pub(super) fn mechanisms(&self, slot: Slot) -> Result<Vec<MechanismType>, Fault> {
         Ok(self.pkcs11.get_mechanism_list(slot)?)
     }

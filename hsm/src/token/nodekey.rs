@@ -1,7 +1,7 @@
-//! The node key: Ed25519 where the token can, else ECDSA P-256.
+//! The node key: Ed25519 if the token supports it, otherwise ECDSA P-256.
 //!
-//! The first use in a session checks the private key's attributes and that a signature verifies
-//! outside the token under the public key that the token shows.
+//! On first use in a session, we check the private key's attributes. We also verify a signature outside the token,
+//! against the public key that the token reports.
 
 use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED, ED25519, UnparsedPublicKey};
 use cryptoki::mechanism::Mechanism;
@@ -25,7 +25,7 @@ const P256_OID: &[u8] = &[0x06, 0x08, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x03, 0x01, 
 const ED25519_KEY_BYTES: usize = 32;
 const P256_POINT_BYTES: usize = 65;
 const SIGNATURE_BYTES: usize = 64;
-/// Signed only to see whether the key works; no other message of the project begins like this.
+/// Signed only to test the key. No other message in the project begins like this.
 const SELF_TEST: &[u8] = b"dta node key self-test v1\n";
 const WHAT: &str = "node key";
 
@@ -43,7 +43,7 @@ const NODE_KEY: Expected = Expected {
     never: &[AttributeType::Unwrap, AttributeType::Derive],
 };
 
-/// Makes a key pair with the first of `algs` that the token accepts.
+/// Creates a key pair with the first of `algs` that the token accepts.
 pub(super) fn generate(login: &Login, label: &KeyLabel, algs: &[NodeKeyAlg]) -> Result<(), Fault> {
     let spellings = algs.iter().flat_map(|alg| match alg {
         NodeKeyAlg::Ed25519 => {
@@ -75,7 +75,7 @@ pub(super) fn generate(login: &Login, label: &KeyLabel, algs: &[NodeKeyAlg]) -> 
     .into())
 }
 
-/// The public half, after the check of the first use in this session.
+/// The public half, after the first-use check for this session.
 pub(super) fn find(login: &mut Login, label: &KeyLabel) -> Result<NodeKey, Fault> {
     let public = find_one(&login.session, ObjectClass::PUBLIC_KEY, WHAT, label)?;
     let (private, alg) = private_key(login, label)?;
@@ -99,7 +99,7 @@ pub(super) fn sign(login: &mut Login, label: &KeyLabel, message: &[u8]) -> Resul
     sign_with(login, key, alg, message)
 }
 
-/// The private key and its algorithm, its attributes checked unless that was done in this session.
+/// The private key and its algorithm. Checks its attributes once per session.
 fn private_key(login: &Login, label: &KeyLabel) -> Result<(ObjectHandle, NodeKeyAlg), Fault> {
     if let Some(checked) = login.keys.node.get(label) {
         return Ok(*checked);
@@ -136,10 +136,10 @@ fn public_key(
         Attribute::EcPoint(point) => decode_point(point, alg),
         _ => None,
     });
-    point.ok_or_else(|| unsafe_key(label, "its public key (CKA_EC_POINT) has an unknown form"))
+    point.ok_or_else(|| unsafe_key(label, "its public key (CKA_EC_POINT) has an unknown encoding"))
 }
 
-/// `CKA_EC_POINT`: by the standard a DER OCTET STRING, by some tokens a BIT STRING or bare.
+/// The standard encodes `CKA_EC_POINT` as a DER OCTET STRING. Some tokens use a BIT STRING or the bare point.
 fn decode_point(encoded: &[u8], alg: NodeKeyAlg) -> Option<Vec<u8>> {
     let length = match alg {
         NodeKeyAlg::Ed25519 => ED25519_KEY_BYTES,
@@ -180,7 +180,7 @@ fn sign_with(
     if signature.len() == SIGNATURE_BYTES {
         return Ok(signature);
     }
-    let mechanism = format!("{mechanism} with a signature of 64 bytes");
+    let mechanism = format!("{mechanism} with a 64-byte signature");
     Err(HsmError::MechanismUnsupported {
         token: login.id.clone(),
         mechanism,

@@ -15,9 +15,9 @@ use crate::error::HsmError;
 use crate::pin::Pin;
 use crate::types::{KeyLabel, LastTry, OfficerInfo, PinState, TokenId};
 
-/// The tokens of a module, and the one on which the officer is logged in.
+/// A module, and the token that the officer is logged in to.
 pub(crate) struct OfficerToken {
-    // Declared before the module: a session must be closed before the library goes.
+    // Declared before the module, so the session closes before the library is dropped.
     login: Option<OfficerLogin>,
     module: Module,
     refused: Option<Pin>,
@@ -26,7 +26,7 @@ pub(crate) struct OfficerToken {
 struct OfficerLogin {
     session: Session,
     token: TokenId,
-    /// `C_SetPIN` wants it again.
+    /// `C_SetPIN` needs the current PIN.
     pin: Pin,
 }
 
@@ -56,7 +56,7 @@ impl OfficerToken {
         read().map_err(|fault: Fault| fault.into_error(Some(token)))
     }
 
-    /// One try, or none when the token or this process has reason against it.
+    /// Tries the PIN once, unless the token's state or an earlier refusal rules that out.
     pub(crate) fn log_in(
         &mut self,
         token: &TokenId,
@@ -136,7 +136,7 @@ impl OfficerToken {
             .map_err(|fault| fault.into_error(Some(token)))
     }
 
-    /// Nothing happens when nobody is logged in.
+    /// Does nothing if nobody is logged in.
     pub(crate) fn log_out(&mut self) {
         if let Some(login) = self.login.take()
             && let Err(error) = login.session.logout()
@@ -146,7 +146,7 @@ impl OfficerToken {
         }
     }
 
-    /// Logs in as the user and does some work: a PIN that must be changed first is good for a login, and for nothing else.
+    /// Logs in as the user and runs an operation, because a PIN that must be changed still passes the login itself.
     pub(crate) fn check_user_pin(&mut self, token: &TokenId, pin: &Pin) -> Result<(), HsmError> {
         self.as_user(token, pin, |login, _| {
             login.session.generate_random_slice(&mut [0; 16])?;
@@ -154,7 +154,8 @@ impl OfficerToken {
         })
     }
 
-    /// Does all that an admin set will do, and returns what the token refused. Each PIN is set to itself, so a kill changes none.
+    /// Tests every operation that an admin set needs, and returns those that the token refused. Each PIN is set to its
+    /// current value, so killing the process changes no PIN.
     pub(crate) fn try_duties(&mut self, user_pin: &Pin) -> Result<Vec<String>, HsmError> {
         let OfficerLogin {
             session,
@@ -189,7 +190,7 @@ impl OfficerToken {
                 Err(_) => "change it now with the vendor's tool",
             };
             lacks.push(format!(
-                "a user PIN that the officer has set does not work ({error}); {now}"
+                "the user PIN does not work after the officer sets it ({error}); {now}"
             ));
         }
         Ok(lacks)
@@ -212,7 +213,7 @@ impl OfficerToken {
         })
     }
 
-    /// The change that some tokens demand of a PIN that the officer has set.
+    /// Some tokens require the user to change a PIN that the officer has set.
     fn renew_user_pin(&self, token: &TokenId, pin: &Pin) -> Result<(), HsmError> {
         let renew = || {
             let slot = self.slot(token)?;
@@ -262,7 +263,7 @@ impl OfficerToken {
 }
 
 impl OfficerInfo {
-    /// Whether a new PIN of `length` bytes fits the token.
+    /// Checks that the token accepts a PIN of `length` bytes.
     pub fn check_length(&self, length: usize, whose: &str) -> Result<(), HsmError> {
         let (shortest, longest) = (
             self.shortest_pin.unwrap_or(1),
@@ -278,12 +279,12 @@ impl OfficerInfo {
         Err(HsmError::NewPinRefused {
             token: self.token.clone(),
             whose: whose.to_owned(),
-            problem: format!("it has {length} characters, the token takes {limits}"),
+            problem: format!("it has {length} characters, but the token requires {limits}"),
         })
     }
 }
 
-/// What forbids a try before it is made.
+/// Refuses a login that cannot succeed or is too risky to try.
 fn refuse_hopeless(info: &OfficerInfo, last_try: LastTry) -> Result<(), HsmError> {
     let token = info.token.clone();
     if info.takes_pins_itself {
@@ -296,7 +297,7 @@ fn refuse_hopeless(info: &OfficerInfo, last_try: LastTry) -> Result<(), HsmError
     }
 }
 
-/// What a refused login means, or nothing when it was not about the PIN or other logins.
+/// The error for a refused login, or `None` if neither the PIN nor another login was the cause.
 fn so_login_error(
     error: &Error,
     token: &TokenId,
@@ -313,7 +314,7 @@ fn so_login_error(
             PinState::Locked => HsmError::SoPinLocked { token },
             tries => HsmError::WrongSoPin { token, tries },
         },
-        // "Already logged in" says nothing about the PIN that was offered.
+        // "Already logged in" does not show whether the PIN was correct.
         R::SessionReadOnlyExists
         | R::UserAlreadyLoggedIn
         | R::UserAnotherAlreadyLoggedIn
@@ -325,7 +326,7 @@ fn so_login_error(
     })
 }
 
-/// What a refused change means. A session that may be lost leaves open whether it happened.
+/// The error for a refused PIN change. If the session may be lost, the outcome is unknown.
 fn set_error(error: Error, token: &TokenId, whose: &str) -> HsmError {
     use RvError as R;
     match &error {
@@ -361,7 +362,7 @@ mod tests {
         }
     }
 
-    /// SoftHSM2 counts no tries, so the flags themselves are asked.
+    /// SoftHSM2 does not count tries, so this tests the flags directly.
     #[test]
     fn the_last_try_is_spared_unless_the_caller_spends_it() {
         let refused = refuse_hopeless(&info(PinState::FinalTry), LastTry::Spare).unwrap_err();

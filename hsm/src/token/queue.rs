@@ -4,7 +4,7 @@ use std::ops::{Deref, DerefMut};
 use std::sync::{Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
-/// One value that one caller at a time holds. `std::sync::Mutex` cannot give up waiting.
+/// A value that one caller holds at a time. `std::sync::Mutex` has no timeout.
 #[derive(Default)]
 pub(super) struct Queue<T> {
     /// `None` while somebody holds the value.
@@ -21,7 +21,7 @@ impl<T: Default> Default for Place<T> {
 }
 
 impl<T> Queue<T> {
-    /// The value, or nothing when its holder did not return it in time.
+    /// Takes the value, or returns `None` if its holder does not release it in time.
     pub(super) fn take(&self, within: Duration) -> Option<Held<'_, T>> {
         let place = self.place.lock().unwrap_or_else(PoisonError::into_inner);
         let waited = self
@@ -35,7 +35,7 @@ impl<T> Queue<T> {
     }
 }
 
-/// The value; goes back on drop, also when its holder panics.
+/// Holds the value and returns it on drop, even after a panic.
 pub(super) struct Held<'a, T> {
     queue: &'a Queue<T>,
     /// `None` only while it is being dropped.

@@ -11,7 +11,7 @@ use cryptoki_sys::{CK_TOKEN_INFO, CKF_CLOCK_ON_TOKEN, CKR_CRYPTOKI_NOT_INITIALIZ
 
 /// The token in `slot` of the library at `path`, which the binding has loaded.
 pub(super) fn token_info(path: &Path, slot: Slot) -> Option<TokenInfo> {
-    // SAFETY: the library is loaded already, so no initialiser runs; the operator vouches for the library as such.
+    // SAFETY: the library is already loaded, so no initialiser runs. The operator vouches for the library itself.
     let library = unsafe { cryptoki_sys::Pkcs11::new(path) }.ok()?;
     let get_table = library.C_GetFunctionList.as_ref().ok()?;
     let mut table = null_mut();
@@ -30,7 +30,7 @@ pub(super) fn token_info(path: &Path, slot: Slot) -> Option<TokenInfo> {
     // SAFETY: `info` is valid to write and no reference to it is kept. The other two functions take a null pointer.
     let code = unsafe {
         match ask(slot.into(), &raw mut info) {
-            // With each table p11-kit hands out an instance of its own.
+            // p11-kit creates a separate instance for each function table.
             CKR_CRYPTOKI_NOT_INITIALIZED if start(null_mut()) == CKR_OK => {
                 let code = ask(slot.into(), &raw mut info);
                 stop(null_mut());

@@ -16,7 +16,7 @@ use crate::error::HsmError;
 use crate::oaep::{self, OaepHash};
 use crate::types::{KeyLabel, PROBE_AAD};
 
-/// The one size that every TPM has.
+/// The only size that every TPM supports.
 const BITS: u64 = 2_048;
 const WHAT: &str = "seal key";
 const PRIVATE_KEY: Expected = Expected {
@@ -29,7 +29,7 @@ const PRIVATE_KEY: Expected = Expected {
         AttributeType::Decrypt,
     ],
     no: &[AttributeType::Extractable],
-    // A TPM lets it sign as well, which gives nobody more than decrypting does.
+    // A TPM also lets the key sign, which gives no more power than decrypting does.
     never: &[AttributeType::Unwrap, AttributeType::Derive],
 };
 
@@ -60,7 +60,7 @@ pub(super) fn public_key(login: &mut Login, label: &KeyLabel) -> Result<Vec<u8>,
         &[AttributeType::Modulus, AttributeType::PublicExponent],
     )?;
     encode(&parts).ok_or_else(|| {
-        HsmError::unsafe_key(label.as_str(), "it is no RSA key of at least 2,048 bits").into()
+        HsmError::unsafe_key(label.as_str(), "it is not an RSA key of at least 2,048 bits").into()
     })
 }
 
@@ -78,7 +78,8 @@ pub(super) fn open(
     };
     let secret = match decrypt(login, key, hash, ciphertext) {
         Ok(plaintext) => oaep::secret_in(&plaintext, aad),
-        // The code does not say whether ciphertext or token is at fault. A ciphertext of our own does.
+        // The return code does not show whether the ciphertext or the token is at fault. Decrypting a test ciphertext
+        // does.
         Err(error @ Error::Pkcs11(_, Function::Decrypt)) => {
             let own =
                 oaep::encrypt(&public_key(login, label)?, hash, PROBE_AAD, &[]).ok_or(error)?;

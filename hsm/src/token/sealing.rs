@@ -1,12 +1,11 @@
 //! AES-256-GCM inside the token.
 //!
-//! The IV is 12 fresh bytes from the operating system's generator, never the caller's: tokens accept
-//! empty, short and repeated ones. A token that chooses its own writes it over ours, or appends it to the
-//! ciphertext. What comes back is kept, and must be neither zeros nor the IV before.
+//! The IV is 12 fresh bytes from the operating system's generator. It never comes from the caller, because tokens
+//! accept empty, short and repeated IVs. A token that chooses its own IV overwrites ours, or appends it to the
+//! ciphertext. We keep the IV that comes back. It must not be all zeros or repeat the previous one.
 //!
-//! A failed decryption says `CKR_GENERAL_ERROR` on one token and something else on
-//! the next, so after any failure the key itself is tried: if it still seals and opens, the
-//! ciphertext is at fault and not the HSM.
+//! Tokens report a failed decryption with different codes, such as `CKR_GENERAL_ERROR`. So after any failure we test
+//! the key. If it still seals and opens, the ciphertext is at fault, not the HSM.
 
 use cryptoki::context::Function;
 use cryptoki::error::{Error, RvError};
@@ -22,12 +21,12 @@ use crate::error::HsmError;
 use crate::types::{IV_BYTES, KeyLabel, PROBE_AAD, Sealed, TAG_BYTES, random};
 
 const MECHANISM: &str = "CKM_AES_GCM";
-/// A Luna in FIPS mode makes an IV of this length and appends it to the ciphertext.
+/// A Luna in FIPS mode generates an IV of this length and appends it to the ciphertext.
 const APPENDED_IV_BYTES: usize = 16;
 const TAG_BITS: u64 = 128;
 
-/// How the token wants to be called. NSS softoken refuses to tell the length of a one-shot result
-/// (`CKR_BUFFER_TOO_SMALL`); others know only the one-shot calls.
+/// Which calls the token supports. NSS softoken does not report the length of a one-shot result
+/// (`CKR_BUFFER_TOO_SMALL`). Other tokens support only the one-shot calls.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum GcmCalls {
     /// `C_Encrypt`, `C_Decrypt`.
@@ -37,7 +36,7 @@ pub(super) enum GcmCalls {
     InParts,
 }
 
-/// Seals `plaintext` under the key of that label.
+/// Seals `plaintext` under the key with this label.
 pub(super) fn seal(
     login: &mut Login,
     label: &KeyLabel,
@@ -48,7 +47,7 @@ pub(super) fn seal(
     encrypt(login, key, aad, plaintext)
 }
 
-/// Opens `sealed`, or says that it does not open, or that the token is at fault.
+/// Opens `sealed`. An error distinguishes a bad ciphertext from a faulty token.
 pub(super) fn open(
     login: &mut Login,
     label: &KeyLabel,
@@ -80,14 +79,14 @@ pub(super) fn check(login: &mut Login, label: &KeyLabel) -> Result<(), Fault> {
     round_trip(login, key)
 }
 
-/// Seals and opens a random value; only the true key on a live token passes.
+/// Seals and opens a random value. This succeeds only with the real key on a live token.
 pub(super) fn round_trip(login: &mut Login, key: ObjectHandle) -> Result<(), Fault> {
     let value = random::<32>()?;
     let sealed = encrypt(login, key, PROBE_AAD, value.as_ref())?;
     match decrypt(login, key, PROBE_AAD, &sealed) {
         Ok(opened) if opened.as_slice() == value.as_slice() => Ok(()),
         Ok(_) | Err(DecryptError::Data) => {
-            let problem = "it does not open what it has just sealed".to_owned();
+            let problem = "it cannot open what it has just sealed".to_owned();
             Err(Fault::Lost { problem })
         }
         Err(DecryptError::Token(fault)) => Err(fault),
@@ -105,7 +104,7 @@ fn encrypt(
         call_in_parts(login)?;
         return encrypt(login, key, aad, plaintext);
     }
-    // In FIPS mode a token takes no IV from outside. It wants zeros in its place, or nothing.
+    // In FIPS mode, a token refuses an external IV. It expects zeros or an empty IV instead.
     for placeholder in [vec![0; IV_BYTES], Vec::new()] {
         if sealed.as_ref().is_err_and(is_unsupported) {
             sealed = call_encrypt(login, key, placeholder, aad, plaintext);
@@ -133,9 +132,9 @@ fn encrypt(
 
 /// Where a decryption failed.
 enum DecryptError {
-    /// The key was accepted and the data was not: mostly, but not surely, the data's fault.
+    /// The token accepted the key but not the data. The data is probably, but not certainly, at fault.
     Data,
-    /// It never came to the data.
+    /// The call failed before the token saw the data.
     Token(Fault),
 }
 
@@ -181,7 +180,7 @@ fn call_encrypt(
     Ok(Sealed { iv, ciphertext })
 }
 
-/// The binding returns plain vectors: they are wrapped here, before anything can fail.
+/// The binding returns plain vectors. Wrap them for zeroising before anything can fail.
 fn call_decrypt(
     login: &Login,
     key: ObjectHandle,

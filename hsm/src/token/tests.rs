@@ -16,7 +16,7 @@ use crate::types::PinState;
 
 const CONFIG_VARIABLE: &str = "DTA_HSM_TOKEN_TEST_CONFIG";
 
-/// Runs `check` with a token, in a process of its own.
+/// Runs `check` with a token, in a separate process.
 fn with_token(test: &str, check: impl Fn(&Token)) {
     if let Some(config) = std::env::var_os(CONFIG_VARIABLE).map(PathBuf::from) {
         return check(&Token::new(Config::read(&config).unwrap()));
@@ -49,7 +49,7 @@ fn what_a_caller_asked_for_is_not_begun_once_it_is_gone() {
             let turn = token.shared.state.take(QUEUE_WITHIN).unwrap();
             std::thread::scope(|scope| {
                 let asked = scope.spawn(|| token.for_caller(&served).create_seal_key(&label));
-                // It ends while another caller's turn lasts.
+                // The caller disconnects during another caller's turn.
                 drop(caller);
                 drop(turn);
                 assert_eq!(asked.join().unwrap(), Err(HsmError::CallerGone {}));
@@ -202,7 +202,7 @@ fn a_public_object_of_a_private_ones_label_is_as_good_as_not_there() {
             });
             planted.unwrap();
         };
-        // Before there is any, and beside one, with the highest version that there can be.
+        // Plant a public object with the maximum version, both before and after a private one exists.
         plant(u64::MAX);
         let missing = token.get_data(&label).unwrap_err();
         assert!(matches!(missing, HsmError::KeyMissing { .. }), "{missing}");
@@ -251,7 +251,7 @@ fn a_refused_pin_is_not_offered_again_even_if_it_would_be_right_by_now() {
     });
 }
 
-/// SoftHSM2 never locks a PIN, so the codes themselves are asked.
+/// SoftHSM2 never locks a PIN, so this tests the codes directly.
 #[test]
 fn a_locked_pin_is_told_by_the_code_or_by_the_flag() {
     use cryptoki::context::Function::Login;
@@ -303,7 +303,7 @@ fn set_calls(token: &Token, calls: GcmCalls) {
         .unwrap();
 }
 
-/// As the security officer does with the vendor's tool.
+/// Sets the user PIN as the security officer would with the vendor's tool.
 fn set_user_pin(token: &Token, so_pin: &str, pin: &str) {
     let mut state = token.turn().unwrap();
     let module = state.module.as_mut().unwrap();

@@ -1,4 +1,4 @@
-//! An executable that a test starts where a ceremony would start `dta`.
+//! A stand-in for the `dta` executable that a ceremony would start.
 #![allow(dead_code, reason = "each test binary uses some of it")]
 
 use std::fs;

@@ -1,4 +1,4 @@
-//! The document and the trailer of a backup as JSON: what is read is exactly what would be written.
+//! A backup's document and trailer as JSON. Parsing accepts only exactly what we would write.
 
 use quorum::{
     AdminChain, HsmKey, ManifestChain, Name, SignedAdminRecord, SignedManifest, Timestamp, Version1,
@@ -13,18 +13,18 @@ use crate::khsm::Wrap;
 use crate::mac::{Row, Rows, Stored, Table};
 use crate::seal::{SealedKey, SealedSecret};
 
-/// The second line.
+/// The backup's second line.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Document {
     pub(super) v: Version1,
     pub(super) created: Timestamp,
-    /// The program that made it.
+    /// The program that made the backup.
     pub(super) tool: String,
-    /// The node whose key signs.
+    /// The node that signs the backup.
     pub(super) node: Name,
     pub(super) chain: Vec<SignedManifest>,
-    /// The admin sets after that of genesis.
+    /// The admin records after genesis.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     admin: Vec<SignedAdminRecord>,
     wraps: Vec<WrapJson>,
@@ -35,11 +35,11 @@ pub(super) struct Document {
     pub(super) checkpoint: String,
 }
 
-/// The third line.
+/// The backup's third line.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Trailer {
-    /// Over the first two lines.
+    /// Covers the first two lines.
     #[serde(with = "hex::serde")]
     pub(super) sha256: [u8; 32],
     #[serde(with = "hex::serde")]
@@ -92,13 +92,13 @@ struct TableJson {
 #[serde(deny_unknown_fields)]
 struct RowJson {
     key: String,
-    /// As it stands in the table, since its MAC is over these bytes.
+    /// Exactly as stored in the table, since the MAC covers these bytes.
     body: String,
     #[serde(with = "hex::serde")]
     mac: [u8; 32],
 }
 
-/// What a document is made of.
+/// The inputs for a document.
 pub(super) struct Parts<'a> {
     pub(super) created: Timestamp,
     pub(super) tool: &'a str,
@@ -158,7 +158,7 @@ impl Document {
         Ok(&self.admin)
     }
 
-    /// One for each HSM key of the manifest in force, and no other.
+    /// Exactly one wrap for each HSM key in the current manifest.
     pub(super) fn wraps(&self, chain: &ManifestChain) -> Result<Vec<Wrap>, BackupError> {
         let wrap = |wrap: &WrapJson| Wrap {
             key: wrap.key.clone(),
@@ -172,7 +172,7 @@ impl Document {
         Ok(wraps)
     }
 
-    /// The protected tables: all four in their order, the rows of each in the order of their keys.
+    /// All four protected tables in order, each with its rows sorted by key.
     pub(super) fn stored(&self) -> Result<Stored, BackupError> {
         let RegistryJson {
             generation,

@@ -1,4 +1,4 @@
-//! Why a backup is refused, or was not made.
+//! Errors from reading or making a backup.
 
 use quorum::{AdminChainError, ChainError, Name};
 
@@ -10,13 +10,13 @@ use crate::seal::SealError;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum BackupError {
-    #[error("it has {0} bytes; at most {LONGEST_BACKUP} are read")]
+    #[error("it is {0} bytes long; the limit is {LONGEST_BACKUP}")]
     TooLong(usize),
-    #[error("it is no backup of a D-TA: expected the line `dta backup v1` and two more")]
+    #[error("it is not a D-TA backup: expected the line `dta backup v1` and two more lines")]
     NotABackup,
-    #[error("it is a backup of another version than 1")]
+    #[error("its backup format version is not 1")]
     Newer,
-    #[error("it is damaged: its content has not the SHA-256 that its last line says")]
+    #[error("it is damaged: the hash on its last line is not the SHA-256 of its content")]
     Damaged,
     #[error("its {what} cannot be read: {detail}")]
     Json {
@@ -30,29 +30,29 @@ pub enum BackupError {
     Chain(#[from] ChainError),
     #[error("its admin records do not verify")]
     AdminChain(#[from] AdminChainError),
-    #[error("it has admin records, and its manifest has no admin set")]
+    #[error("it has admin records, but its manifest has no admin set")]
     NoAdminSet,
-    #[error("node {0} of its manifest has not signed it")]
+    #[error("it is not signed by node {0} of its manifest")]
     NotSigned(Name),
-    #[error("its registry has not the tables customer, signing_key, master_key, revocation")]
+    #[error("its registry does not have exactly the tables customer, signing_key, master_key, revocation")]
     Tables,
-    /// Rows out of order, or one twice.
-    #[error("the rows of its table {0} are not in the order of their keys")]
+    /// Rows are out of order or duplicated.
+    #[error("the rows of its table {0} are not sorted by key")]
     RowOrder(&'static str),
-    /// A sealed key that is too short to be one.
-    #[error("a sealed key in it is cut off")]
+    /// A sealed key is too short.
+    #[error("it contains a truncated sealed key")]
     Key,
-    #[error("the sealing key is of another D-TA or epoch than the backup")]
+    #[error("the sealing key belongs to a different D-TA or epoch than the backup")]
     OtherKey,
-    #[error("the D-TA in it has no domain set: only its HSM and its unlock set open it")]
+    #[error("its D-TA has no domain set, so only the HSM and the unlock set together can open it")]
     NoDomainSet,
-    #[error("the domain shares give another key than its manifest says")]
+    #[error("the key from the domain shares does not match its manifest")]
     OtherDomainKey,
-    #[error("no unlocked authority of this D-TA has made it: its MAC is wrong")]
+    #[error("its MAC is wrong, so it was not made by an unlocked authority of this D-TA")]
     Forged,
-    #[error("its content does not belong together")]
+    #[error("its content is inconsistent")]
     State(#[from] StateError),
-    #[error("its content does not open")]
+    #[error("its content cannot be decrypted")]
     Seal(#[from] SealError),
 }
 
@@ -64,9 +64,9 @@ impl BackupError {
             Self::TooLong(_) | Self::NotABackup => "name the file that `dta backup` wrote",
             Self::NoDomainSet => "use `dta ceremony restore`, or found a new D-TA",
             Self::OtherKey | Self::OtherDomainKey => {
-                "use the backup and the shares of one D-TA and one epoch"
+                "use a backup and shares from the same D-TA and epoch"
             }
-            _ => "do not use this file; take another copy, or an earlier backup",
+            _ => "do not use this file; use another copy or an earlier backup",
         })
     }
 }
@@ -78,6 +78,6 @@ pub enum MakeBackupError<E: std::error::Error + 'static> {
     Sign(#[source] E),
     #[error(transparent)]
     State(#[from] StateError),
-    #[error("the backup that was made would be refused")]
+    #[error("the new backup failed its self-check")]
     Refused(#[from] BackupError),
 }

@@ -15,15 +15,15 @@ use zeroize::Zeroizing;
 
 use crate::seal::SealError;
 
-/// 32 random bytes, made with the D-TA, kept sealed under K and escrowed to the domain set. Wiped when dropped; neither cloned
-/// nor printed.
+/// 32 random bytes, created with the D-TA. Stored sealed under K and escrowed to the domain set. Wiped when dropped,
+/// and never cloned or printed.
 pub struct BackupKey(Zeroizing<[u8; 32]>);
 
 impl BackupKey {
-    /// A fresh one.
+    /// Generates a fresh key.
     ///
     /// # Errors
-    /// When the system gives no random bytes.
+    /// When the system provides no random bytes.
     pub fn random() -> Result<Self, SealError> {
         let mut bytes = Zeroizing::new([0; 32]);
         aws_lc_rs::rand::fill(&mut *bytes).map_err(|_| SealError::Random)?;
@@ -39,7 +39,7 @@ impl BackupKey {
         &self.0
     }
 
-    /// The key that MACs a backup with these master secrets, in the order of their rows.
+    /// Derives the MAC key for a backup with these master secrets, which must be in row order.
     pub(crate) fn with<'a>(
         &self,
         masters: impl IntoIterator<Item = &'a MasterSecret>,
@@ -66,7 +66,7 @@ impl BackupMacKey {
         self.over(hash).finalize().into_bytes().into()
     }
 
-    /// Whether this is the MAC of that hash; in constant time.
+    /// Checks in constant time that `mac` is the MAC of `hash`.
     pub(super) fn vouches(&self, hash: &[u8; 32], mac: &[u8; 32]) -> bool {
         self.over(hash).verify_slice(mac).is_ok()
     }

@@ -10,10 +10,10 @@ use crate::mac::{Macs, Stored};
 use crate::registry::Registry;
 use crate::seal::SealingKey;
 
-/// What the state directory does not know.
+/// The inputs to a backup that the state directory does not hold.
 #[derive(Clone, Copy, Debug)]
 pub struct BackupFacts<'a> {
-    /// The node whose key signs, as in the manifest in force.
+    /// The signing node, as named in the current manifest.
     pub node: &'a Name,
     pub tool: &'a str,
     /// The audit log's last checkpoint, a signed note.

@@ -32,13 +32,13 @@ use crate::mac::{Macs, Stored};
 use crate::registry::Registry;
 use crate::seal::{SealContext, SealedKey, SealingKey};
 
-/// What the node key's signature on a backup is for; the message is the hash.
+/// The purpose of the node key's signature on a backup. The message is the hash.
 pub const BACKUP: Purpose = Purpose::new("dta backup v1");
 const FIRST_LINE: &[u8] = b"dta backup v1";
-/// No longer file is read.
+/// The maximum size of a backup file.
 pub const LONGEST_BACKUP: usize = 62 * 1024 * 1024;
 
-/// A backup whose form, hash, manifest chain and signature were checked.
+/// A backup whose format, hash, manifest chain and signature have been checked.
 #[derive(Clone, Debug)]
 pub struct Backup {
     bytes: Vec<u8>,
@@ -51,8 +51,8 @@ pub struct Backup {
 }
 
 impl Backup {
-    /// Reads a backup and checks everything that takes no secret: form, hash, manifest chain, wraps, and the signature of the
-    /// node key of the manifest in force.
+    /// Parses a backup and runs every check that needs no secret: format, hash, manifest chain, wraps, and the
+    /// signature by the current manifest's node key.
     ///
     /// # Errors
     /// [`BackupError`] says what is wrong, and where.
@@ -93,7 +93,7 @@ impl Backup {
         })
     }
 
-    /// The file.
+    /// The file's content.
     pub fn to_bytes(&self) -> &[u8] {
         &self.bytes
     }
@@ -103,22 +103,22 @@ impl Backup {
         split(&self.bytes).expect("it was split when it was read")
     }
 
-    /// The file that these two lines belong to; nothing is checked.
+    /// Builds the file from these two lines, without checking them.
     pub fn join(document: &[u8], trailer: &[u8]) -> Vec<u8> {
         [FIRST_LINE, b"\n", document, b"\n", trailer, b"\n"].concat()
     }
 
-    /// SHA-256 of the file, as `sha256sum` says it and as the audit log names a backup.
+    /// The file's SHA-256, as `sha256sum` prints it. The audit log identifies a backup by this hash.
     pub fn sha256(&self) -> [u8; 32] {
         Sha256::digest(&self.bytes).into()
     }
 
-    /// The manifests, verified; the last one was in force when it was made.
+    /// The verified manifests. The last one was current when the backup was made.
     pub fn chain(&self) -> &ManifestChain {
         &self.chain
     }
 
-    /// The records of the admin sets after that of genesis, verified.
+    /// The verified admin records after genesis.
     pub fn admin_records(&self) -> &[SignedAdminRecord] {
         &self.admin
     }
@@ -145,22 +145,22 @@ impl Backup {
         &self.document.tool
     }
 
-    /// The signed note of the audit log's last checkpoint before it; its signature is not checked here.
+    /// The audit log's last checkpoint before the backup, as a signed note. Its signature is not checked here.
     pub fn checkpoint(&self) -> &str {
         &self.document.checkpoint
     }
 
-    /// The registry's generation. Nobody but the node key vouches for it before it is opened.
+    /// The registry's generation. Until the backup is opened, only the node key vouches for it.
     pub fn generation(&self) -> u64 {
         self.stored.generation
     }
 
-    /// The registry's root, for which the same holds.
+    /// The registry's root. Until the backup is opened, only the node key vouches for it.
     pub fn root(&self) -> [u8; 32] {
         self.stored.root
     }
 
-    /// The wraps of `k_hsm`, one for each HSM key of the manifest in force.
+    /// The wraps of `k_hsm`, one for each HSM key in the current manifest.
     pub fn wraps(&self) -> &[Wrap] {
         &self.wraps
     }
@@ -189,7 +189,7 @@ impl Backup {
         self.document.backup_key.sealed()
     }
 
-    /// Checks that an unlocked authority made it, with the backup key and every master secret that is served.
+    /// Checks that an unlocked authority made the backup, using the backup key and every master secret in service.
     pub(crate) fn check_mac<'a>(
         &self,
         key: &BackupKey,
@@ -222,7 +222,7 @@ impl Backup {
     }
 }
 
-/// The secrets of all master keys that are served, in the order of their rows.
+/// The secrets of all master keys in service, in row order.
 pub(crate) fn open_masters<E>(
     registry: &Registry,
     open: impl FnMut(&MasterKey) -> Result<MasterSecret, E>,

@@ -12,8 +12,8 @@ impl StateDir {
     /// the next unlock checks it.
     ///
     /// # Errors
-    /// [`StateError::Exists`] when there is a D-TA already; when the directory is in use or open to others; when
-    /// writing fails.
+    /// [`StateError::Exists`] if the directory already holds a D-TA. Also fails if the directory is in use or
+    /// accessible to other users, or writing fails.
     pub fn restore(path: &Path, backup: &Backup) -> Result<Self, RestoreError> {
         let document = &backup.document;
         let log_key = document.log_key.sealed()?;
@@ -30,7 +30,7 @@ impl StateDir {
     }
 }
 
-/// Why no state directory was made.
+/// Why a restore failed.
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
     #[error(transparent)]
@@ -40,7 +40,7 @@ pub enum RestoreError {
 }
 
 impl RestoreError {
-    /// Whether something is in the way that was there before.
+    /// Whether something that already existed is in the way.
     pub fn is_conflict(&self) -> bool {
         let Self::State(error) = self else {
             return false;

@@ -190,7 +190,7 @@ fn a_bit_changed_anywhere_is_noticed_without_any_secret() {
             changed[at] ^= 1 << bit;
             match Backup::parse(&changed) {
                 Err(_) => {}
-                // Only the MAC cannot be checked by everybody.
+                // The MAC is the only part that needs a secret to check.
                 Ok(parsed) => assert_ne!(parsed.trailer.mac, backup.trailer.mac, "byte {at}"),
             }
         }
@@ -427,11 +427,12 @@ fn a_backup_carries_the_admin_records_and_a_restored_directory_has_them() {
     assert_eq!(backup.admin_records(), chain.records());
     let restored = StateDir::restore(&directory.path().join("restored"), &backup).unwrap();
     assert_eq!(restored.admin_chain().unwrap(), Some(chain));
-    // Which of them an HSM follows its token says.
+    // Only an HSM's token records which admin set holds its SO PIN.
     assert!(restored.admin_numbers().unwrap().is_empty());
 }
 
-/// Version 1, pinned: this file is never edited. A D-TA with a domain set, two customers, one rotated.
+/// A pinned version 1 backup, which is never edited. Its D-TA has a domain set and two customers, one with a rotated
+/// key.
 #[test]
 fn a_backup_of_version_1_is_read_as_it_was_written() {
     let bytes = include_bytes!("../../tests/vectors/backup_v1.backup");

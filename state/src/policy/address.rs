@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::PolicyError;
 
-/// A range of addresses in CIDR notation, such as `192.0.2.0/24` or `2001:db8::/32`. It has one spelling.
+/// An address range in CIDR notation, such as `192.0.2.0/24` or `2001:db8::/32`. Each range has one spelling.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct IpRange {
@@ -18,7 +18,7 @@ pub struct IpRange {
 }
 
 impl IpRange {
-    /// Whether an address lies within. An IPv4 address that arrives mapped into IPv6 is the IPv4 address.
+    /// Whether the range contains `address`. An IPv4-mapped IPv6 address counts as IPv4.
     pub fn contains(&self, address: IpAddr) -> bool {
         let address = address.to_canonical();
         address.is_ipv4() == self.first.is_ipv4()
@@ -26,7 +26,7 @@ impl IpRange {
     }
 }
 
-/// The address with everything after the prefix zero, as a number.
+/// The address as a number, with all bits after the prefix cleared.
 fn network(address: IpAddr, prefix: u8) -> u128 {
     let (bits, width) = match address {
         IpAddr::V4(address) => (u128::from(address.to_bits()), 32),
@@ -39,7 +39,7 @@ fn network(address: IpAddr, prefix: u8) -> u128 {
 impl FromStr for IpRange {
     type Err = PolicyError;
 
-    /// Reads a range; an address alone is the range of that address.
+    /// Parses a range. A bare address is a range of one.
     fn from_str(text: &str) -> Result<Self, PolicyError> {
         let malformed = || PolicyError::IpRange {
             text: text.to_owned(),
@@ -57,7 +57,7 @@ impl FromStr for IpRange {
             }
             Some(_) => return Err(malformed()),
         };
-        // An IPv4 address in an IPv6 coat would never be met.
+        // An IPv4-mapped IPv6 range would never match.
         if prefix > width || address.to_canonical() != address {
             return Err(malformed());
         }

@@ -1,4 +1,4 @@
-//! The web origins whose pages may call for a customer's users.
+//! The web origins whose pages may make calls for a customer's users.
 
 use std::fmt;
 use std::str::FromStr;

@@ -1,10 +1,10 @@
-//! How fast a customer may ask for something.
+//! Rate limits for a customer's requests.
 
 use serde::{Deserialize, Serialize};
 
 use super::{Operation, PolicyError};
 
-/// A rate: so many a minute over time, and so many at once after a rest. Time permits are counted one by one.
+/// A rate limit: a sustained rate per minute, and a burst size. Each time permit counts separately.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(try_from = "Unchecked", into = "Unchecked")]
 pub struct Rate {
@@ -16,7 +16,7 @@ impl Rate {
     /// The upper limit for both numbers. No machine reaches it.
     pub const MOST: u32 = 10_000_000;
 
-    /// So many a minute, and so many at once; each 1 to [`Rate::MOST`].
+    /// Both numbers must be 1 to [`Rate::MOST`].
     ///
     /// # Errors
     /// [`PolicyError::Rate`] for a number outside that range.
@@ -40,7 +40,7 @@ impl Rate {
         Self { per_minute, burst }
     }
 
-    /// The lower of both numbers each.
+    /// The lower rate and the lower burst of the two.
     pub(super) fn slower(self, other: Self) -> Self {
         Self {
             per_minute: self.per_minute.min(other.per_minute),
@@ -48,12 +48,12 @@ impl Rate {
         }
     }
 
-    /// How many a minute over time.
+    /// The sustained rate.
     pub fn per_minute(self) -> u32 {
         self.per_minute
     }
 
-    /// How many at once after a rest.
+    /// How many are allowed at once after an idle period.
     pub fn burst(self) -> u32 {
         self.burst
     }
