@@ -11,7 +11,7 @@ use super::reading::Bar;
 use crate::owner::GiveBack;
 use crate::term::{CliError, CliResult, Exit};
 
-/// What `dta audit archive` takes.
+/// Arguments of `dta audit archive`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ArchiveArgs {
     /// The directory that holds `journal`, `checkpoint` and `shards`.
@@ -20,10 +20,10 @@ pub(crate) struct ArchiveArgs {
     /// The authority's verifier key, `authority.vkey`.
     #[arg(long, value_name = "FILE")]
     vkey: PathBuf,
-    /// The archive: an existing directory, which gets a directory for each shard.
+    /// An existing directory for the archive. Each shard gets its own subdirectory.
     #[arg(long, value_name = "DIR")]
     out: PathBuf,
-    /// Then remove from the log what was closed 34 days ago or earlier; the whole log is verified before.
+    /// After copying, verify the whole log and remove the shards that were closed at least 34 days ago.
     #[arg(long)]
     remove: bool,
     /// Print the outcome as one line of JSON.
@@ -31,7 +31,7 @@ pub(crate) struct ArchiveArgs {
     json: bool,
 }
 
-/// Copies, verifies, and with `--remove` removes.
+/// Copies and verifies the closed shards. With `--remove`, also removes the old ones from the log.
 pub(super) fn archive(args: ArchiveArgs) -> CliResult {
     let key = input::verifier_key(&args.vkey)?;
     input::log(&args.log)?;
@@ -53,7 +53,7 @@ pub(super) fn archive(args: ArchiveArgs) -> CliResult {
         return print_json(&json!({ "shards": shards }));
     }
     if shards.is_empty() {
-        say!("no shard of this log is closed yet");
+        say!("this log has no closed shards yet");
     }
     for shard in &shards {
         say!("{}", line(shard));
@@ -63,7 +63,7 @@ pub(super) fn archive(args: ArchiveArgs) -> CliResult {
 
 fn line(shard: &Archived) -> String {
     let copied = if shard.was_there {
-        "was there"
+        "already archived"
     } else {
         "copied"
     };

@@ -1,6 +1,6 @@
 //! CSV (RFC 4180) for spreadsheets. A spreadsheet must never read logged text as a formula.
 
-/// One line, ended by CR LF. A field that a spreadsheet would take for a formula gets an apostrophe before it.
+/// One line, ending in CR LF. A field that a spreadsheet would treat as a formula is prefixed with an apostrophe.
 pub(super) fn line<'a>(fields: impl IntoIterator<Item = &'a str>) -> String {
     let fields: Vec<String> = fields.into_iter().map(field).collect();
     fields.join(",") + "\r\n"

@@ -14,7 +14,7 @@ use super::{csv, input, words};
 use crate::cli::new_file::refuse_existing;
 use crate::term::{CliError, CliResult, Exit};
 
-/// What `dta audit export` takes.
+/// Arguments of `dta audit export`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ExportArgs {
     #[command(flatten)]
@@ -22,14 +22,14 @@ pub(crate) struct ExportArgs {
     /// The authority's verifier key, `authority.vkey`.
     #[arg(long, value_name = "FILE")]
     vkey: PathBuf,
-    /// A checkpoint that was shown to you earlier, or your NAME.holder.seen: the log must contain all of it, and is read up to
-    /// there (repeatable).
+    /// A checkpoint that you saw earlier, or your NAME.holder.seen. The log must contain everything it covers, and is
+    /// read up to that point (repeatable).
     #[arg(long, value_name = "FILE")]
     seen: Vec<PathBuf>,
-    /// ndjson: the entries byte for byte, one a line. csv: a table for spreadsheets.
+    /// ndjson: the entries byte for byte, one per line. csv: a table for spreadsheets.
     #[arg(long, value_enum, default_value_t = Format::Ndjson)]
     format: Format,
-    /// The new file; nothing is overwritten.
+    /// The file to create; it must not exist.
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
     /// Print the outcome as one line of JSON.
@@ -49,7 +49,7 @@ const COLUMNS: [&str; 12] = [
     "holders", "more",
 ];
 
-/// Writes what was asked for; the file is there only when all of it was verified.
+/// Writes the selected entries. The file appears only after everything has been verified.
 pub(super) fn export(args: ExportArgs) -> CliResult {
     refuse_existing(&args.out)?;
     let key = input::verifier_key(&args.vkey)?;
@@ -97,7 +97,7 @@ pub(super) fn export(args: ExportArgs) -> CliResult {
     Ok(())
 }
 
-/// Beside its place, mode 0600, gone unless it is finished.
+/// A temporary file next to `out`, mode 0600. It is deleted unless the export finishes.
 fn draft(out: &Path) -> io::Result<NamedTempFile> {
     match out.parent() {
         Some(parent) if !parent.as_os_str().is_empty() => NamedTempFile::new_in(parent),
@@ -112,9 +112,9 @@ fn not_written(path: &Path, error: io::Error) -> CliError {
     };
     CliError::new(
         exit,
-        format!("{} cannot be written: {error}", path.display()),
+        format!("cannot write {}: {error}", path.display()),
     )
-    .with_remedy(Some("give --out a new file in a directory with free space"))
+    .with_remedy(Some("pass --out with a new file in a directory that has free space"))
 }
 
 fn row(entry: &Entry<'_>) -> String {

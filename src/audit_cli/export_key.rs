@@ -22,13 +22,13 @@ const NAME: Needed = Needed {
     instead: "pass --yes NAME, or run it on a terminal",
 };
 
-/// What `dta audit export-key` takes.
+/// Arguments of `dta audit export-key`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ExportKeyArgs {
-    /// The new file, mode 0600; nothing is overwritten.
+    /// The file to create, with mode 0600; it must not exist.
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
-    /// The name of the D-TA, as `dta ceremony plan` had it: yes, hand out its log key.
+    /// Confirm the export with the name of the D-TA, as passed to `dta ceremony plan`.
     #[arg(long, value_name = "NAME")]
     yes: Option<String>,
     #[command(flatten)]
@@ -38,7 +38,7 @@ pub(crate) struct ExportKeyArgs {
     json: bool,
 }
 
-/// Asks, has it logged and written.
+/// Asks for confirmation, fetches the key and writes it. The authority logs the export.
 pub(super) fn export_key(args: ExportKeyArgs) -> CliResult {
     refuse_existing(&args.out)?;
     let reply: ManifestChainReply = args.socket.call(Op::ManifestChain {})?;
@@ -61,7 +61,7 @@ pub(super) fn export_key(args: ExportKeyArgs) -> CliResult {
     Ok(())
 }
 
-/// The key comes sealed to one that was made for this and is forgotten with it.
+/// Fetches the log key, sealed to a one-time key that is discarded afterwards.
 fn ask(socket: &SocketArgs, authority: [u8; 32]) -> CliResult<LogKey> {
     let failed = |error: &dyn std::fmt::Display| {
         CliError::new(
@@ -84,13 +84,13 @@ fn chain(reply: ManifestChainReply) -> CliResult<ManifestChain> {
     let failed = |error: String| {
         CliError::new(
             Exit::Failed,
-            format!("the authority's manifests are refused: {error}"),
+            format!("the authority's manifests are invalid: {error}"),
         )
     };
     ManifestChain::verify(reply.chain).map_err(|error| failed(error.to_string()))
 }
 
-/// The name of the D-TA, typed or on the command line, and no other.
+/// Requires the exact name of the D-TA, typed at the prompt or passed on the command line.
 fn confirm(args: &ExportKeyArgs, name: &str) -> CliResult {
     let given = match &args.yes {
         Some(yes) => yes.clone(),
@@ -98,18 +98,18 @@ fn confirm(args: &ExportKeyArgs, name: &str) -> CliResult {
             NAME.check()?;
             console::print_complaint(
                 "",
-                "Whoever has the log key can try identities against the log, the whole of it, for as long as it is kept. \
-                 It cannot be called back. That it is handed out is logged.",
+                "Anyone with the log key can test identities against the whole log, for as long as the log is kept. \
+                 You cannot revoke the key. This export is logged.",
             );
-            console::ask(&format!("Type {name} to hand it out: "), NAME)?
+            console::ask(&format!("Type {name} to export it: "), NAME)?
         }
     };
     match given == name {
         true => Ok(()),
         false => Err(CliError::new(
             Exit::Usage,
-            format!("the D-TA is called {name:?}, not {given:?}: nothing was handed out"),
+            format!("the D-TA is called {name:?}, not {given:?}: nothing was exported"),
         )
-        .with_remedy(Some("give the name of the D-TA whose log key you want"))),
+        .with_remedy(Some("enter the name of the D-TA whose log key you want"))),
     }
 }

@@ -1,4 +1,4 @@
-//! Which entries a command is about: the same flags for `show` and `export`.
+//! The flags that select entries, shared by `show` and `export`.
 
 use std::path::PathBuf;
 
@@ -6,44 +6,44 @@ use audit::{Event, Filter, Outcome, Timestamp};
 
 use crate::term::{CliError, CliResult, Exit};
 
-/// Where the log is, and what of it is wanted.
+/// The log's location and the entry filters.
 #[derive(Debug, clap::Args)]
 pub(super) struct FilterArgs {
     /// The directory that holds `journal`.
     #[arg(long, value_name = "DIR")]
     pub(super) log: PathBuf,
-    /// The directory of a closed shard that was moved away (repeatable).
+    /// The directory of an archived shard (repeatable).
     #[arg(long, value_name = "DIR")]
     pub(super) shard: Vec<PathBuf>,
     /// Only this event, such as client-share (repeatable).
     #[arg(long, value_name = "NAME", value_parser = Event::NAMES, hide_possible_values = true)]
     event: Vec<String>,
-    /// Only entries of this customer.
+    /// Only entries for this customer.
     #[arg(long, value_name = "NAME")]
     customer: Option<String>,
     /// Only entries that name this holder or approver.
     #[arg(long, value_name = "NAME")]
     holder: Option<String>,
-    /// Only what came out so: good, refused or failed.
+    /// Only entries with this outcome: good, refused or failed.
     #[arg(long, value_name = "OUTCOME")]
     outcome: Option<Outcome>,
-    /// Only entries from then on: 2026-11-20, or 2026-11-20T18:48:00Z (UTC).
+    /// Only entries from this day or time on: 2026-11-20, or 2026-11-20T18:48:00Z (UTC).
     #[arg(long, value_name = "TIME", value_parser = parse_since)]
     since: Option<Timestamp>,
-    /// Only entries up to the end of that day, or before that moment (UTC).
+    /// Only entries up to the end of this day, or before this time (UTC).
     #[arg(long, value_name = "TIME", value_parser = parse_until)]
     until: Option<Timestamp>,
 }
 
 impl FilterArgs {
-    /// What the library takes.
+    /// Converts the flags to the library's filter.
     pub(super) fn filter(&self) -> CliResult<Filter> {
         if let (Some(since), Some(until)) = (self.since, self.until)
             && since >= until
         {
-            let what = format!("nothing is from {since} on and before {until}");
+            let what = format!("the range from {since} to {until} is empty");
             return Err(CliError::new(Exit::Usage, what)
-                .with_remedy(Some("give the earlier time with --since")));
+                .with_remedy(Some("pass the earlier time to --since")));
         }
         Ok(Filter {
             events: self.event.clone(),
@@ -58,37 +58,37 @@ impl FilterArgs {
 
 const A_DAY: u64 = 86_400_000;
 
-/// A moment, or the first one of a day.
+/// Parses a time. A date means the start of that day.
 pub(super) fn parse_since(text: &str) -> Result<Timestamp, String> {
     moment(text).or_else(|| midnight(text)).ok_or_else(expected)
 }
 
-/// A moment, or the first one after a day.
+/// Parses a time. A date means the start of the next day.
 pub(super) fn parse_until(text: &str) -> Result<Timestamp, String> {
     let end = |day: Timestamp| Timestamp::from_unix_millis(day.unix_millis() + A_DAY);
     let after = || midnight(text).map(end);
     moment(text).or_else(after).ok_or_else(expected)
 }
 
-/// The first moment of the first day of a report.
+/// The start of a report's first day.
 pub(super) fn parse_first_day(text: &str) -> Result<Timestamp, String> {
     whole_days(parse_since(text)?)
 }
 
-/// The first moment after the last day of a report.
+/// The start of the day after a report's last day.
 pub(super) fn parse_last_day(text: &str) -> Result<Timestamp, String> {
     whole_days(parse_until(text)?)
 }
 
-/// A part of a day would be left out of the page, or the rest of it taken in.
+/// Accepts only midnight. Otherwise the report would omit part of a day, or include more than was requested.
 fn whole_days(moment: Timestamp) -> Result<Timestamp, String> {
     match moment.unix_millis().is_multiple_of(A_DAY) {
         true => Ok(moment),
-        false => Err("a report is of whole days: expected one such as 2026-11-20 (UTC)".to_owned()),
+        false => Err("a report covers whole days: expected a date such as 2026-11-20 (UTC)".to_owned()),
     }
 }
 
-/// A time with milliseconds, as it stands in the log, or with seconds, as people write it.
+/// Parses a time with milliseconds, as in the log, or with seconds, as people write it.
 fn moment(text: &str) -> Option<Timestamp> {
     let seconds = || format!("{}.000Z", text.strip_suffix('Z')?).parse().ok();
     text.parse().ok().or_else(seconds)

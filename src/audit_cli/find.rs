@@ -23,29 +23,29 @@ const IDENTITY: Needed = Needed {
     instead: "pass --identity-file FILE, or run it on a terminal",
 };
 
-/// What `dta audit find` takes.
+/// Arguments of `dta audit find`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct FindArgs {
     /// The directory that holds `journal`.
     #[arg(long, value_name = "DIR")]
     log: PathBuf,
-    /// The directory of a closed shard that was moved away (repeatable).
+    /// The directory of an archived shard (repeatable).
     #[arg(long, value_name = "DIR")]
     shard: Vec<PathBuf>,
     /// The authority's verifier key, `authority.vkey`.
     #[arg(long, value_name = "FILE")]
     vkey: PathBuf,
-    /// A checkpoint that was shown to you earlier, or your NAME.holder.seen: the log must contain all of it, and is read up to
-    /// there (repeatable).
+    /// A checkpoint that you saw earlier, or your NAME.holder.seen. The log must contain everything it covers, and is
+    /// read up to that point (repeatable).
     #[arg(long, value_name = "FILE")]
     seen: Vec<PathBuf>,
     /// The log key that `dta audit export-key` wrote.
     #[arg(long, value_name = "FILE")]
     key: PathBuf,
-    /// The identity, 64 hexadecimal digits: it stays in the history of your shell.
+    /// The identity, as 64 hexadecimal digits. It will stay in your shell history.
     #[arg(long, value_name = "HEX", conflicts_with = "identity_file")]
     identity: Option<String>,
-    /// A file with the identity; - is standard input. Without it and on a terminal, it is asked for.
+    /// A file that contains the identity, or - for standard input. By default the tool prompts for it on a terminal.
     #[arg(long, value_name = "FILE")]
     identity_file: Option<PathBuf>,
     /// Print the outcome as one line of JSON.
@@ -53,20 +53,20 @@ pub(crate) struct FindArgs {
     json: bool,
 }
 
-/// Reads the whole signed log for an identity.
+/// Searches all signed entries for an identity.
 pub(super) fn find(args: FindArgs) -> CliResult {
     let vkey = input::verifier_key(&args.vkey)?;
     input::log_and_shards(&args.log, &args.shard)?;
     let file = read_log_key(&args.key)?;
     if file.origin != *vkey.origin() {
         let what = format!(
-            "{} is the key of the log {}, not of {}",
+            "{} is the key for log {}, not for {}",
             args.key.display(),
             file.origin,
             vkey.origin()
         );
         return Err(CliError::new(Exit::Refused, what)
-            .with_remedy(Some("give log key and verifier key of one authority")));
+            .with_remedy(Some("pass a log key and a verifier key from the same authority")));
     }
     let identity = identity(&args)?;
     let tags = Suite::ALL.map(|suite| {
@@ -96,12 +96,12 @@ pub(super) fn find(args: FindArgs) -> CliResult {
     Ok(())
 }
 
-/// What the log says of the key under which its tags are.
+/// The log's commitments to the key behind its identity tags.
 #[derive(Default)]
 struct Commitment {
     /// The first entry that names this key.
     first: Option<u64>,
-    /// The first entry that names another.
+    /// The first entry that names a different key.
     other: Option<u64>,
 }
 
@@ -124,36 +124,37 @@ impl Commitment {
         place.get_or_insert(entry.index);
     }
 
-    /// Under another key every identity is missing: that is no answer.
+    /// Refuses a wrong key, which would make every identity appear absent.
     fn check(&self, path: &Path) -> CliResult {
         let Some(other) = self.other else {
             return Ok(());
         };
         let what = format!(
-            "{} is not the log key of this log: entry {other} commits to another one, under which nothing can be found with this",
+            "{} is not this log's key: entry {other} commits to a different key, so this one would find nothing",
             path.display()
         );
-        let remedy = "have the D-TA hand out its log key again: dta audit export-key";
+        let remedy = "export the log key again: dta audit export-key";
         Err(CliError::new(Exit::Refused, what).with_remedy(Some(remedy)))
     }
 
     fn said(&self) -> String {
         match self.first {
-            Some(index) => format!("is that of this log: entry {index} commits to it"),
-            None => "NOT CHECKED: these entries name no log key, and a wrong one finds nothing"
+            Some(index) => format!("matches this log: entry {index} commits to it"),
+            None => "NOT CHECKED: these entries name no log key; a wrong key finds nothing"
                 .to_owned(),
         }
     }
 }
 
-/// What the log has of an identity.
+/// The log's entries about one identity.
 #[derive(Default)]
 struct Found {
-    /// Event to number.
+    /// The number of entries per event.
     counts: BTreeMap<String, u64>,
     entries: Vec<Value>,
     lines: Vec<String>,
-    /// The customers that revoked it, and whether that is still in force: each revokes for itself.
+    /// The customers that revoked the identity, and whether each revocation still applies. Customers revoke
+    /// independently.
     revoked: BTreeMap<String, bool>,
 }
 
@@ -196,7 +197,8 @@ impl Found {
         }));
     }
 
-    /// Of the entries that were read: those before may be in shards that were not given, those after are not signed.
+    /// The answer covers only the entries read. Earlier ones may be in shards that were not supplied, and later ones
+    /// are unsigned.
     fn answer(&self, read: &WasRead) -> String {
         let size = read.checkpoint.head().size;
         let place = match (read.begin, read.tail) {
@@ -221,7 +223,7 @@ impl Found {
         let refused = counted(of("refused"), "request", "requests");
         let revoked = self.revoked_by(read);
         format!(
-            "{issued}\nalso:     {permits}, {refused} refused as it was revoked\nrevoked:  {revoked}"
+            "{issued}\nalso:     {permits}, {refused} refused as revoked\nrevoked:  {revoked}"
         )
     }
 
@@ -243,7 +245,7 @@ impl Found {
         if read.begin > 0 {
             let begin = read.begin;
             said.push_str(&format!(
-                "; NOT KNOWN: what others did before entry {begin}"
+                "; NOT KNOWN: other revocations before entry {begin}"
             ));
         }
         said
@@ -268,9 +270,9 @@ fn read_log_key(path: &Path) -> CliResult<LogKeyFile> {
     let text = input::secret(path, MAX_LOG_KEY_FILE as u64)?;
 
     LogKeyFile::parse(&text).map_err(|error| {
-        let what = format!("{} is no log key: {error}", path.display());
+        let what = format!("{} is not a log key: {error}", path.display());
         CliError::new(Exit::Failed, what)
-            .with_remedy(Some("give the file that `dta audit export-key` wrote"))
+            .with_remedy(Some("pass the file that `dta audit export-key` wrote"))
     })
 }
 
@@ -281,8 +283,8 @@ fn identity(args: &FindArgs) -> CliResult<Identity> {
         (None, None) => Zeroizing::new(console::ask("identity (64 digits): ", IDENTITY)?),
     };
     Identity::from_hex(text.trim()).map_err(|error| {
-        CliError::new(Exit::Usage, format!("this is no identity: {error}"))
-            .with_remedy(Some("give SHA-256 of the mpin_id, 64 hexadecimal digits"))
+        CliError::new(Exit::Usage, format!("this is not an identity: {error}"))
+            .with_remedy(Some("enter the SHA-256 of the mpin_id, as 64 hexadecimal digits"))
     })
 }
 
@@ -294,7 +296,7 @@ fn read_identity(path: &Path) -> CliResult<Zeroizing<String>> {
     let input = std::io::stdin().lock();
     let read = input.take(MAX_IDENTITY_FILE).read_to_string(&mut text);
     read.map_err(|error| {
-        let what = format!("standard input cannot be read: {error}");
+        let what = format!("cannot read standard input: {error}");
         CliError::new(Exit::Failed, what)
     })?;
     Ok(text)

@@ -10,7 +10,7 @@ use ceremony::files;
 
 use crate::term::{CliError, CliResult, Exit};
 
-/// A kind of file: what it is called, how long it can be, and which one to give.
+/// A kind of input file: its name, its size limit, and the remedy for a wrong file.
 pub(super) struct Kind {
     what: &'static str,
     limit: u64,
@@ -20,34 +20,34 @@ pub(super) struct Kind {
 const VERIFIER_KEY: Kind = Kind {
     what: "verifier key",
     limit: 65_536,
-    remedy: "give the file `authority.vkey` that the authority published",
+    remedy: "pass the `authority.vkey` file that the authority published",
 };
 
-/// What `dta audit prove` wrote.
+/// A proof from `dta audit prove`.
 pub(super) const PROOF: Kind = Kind {
     what: "proof",
     limit: MAX_PROOF_BYTES as u64,
-    remedy: "give the file that `dta audit prove` wrote",
+    remedy: "pass the file that `dta audit prove` wrote",
 };
 
-/// What a witness published.
+/// A witness's published key.
 pub(super) const WITNESS_KEY: Kind = Kind {
     what: "witness's verifier key",
     limit: 1_024,
-    remedy: "give the file `witness.vkey` that the witness published",
+    remedy: "pass the `witness.vkey` file that the witness published",
 };
 
 /// The identity that `find` looks for.
 pub(super) const IDENTITY: Kind = Kind {
     what: "identity",
     limit: MAX_IDENTITY_FILE,
-    remedy: "give a file with SHA-256 of the mpin_id, 64 hexadecimal digits",
+    remedy: "pass a file that contains the SHA-256 of the mpin_id, as 64 hexadecimal digits",
 };
 
 impl Kind {
-    /// The file is none of this kind, for that reason.
+    /// The error for a file that is not of this kind.
     pub(super) fn refuse(&self, path: &Path, why: impl std::fmt::Display) -> CliError {
-        let what = format!("{} is no {}: {why}", path.display(), self.what);
+        let what = format!("{} is not a valid {}: {why}", path.display(), self.what);
         CliError::new(Exit::Failed, what).with_remedy(Some(self.remedy))
     }
 
@@ -66,7 +66,7 @@ impl Kind {
 }
 
 fn unreadable(path: &Path, error: &io::Error) -> CliError {
-    let what = format!("{} cannot be read: {error}", path.display());
+    let what = format!("cannot read {}: {error}", path.display());
     CliError::new(Exit::Failed, what).with_remedy(Some("check the path and the permissions"))
 }
 
@@ -80,22 +80,22 @@ pub(super) fn verifier_key(path: &Path) -> CliResult<VerifierKey> {
 pub(super) fn log(directory: &Path) -> CliResult {
     let why = match std::fs::metadata(directory) {
         Err(error) => return Err(unreadable(directory, &error)),
-        Ok(found) if !found.is_dir() => "it is no directory",
+        Ok(found) if !found.is_dir() => "it is not a directory",
         Ok(_)
             if !["journal", "checkpoint"]
                 .iter()
                 .any(|name| directory.join(name).exists()) =>
         {
-            "neither `journal` nor `checkpoint` is there"
+            "it has neither `journal` nor `checkpoint`"
         }
         Ok(_) => return Ok(()),
     };
-    let what = format!("{} holds no audit log: {why}", directory.display());
-    let remedy = "give the directory that holds `journal` and `checkpoint`";
+    let what = format!("{} contains no audit log: {why}", directory.display());
+    let remedy = "pass the directory that contains `journal` and `checkpoint`";
     Err(CliError::new(Exit::Failed, what).with_remedy(Some(remedy)))
 }
 
-/// The same for a log and for shards that lie elsewhere, which must be of that log.
+/// Checks the directories of a log and its archived shards. The shards must belong to that log.
 pub(super) fn log_and_shards(directory: &Path, shards: &[PathBuf]) -> CliResult {
     log(directory)?;
     for shard in shards {
@@ -105,11 +105,11 @@ pub(super) fn log_and_shards(directory: &Path, shards: &[PathBuf]) -> CliResult 
             && own != other
         {
             let what = format!(
-                "{} is a shard of the log {other}, and {} is the log {own}",
+                "{} is a shard of log {other}, but {} is log {own}",
                 shard.display(),
                 directory.display()
             );
-            let remedy = "nothing was said of the log: give the shards of this one";
+            let remedy = "the log was not checked: pass shards that belong to it";
             return Err(CliError::new(Exit::Failed, what).with_remedy(Some(remedy)));
         }
     }
@@ -133,34 +133,34 @@ pub(super) fn kept_checkpoint(path: &Path, key: &VerifierKey) -> CliResult<Check
         }
         error => {
             let what = format!(
-                "{} is no checkpoint to compare this log with: {error}",
+                "{} is not a usable checkpoint for this log: {error}",
                 path.display()
             );
-            let remedy = "nothing was said of the log: give the checkpoint as it was kept, and the verifier key of the same authority";
+            let remedy = "the log was not checked: pass the checkpoint exactly as you saved it, and the same authority's verifier key";
             CliError::new(Exit::Failed, what).with_remedy(Some(remedy))
         }
     })
 }
 
-/// A checkpoint that is itself to be judged: the log's own, or one that a witness is to sign.
+/// Reads a checkpoint that is itself under test: the log's own, or one for a witness to sign.
 pub(super) fn judged_checkpoint(path: &Path, key: &VerifierKey) -> CliResult<Checkpoint> {
     Checkpoint::read(path, key).map_err(|error| match error {
         ReadCheckpointError::Io(error) => unreadable(path, &error),
         ReadCheckpointError::Fault(fault) => {
-            let what = format!("the checkpoint {} is refused: {fault}", path.display());
-            let remedy = "check that checkpoint and verifier key belong to the same authority";
+            let what = format!("the checkpoint {} is invalid: {fault}", path.display());
+            let remedy = "check that the checkpoint and the verifier key belong to the same authority";
             CliError::new(Exit::Refused, what).with_remedy(Some(remedy))
         }
     })
 }
 
-/// A file with a secret, which others on this machine cannot read.
+/// Reads a secret from a file that other users must not be able to read.
 pub(super) fn secret(path: &Path, limit: u64) -> CliResult<Text> {
-    // A pipe would be waited for.
+    // Opening a pipe would block.
     if let Ok(found) = std::fs::metadata(path)
         && !found.is_file()
     {
-        let error = io::Error::other("it is a directory, a pipe or a device, expected a file");
+        let error = io::Error::other("expected a file, not a directory, a pipe or a device");
         return Err(unreadable(path, &error));
     }
     Ok(text::trimmed(&files::decode(
@@ -169,5 +169,5 @@ pub(super) fn secret(path: &Path, limit: u64) -> CliResult<Text> {
     )?))
 }
 
-/// The longest text with an identity, in bytes: 64 digits and the end of the line, in any encoding.
+/// The size limit of an identity file, in bytes: 64 digits and a line ending, in any encoding.
 pub(super) const MAX_IDENTITY_FILE: u64 = 256;

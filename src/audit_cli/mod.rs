@@ -28,55 +28,55 @@ use crate::term::CliResult;
 /// Commands on the audit log.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum AuditCommand {
-    /// Check every entry, the tree and the signature; name the first bad entry.
+    /// Check every entry, the tree and the signature, and report the first bad entry.
     ///
     /// Example: dta audit verify --log /var/lib/dta/audit --vkey authority.vkey
     Verify(verify::VerifyArgs),
-    /// Write a proof that an entry is in the log, or that the log only grew.
+    /// Write a proof that an entry is in the log, or that the log has only grown.
     ///
     /// Example: dta audit prove --log /var/lib/dta/audit --vkey authority.vkey --entry 1234 --out 1234.tlog-proof
     Prove(prove::ProveArgs),
-    /// Check a proof: needs the proof and the verifier key, and not the log.
+    /// Check a proof. This needs the verifier key, but not the log.
     ///
     /// Example: dta audit check-proof --proof 1234.tlog-proof --vkey authority.vkey
     CheckProof(prove::CheckProofArgs),
-    /// Copy closed shards into an archive and verify each by itself; with --remove, let the old ones leave the log.
+    /// Copy closed shards to an archive and verify each one. With --remove, delete old shards from the log.
     ///
     /// Example: dta audit archive --log /var/lib/dta/audit --vkey authority.vkey --out /srv/audit-archive --remove
     Archive(archive::ArchiveArgs),
-    /// Make the tiles of a log anew out of all its shards, archived ones included, where `tile` was lost; the authority is stopped.
+    /// Rebuild a lost `tile` directory from all the log's shards, including archived ones. Stop the authority first.
     ///
     /// Example: dta audit restore-tiles --log /var/lib/dta/audit --vkey authority.vkey --shard /srv/audit-archive/000000000000
     RestoreTiles(restore_tiles::RestoreTilesArgs),
-    /// Let the log go on that a failed write blocked, after you have seen to the disk and verified the log.
+    /// Unblock the log after a failed write. Fix the disk and verify the log first.
     ///
     /// Example: dta audit unblock --log /var/lib/dta/audit --vkey authority.vkey --anchor /var/lib/dta-anchor
     Unblock(unblock::UnblockArgs),
-    /// Print entries; with --follow those to come, too.
+    /// Print entries. With --follow, keep printing new ones.
     ///
     /// Example: dta audit show --log /var/lib/dta/audit --vkey authority.vkey --event refused --since 2026-11-01 --until 2026-11-07
     Show(show::ShowArgs),
-    /// Write the signed entries, or some of them, into a new file, and verify all of them on the way.
+    /// Verify all signed entries, and write some or all of them to a new file.
     ///
     /// Example: dta audit export --log /var/lib/dta/audit --vkey authority.vkey --format csv --since 2026-11-01 --until 2026-11-30 --out november.csv
     Export(export::ExportArgs),
-    /// Have an unlocked authority hand out the log key, with which `find` recognises identities.
+    /// Export the log key from an unlocked authority. `find` needs it to recognise identities.
     ///
     /// Example: dta audit export-key --out east.logkey
     ExportKey(export_key::ExportKeyArgs),
-    /// Say whether a share was issued for an identity, in all of the log; needs the log key.
+    /// Search the whole log for shares issued for an identity. Needs the log key.
     ///
     /// Example: dta audit find --log /var/lib/dta/audit --vkey authority.vkey --key east.logkey --identity-file identity
     Find(find::FindArgs),
-    /// Write what happened in a period as one HTML page, with the verification at its top.
+    /// Write an HTML report on a period, with the verification result at the top.
     ///
     /// Example: dta audit report --log /var/lib/dta/audit --vkey authority.vkey --from 2026-11-01 --to 2026-11-30 --out november.html
     Report(report::ReportArgs),
-    /// Print the verifier key of a running authority. An auditor takes it from the ceremony's papers instead.
+    /// Print the verifier key of a running authority. Auditors should take it from the ceremony's papers instead.
     ///
     /// Example: dta audit vkey > authority.vkey
     Vkey(vkey::VkeyArgs),
-    /// Cosign checkpoints as a witness, and make a witness's key.
+    /// Create a witness key, and cosign checkpoints as a witness.
     #[command(subcommand)]
     Witness(witness::WitnessCommand),
 }

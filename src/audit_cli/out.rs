@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use crate::term::{CliError, CliResult, Exit};
 
-/// The first thing that went wrong with standard output.
+/// The first error in writing to standard output.
 static FAILED: OnceLock<io::Error> = OnceLock::new();
 
 /// Like `println`, but does not panic on a failed write: [`finish`] reports it.
@@ -40,7 +40,7 @@ pub(super) fn print_json(value: &impl Serialize) -> CliResult {
 pub(super) fn finish(outcome: CliResult) -> CliResult {
     match (outcome, FAILED.get()) {
         (Ok(()), Some(error)) if error.kind() == io::ErrorKind::BrokenPipe => {
-            // This panic ends the tool silently, as for any tool whose reader has gone.
+            // This panic ends the tool silently, as is usual when the reader closes the pipe.
             println!();
             Ok(())
         }
@@ -49,10 +49,10 @@ pub(super) fn finish(outcome: CliResult) -> CliResult {
     }
 }
 
-/// Standard output takes nothing.
+/// The error for a failed write to standard output.
 pub(super) fn not_written(error: &io::Error) -> CliError {
-    let what = format!("standard output cannot be written: {error}");
-    let remedy = "the command has done its work: have it say so on a terminal, or into a file on a disk with free space";
+    let what = format!("cannot write to standard output: {error}");
+    let remedy = "the command did its work, but could not report it: send the output to a terminal, or to a disk with free space";
     CliError::new(Exit::Failed, what).with_remedy(Some(remedy))
 }
 

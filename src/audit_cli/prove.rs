@@ -10,19 +10,19 @@ use super::out::{print_json, say};
 use super::{input, seen, words};
 use crate::term::{CliError, CliResult, Exit};
 
-/// What `dta audit prove` takes.
+/// The statement to prove.
 #[derive(Debug, clap::Args)]
 #[group(id = "what", required = true, multiple = false)]
 pub(crate) struct What {
-    /// Prove that this entry is in the log: its index.
+    /// Prove that the entry with this index is in the log.
     #[arg(long, value_name = "INDEX")]
     entry: Option<u64>,
-    /// Prove that the log begins with all that this older checkpoint, or your NAME.holder.seen, was signed over.
+    /// Prove that the log extends this older checkpoint, or the one in your NAME.holder.seen.
     #[arg(long, value_name = "FILE")]
     since: Option<PathBuf>,
 }
 
-/// What `dta audit prove` takes.
+/// Arguments of `dta audit prove`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ProveArgs {
     /// The directory that holds `checkpoint` and `tile`.
@@ -33,7 +33,7 @@ pub(crate) struct ProveArgs {
     vkey: PathBuf,
     #[command(flatten)]
     what: What,
-    /// The checkpoint to prove it for, instead of the log's latest.
+    /// Prove against this checkpoint instead of the log's latest.
     #[arg(long, value_name = "FILE")]
     checkpoint: Option<PathBuf>,
     /// The directory of the archived shard that holds the entry.
@@ -47,7 +47,7 @@ pub(crate) struct ProveArgs {
     json: bool,
 }
 
-/// What `dta audit check-proof` takes.
+/// Arguments of `dta audit check-proof`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct CheckProofArgs {
     /// The file that `dta audit prove` wrote.
@@ -56,10 +56,10 @@ pub(crate) struct CheckProofArgs {
     /// The authority's verifier key, `authority.vkey`.
     #[arg(long, value_name = "FILE")]
     vkey: PathBuf,
-    /// A proof that the log only grew: the older checkpoint, as you kept it.
+    /// For a proof that the log has only grown: your saved copy of the older checkpoint.
     #[arg(long, value_name = "FILE")]
     since: Option<PathBuf>,
-    /// The checkpoint that the proof must lead to, as you have it from elsewhere.
+    /// A checkpoint from another source, which the proof must match.
     #[arg(long, value_name = "FILE")]
     checkpoint: Option<PathBuf>,
     /// Print the outcome as one line of JSON.
@@ -67,7 +67,6 @@ pub(crate) struct CheckProofArgs {
     json: bool,
 }
 
-/// Makes a proof.
 pub(super) fn prove(args: ProveArgs) -> CliResult {
     let key = input::verifier_key(&args.vkey)?;
     input::log_and_shards(&args.log, args.shard.as_slice())?;
@@ -91,7 +90,7 @@ pub(super) fn prove(args: ProveArgs) -> CliResult {
             let old = seen::read_one(&old, &key)?;
             let proof = ConsistencyProof::make(&args.log, &old, &checkpoint).map_err(cannot)?;
             let said = format!(
-                "the first {} of {size} entries are the same",
+                "the first {} of {size} entries are unchanged",
                 old.head().size
             );
             (proof.to_string(), said)
@@ -180,19 +179,19 @@ fn compare(found: &Checkpoint, expected: &Checkpoint, path: &Path) -> CliResult 
         return Ok(());
     }
     let what = format!(
-        "the proof leads to a log of {} entries, {} was signed over {}",
+        "the proof is for a log of {} entries, but {} covers {}",
         found.size,
         path.display(),
         expected.size
     );
     let remedy = match found.size == expected.size {
-        true => "keep both: one key signed two logs of one size",
-        false => "make the proof for your checkpoint: dta audit prove --checkpoint FILE",
+        true => "keep both as evidence: one key signed two different logs of the same size",
+        false => "create the proof for your checkpoint: dta audit prove --checkpoint FILE",
     };
     Err(CliError::new(Exit::Refused, what).with_remedy(Some(remedy)))
 }
 
-/// A proof that cannot be made.
+/// Maps a failure to create a proof.
 pub(super) fn cannot(error: ProveError) -> CliError {
     let exit = match error.is_verdict() {
         true => Exit::Refused,

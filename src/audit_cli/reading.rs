@@ -22,22 +22,22 @@ pub(super) fn missing(report: &audit::VerifyReport) -> [String; 2] {
     let young = format!("earlier shards, closed less than {SHARD_STAYS_DAYS} days before the end");
     [
         match report.begin >= report.signed {
-            true => "every signed entry: anybody can have written what is here".to_owned(),
+            true => "every signed entry: anybody could have written these files".to_owned(),
             false => young,
         },
-        "an archive leaves these in the log: ask for them (--shard)".to_owned(),
+        "archiving leaves these in the log: ask for them (--shard)".to_owned(),
     ]
 }
 
 /// Explains a `checkpoint` file that is not the latest.
 pub(super) const OUTDATED: &str =
-    "the copy was taken while the log was written, or somebody put an older one there";
+    "the log was copied during a write, or somebody put back an older file";
 
-/// What the file `checkpoint` lacks.
+/// Describes how far the `checkpoint` file lags behind.
 pub(super) fn said_of(outdated: &Outdated) -> String {
     let (covers, newer) = (entries(outdated.covers), outdated.newer.display());
     format!(
-        "`checkpoint` covers {covers}, {newer} is of {}",
+        "`checkpoint` covers {covers}, but {newer} covers {}",
         outdated.size
     )
 }
@@ -63,7 +63,7 @@ pub(super) fn refusal(error: VerifyError) -> CliError {
     refusal_with(&[])(error)
 }
 
-/// The entries that are signed, up to the latest checkpoint of the log itself or of those that were shown earlier.
+/// Opens the signed entries, up to the latest checkpoint: either the log's own or one seen earlier.
 pub(super) fn signed_entries(
     log: &Path,
     key: &VerifierKey,
@@ -76,17 +76,17 @@ pub(super) fn signed_entries(
     let before = seen.iter().find(|(_, seen)| seen.head().size < begin);
     if let Some((path, checkpoint)) = before {
         let what = format!(
-            "{} was signed over {}, and the first one here is entry {begin}: it cannot be compared",
+            "cannot compare {}: it covers {}, but these files start at entry {begin}",
             path.display(),
             words::entries(checkpoint.head().size)
         );
-        let remedy = "give the shards before with --shard, or that checkpoint to `dta audit verify`, which has the tiles";
+        let remedy = "pass the earlier shards with --shard, or check that checkpoint with `dta audit verify`, which uses the tiles";
         return Err(CliError::new(Exit::Failed, what).with_remedy(Some(remedy)));
     }
     Ok(entries.with_seen(seen))
 }
 
-/// The next signed entry, on long logs with a sign of life.
+/// Reads the next signed entry, and shows progress on long logs.
 pub(super) fn next<'a>(
     entries: &'a mut SignedEntries,
     bar: &mut Bar,
@@ -101,7 +101,7 @@ pub(super) struct Read {
     pub(super) begin: u64,
     pub(super) checkpoint: Checkpoint,
     pub(super) outdated: Option<Outdated>,
-    /// How many come after them.
+    /// The number of unsigned entries at the end.
     pub(super) tail: u64,
 }
 
@@ -118,7 +118,7 @@ impl Read {
     pub(super) fn print(&self) {
         let (begin, head) = (self.begin, self.checkpoint.head());
         let read = entries(head.size - begin);
-        say!("verified: {read} from {begin} on, as they were signed");
+        say!("verified: {read} from {begin} on, exactly as signed");
         say!("signed:   {}, root {}", entries(head.size), head.root);
         if let Some(outdated) = &self.outdated {
             say!("OLDER:    {}", said_of(outdated));
@@ -129,7 +129,7 @@ impl Read {
         }
     }
 
-    /// The same for `--json`, with the fields that only this command has.
+    /// The summary for `--json`, added to the command's own `fields`.
     pub(super) fn to_json(&self, mut fields: Value) -> Value {
         let head = self.checkpoint.head();
         fields["verified"] = true.into();
@@ -144,7 +144,7 @@ impl Read {
     }
 }
 
-/// What the file `checkpoint` lacks, for `--json`.
+/// How far the `checkpoint` file lags behind, for `--json`.
 pub(super) fn outdated_fields(outdated: &Outdated) -> Value {
     let newer = outdated.newer.display().to_string();
     json!({ "covers": outdated.covers, "newer": newer, "size": outdated.size })
@@ -156,10 +156,10 @@ pub(super) fn said_of_tail(tail: u64) -> String {
         1 => "the last entry".to_owned(),
         tail => format!("the last {tail} entries"),
     };
-    format!("{last}, which no checkpoint here covers; a later one can be given with --seen")
+    format!("{last}, which no checkpoint here covers; pass a later one with --seen")
 }
 
-/// The progress bar; it draws on a terminal only, and only where there is much to read.
+/// The progress bar. It appears only on a terminal, and only for a large log.
 #[derive(Default)]
 pub(super) struct Bar(Option<ProgressBar>);
 
@@ -190,7 +190,8 @@ pub(super) fn refuse_impossible(count: u64) -> CliResult {
     if count == 0 {
         return Ok(());
     }
-    let what = format!("the log tells an impossible history, in {}", entries(count));
-    let remedy = "keep these files as evidence, and have the operators lock the D-TA: somebody else wrote this, or another program ran";
+    let what = format!("the log records an impossible history in {}", entries(count));
+    let remedy = "keep these files as evidence, and have the operators lock the D-TA: somebody else wrote these \
+     entries, or a different program ran";
     Err(CliError::new(Exit::Refused, what).with_remedy(Some(remedy)))
 }

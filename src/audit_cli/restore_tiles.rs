@@ -11,7 +11,7 @@ use super::reading::Bar;
 use crate::owner::refuse_root_in;
 use crate::term::{CliError, CliResult, Exit};
 
-/// What `dta audit restore-tiles` takes.
+/// Arguments of `dta audit restore-tiles`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct RestoreTilesArgs {
     /// The directory that holds `journal` and `checkpoint`; no authority may have it open.
@@ -20,7 +20,7 @@ pub(crate) struct RestoreTilesArgs {
     /// The authority's verifier key, `authority.vkey`.
     #[arg(long, value_name = "FILE")]
     vkey: PathBuf,
-    /// The directory of a closed shard that was moved away (repeatable).
+    /// The directory of an archived shard (repeatable).
     #[arg(long, value_name = "DIR")]
     shard: Vec<PathBuf>,
     /// Print the outcome as one line of JSON.
@@ -28,7 +28,7 @@ pub(crate) struct RestoreTilesArgs {
     json: bool,
 }
 
-/// Verifies the entries and writes what is missing or wrong.
+/// Verifies the entries and writes the tiles that are missing or wrong.
 pub(super) fn restore_tiles(args: RestoreTilesArgs) -> CliResult {
     let key = input::verifier_key(&args.vkey)?;
     input::log_and_shards(&args.log, &args.shard)?;
@@ -41,7 +41,7 @@ pub(super) fn restore_tiles(args: RestoreTilesArgs) -> CliResult {
     if args.json {
         return print_json(&json!({ "entries": entries }));
     }
-    say!("restored: the tiles are those of {entries} signed entries");
+    say!("restored: the tiles match {entries} signed entries");
     Ok(())
 }
 

@@ -10,16 +10,16 @@ use quorum::AuthorityId;
 use super::input;
 use crate::term::{CliError, CliResult, Exit};
 
-/// The longest file that is looked at, in bytes.
+/// The size limit of a holder's record, in bytes.
 const LONGEST_MEMORY: u64 = 1024 * 1024;
 
-/// Reads what the log must contain, each under the name of its file.
+/// Reads the checkpoints that the log must contain, each with its file name.
 pub(super) fn read(paths: &[PathBuf], key: &VerifierKey) -> CliResult<Vec<(PathBuf, Checkpoint)>> {
     let read = |path: &PathBuf| Ok((path.clone(), read_one(path, key)?));
     paths.iter().map(read).collect()
 }
 
-/// The same of one file.
+/// Reads the checkpoint in one file.
 pub(super) fn read_one(path: &Path, key: &VerifierKey) -> CliResult<Checkpoint> {
     match is_memory(path) {
         true => remembered(path, key),
@@ -35,7 +35,7 @@ fn is_memory(path: &Path) -> bool {
 /// Reads a `NAME.holder.seen` file, which its holder wrote and trusts.
 fn remembered(path: &Path, key: &VerifierKey) -> CliResult<Checkpoint> {
     let failed = |why: String| {
-        let remedy = "nothing was said of the log: give the file of a holder who has answered this authority";
+        let remedy = "the log was not checked: pass the file of a holder who has answered this authority";
         CliError::new(Exit::Failed, format!("{} {why}", path.display())).with_remedy(Some(remedy))
     };
     let origin = key.origin().as_str();
@@ -45,12 +45,12 @@ fn remembered(path: &Path, key: &VerifierKey) -> CliResult<Checkpoint> {
     let seen = Seen::load(path).map_err(|error| {
         let cause = std::error::Error::source(&error).map(ToString::to_string);
         failed(format!(
-            "is not what a holder's tool writes: {}",
+            "was not written by a holder's tool: {}",
             cause.unwrap_or_else(|| error.to_string())
         ))
     })?;
     let log = authority.and_then(|authority| seen.log_of(authority));
-    let log = log.ok_or_else(|| failed(format!("remembers no audit log of {origin}")))?;
+    let log = log.ok_or_else(|| failed(format!("has no record of the audit log of {origin}")))?;
     let head = TreeHead {
         size: log.size,
         root: Hash::from(log.root.0),
@@ -60,9 +60,9 @@ fn remembered(path: &Path, key: &VerifierKey) -> CliResult<Checkpoint> {
         Some(note) => match Checkpoint::open(note, key) {
             Ok(signed) if signed.head() == head => Ok(signed),
             Ok(_) => Err(failed(
-                "has a signed note of another log than it says".to_owned(),
+                "contains a signed note that does not match the log it records".to_owned(),
             )),
-            Err(fault) => Err(failed(format!("has a note that is not signed: {fault}"))),
+            Err(fault) => Err(failed(format!("contains a note without a valid signature: {fault}"))),
         },
     }
 }

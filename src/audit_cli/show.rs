@@ -16,31 +16,31 @@ use super::reading::{Bar, OUTDATED, refusal, refusal_with, said_of, said_of_tail
 use super::{input, out, words};
 use crate::term::{CliError, CliResult, Exit};
 
-/// How often a log that is followed is looked at.
+/// The polling interval for `--follow`.
 const PAUSE: Duration = Duration::from_millis(250);
 
-/// What `dta audit show` takes.
+/// Arguments of `dta audit show`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ShowArgs {
     #[command(flatten)]
     what: FilterArgs,
-    /// The authority's verifier key, `authority.vkey`: show only what is signed, and verify all of it first. Without it nothing
-    /// is verified.
+    /// The authority's verifier key, `authority.vkey`. With it, only signed entries are shown, after all of them are
+    /// verified. Without it, nothing is verified.
     #[arg(long, value_name = "FILE")]
     vkey: Option<PathBuf>,
-    /// A checkpoint that was shown to you earlier, or your NAME.holder.seen: the log must contain all of it, and is shown up to
-    /// there (repeatable).
+    /// A checkpoint that you saw earlier, or your NAME.holder.seen. The log must contain everything it covers, and is
+    /// shown up to that point (repeatable).
     #[arg(long, value_name = "FILE", requires = "vkey")]
     seen: Vec<PathBuf>,
-    /// Go on with what is written from now on, until interrupted; also into the next shards.
+    /// Keep printing new entries, across shards, until interrupted.
     #[arg(long)]
     follow: bool,
-    /// Print the entries as they stand in the log, one JSON object per line.
+    /// Print the entries exactly as stored, one JSON object per line.
     #[arg(long)]
     json: bool,
 }
 
-/// Prints the entries that are asked for.
+/// Prints the selected entries.
 pub(super) fn show(args: ShowArgs) -> CliResult {
     let key = args.vkey.as_deref().map(input::verifier_key).transpose()?;
     input::log_and_shards(&args.what.log, &args.what.shard)?;
@@ -76,31 +76,31 @@ pub(super) fn show(args: ShowArgs) -> CliResult {
     }
 }
 
-/// While the log was followed its checkpoint was exchanged for an older one.
+/// The error for a checkpoint that was replaced by an older one during `--follow`.
 fn put_back(outdated: &Outdated) -> CliError {
     let what = format!(
-        "an older checkpoint was put there while the log was followed: `checkpoint` covers {} now, and before it covered {}",
+        "the checkpoint was replaced by an older one while following the log: `checkpoint` now covers {}, but it covered {} before",
         words::entries(outdated.covers),
         words::entries(outdated.size)
     );
-    let remedy = "ask who did that, and verify the log: dta audit verify --seen, with a checkpoint that you kept";
+    let remedy = "find out who replaced it, and verify the log against a checkpoint that you saved: dta audit verify --seen";
     CliError::new(Exit::Refused, what).with_remedy(Some(remedy))
 }
 
-/// Where the entries come from, and what they are worth.
+/// The source of the entries, verified or not.
 enum Source {
     Verified(Box<VerifiedEntries>),
     Unverified(Box<Entries>),
 }
 
 impl Source {
-    /// Says on standard error what is about to be shown.
+    /// Describes the coming output on standard error.
     fn introduce(&self) -> Result<(), VerifyError> {
         match self {
             Self::Verified(entries) => {
                 let (begin, head) = (entries.begin(), entries.checkpoint().head());
                 let said = format!(
-                    "{} from {begin} on, as they were signed, root {}",
+                    "{} from {begin} on, exactly as signed, root {}",
                     words::entries(head.size - begin),
                     head.root
                 );
@@ -116,7 +116,7 @@ impl Source {
             }
             Self::Unverified(_) => console::print_complaint(
                 "NOT VERIFIED: ",
-                "these are the files as they are, whoever wrote them; with --vkey authority.vkey only what is signed is shown",
+                "anybody could have written these files; pass --vkey authority.vkey to show only signed entries",
             ),
         }
         Ok(())
@@ -203,10 +203,11 @@ fn print(
     }
 }
 
-/// Why nothing is shown of so many entries, after which come later ones than were asked for.
+/// Explains why none of the `read` entries is shown. `is_over` means that reading stopped at an entry later than the
+/// requested range.
 fn none_of(read: u64, is_over: bool) -> String {
     match (read, is_over) {
-        (0, true) => "all entries here are later".to_owned(),
+        (0, true) => "all entries here are later than the requested time".to_owned(),
         (0, false) => "there are no entries".to_owned(),
         (read, _) => format!("none of {} matches", words::entries(read)),
     }
@@ -225,7 +226,7 @@ pub(super) fn line(entry: &Entry<'_>) -> String {
     text
 }
 
-/// The fields that hold seconds since 1970, as a time.
+/// Formats a field as a time if it holds seconds since 1970.
 fn moment(name: &str, value: &Value) -> Option<String> {
     let is_time = matches!(
         name,
@@ -235,7 +236,7 @@ fn moment(name: &str, value: &Value) -> Option<String> {
     Some(Timestamp::from_unix_millis(millis).to_string())
 }
 
-/// A value without anything that a terminal would obey: an entry can hold what a caller sent.
+/// Formats a value without terminal control characters, because an entry can contain a caller's input.
 fn plain(value: &Value) -> String {
     match value {
         Value::String(text) => match text

@@ -1,4 +1,4 @@
-//! `dta audit unblock`: what a person does after a failed write, once the disk is good again.
+//! `dta audit unblock`: lets an operator unblock the log after a failed write, once the disk is fixed.
 
 use std::path::PathBuf;
 
@@ -10,7 +10,7 @@ use super::out::{print_json, say};
 use crate::owner::refuse_root_in;
 use crate::term::{CliError, CliResult, Exit};
 
-/// What `dta audit unblock` takes.
+/// Arguments of `dta audit unblock`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct UnblockArgs {
     /// The directory that holds `journal` and `checkpoint`.
@@ -27,7 +27,7 @@ pub(crate) struct UnblockArgs {
     json: bool,
 }
 
-/// Says in the log who cleared what, and removes the latch.
+/// Logs who cleared which failure, and removes the latch.
 pub(super) fn unblock(args: UnblockArgs) -> CliResult {
     let key = input::verifier_key(&args.vkey)?;
     input::log(&args.log)?;

@@ -16,7 +16,7 @@ use super::words::{counted, entries, which_are_signed};
 use super::{input, seen, witness};
 use crate::term::{CliError, CliResult, Exit};
 
-/// What `dta audit verify` takes.
+/// Arguments of `dta audit verify`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct VerifyArgs {
     /// The directory that holds `journal` and `checkpoint`.
@@ -25,16 +25,17 @@ pub(crate) struct VerifyArgs {
     /// The authority's verifier key, `authority.vkey`.
     #[arg(long, value_name = "FILE")]
     vkey: PathBuf,
-    /// A checkpoint that was shown to you earlier, or your NAME.holder.seen; the log must contain all of it.
+    /// A checkpoint that you saw earlier, or your NAME.holder.seen. The log must contain everything it covers.
     #[arg(long, value_name = "FILE")]
     seen: Vec<PathBuf>,
-    /// A witness's public key: one of the checkpoints given with --seen must be cosigned by it (repeatable).
+    /// A witness's public key. The witness must have cosigned one of the --seen checkpoints (repeatable).
     #[arg(long, value_name = "FILE", requires = "seen")]
     witness: Vec<PathBuf>,
-    /// A checkpoint up to which you verified the log before, or your NAME.holder.seen: only what came after it is read.
+    /// A checkpoint up to which you have already verified the log, or your NAME.holder.seen. Only later entries are
+    /// read.
     #[arg(long, value_name = "FILE")]
     from: Option<PathBuf>,
-    /// The directory of a closed shard that was moved away.
+    /// The directory of an archived shard.
     #[arg(long, value_name = "DIR")]
     shard: Vec<PathBuf>,
     /// Print the outcome as one line of JSON.
@@ -43,9 +44,9 @@ pub(crate) struct VerifyArgs {
 }
 
 /// What to do about a missing tile that can be derived.
-const UNDERIVED: &str = "free space on the disk: the authority derives it then, or at its next start, or `dta audit restore-tiles`";
+const UNDERIVED: &str = "free disk space: the authority derives it then or at its next start; or run `dta audit \
+ restore-tiles`";
 
-/// Reads everything.
 pub(super) fn verify(args: VerifyArgs) -> CliResult {
     let key = input::verifier_key(&args.vkey)?;
     input::log_and_shards(&args.log, &args.shard)?;
@@ -117,8 +118,8 @@ pub(super) fn verify(args: VerifyArgs) -> CliResult {
         say!("          {remedy}");
     }
     match report.tiles {
-        Some(1) => say!("tiles:    1 file is that of the entries"),
-        Some(tiles) => say!("tiles:    {tiles} files are those of the entries"),
+        Some(1) => say!("tiles:    1 file matches the entries"),
+        Some(tiles) => say!("tiles:    {tiles} files match the entries"),
         None => say!("tiles:    none here"),
     }
     if let Some(path) = &report.underived_tile {
@@ -136,7 +137,7 @@ pub(super) fn verify(args: VerifyArgs) -> CliResult {
     }
     match report.seen {
         0 if is_continued => {}
-        0 => say!("seen:     nothing to compare with (--seen): a log that was cut looks the same"),
+        0 => say!("seen:     nothing to compare with (--seen): truncation would go unnoticed"),
         1 => say!("seen:     1 earlier checkpoint is part of this log"),
         seen => say!("seen:     {seen} earlier checkpoints are part of this log"),
     }
@@ -151,7 +152,7 @@ pub(super) fn verify(args: VerifyArgs) -> CliResult {
         );
     }
     if !report.found_unsigned.is_empty() {
-        say!("          a crash leaves such entries, and so does a forger; they grant nothing");
+        say!("          a crash or a forger can leave such entries; they grant nothing");
     }
     match report.unsigned_tail {
         0 => {}
@@ -160,12 +161,12 @@ pub(super) fn verify(args: VerifyArgs) -> CliResult {
     }
     if report.torn_bytes > 0 {
         say!(
-            "torn:     {} at the end, no whole entry",
+            "torn:     {} at the end, an incomplete entry",
             counted(report.torn_bytes, "byte", "bytes")
         );
     }
     for path in &report.passed_over {
-        say!("ignored:  {path} is no part of a log");
+        say!("ignored:  {path} is not part of a log");
     }
     for Impossible { index, time, what } in &report.impossible {
         say!("IMPOSSIBLE: entry {index}, {time}: {what}");
@@ -173,7 +174,7 @@ pub(super) fn verify(args: VerifyArgs) -> CliResult {
     refuse_impossible(report.impossible_count)
 }
 
-/// The most that a witness cosigned.
+/// The largest checkpoint that a witness cosigned.
 struct Witnessed {
     name: String,
     size: u64,
@@ -188,7 +189,7 @@ impl Witnessed {
 
 /// The largest of these checkpoints that the witness cosigned.
 fn witnessed(witness: &WitnessKey, seen: &[(PathBuf, Checkpoint)]) -> CliResult<Witnessed> {
-    const REMEDY: &str = "give with --seen the file that `dta audit witness cosign` wrote";
+    const REMEDY: &str = "pass --seen with the file that `dta audit witness cosign` wrote";
     let refused = |error: CosignatureError, path: &Path| {
         CliError::new(Exit::Refused, format!("{}: {error}", path.display()))
             .with_remedy(Some(REMEDY))
@@ -214,13 +215,13 @@ fn witnessed(witness: &WitnessKey, seen: &[(PathBuf, Checkpoint)]) -> CliResult<
         (None, Some(error)) => Err(error),
         (None, None) => {
             let what =
-                "none of the files given with --seen can be cosigned: they are no signed notes";
+                "none of the --seen files is a signed note, so none can carry a cosignature";
             Err(CliError::new(Exit::Failed, what).with_remedy(Some(REMEDY)))
         }
     }
 }
 
-/// What a failed verification says with `--json`; the same also goes to standard error in words.
+/// The `--json` output of a failed verification. The error also goes to standard error as text.
 fn failure(error: &VerifyError) -> Value {
     let mut fields = json!({ "verified": false, "error": error.to_string() });
     match error {

@@ -22,36 +22,35 @@ use crate::cli::new_file::refuse_existing;
 use crate::owner::GiveBack;
 use crate::term::{CliError, CliResult, Exit};
 
-/// The private key's name in a witness's directory.
+/// The private key's file name in a witness's directory.
 const SECRET: &str = "witness.key";
-/// The public key's name there.
+/// The public key's file name in a witness's directory.
 const PUBLIC: &str = "witness.vkey";
-/// The longest key file that is read, in bytes.
+/// The size limit of a key file, in bytes.
 const MAX_KEY_FILE: u64 = 1_024;
 
 /// `dta audit witness ...`
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum WitnessCommand {
-    /// Make a witness's key and its directory.
+    /// Create a witness's key and directory.
     ///
     /// Example: dta audit witness new-key --name witness.example/one --out witness
     NewKey(NewKeyArgs),
-    /// Cosign a log's checkpoint, if the log only grew since the last one.
+    /// Cosign a log's checkpoint, if the log has only grown since the last one.
     ///
-    /// With --log it reads the log's files; with --checkpoint and --proof everything comes in files, for a witness that is
-    /// connected to nothing.
+    /// With --log it reads the log's files. An offline witness uses --checkpoint and --proof instead.
     ///
     /// Example: dta audit witness cosign --witness witness --vkey authority.vkey --log /var/lib/dta/audit --out 2026-11-20.cosigned
     Cosign(CosignArgs),
 }
 
-/// What `dta audit witness new-key` takes.
+/// Arguments of `dta audit witness new-key`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct NewKeyArgs {
     /// The witness's name, a URL without its scheme.
     #[arg(long, value_name = "NAME")]
     name: Origin,
-    /// The witness's directory; a key that is there is left as it is.
+    /// The witness's directory. An existing key is left unchanged.
     #[arg(long, value_name = "DIR")]
     out: PathBuf,
     /// Print the outcome as one line of JSON.
@@ -59,7 +58,7 @@ pub(crate) struct NewKeyArgs {
     json: bool,
 }
 
-/// What `dta audit witness cosign` takes.
+/// Arguments of `dta audit witness cosign`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct CosignArgs {
     /// The witness's directory.
@@ -70,13 +69,13 @@ pub(crate) struct CosignArgs {
     vkey: PathBuf,
     #[command(flatten)]
     source: Source,
-    /// The proof that the log begins with the last checkpoint: `dta audit prove --since LAST`.
+    /// The proof that the log extends the last checkpoint, from `dta audit prove --since LAST`.
     #[arg(long, value_name = "FILE", requires = "checkpoint")]
     proof: Option<PathBuf>,
-    /// Begin with this log: this witness has cosigned nothing of it yet.
+    /// Start witnessing this log. Use it for the first cosignature only.
     #[arg(long)]
     begin: bool,
-    /// The new file with the cosigned checkpoint; nothing is overwritten.
+    /// The file to create for the cosigned checkpoint; it must not exist.
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
     /// Print the outcome as one line of JSON.
@@ -90,7 +89,7 @@ struct Source {
     /// The log's directory, with `checkpoint` and `tile`.
     #[arg(long, value_name = "DIR")]
     log: Option<PathBuf>,
-    /// The checkpoint alone.
+    /// The checkpoint file, without the log.
     #[arg(long, value_name = "FILE")]
     checkpoint: Option<PathBuf>,
 }
@@ -159,7 +158,7 @@ fn cosign(args: CosignArgs) -> CliResult {
     say!("cosigned: {} entries, root {}", head.size, head.root);
     match last {
         Some(last) => say!(
-            "since:    {} entries, which it begins with",
+            "since:    {} entries, all unchanged",
             last.head().size
         ),
         None => say!("since:    nothing: this is the first checkpoint of this log"),
@@ -168,7 +167,7 @@ fn cosign(args: CosignArgs) -> CliResult {
     Ok(())
 }
 
-/// A witness that has lost what it cosigned must not begin anew by itself: it could be shown a shorter log.
+/// A witness that has lost its last checkpoint must not start again silently, because it could be shown a shorter log.
 fn check_begin(args: &CosignArgs, has_last: bool, key: &VerifierKey) -> CliResult {
     let (what, remedy) = match (has_last, args.begin) {
         (true, false) | (false, true) => return Ok(()),
@@ -177,15 +176,15 @@ fn check_begin(args: &CosignArgs, has_last: bool, key: &VerifierKey) -> CliResul
             "leave out --begin",
         ),
         (false, false) => (
-            "this witness has cosigned nothing of this log",
-            "if that is so, say --begin; if it has, find its directory with what it cosigned last",
+            "this witness has never cosigned this log",
+            "if that is correct, pass --begin; otherwise find the witness directory with its last cosigned checkpoint",
         ),
     };
     let what = format!("{what}, {}", key.origin());
     Err(CliError::new(Exit::Conflict, what).with_remedy(Some(remedy)))
 }
 
-/// The checkpoint, and the proof that leads to it from the last one.
+/// Loads the new checkpoint, and the proof that it extends the last one.
 fn bring(
     args: &CosignArgs,
     last: Option<&Checkpoint>,
@@ -214,17 +213,17 @@ fn bring(
     Ok((new, proof))
 }
 
-/// Where the last checkpoint is kept that was cosigned of a log.
+/// The path of the last cosigned checkpoint of a log.
 fn kept(witness: &Path, key: &VerifierKey) -> PathBuf {
     let name = key.origin().as_str().replace('/', "-");
     witness.join(format!("{name}.cosigned"))
 }
 
-/// One process at a time reads and replaces what is kept.
+/// Only one process at a time may read and replace the stored checkpoint.
 fn lock(witness: &Path) -> CliResult<File> {
     let path = witness.join(SECRET);
     let failed = |error: std::io::Error| {
-        let what = format!("{} cannot be locked: {error}", path.display());
+        let what = format!("cannot lock {}: {error}", path.display());
         CliError::new(Exit::Conflict, what)
             .with_remedy(Some("wait until the other `dta audit witness` is done"))
     };
@@ -239,14 +238,14 @@ fn read_secret(witness: &Path) -> CliResult<WitnessSecret> {
     let text = input::secret(&path, MAX_KEY_FILE)?;
 
     WitnessSecret::parse(text.trim_end()).map_err(|error| {
-        let what = format!("{} is no witness's key: {error}", path.display());
+        let what = format!("{} is not a witness key: {error}", path.display());
         CliError::new(Exit::Refused, what).with_remedy(Some(
-            "give the directory that `dta audit witness new-key` made",
+            "pass the directory that `dta audit witness new-key` created",
         ))
     })
 }
 
-/// A witness's public key out of its file.
+/// Reads a witness's public key.
 pub(super) fn read_witness(path: &Path) -> CliResult<WitnessKey> {
     let text = input::WITNESS_KEY.read(path)?;
     let key = text.trim_end().parse();

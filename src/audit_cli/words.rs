@@ -1,12 +1,11 @@
 //! Numbers in sentences.
 
-/// A number and what is counted: `1 entry`, `2 entries`.
+/// A number with its noun: `1 entry`, `2 entries`.
 pub(super) fn counted(number: u64, one: &str, more: &str) -> String {
     let what = if number == 1 { one } else { more };
     format!("{number} {what}")
 }
 
-/// The same of entries.
 pub(super) fn entries(number: u64) -> String {
     counted(number, "entry", "entries")
 }
@@ -14,8 +13,8 @@ pub(super) fn entries(number: u64) -> String {
 /// States that the first `signed` of `size` entries match what was signed. Claims nothing about the rest.
 pub(super) fn which_are_signed(signed: u64, size: u64) -> String {
     match signed == size {
-        true => "the entries are the signed ones".to_owned(),
-        false => format!("the first {signed} entries are the signed ones"),
+        true => "the entries match what was signed".to_owned(),
+        false => format!("the first {signed} entries match what was signed"),
     }
 }
 

@@ -16,20 +16,21 @@ pub(super) fn say_aftermath<E>(failure: &Failure<E>, refused: bool, directories:
         console::print_complaint("", line);
     }
     let (text, in_the_way): (_, &[&Path]) = if refused {
-        let text = "Go on in other directories, as below. What a ceremony has left that was killed half way opens nothing and can \
-                    be removed by hand; be sure that it is that.";
+        let text = "Continue in other directories, as shown below. Files left by a killed ceremony open nothing, and \
+         you can remove them by hand. First make sure that they really are such leftovers.";
         (text.to_owned(), &directories)
     } else if failure.leaves_files() {
         let [state, out] = directories.map(Path::display);
         let text = format!(
-            "What is left in {state} and {out}, and on the token, opens nothing. Go on in other directories, and remove it by hand:"
+            "The leftovers in {state} and {out}, and on the token, open nothing. Remove them by hand, and continue \
+             in other directories:"
         );
         (text, &directories)
     } else if failure.aftermath().is_empty() {
         return;
     } else {
-        let text = "Nothing has changed, and nothing of it is in the way. When what is said below is mended, go on with the same \
-                    command, from the beginning:";
+        let text = "Nothing has changed, and nothing was left behind. Fix the error below, then start again with the \
+         same command:";
         (text.to_owned(), &[])
     };
     console::print_complaint("", &text);
@@ -38,7 +39,7 @@ pub(super) fn say_aftermath<E>(failure: &Failure<E>, refused: bool, directories:
     }
 }
 
-/// Prints a command as somebody types it.
+/// Prints a command as a person would type it.
 pub(super) fn print(words: &[String]) {
     for line in lines("$ dta", words, &|_| None) {
         console::say(&line);
@@ -56,7 +57,7 @@ fn command(in_the_way: &[&Path]) -> Vec<String> {
     })
 }
 
-/// The directory itself where it is missing or empty.
+/// An unused directory name: `path` itself if it is missing or empty.
 fn free(path: &Path) -> PathBuf {
     let is_free = |path: &Path| match std::fs::read_dir(path) {
         Ok(mut entries) => entries.next().is_none(),
@@ -99,7 +100,7 @@ fn lines(program: &str, words: &[String], instead: &dyn Fn(&str) -> Option<Strin
     lines
 }
 
-/// A word, or the value of `--flag=value`, as a shell takes it, with another directory in its place.
+/// Quotes a word, or the value of `--flag=value`, for a shell, and substitutes the directory that `instead` returns.
 fn exchanged(word: &str, instead: &dyn Fn(&str) -> Option<String>) -> String {
     if let Some((flag, value)) = word.split_once('=')
         && flag.starts_with("--")

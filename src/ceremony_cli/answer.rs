@@ -25,8 +25,9 @@ const PURPOSE: Needed = Needed {
 
 /// Answer a request that an operator sent you.
 ///
-/// It works on any machine, without socket or network. The request says what it is for: unlock, drill, reshare, hsm-add or
-/// hsm-remove. You type that word before any key is opened. Answer only what you were told of.
+/// It works on any machine, without a socket or network. The request states its purpose: unlock, drill, reshare,
+/// hsm-add or hsm-remove. You type that word before any key is opened. Answer only requests that you were told to
+/// expect.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  \
     dta answer request.txt --out answer.txt --share 5eed...-1-2-1.share --holder-key alice.holder\n  \
@@ -35,7 +36,7 @@ pub(crate) struct AnswerArgs {
     /// The request (`-`: standard input).
     #[arg(value_name = "FILE")]
     request: PathBuf,
-    /// What you were told it is for; asked on a terminal.
+    /// The purpose that you were told. By default the tool prompts for it on a terminal.
     #[arg(long, value_name = "WORD")]
     purpose: Option<SessionPurpose>,
     /// The plan that you reviewed, for a reshare or a change of HSMs.
@@ -47,25 +48,25 @@ pub(crate) struct AnswerArgs {
     /// Take the key's passphrase from the first line of this file.
     #[arg(long, value_name = "FILE")]
     passphrase_file: Option<PathBuf>,
-    /// Your share of the set in force. A change of HSMs does not open it.
+    /// Your share of the current set. A change of HSMs does not open it.
     #[arg(long, value_name = "FILE")]
     share: Option<PathBuf>,
-    /// The share on paper instead: a file with its words or its scanned QR code; `-` to type them.
+    /// Use a paper share instead: a file with its words or its scanned QR code, or `-` to type the words.
     #[arg(long, value_name = "FILE", conflicts_with = "share")]
     paper: Option<PathBuf>,
     /// Take the PIN of that share from the first line of this file.
     #[arg(long, value_name = "FILE")]
     pin_file: Option<PathBuf>,
-    /// Keep what you have seen of the authority in this file, and not beside the key.
+    /// Keep the record of what you have seen of the authority in this file, instead of next to the key.
     #[arg(long, value_name = "FILE")]
     seen: Option<PathBuf>,
-    /// Write the answer into this new file instead of to standard output.
+    /// Write the answer to this new file instead of standard output.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
     /// Print one JSON object.
     #[arg(long)]
     json: bool,
-    /// Where your new share is written; made if missing.
+    /// The directory for your new share; created if missing.
     #[arg(long, value_name = "DIR", default_value = ".", help_heading = RESHARE)]
     dir: PathBuf,
     /// The PIN file for one copy of your new share, such as dave:2=FILE; repeat for each.
@@ -74,10 +75,11 @@ pub(crate) struct AnswerArgs {
     /// Make one copy on paper, such as dave:2=paper; repeat for each.
     #[arg(long, value_name = "HOLDER:[SET:]COPY=MEDIUM", help_heading = RESHARE)]
     onto: Vec<ForCopy<Medium>>,
-    /// Where the scan of such a page will be; it is waited for, 10 minutes at most. Without it you type the words.
+    /// The file that will hold the scan of such a page. The tool waits up to 10 minutes for it. By default you type the
+    /// words.
     #[arg(long, value_name = "HOLDER:[SET:]COPY=FILE", requires = "onto", help_heading = RESHARE)]
     paper_readback: Vec<ForCopy<PathBuf>>,
-    /// Sign that this new holder need not confirm.
+    /// Sign a waiver, so that this new holder need not confirm.
     #[arg(long, value_name = "NAME", help_heading = RESHARE)]
     waive: Vec<String>,
 }
@@ -108,7 +110,7 @@ pub(crate) fn run_answer(args: &AnswerArgs) -> CliResult {
 
 impl AnswerArgs {
     fn give_share(&self, request: &SessionRequest) -> CliResult {
-        // Any other purpose comes with a plan. In this armour it is refused, as one that is not `unlock`.
+        // Every other purpose comes with a plan. In this armour it is refused later, because it is not `unlock`.
         let purpose = match request.session.session.purpose {
             SessionPurpose::Drill => SessionPurpose::Drill,
             _ => SessionPurpose::Unlock,
@@ -121,9 +123,9 @@ impl AnswerArgs {
         let source = ShareArgs::first_of(&self.given()).ok_or_else(|| {
             CliError::new(
                 Exit::Usage,
-                format!("the request is for {purpose}, which takes your share"),
+                format!("the request is for {purpose}, which needs your share"),
             )
-            .with_remedy(Some("pass --share FILE, or --paper - to type a page"))
+            .with_remedy(Some("pass --share FILE, or --paper - to type in a paper share"))
         })?;
         self.confirm(purpose, &request.chain)?;
         let giver = Giver {
@@ -137,19 +139,19 @@ impl AnswerArgs {
         giver.write_answer(&source)
     }
 
-    /// Has the holder name the purpose. The node key's signature on it is checked with the rest of the request.
+    /// Asks the holder to name the purpose. The node key's signature on it is checked with the rest of the request.
     fn confirm(&self, purpose: SessionPurpose, chain: &ManifestChain) -> CliResult {
         match self.purpose {
             Some(told) if told == purpose => return Ok(()),
             Some(told) => {
                 return Err(not_as_told(format!(
-                    "the request is for {purpose}, and you were told {told}"
+                    "the request is for {purpose}, but you were told {told}"
                 )));
             }
             None => {}
         }
         tell(&format!(
-            "This request of {} is for: {purpose}. {}",
+            "This request from {} is for: {purpose}. {}",
             chain.current().authority,
             purpose.meaning()
         ))?;
@@ -158,14 +160,14 @@ impl AnswerArgs {
         match typed.eq_ignore_ascii_case(purpose.as_str()) {
             true => Ok(()),
             false => Err(not_as_told(format!(
-                "the request is for {purpose}, and you typed something else"
+                "the request is for {purpose}, but you typed something else"
             ))),
         }
     }
 
     fn with_plan(&self) -> CliResult<Answering<'_>> {
         let plan = self.plan.as_deref().ok_or_else(|| {
-            CliError::new(Exit::Usage, "a plan belongs to this request")
+            CliError::new(Exit::Usage, "this request needs a plan")
                 .with_remedy(Some("pass --plan with the file that you reviewed"))
         })?;
         Ok(Answering {
@@ -203,6 +205,6 @@ impl AnswerArgs {
 
 fn not_as_told(message: String) -> CliError {
     CliError::new(Exit::Refused, message).with_remedy(Some(
-        "nothing was opened; ask the operator what it is for before you answer",
+        "nothing was opened; ask the operator what the request is for before you answer",
     ))
 }

@@ -1,4 +1,4 @@
-//! What every answer of a holder has in common, whatever its purpose: what the holder brings, is shown, and sends back.
+//! The parts that all holders' answers share: the holder's inputs, what the holder sees, and the reply.
 
 use std::fmt::Display;
 use std::path::Path;
@@ -20,7 +20,7 @@ use super::copy_args::ForCopies;
 use super::share_args::Given;
 use crate::term::{CliError, CliResult, Exit, print_json};
 
-/// One holder who answers a proposal, with what the command line names.
+/// A holder who answers a proposal, with their command-line arguments.
 pub(super) struct Answering<'a> {
     /// The plan that the holder has reviewed.
     pub(super) plan: &'a Path,
@@ -36,7 +36,7 @@ pub(super) struct Answering<'a> {
 }
 
 impl Answering<'_> {
-    /// Whether a person is there to be asked. Passing a passphrase file answers all questions.
+    /// Whether to prompt. Passing a passphrase file answers all questions.
     pub(super) fn asks(&self) -> bool {
         self.given.passphrase_files.is_empty() && console::can_ask()
     }
@@ -55,13 +55,14 @@ impl Answering<'_> {
 /// Where an answer goes.
 #[derive(Clone, Copy)]
 pub(super) struct Outbox<'a> {
-    /// A new file; standard output without one.
+    /// A new file, or `None` for standard output.
     pub(super) file: Option<&'a Path>,
     pub(super) json: bool,
 }
 
 impl Outbox<'_> {
-    /// Delivers the armoured `text`. A program gets the members of `report` with it, a person the `advice` about the file.
+    /// Delivers the armoured `text`. With `--json` it adds the members of `report`. Otherwise it prints `advice` about
+    /// the file.
     pub(super) fn deliver(
         self,
         text: &str,
@@ -132,7 +133,7 @@ pub(super) fn describe(recognised: &Recognised<'_>, own: Option<&Holder>) -> Vec
     let mut lines = console::wrapped("", &asks);
     lines.push(format!("  authority {}", session.authority_id));
     if recognised.is_first() {
-        // It is compared with what the ceremony's papers say, often by telephone.
+        // Holders compare it with the ceremony's papers, often by telephone.
         let read_out = words::lines_of_hash(session.authority_id.as_bytes());
         lines.extend(read_out.iter().map(|line| format!("            {line}")));
     }
@@ -147,7 +148,7 @@ pub(super) fn describe(recognised: &Recognised<'_>, own: Option<&Holder>) -> Vec
     }
     lines.push(format!("  program   {}", session.binary));
     lines.push(format!("  config    {}", session.config));
-    lines.push("            both as the node itself reports them".to_owned());
+    lines.push("            both as reported by the node itself".to_owned());
     lines.push(format!("  until     {}", session.expires));
     for holder in recognised.roster() {
         let you = if own.is_some_and(|own| own.index == holder.index) {
@@ -160,7 +161,7 @@ pub(super) fn describe(recognised: &Recognised<'_>, own: Option<&Holder>) -> Vec
     lines
 }
 
-/// Who asked for what, for a program: the session's own words, and what the holder should notice.
+/// The request for `--json`: the session's fields and the notes for the holder.
 pub(super) fn asked(recognised: &Recognised<'_>) -> Value {
     let (session, before) = (recognised.session(), recognised.earlier_report());
     json!({
@@ -176,17 +177,17 @@ pub(super) fn asked(recognised: &Recognised<'_>) -> Value {
     })
 }
 
-/// What the holder should notice.
+/// Warnings and changes to show to the holder.
 pub(super) fn notes(recognised: &Recognised<'_>) -> Vec<String> {
     let mut notes: Vec<_> = recognised.notice().into_iter().collect();
     let change = recognised.roster_change().unwrap_or_default();
     for name in change.gone {
         notes.push(format!(
-            "No holder any more since you answered last: {name}"
+            "Holder removed since your last answer: {name}"
         ));
     }
     for name in change.new {
-        notes.push(format!("New holder since you answered last: {name}"));
+        notes.push(format!("New holder since your last answer: {name}"));
     }
     if let Some(before) = recognised.earlier_report() {
         let (session, now) = (recognised.session(), recognised.self_report());
@@ -196,8 +197,8 @@ pub(super) fn notes(recognised: &Recognised<'_>) -> Vec<String> {
         ];
         for (what, before, _) in parts.iter().filter(|(_, before, now)| before != now) {
             notes.push(format!(
-                "The {what} of {} is another one than when you answered last, when it was {before}. If no operator has \
-                 announced that, ask before you answer.",
+                "The {what} of {} has changed since your last answer, when it was {before}. If no operator announced \
+                 this change, ask before you answer.",
                 session.node
             ));
         }

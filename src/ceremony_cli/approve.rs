@@ -16,18 +16,20 @@ use crate::cli::customers::{read_order_text, with_dates};
 use crate::cli::plan_file::PlanFile;
 use crate::term::{CliError, CliResult, Exit, print_json};
 
-/// Sign a plan as one of its approvers: shows what it says and its hash, and writes PLANHASH-NAME.approval.
+/// Sign a plan as one of its approvers. Shows the plan and its hash, and writes PLANHASH-NAME.approval.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Example: dta ceremony approve plan.toml --holder-key xena.holder\n\nCompare the hash with the other \
-                  approvers: read out the words. `dta ceremony run`, `reshare` and `dta hsm add` take \
-                  each file by --approval.\n\nAn order for a customer's key:\n  \
-                  dta ceremony approve acme.key-order --of plan.toml --holder-key xena.holder"
+    after_help = "Example: dta ceremony approve plan.toml --holder-key xena.holder\n\
+     \n\
+     Read out the words to compare the hash with the other approvers. Pass each approval to `dta ceremony run`, \
+     `reshare` or `dta hsm add` with --approval.\n\
+     \n\
+     An order for a customer's key:\n  dta ceremony approve acme.key-order --of plan.toml --holder-key xena.holder"
 )]
 pub(crate) struct ApproveArgs {
     /// The plan; or, with --of, the order for a customer's key.
     plan: PathBuf,
-    /// The plan of the last founding, recovery or reshare, whose approvers are to approve the order.
+    /// The plan of the last founding, recovery or reshare. Its approvers approve the order.
     #[arg(long, value_name = "PLAN")]
     of: Option<PathBuf>,
     /// The approver's key file, as made by `dta holder new`.
@@ -36,7 +38,7 @@ pub(crate) struct ApproveArgs {
     /// Take the key's passphrase from the first line of this file.
     #[arg(long, value_name = "FILE")]
     passphrase_file: Option<PathBuf>,
-    /// Approve the plan without the line ends and blanks that an editor or a mail added.
+    /// Approve the plan without the line endings and spaces that an editor or mail program added.
     #[arg(long)]
     tidy: bool,
     /// Where to write the approval.
@@ -47,7 +49,7 @@ pub(crate) struct ApproveArgs {
     json: bool,
 }
 
-/// Say a hash in 24 words, or turn 24 words into the hash.
+/// Convert a hash to 24 words, or 24 words to the hash.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Example: dta ceremony words 93cab889e2c52cb6c5663921bbd2cacf4a30883ee4eb26a49dbac796de84a2c6"
@@ -95,7 +97,7 @@ fn approve_order(args: &ApproveArgs, plan: &Path) -> CliResult {
                 .with_remedy(Some(remedy))
         })?;
     let AnyPlan::Ceremony(plan) = PlanFile::read(plan)?.any_plan(args.json)? else {
-        let error = "a plan of a change of HSMs names no approvers of keys";
+        let error = "a plan for a change of HSMs names no approvers for keys";
         let remedy = "name the plan of the last founding, recovery or reshare";
         return Err(CliError::new(Exit::Refused, error).with_remedy(Some(remedy)));
     };

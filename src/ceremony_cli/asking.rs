@@ -17,7 +17,7 @@ use crate::cli::socket::{SocketArgs, manifest_chain, problem_error};
 use crate::operator::{Op, SessionReply, ShareReply};
 use crate::term::{CliError, CliResult, Exit, print_json};
 
-/// The open session with the manifests that prove who asks; opens one if there is none.
+/// Joins the open session, or opens one. Returns it with the manifests that authenticate the authority.
 pub(super) fn open_or_join(socket: &SocketArgs) -> CliResult<SessionRequest> {
     let first: Result<SessionReply, Problem> = socket.ask(Op::SessionGet {})?;
     let reply = match first {
@@ -56,7 +56,7 @@ pub(super) fn open(minutes: Option<u16>) -> Op {
     Op::SessionOpen { purpose, minutes }
 }
 
-/// Gives an answer to the session that it is for.
+/// Submits an answer to its session.
 pub(super) fn give(
     socket: &SocketArgs,
     session: &SignedSession,
@@ -68,14 +68,14 @@ pub(super) fn give(
     })
 }
 
-/// The manifests of the reply to a session, and both as a request.
+/// Combines a session reply and its manifests into a request.
 pub(super) fn read(socket: &SocketArgs, reply: SessionReply) -> CliResult<SessionRequest> {
     let session = reply.session;
     let chain = manifest_chain(socket)?;
     Ok(SessionRequest { session, chain })
 }
 
-/// What an authority asks its holders in a reshare or a change of HSMs, as it came over the operator socket.
+/// An authority's request for a reshare or a change of HSMs, as received over the operator socket.
 pub(super) struct Asking<'a> {
     pub(super) session: &'a SignedSession,
     pub(super) proposal: &'a SignedProposal,
@@ -84,7 +84,7 @@ pub(super) struct Asking<'a> {
     pub(super) shares: &'a [String],
 }
 
-/// The same as it travels, with the authority's manifests, verified.
+/// Builds the request for holders, with the authority's verified manifests.
 pub(super) fn request_from(socket: &SocketArgs, asking: Asking<'_>) -> CliResult<ChangeRequest> {
     Ok(ChangeRequest {
         session: asking.session.clone(),
@@ -96,7 +96,7 @@ pub(super) fn request_from(socket: &SocketArgs, asking: Asking<'_>) -> CliResult
     })
 }
 
-/// Writes what an authority asks as text, for holders elsewhere, and says until when it takes answers.
+/// Writes the request as text for remote holders, and prints the deadline for answers.
 pub(super) fn write_request_file(
     out: &Path,
     (armour, until): (&str, Timestamp),
@@ -107,7 +107,7 @@ pub(super) fn write_request_file(
         return print_json(&json!({ "request_file": out }));
     }
     println!(
-        "{} is written; answers must be here by {until}",
+        "Wrote {}; answers must arrive by {until}",
         out.display()
     );
     Ok(())
@@ -115,20 +115,20 @@ pub(super) fn write_request_file(
 
 /// Asks the person at the terminal to confirm what is on the screen.
 pub(super) fn agree() -> CliResult {
-    if console::ask_yes("Go on?")? {
+    if console::ask_yes("Continue?")? {
         return Ok(());
     }
     Err(CliError::new(Exit::Refused, "you did not answer"))
 }
 
-/// Lines for the holder, on standard error: standard output may be the answer.
+/// Prints lines for the holder on standard error, because standard output may carry the answer.
 pub(super) fn tell_lines(lines: &[String]) -> CliResult {
     let told = |line: &String| writeln!(std::io::stderr(), "{line}");
     let told = lines.iter().try_for_each(told);
     told.map_err(|error| CliError::new(Exit::Failed, error))
 }
 
-/// The same for a text, broken to the width of a screen.
+/// Prints text for the holder on standard error, wrapped to the screen width.
 pub(super) fn tell(text: &str) -> CliResult {
     tell_lines(&console::wrapped("", text))
 }

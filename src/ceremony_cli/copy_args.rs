@@ -25,7 +25,7 @@ pub(super) struct ForCopy<T> {
     value: T,
 }
 
-/// What a copy is made of.
+/// The medium of a copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(super) enum Medium {
     /// SETID-EPOCH-INDEX-COPY.share
@@ -79,7 +79,7 @@ pub(super) enum Dealt<'a> {
 }
 
 impl<T> ForCopy<T> {
-    /// The copy that it is about.
+    /// The copy that this argument refers to.
     fn copy_of(&self, dealt: Dealt<'_>) -> CliResult<CopyName> {
         match (dealt, self.set) {
             (Dealt::Planned(plan), _) => self.copy_in(plan),
@@ -95,7 +95,7 @@ impl<T> ForCopy<T> {
         }
     }
 
-    /// The copy that it is about: of the set that is named, else of the only one in which the holder is.
+    /// The copy that this argument refers to: in the named set, or else in the holder's only set.
     fn copy_in(&self, plan: &Plan) -> CliResult<CopyName> {
         let fits = |(kind, set): &(SetKind, &SetPlan)| {
             let mut holders = set.holders.iter();
@@ -115,10 +115,10 @@ impl<T> ForCopy<T> {
             }
             (None, _) => (
                 format!("the plan has no copy {copy} of a share for {holder}"),
-                "see `copies` and the holders' names in the plan",
+                "check `copies` and the holders' names in the plan",
             ),
             (Some(one), Some(other)) => (
-                format!("{holder} has shares of the {one} and of the {other} set"),
+                format!("{holder} holds shares of both the {one} and the {other} set"),
                 "name the set: HOLDER:SET:COPY=VALUE",
             ),
         };
@@ -130,7 +130,7 @@ fn usage(message: String, remedy: &'static str) -> CliError {
     CliError::new(Exit::Usage, message).with_remedy(Some(remedy))
 }
 
-/// Reads the PINs; one for a copy that the plan does not have is refused.
+/// Reads the PINs. Refuses a PIN for a copy that is not in the plan.
 pub(super) fn pins(given: &[ForCopy<PathBuf>], dealt: Dealt<'_>) -> CliResult<Vec<PinAtHand>> {
     let read = |given: &ForCopy<PathBuf>| -> CliResult<PinAtHand> {
         let copy = given.copy_of(dealt)?;
@@ -144,23 +144,23 @@ pub(super) fn pins(given: &[ForCopy<PathBuf>], dealt: Dealt<'_>) -> CliResult<Ve
     given.iter().map(read).collect()
 }
 
-/// How the copies of new shares are made: by what was given for each, and by what its holder chose.
+/// The settings for each copy of the new shares, from the command line and from the holder's choices.
 pub(super) struct NewCopies {
     pins: Vec<PinAtHand>,
     pub(super) papers: OnPaper,
 }
 
-/// Somebody's place in a set that a plan deals.
+/// A holder's slot in a set that a plan deals.
 pub(super) struct NewSlot {
     pub(super) holder: HolderName,
     pub(super) set: SetKind,
     index: ShareIndex,
-    /// How many copies there are of the share.
+    /// The number of copies of the share.
     copies: u8,
 }
 
 impl NewSlot {
-    /// Every place of this key's holder.
+    /// All slots of this key's holder.
     pub(super) fn of(plan: &Plan, key: &HolderKey) -> Vec<Self> {
         let slot = |(kind, set): (SetKind, &SetPlan)| {
             let mut slots = set.threshold.indexes().zip(&set.holders);
@@ -184,7 +184,7 @@ impl NewSlot {
     }
 }
 
-/// What was given for copies of new shares.
+/// The command-line arguments for copies of new shares.
 #[derive(Clone, Copy, Default)]
 pub(super) struct ForCopies<'a> {
     pub(super) pin_files: &'a [ForCopy<PathBuf>],
@@ -193,8 +193,8 @@ pub(super) struct ForCopies<'a> {
 }
 
 impl NewCopies {
-    /// Reads the PIN files. What is of a copy that the plan does not have is refused, and so is a page that nobody reads back
-    /// where nobody can be asked.
+    /// Reads the PIN files. Refuses arguments for a copy that is not in the plan. If prompting is impossible, also
+    /// refuses a page without a scan.
     pub(super) fn read(given: ForCopies<'_>, plan: &Plan, ask: bool) -> CliResult<Self> {
         let dealt = Dealt::Planned(plan);
         Ok(Self {
@@ -208,7 +208,7 @@ impl NewCopies {
         slot.copies().all(|copy| self.pin(&copy).is_some())
     }
 
-    /// Has the holder, who sits at the terminal, choose a PIN for each copy of their own new share that has none yet.
+    /// Asks the holder at the terminal to choose a PIN for each copy of their new share that has none yet.
     pub(super) fn choose_pins(&mut self, slot: &NewSlot) -> CliResult {
         if self.has_pins(slot) {
             return Ok(());
@@ -234,7 +234,7 @@ impl NewCopies {
         Ok(())
     }
 
-    /// Whether a copy of this holder's share comes back from its print by the keyboard.
+    /// Whether this holder must type a copy back in from its printout.
     pub(super) fn is_typed_back(&self, set: SetKind, holder: &str) -> bool {
         self.papers
             .unscanned()
@@ -249,7 +249,7 @@ impl NewCopies {
     }
 }
 
-/// The copies that are to be on paper.
+/// The copies to make on paper.
 pub(super) fn on_paper(given: &[ForCopy<Medium>], dealt: Dealt<'_>) -> CliResult<Vec<CopyName>> {
     let mut papers = Vec::new();
     for copy in given {
@@ -261,7 +261,7 @@ pub(super) fn on_paper(given: &[ForCopy<Medium>], dealt: Dealt<'_>) -> CliResult
     Ok(papers)
 }
 
-/// The copies on paper. Unless `ask` says that somebody can type them back, each needs a scan.
+/// The copies on paper. Each needs a scan, unless `ask` is set and somebody can type it back in.
 pub(super) fn papers(
     onto: &[ForCopy<Medium>],
     scans: &[ForCopy<PathBuf>],
@@ -273,14 +273,14 @@ pub(super) fn papers(
     let papers = OnPaper { copies, scans };
     if !ask && let Some(CopyName { holder, number, .. }) = papers.unscanned().next() {
         return Err(usage(
-            format!("nobody reads copy {number} of {holder} back from its print"),
-            "pass --paper-readback HOLDER:COPY=FILE, where a scan of the page will be",
+            format!("nobody can read back the printout of copy {number} for {holder}"),
+            "pass --paper-readback HOLDER:COPY=FILE with the file that will hold the scan of the page",
         ));
     }
     Ok(papers)
 }
 
-/// A holder makes a copy of their own share. A page that does not come back from its print is taken away again.
+/// Makes a copy of a holder's own share. Deletes a page whose printout does not read back.
 pub(super) fn make_own(
     copy: &NewCopy<'_>,
     written: &mut Vec<PathBuf>,
@@ -302,7 +302,7 @@ pub(super) fn make_own(
         }
         HandOverError::Differs(path) => {
             let message = format!(
-                "{} was written and does not read back as the same share",
+                "{} was written but does not read back as the same share",
                 path.display()
             );
             CliError::new(Exit::Failed, message).with_remedy(Some("use another medium"))
@@ -310,7 +310,7 @@ pub(super) fn make_own(
     })
 }
 
-/// The scans, each of a copy on paper.
+/// The scans. Each must belong to a copy on paper.
 fn scans_of(
     papers: &[CopyName],
     scans: &[ForCopy<PathBuf>],
@@ -322,7 +322,7 @@ fn scans_of(
         if !papers.contains(&copy) {
             let CopyName { holder, number, .. } = copy;
             return Err(usage(
-                format!("--paper-readback {holder}:{number} is of a copy that is not on paper"),
+                format!("--paper-readback {holder}:{number} refers to a copy that is not on paper"),
                 "pass --onto HOLDER:COPY=paper for it, too",
             ));
         }

@@ -12,20 +12,22 @@ use super::share_args::open_keys;
 use crate::ceremony_cli::copy_args::Dealt;
 use crate::term::CliResult;
 
-/// Who is here, and what their copies are.
+/// The holders who are present, and the settings for their copies.
 #[derive(Debug, clap::Args)]
 pub(super) struct DealArgs {
-    /// An approver's signature on this very plan, from `dta ceremony approve`; repeat for each, or name their directory.
+    /// An approver's signature on this exact plan, from `dta ceremony approve`; repeat for each, or pass their
+    /// directory.
     #[arg(long = "approval", value_name = "FILE|DIR")]
     pub(super) approvals: Vec<PathBuf>,
-    /// The key file of a holder who is here; repeat for each. Without it everybody is asked on the terminal.
+    /// The key file of a holder who is present; repeat for each. By default the tool prompts every holder on the
+    /// terminal.
     #[arg(long = "holder-key", value_name = "FILE")]
     holder_keys: Vec<PathBuf>,
-    /// The passphrase file of the --holder-key at the same place; repeat for each.
+    /// The passphrase file for each --holder-key, in the same order.
     #[arg(long = "passphrase-file", value_name = "FILE")]
     passphrase_files: Vec<PathBuf>,
-    /// The PIN file for one copy of one new share, such as alice:2=FILE; repeat for each. Copies without one have no PIN.
-    /// For somebody who gets shares of two sets name the set: alice:domain:2=FILE.
+    /// The PIN file for one copy of one new share, such as alice:2=FILE; repeat for each. Copies without one have no
+    /// PIN. If a holder gets shares of two sets, name the set: alice:domain:2=FILE.
     #[arg(
         long = "pin-file",
         value_name = "HOLDER:[SET:]COPY=FILE",
@@ -39,8 +41,8 @@ pub(super) struct DealArgs {
         requires = "holder_keys"
     )]
     onto: Vec<ForCopy<Medium>>,
-    /// Where the scan of a page that --onto asks for will be, such as alice:2=scan.txt. It is waited for, 10 minutes at most,
-    /// after the page was written; put it there in one piece. Repeat for each page.
+    /// The file that will hold the scan of an --onto page, such as alice:2=scan.txt; repeat for each page. After
+    /// writing the page, the tool waits up to 10 minutes for it. Move the file there only when it is complete.
     #[arg(
         long = "paper-readback",
         value_name = "HOLDER:[SET:]COPY=FILE",
@@ -49,12 +51,12 @@ pub(super) struct DealArgs {
     paper_readbacks: Vec<ForCopy<PathBuf>>,
 }
 
-/// The desk of people who passed everything on the command line.
+/// The desk for holders who passed everything on the command line.
 type AtHand = KeysAtHand<fn() -> Timestamp>;
 
 impl DealArgs {
-    /// The desk of those who are here; nothing where everybody is to be asked. All keys are opened before anything is made, so
-    /// a wrong passphrase costs nothing.
+    /// The desk for the holders on the command line, or `None` if everybody must be prompted. Opens all keys before
+    /// anything is created, so a wrong passphrase costs nothing.
     pub(super) fn desk(&self, plan: &Plan, json: bool) -> CliResult<Option<AtHand>> {
         if self.holder_keys.is_empty() {
             return Ok(None);

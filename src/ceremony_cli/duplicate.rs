@@ -13,9 +13,10 @@ use super::copy_args::{Medium, make_own};
 use super::share_args::ShareArgs;
 use crate::term::{CliError, CliResult, Exit, print_json};
 
-/// Make one more copy of your own share, with a PIN of its own or none, as a file or on paper.
+/// Make another copy of your share, as a file or on paper, with its own PIN or none.
 ///
-/// It is the same share: both copies count once. Every copy is read back before this says that it is done.
+/// It is the same share, so all copies together count only once. The tool reads the copy back before it reports
+/// success.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  \
     dta holder duplicate --share 5eed...-1-2-1.share --holder-key alice.holder --copy 2\n  \
@@ -34,17 +35,17 @@ pub(crate) struct DuplicateArgs {
     /// The number of the new copy; the ceremony made copy 1.
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u8).range(2..=99))]
     copy: u8,
-    /// What the new copy is made of.
+    /// The medium of the new copy.
     #[arg(long, value_enum, default_value_t = Medium::File)]
     onto: Medium,
-    /// Put the new copy under the PIN (4 to 48 digits) or passphrase in this file.
+    /// Protect the new copy with the PIN (4 to 48 digits) or passphrase in this file.
     #[arg(long, value_name = "FILE")]
     new_pin_file: Option<PathBuf>,
-    /// On paper: under the new passphrase alone, so that the page opens without the holder's key file.
+    /// On paper: protect the page with the new passphrase only, so that it opens without the holder's key file.
     #[arg(long)]
     without_key: bool,
-    /// On paper: read the page back from this file, a scan of its print, instead of from the keyboard. It is waited for, 10
-    /// minutes at most, after the page was written; put it there in one piece.
+    /// On paper: read the page back from a scan of the printout in this file, instead of from the keyboard. After
+    /// writing the page, the tool waits up to 10 minutes for it. Move the file there only when it is complete.
     #[arg(long, value_name = "FILE")]
     paper_readback: Option<PathBuf>,
     /// Where to write it.
@@ -89,14 +90,14 @@ pub(super) fn run_duplicate(args: DuplicateArgs) -> CliResult {
         println!("{}", path.display());
     }
     println!(
-        "copy {} of share {} is read back; it and the others count once",
+        "read back copy {} of share {}; all copies together count once",
         args.copy,
         share.share().index()
     );
     Ok(())
 }
 
-/// From the file, or asked for where a person types the passphrase, too.
+/// Reads the new PIN from its file, or prompts for it if the passphrase was typed too.
 fn new_pin(args: &DuplicateArgs, holder: &HolderSecrets) -> CliResult<Option<SharePin>> {
     let name = holder.name().as_str();
     let pin = match &args.new_pin_file {
@@ -107,19 +108,19 @@ fn new_pin(args: &DuplicateArgs, holder: &HolderSecrets) -> CliResult<Option<Sha
     if pin.as_ref().is_some_and(SharePin::is_digits) && !args.json {
         screens::print_wrapped(
             "note: ",
-            "digits are a confirmation; they protect nothing once this copy and your key file are both stolen.",
+            "a numeric PIN is only a confirmation; it protects nothing if both this copy and your key file are stolen.",
         );
     }
     Ok(pin)
 }
 
-/// The page must come back from its print before it is a copy.
+/// A page counts as a copy only after its printout has been read back.
 fn read_back(args: &DuplicateArgs, files: &PageFiles) -> CliResult<Page> {
     let back = match &args.paper_readback {
         Some(scan) => {
             if files.paths().contains(&scan.as_path()) {
                 let message = format!(
-                    "{} is the page itself, not a scan of its print",
+                    "{} is the page itself, not a scan of the printout",
                     scan.display()
                 );
                 let remedy = "name the file that the scanner will write";
@@ -127,7 +128,7 @@ fn read_back(args: &DuplicateArgs, files: &PageFiles) -> CliResult<Page> {
             }
             if !args.json {
                 screens::print_page(files);
-                screens::print_wrapped("", &format!("Its scan is waited for: {}", scan.display()));
+                screens::print_wrapped("", &format!("Waiting for its scan: {}", scan.display()));
             }
             wait_for_scan(scan)?;
             paper::read(scan)?

@@ -1,4 +1,4 @@
-//! Which exit code and which remedy belongs to which error of `ceremony`.
+//! Maps the errors of `ceremony` to exit codes and remedies.
 
 use audit::{CheckpointError, OpenError, VerifyError};
 use ceremony::admin::AdminError;
@@ -26,7 +26,8 @@ use state::backup::RestoreError as RestoreStateError;
 
 use crate::term::{CliError, Exit};
 
-/// Makes a [`CliError`] of each: its exit code by a function of the error, its remedy by its own method.
+/// Converts each error type to a [`CliError`]. A function picks the exit code, and the error's own method supplies the
+/// remedy.
 macro_rules! into_cli_error {
     ($($error:ty => $exit:expr),+ $(,)?) => {
         $(impl From<$error> for CliError {
@@ -78,7 +79,7 @@ into_cli_error! {
     NoScript => |_| Exit::Refused,
 }
 
-/// An error of the HSM, which has no `From` of its own here: other commands map it differently.
+/// Converts an HSM error. This is not a `From`, because other commands map it differently.
 pub(crate) fn hsm_error(error: HsmError) -> CliError {
     let remedy = error.remedy();
     CliError::new(Exit::Hsm, error).with_remedy(remedy)

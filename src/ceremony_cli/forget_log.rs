@@ -1,4 +1,4 @@
-//! `dta holder forget-log`: go on with an authority whose audit log was lost and begun anew.
+//! `dta holder forget-log`: lets a holder answer an authority again after its audit log was lost and restarted.
 
 use std::path::PathBuf;
 
@@ -8,10 +8,11 @@ use serde_json::json;
 
 use crate::term::{CliError, CliResult, Exit, print_json};
 
-/// Forget the audit log that this holder was shown of an authority, and nothing else.
+/// Forget what this holder has seen of an authority's audit log. Nothing else changes.
 ///
-/// A holder's tool answers no authority that shows a shorter log than before: it was cut, or an old state was put back.
-/// Only a restore without the log begins it anew, and the operators announce that. Compare first with other holders.
+/// A holder's tool refuses an authority whose log is shorter than before, because that means the log was truncated or
+/// an old state was put back. Only a restore without the log starts a new log, and the operators announce that. Check
+/// with other holders first.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Example: dta holder forget-log --holder-key alice.holder \
@@ -38,7 +39,7 @@ pub(super) fn run_forget_log(args: &ForgetLogArgs) -> CliResult {
     let mut seen = memory.load()?;
     let Some(log) = seen.forget_log(args.authority) else {
         let error = format!(
-            "{} remembers no audit log of authority {}",
+            "{} has no record of the audit log of authority {}",
             args.holder_key.display(),
             args.authority
         );

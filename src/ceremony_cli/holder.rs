@@ -14,13 +14,13 @@ use serde_json::json;
 use super::share_args::read_page;
 use crate::term::{CliError, CliResult, Exit, print_json};
 
-/// An identity file is never longer, in bytes.
+/// The size limit of an identity file, in bytes.
 const LONGEST_IDENTITY: u64 = 16 * 1024;
 
-/// A chain of manifests is never longer, in bytes.
+/// The size limit of a manifest chain, in bytes.
 const LONGEST_CHAIN: u64 = 4 * 1024 * 1024;
 
-/// Make a holder's key: NAME.holder (secret, mode 0600) and NAME.holder.pub (public, for the plan).
+/// Create a holder's key: NAME.holder (secret, mode 0600) and NAME.holder.pub (public, for the plan).
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  dta holder new alice --dir /media/alice\n  \
@@ -35,10 +35,11 @@ pub(crate) struct NewArgs {
     /// Take the passphrase from the first line of this file instead of asking twice.
     #[arg(long, value_name = "FILE")]
     passphrase_file: Option<PathBuf>,
-    /// Have shares sealed to this recipient of an age plugin, such as age1yubikey1... or age1tag1..., instead of a key in the file.
+    /// Seal shares to this age plugin recipient, such as age1yubikey1... or age1tag1..., instead of to a key in the
+    /// file.
     #[arg(long, requires = "identity_file")]
     recipient: Option<ShareRecipient>,
-    /// The file with the plugin's identity (AGE-PLUGIN-...) that opens what is sealed to --recipient.
+    /// The file with the plugin's identity (AGE-PLUGIN-...) for --recipient.
     #[arg(long, value_name = "FILE", requires = "recipient")]
     identity_file: Option<PathBuf>,
     /// Print one JSON object.
@@ -46,10 +47,10 @@ pub(crate) struct NewArgs {
     json: bool,
 }
 
-/// Say what a file is: NAME.holder.pub, a share, or a share on paper. The share's value is never shown.
+/// Describe a NAME.holder.pub file, a share file or a paper share. The share's value is never shown.
 ///
-/// With the holder's key it says everything, without a PIN too; without the key, what can be seen from outside. Whether the PIN
-/// opens the share is known only when it is tried: --try-pin.
+/// With the holder's key it shows all details, even without the PIN. Without the key it shows only what is visible from
+/// outside. To check that the PIN opens the share, pass --try-pin.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  \
     dta holder inspect 5eed...-1-2-1.share --holder-key alice.holder --try-pin\n  \
@@ -58,7 +59,7 @@ pub(crate) struct InspectArgs {
     /// The file: NAME.holder.pub or a share.
     #[arg(required_unless_present = "paper")]
     file: Option<PathBuf>,
-    /// A share on paper instead: a file with the words of the page; `-` to type them.
+    /// Inspect a paper share instead: a file with its words, or `-` to type them.
     #[arg(long, value_name = "FILE", conflicts_with = "file")]
     paper: Option<PathBuf>,
     /// The key that the share is sealed to.
@@ -67,13 +68,13 @@ pub(crate) struct InspectArgs {
     /// Take the key's passphrase from the first line of this file.
     #[arg(long, value_name = "FILE", requires = "holder_key")]
     passphrase_file: Option<PathBuf>,
-    /// Ask for the share's PIN, and say whether it opens the share.
+    /// Ask for the share's PIN, and check that it opens the share.
     #[arg(long, requires = "holder_key")]
     try_pin: bool,
-    /// The same with the PIN in the first line of this file.
+    /// Like --try-pin, but take the PIN from the first line of this file.
     #[arg(long, value_name = "FILE", requires = "holder_key")]
     pin_file: Option<PathBuf>,
-    /// manifest.json, or a chain of manifests: it is then said what the share's set is for.
+    /// Use this manifest.json, or chain of manifests, to show what the share's set is for.
     #[arg(long, value_name = "FILE")]
     manifest: Option<PathBuf>,
     /// Print one JSON object.
@@ -102,8 +103,8 @@ pub(super) fn run_new(args: NewArgs) -> CliResult {
         }));
     }
     let told = [
-        (&secret, "secret: keep it, and never its passphrase with it"),
-        (&public, "public: give it to whoever writes the plan"),
+        (&secret, "secret: keep it apart from its passphrase"),
+        (&public, "public: give it to the plan's author"),
     ];
     for (path, what) in told {
         screens::print_wrapped("", &format!("{}  {what}", path.display()));
@@ -113,7 +114,7 @@ pub(super) fn run_new(args: NewArgs) -> CliResult {
     Ok(())
 }
 
-/// The first line of the identity file that is not a comment, with the recipient that it belongs to.
+/// The first non-comment line of the identity file, with its recipient.
 fn plugin_identity(args: &NewArgs) -> CliResult<Option<PluginIdentity>> {
     let (Some(recipient), Some(file)) = (&args.recipient, &args.identity_file) else {
         return Ok(None);
@@ -125,7 +126,7 @@ fn plugin_identity(args: &NewArgs) -> CliResult<Option<PluginIdentity>> {
         .map(Some)
         .map_err(|why| {
             CliError::new(Exit::Refused, format!("{}: {why}", file.display())).with_remedy(Some(
-                "pass what the plugin printed when it made the key, and its recipient",
+                "pass the identity that the plugin printed when it created the key, and its recipient",
             ))
         })
 }
@@ -199,13 +200,13 @@ fn show_outside(args: &InspectArgs, name: Option<ShareFileName>) -> CliResult {
     println!("a share, sealed to its holder; nothing was opened");
     match name {
         Some(name) => {
-            println!("by its name (which anybody can change):");
+            println!("according to its file name (which anybody can change):");
             println!("set       {}, epoch {}", name.set_id, name.epoch);
             println!("index     {}", name.index);
             println!("copy      {}", name.copy);
         }
         None => {
-            println!("its name says nothing; the ceremony called it SETID-EPOCH-INDEX-COPY.share")
+            println!("the file was renamed; the ceremony called it SETID-EPOCH-INDEX-COPY.share")
         }
     }
     println!("With --holder-key its holder can see the rest.");
@@ -267,7 +268,7 @@ fn show_share(args: &InspectArgs, medium: &str, copy: Option<u8>, unsealed: Unse
         }));
     }
     println!(
-        "share {} of {}, {} open",
+        "share {} of {}, {} needed",
         share.index,
         share.threshold.n(),
         share.threshold.m()
@@ -281,7 +282,7 @@ fn show_share(args: &InspectArgs, medium: &str, copy: Option<u8>, unsealed: Unse
     println!("authority {}", share.genesis);
     match copy {
         Some(copy) => println!("copy      {copy}, on {medium}"),
-        None => println!("copy      not said by its name, on {medium}"),
+        None => println!("copy      not in the file name, on {medium}"),
     }
     let pin = match (pin, opened) {
         (false, _) => "none",
@@ -292,7 +293,7 @@ fn show_share(args: &InspectArgs, medium: &str, copy: Option<u8>, unsealed: Unse
     Ok(())
 }
 
-/// What the share's set is for, by the manifest that was given.
+/// The kind of the share's set, according to `--manifest`.
 fn kind_of(args: &InspectArgs, share: &ShareHeader) -> CliResult<Option<SetKind>> {
     let Some(path) = &args.manifest else {
         return Ok(None);
@@ -309,20 +310,20 @@ fn kind_of(args: &InspectArgs, share: &ShareHeader) -> CliResult<Option<SetKind>
     let chain = chain.map_err(|error| refused(error.to_string(), error.remedy()))?;
     if chain.authority_id() != share.genesis {
         let why = format!(
-            "it is of authority {}, the share of {}",
+            "it belongs to authority {}, but the share belongs to {}",
             chain.authority_id(),
             share.genesis
         );
         return Err(refused(
             why,
-            "give the manifest of the share's own authority",
+            "pass the manifest of the share's own authority",
         ));
     }
     match chain.find_set(&share.set_id) {
         Some((kind, _)) => Ok(Some(kind)),
         None => Err(refused(
             format!("it does not describe set {}", share.set_id),
-            "give the whole chain, or the newest manifest; later admin sets stand in none",
+            "pass the whole chain, or the newest manifest; later admin sets appear in no manifest",
         )),
     }
 }

@@ -15,9 +15,10 @@ use super::failure::hsm_error;
 use super::spawn::{last_try, spawn_for_trial, spawn_officer};
 use crate::term::{CliError, CliResult, Exit, print_json};
 
-/// Say whether an HSM will do for a D-TA.
+/// Check whether an HSM is suitable for a D-TA.
 ///
-/// It makes throw-away objects and destroys them again. A wrong PIN costs one try. It exits with 5 if a line says FAIL.
+/// It creates temporary objects and then destroys them. A wrong PIN costs one try. It exits with 5 if any check reports
+/// FAIL.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  \
     dta hsm check --module /usr/lib/softhsm/libsofthsm2.so --token-label east --pin-file pin\n  \
@@ -38,10 +39,11 @@ pub(crate) struct CheckArgs {
     /// Take module, token and PIN file from this hsm.toml.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["module", "token_label", "token_serial", "pin_file"])]
     config: Option<PathBuf>,
-    /// The security officer's PIN, to try an admin set too. Both PINs are then set to what they are.
+    /// The security officer's PIN, to test support for an admin set too. The test sets both PINs to their current
+    /// values.
     #[arg(long, value_name = "FILE")]
     so_pin_file: Option<PathBuf>,
-    /// Offer a PIN even if the token says that one try is left.
+    /// Try a PIN even if the token reports that only one try is left.
     #[arg(long)]
     spend_last_try: bool,
     /// Print one JSON object.
@@ -60,7 +62,7 @@ pub(super) fn run(args: &CheckArgs) -> CliResult {
     let module = Config::read(&config).map_err(hsm_error)?.module;
     let (mut fitness, verdict) = match Trial::begin(&config, last_try(args.spend_last_try)) {
         Ok(trial) => trial.in_full(so_pin.as_ref()),
-        Err(error) => (unreached(&error), "Nothing could be tried on this HSM."),
+        Err(error) => (unreached(&error), "No checks could be run on this HSM."),
     };
     if fitness.findings.iter().all(|one| one.topic != "module") {
         fitness.findings.insert(
@@ -90,7 +92,8 @@ pub(super) fn run(args: &CheckArgs) -> CliResult {
 }
 
 impl CheckArgs {
-    /// An hsm.toml of the flags. It holds no secret, and the owner of the PIN file, who loads the module, must read it.
+    /// Writes an hsm.toml from the flags. It contains no secret, and must be readable by the PIN file's owner, who
+    /// loads the module.
     fn write_config(&self, directory: &Path) -> std::io::Result<PathBuf> {
         let whole = |path: &PathBuf| {
             path::absolute(path)
@@ -98,7 +101,7 @@ impl CheckArgs {
                 .display()
                 .to_string()
         };
-        // A bare name that is no file here is left to the loader.
+        // A bare name that is not a local file is left to the loader.
         let library = |path: &PathBuf| match path.exists() || path.components().count() > 1 {
             true => whole(path),
             false => path.display().to_string(),
@@ -145,7 +148,7 @@ impl<'a> Trial<'a> {
 
     pub(super) fn as_user(&self) -> Fitness {
         let mut fitness = Fitness::of(&self.child.client(), &self.info, None);
-        // Such a token names the chip's maker, so only the library tells.
+        // Such a token reports the chip's maker, so only the library's name identifies it.
         if self.module.to_string_lossy().contains("tpm2_pkcs11") {
             fitness.keeps_files("tpm2-pkcs11");
         }
@@ -163,17 +166,17 @@ impl<'a> Trial<'a> {
         }
     }
 
-    /// Every finding, and the sentence at the end.
+    /// All findings, and the closing verdict.
     fn in_full(&self, so_pin: Option<&Pin>) -> (Fitness, &'static str) {
         let mut fitness = self.as_user();
         let (will_do, of_user) = (fitness.will_do(), fitness.findings.len());
         self.as_officer(&mut fitness, so_pin);
         let verdict = match (will_do, fitness.will_do()) {
-            (false, _) => "This HSM will not do as it is.",
-            (true, false) => "As things stand, this HSM will do only without an admin set.",
-            (true, true) => "This HSM will do.",
+            (false, _) => "This HSM is not suitable as it is.",
+            (true, false) => "As it is, this HSM is suitable only without an admin set.",
+            (true, true) => "This HSM is suitable.",
         };
-        // Without the SO PIN nobody has asked for an admin set.
+        // No SO PIN means that the user does not want an admin set tested.
         if so_pin.is_none() {
             fitness.findings[of_user..]
                 .iter_mut()
@@ -186,7 +189,7 @@ impl<'a> Trial<'a> {
     }
 }
 
-/// The token for a plan, if it will do. What its owner should know goes to standard error.
+/// The token for a plan, if it is suitable. Warnings go to standard error.
 pub(super) fn choose(info: TokenInfo, fitness: &Fitness) -> CliResult<TokenChoice> {
     let token = TokenChoice {
         label: info.label,

@@ -43,53 +43,53 @@ pub(crate) use unlock::{UnlockArgs, run_unlock};
 
 use crate::term::CliResult;
 
-/// What a D-TA says that comes up without the log of before.
-const REVOCATIONS_LOST: &str = "those of after the backup are not revoked any more, and nobody knows which they are. Have every \
-                                customer revoke them again before it asks for permits.";
+/// The warning for a D-TA that comes up without its old log.
+const REVOCATIONS_LOST: &str = "revocations made after the backup are lost, and there is no record of which they \
+ were. Have every customer revoke those identities again before it asks for permits.";
 
 /// `dta ceremony ...`
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum CeremonyCommand {
-    /// Write a commented plan from the holders' public files to standard output.
+    /// Print a commented plan, built from the holders' public files.
     Plan(plan::PlanArgs),
-    /// Name every mistake in a plan, by line and field.
+    /// Check a plan, and list every mistake by line and field.
     Check(plan::CheckArgs),
     /// Sign a plan as one of its approvers.
     Approve(approve::ApproveArgs),
-    /// Say a hash in words to be read out, and back.
+    /// Convert a hash to words for reading aloud, and back.
     Words(approve::WordsArgs),
     /// Print the script of a ceremony, as text or HTML.
     Script(script::ScriptArgs),
-    /// Carry out a plan on a throw-away SoftHSM2 token, with a drill, and keep nothing.
+    /// Rehearse a plan and a drill on a throw-away SoftHSM2 token. Nothing is kept.
     Rehearse(rehearse::RehearseArgs),
-    /// Found a D-TA as the plan says: the ceremony itself.
+    /// Run the founding ceremony, which creates a D-TA from a plan.
     Run(run::RunArgs),
-    /// Give a running D-TA new holders, another M or another N.
+    /// Change the holders, M or N of a running D-TA.
     Reshare(reshare::ReshareArgs),
-    /// Let a D-TA go on with another HSM, out of a backup and with its domain set.
+    /// Recover a D-TA on another HSM, from a backup and with its domain set.
     Recover(recover::RecoverArgs),
     /// Prove that a set still opens a backup, without going live.
     Drill(drill::DrillArgs),
-    /// Make the state directory anew out of a backup, when the disk is lost.
+    /// Restore the state directory from a backup after losing the disk.
     Restore(restore::RestoreArgs),
-    /// Use the security officer's PIN of the HSM, which M admin holders have together, and deal it anew.
+    /// Use and renew the HSM's security officer PIN, which M admin holders reconstruct together.
     #[command(subcommand)]
     Admin(admin::AdminCommand),
-    /// Check a transcript with its manifest and plan, offline.
+    /// Check a transcript against its manifest and plan, offline.
     Verify(verify::VerifyArgs),
 }
 
 /// `dta holder ...`
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum HolderCommand {
-    /// Make a holder's key: NAME.holder (secret) and NAME.holder.pub (public).
+    /// Create a holder's key: NAME.holder (secret) and NAME.holder.pub (public).
     New(holder::NewArgs),
     Passphrase(passphrase::PassphraseArgs),
-    /// Say what a holder's public file or a share file is, without revealing a secret.
+    /// Describe a holder's public file or a share file, without revealing a secret.
     Inspect(holder::InspectArgs),
-    /// Make one more copy of your own share, with a PIN of its own, as a file or on paper.
+    /// Make another copy of your share, as a file or on paper, with its own PIN.
     Duplicate(duplicate::DuplicateArgs),
-    /// Forget the audit log that you were shown of an authority, after it was begun anew.
+    /// Forget what you have seen of an authority's audit log, after it started a new one.
     ForgetLog(forget_log::ForgetLogArgs),
 }
 

@@ -13,25 +13,25 @@ use quorum::{Holder, ManifestChain, ManifestHash, Name, SetDescription, SetKind}
 
 use crate::term::{CliError, CliResult, Exit};
 
-/// The next step after whatever makes earlier backups useless.
+/// The next step after any change that invalidates earlier backups.
 pub(super) const BACKUP_NEXT: &str =
-    "`dta backup --out FILE` now; no earlier backup can be restored any more.";
+    "run `dta backup --out FILE` now; earlier backups can no longer be restored.";
 
 /// The next step after a ceremony that made a domain set.
-pub(super) const DRILL_NEXT: &str = "the new domain set opens its first backup in a drill (`dta ceremony drill --domain`). \
-    Only that shows its holders that the escrow key is theirs.";
+pub(super) const DRILL_NEXT: &str = "have the new domain set open its first backup in a drill (`dta ceremony drill \
+ --domain`). Only a drill proves to its holders that the escrow key is theirs.";
 
 #[derive(Clone, Copy)]
 pub(super) enum PaperKind {
     /// The new manifest and the transcript.
     Reshare,
-    /// The keys of the log as well, for the nodes are other ones.
+    /// The log's keys as well, because the nodes change.
     Hsms,
 }
 
-/// What is written.
+/// The contents of the papers.
 pub(super) struct PublicFiles<'a> {
-    /// The manifest that the transcript is of.
+    /// The manifest that the transcript belongs to.
     pub(super) manifest: ManifestHash,
     pub(super) transcript: Vec<u8>,
     /// The contents of `authority.vkey`, if the log's keys have changed.
@@ -52,7 +52,7 @@ impl PaperKind {
         names
     }
 
-    /// Refuses a directory in which the papers of the next change are already, before anybody is asked for anything.
+    /// Refuses a directory that already has the next change's papers, before any prompt.
     pub(super) fn refuse_existing(self, out: &Path, chain: &ManifestChain) -> CliResult {
         refuse_existing(self.paths(out, chain.manifests().len() + 1))
     }
@@ -63,12 +63,12 @@ impl PaperKind {
 }
 
 impl PublicFiles<'_> {
-    /// Writes them into `out`, all or, if one of them is there, none.
+    /// Writes all papers to `out`. If any of them exists, writes none.
     pub(super) fn write(self, out: &Path, chain: &ManifestChain) -> CliResult<Vec<PathBuf>> {
         let mut manifests = chain.manifests().iter();
         let at = manifests.position(|signed| signed.manifest.hash() == self.manifest);
         let at = at.ok_or_else(|| {
-            let message = "the authority's transcript is of a manifest that it does not have";
+            let message = "the authority's transcript refers to a manifest that the authority does not have";
             CliError::new(Exit::Refused, message)
         })?;
         let mut manifest = chain.manifests()[at].to_json();
@@ -86,7 +86,7 @@ impl PublicFiles<'_> {
     }
 }
 
-/// Nothing that is there is written over; the first such file is named.
+/// Refuses to overwrite anything, and names the first file that exists.
 pub(super) fn refuse_existing(paths: impl IntoIterator<Item = PathBuf>) -> CliResult {
     for path in paths {
         if path.symlink_metadata().is_ok() {
@@ -96,11 +96,11 @@ pub(super) fn refuse_existing(paths: impl IntoIterator<Item = PathBuf>) -> CliRe
     Ok(())
 }
 
-/// For its owner alone, unless it is there.
+/// Creates the directory with access for its owner only, unless it exists.
 pub(super) fn make_directory(path: &Path) -> CliResult {
     match DirBuilder::new().mode(0o700).create(path) {
         Err(error) if error.kind() != ErrorKind::AlreadyExists => {
-            let message = format!("cannot make {}: {error}", path.display());
+            let message = format!("cannot create {}: {error}", path.display());
             Err(CliError::new(Exit::Failed, message))
         }
         _ => Ok(()),

@@ -15,17 +15,18 @@ const NEW: Needed = Needed {
 
 /// Change the passphrase of your key file.
 ///
-/// The key stays the same, so your shares and your public file stay good. Other copies of the file keep the old passphrase.
+/// The key stays the same, so your shares and your public file remain valid. Other copies of the file keep the old
+/// passphrase.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: dta holder passphrase --holder-key alice.holder")]
 pub(crate) struct PassphraseArgs {
     /// Your key file.
     #[arg(long, value_name = "FILE")]
     holder_key: PathBuf,
-    /// Take the present passphrase from the first line of this file.
+    /// Take the current passphrase from the first line of this file.
     #[arg(long, value_name = "FILE")]
     passphrase_file: Option<PathBuf>,
-    /// Take the new one from the first line of this file instead of asking twice.
+    /// Take the new passphrase from the first line of this file instead of asking twice.
     #[arg(long, value_name = "FILE")]
     new_passphrase_file: Option<PathBuf>,
     /// Print one JSON object.
@@ -45,7 +46,7 @@ pub(super) fn run(args: &PassphraseArgs) -> CliResult {
     if args.json {
         return print_json(&json!({ "name": key.name().as_str(), "key_file": args.holder_key }));
     }
-    println!("{} has the new passphrase.", args.holder_key.display());
-    println!("Replace your other copies of it: they still open with the old one.");
+    println!("Changed the passphrase of {}.", args.holder_key.display());
+    println!("Replace your other copies: they still open with the old passphrase.");
     Ok(())
 }

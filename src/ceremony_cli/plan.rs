@@ -31,34 +31,35 @@ use crate::term::{CliError, CliResult, Exit, print_json};
                   --holder-pub b.holder.pub --holder-pub c.holder.pub --hsm-config hsm.toml > plan.toml"
 )]
 pub(crate) struct PlanArgs {
-    /// What the D-TA is called.
+    /// The name of the D-TA.
     #[arg(long, value_name = "NAME")]
     authority: Name,
-    /// How many holders are needed together.
+    /// How many holders are needed to unlock.
     #[arg(long)]
     m: u8,
     /// A holder's public file; once for each holder, in the order of their shares.
     #[arg(long = "holder-pub", value_name = "FILE", required = true)]
     holders: Vec<PathBuf>,
-    /// How many admin holders are needed together for the PIN of the HSM's security officer.
+    /// How many admin holders are needed to reconstruct the HSM's security officer PIN.
     #[arg(long, value_name = "M", requires = "admin")]
     admin_m: Option<u8>,
     /// An admin holder's public file; once for each, in the order of their shares.
     #[arg(long = "admin-pub", value_name = "FILE", requires = "admin_m")]
     admin: Vec<PathBuf>,
-    /// How many domain holders are needed together to recover without the HSM.
+    /// How many domain holders are needed to recover without the HSM.
     #[arg(long, value_name = "M", requires = "domain")]
     domain_m: Option<u8>,
     /// A domain holder's public file; once for each, in the order of their shares.
     #[arg(long = "domain-pub", value_name = "FILE", requires = "domain_m")]
     domain: Vec<PathBuf>,
-    /// An approver's public file (made by `dta holder new`); at least twice, or not at all.
+    /// An approver's public file, from `dta holder new`. Pass at least two, or none.
     #[arg(long = "approver-pub", value_name = "FILE")]
     approvers: Vec<PathBuf>,
-    /// The machine's hsm.toml: which token. It is tried as by `dta hsm check`. With a token_serial in the file, it may be away.
+    /// The machine's hsm.toml, which names the token. The token is tested as in `dta hsm check`. If the file sets
+    /// token_serial, the token need not be reachable.
     #[arg(long, value_name = "FILE")]
     hsm_config: PathBuf,
-    /// With an admin set: the token's present SO PIN, to try now what its security officer can do.
+    /// With an admin set: the token's current SO PIN, to test now what its security officer can do.
     #[arg(
         long,
         value_name = "FILE",
@@ -66,26 +67,26 @@ pub(crate) struct PlanArgs {
         conflicts_with = "follows"
     )]
     so_pin_file: Option<PathBuf>,
-    /// Offer a PIN even if the token says that one try is left.
+    /// Try a PIN even if the token reports that only one try is left.
     #[arg(long)]
     spend_last_try: bool,
-    /// For a reshare or a recovery: the manifest in force, as its file or its hash.
+    /// For a reshare or a recovery: the current manifest, as a file or a hash.
     #[arg(long, value_name = "MANIFEST", conflicts_with_all = ["follows", "admin"])]
     succeeds: Option<String>,
-    /// For a later admin set: the one in force, as its id, a share file of it, or the manifest that names it.
+    /// For a later admin set: the current admin set, as its id, one of its share files, or the manifest that names it.
     #[arg(long, value_name = "ADMIN-SET", requires = "admin")]
     follows: Option<String>,
 }
 
-/// Name every mistake in a plan, by line and field.
+/// Check a plan, and list every mistake by line and field.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  dta ceremony check plan.toml\n  \
     dta ceremony check reshare.toml --socket /run/dta/operator.sock")]
 pub(crate) struct CheckArgs {
     /// The plan.
     plan: PathBuf,
-    /// Ask the authority behind this operator socket as well whether it would open a reshare by this plan: one that succeeds its
-    /// manifest, and leaves nobody with M shares of both the unlock and the admin set.
+    /// Also ask the authority on this operator socket whether it would accept the plan for a reshare. The plan must
+    /// succeed its manifest, and must leave nobody with M shares of both the unlock and the admin set.
     #[arg(long, value_name = "PATH")]
     socket: Option<PathBuf>,
     /// Print one JSON object.
@@ -210,7 +211,7 @@ fn report_hsm_plan(args: &CheckArgs, plan: &HsmPlan) -> CliResult {
     Ok(())
 }
 
-/// Who and what the plan names, and its hash to be read out.
+/// Prints a summary of the plan, and its hash for reading aloud.
 pub(super) fn print_summary(plan: &Plan) {
     for (kind, set) in plan.sets() {
         let who = match kind {
@@ -234,11 +235,11 @@ pub(super) fn print_summary(plan: &Plan) {
     screens::print_hash("sha256", plan.hash.as_bytes());
 }
 
-/// The same for a plan of a change of HSMs.
+/// Prints a summary of a plan for a change of HSMs.
 pub(super) fn print_hsm_summary(plan: &HsmPlan) {
     let what = match plan.change {
-        PlannedChange::Add => "one HSM more",
-        PlannedChange::Remove => "one HSM less",
+        PlannedChange::Add => "add one HSM",
+        PlannedChange::Remove => "remove one HSM",
     };
     screens::print_wrapped("", &format!("{}: {what}", plan.authority));
     println!("token {}, serial {}", plan.token.label, plan.token.serial);
@@ -259,7 +260,7 @@ fn print_person(number: usize, name: &HolderName, key: &quorum::HolderKey) {
     println!("  {number:>2}  {name}\n      {key}");
 }
 
-/// What a person should hear although the plan has no mistakes.
+/// Prints warnings about a plan that is otherwise valid.
 pub(super) fn print_notices(notices: &[String]) {
     for notice in notices {
         screens::print_wrapped("note: ", notice);
@@ -298,7 +299,7 @@ fn token_of(args: &PlanArgs) -> CliResult<TokenChoice> {
         serial,
         seal: SealWay::AesGcm,
     };
-    // A later admin set makes no keys, and is planned when the user PIN may be lost.
+    // A later admin set creates no keys, and may be planned when the user PIN is lost.
     if let (Some(_), Some(serial)) = (&args.follows, &config.token_serial) {
         return Ok(untried(config.token_label, serial.clone()));
     }
@@ -314,7 +315,7 @@ fn token_of(args: &PlanArgs) -> CliResult<TokenChoice> {
             console::print_complaint(
                 "note: ",
                 &format!(
-                    "the HSM was not tried ({error}); run `dta hsm check` before the holders come"
+                    "could not test the HSM ({error}); run `dta hsm check` before the holders arrive"
                 ),
             );
             return Ok(untried(config.token_label, serial));
@@ -329,7 +330,7 @@ fn token_of(args: &PlanArgs) -> CliResult<TokenChoice> {
     hsm_check::choose(trial.info, &fitness)
 }
 
-/// Reads and checks the approvals; those that do not count are named even when there are enough without them.
+/// Reads and checks the approvals. Reports invalid ones even if there are enough without them.
 pub(super) fn read_approvals(paths: &[PathBuf], plan: &impl Approvable) -> CliResult<Approved> {
     let given = approvals::read(paths, |signed| {
         signed.approval.plan.as_bytes() == plan.hash().as_bytes()

@@ -1,4 +1,4 @@
-//! `dta ceremony recover`: a D-TA onto another HSM, with its own `dta hsm` child.
+//! `dta ceremony recover`: recovers a D-TA on another HSM, using its own `dta hsm` child.
 
 use std::path::{Path, PathBuf};
 
@@ -24,17 +24,18 @@ use crate::cli::plan_file::PlanFile;
 use crate::owner::GiveBack;
 use crate::term::{CliError, CliResult, Exit, print_json};
 
-/// Let a D-TA that has lost its HSM go on with another, out of a backup and with M holders of its domain set.
+/// Recover a D-TA that has lost its HSM on another one, from a backup and with M holders of its domain set.
 ///
-/// The plan has `succeeds` with the manifest hash that `dta backup inspect` shows, the new token, and who unlocks from now on.
-/// The customers' keys are the same as before; old shares and the old HSM open nothing of what is made. Nothing that exists is
-/// touched; what a failed run made is removed again.
+/// The plan names the new token and the new unlock holders, and sets `succeeds` to the manifest hash that `dta backup
+/// inspect` shows. The customers' keys stay the same. Old shares and the old HSM cannot open the new state. Nothing
+/// that exists is changed, and a failed run removes what it created.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Example: dta ceremony recover plan.toml --backup east.backup --state-dir /var/lib/dta \
-                  --hsm-config /etc/dta/hsm.toml --out recovery/ --pins acme.toml\n\n\
-                  Without --holder-key everybody is asked in turn on the terminal: M domain holders for share and key, \
-                  then each new holder for the key. With it nobody is asked.",
+    after_help = "Example: dta ceremony recover plan.toml --backup east.backup --state-dir /var/lib/dta --hsm-config \
+     /etc/dta/hsm.toml --out recovery/ --pins acme.toml\n\
+     \n\
+     Without --holder-key, the tool prompts everybody in turn: M domain holders for their share and key, then each \
+     new holder for their key. With it, there are no prompts.",
     override_usage = "dta ceremony recover [OPTIONS] PLAN --backup FILE --state-dir DIR\n         \
                       --hsm-config FILE --out DIR"
 )]
@@ -44,7 +45,7 @@ pub(crate) struct RecoverArgs {
     /// The backup that `dta backup` wrote.
     #[arg(long, value_name = "FILE")]
     backup: PathBuf,
-    /// The state directory to be made: missing, or empty.
+    /// The state directory to create; it must be new or empty.
     #[arg(long, value_name = "DIR")]
     state_dir: PathBuf,
     /// The machine's hsm.toml, for the new token.
@@ -53,20 +54,21 @@ pub(crate) struct RecoverArgs {
     /// Where shares, manifest.json, authority.vkey and transcript.json are written.
     #[arg(long, value_name = "DIR")]
     out: PathBuf,
-    /// The last checkpoint of the lost log that a witness or a customer has: a signed note. Without it, the backup's.
+    /// The lost log's last checkpoint, as a signed note from a witness or a customer. By default the backup's
+    /// checkpoint is used.
     #[arg(long, value_name = "FILE")]
     checkpoint: Option<PathBuf>,
-    /// A copy of the lost log, or what survives of it: the directory with `journal` and `checkpoint`. It is read, never
-    /// changed; the backup's checkpoint and the one given must both be of it.
+    /// A copy of the lost log, or what survives of it: the directory with `journal` and `checkpoint`. It is only read.
+    /// The backup's checkpoint and the one you pass must both belong to it.
     #[arg(long, value_name = "DIR")]
     audit: Option<PathBuf>,
-    /// A customer.toml, whose pinned commitments must be among what is recovered; repeat for each customer.
+    /// A customer.toml whose pinned commitments must be among the recovered keys; repeat for each customer.
     #[arg(long, value_name = "FILE")]
     pins: Vec<PathBuf>,
-    /// Recover although no customer's pins can be had: nothing then vouches for the backup but its signature.
+    /// Recover even though no customer's pins are available. Only the backup's own signature then vouches for it.
     #[arg(long, conflicts_with = "pins")]
     without_pins: bool,
-    /// A domain holder's share file, or the words or scanned QR code of a share on paper as a file; repeat for each.
+    /// A domain holder's share file, or a file with the words or scanned QR code of a paper share; repeat for each.
     #[arg(long = "share", value_name = "FILE", requires = "holder_keys")]
     shares: Vec<PathBuf>,
     /// The PIN of a share file that has one, as SHARE=FILE; repeat for each.
@@ -116,9 +118,9 @@ pub(super) fn run(args: RecoverArgs) -> CliResult {
     announce(&recovered, args.json)
 }
 
-/// Who comes and who goes, before a domain holder shows a share for it.
+/// Shows which holders join and leave, before any domain holder presents a share.
 fn say_changes(plan: &Plan, before: &Manifest) {
-    // A plan for another manifest is refused in a moment, and by name.
+    // A plan for another manifest is refused shortly after this, with its own error.
     if plan.succeeds == Some(before.hash()) {
         for change in SetChange::planned(plan, before) {
             screens::print_wrapped("", &change.to_string());
@@ -126,11 +128,11 @@ fn say_changes(plan: &Plan, before: &Manifest) {
     }
 }
 
-/// The node key signed the backup, and the HSM that had it is not here: somebody else may have it.
+/// The backup's signature is not enough: the HSM with the node key is missing, and somebody else may have it.
 fn nothing_vouches() -> CliError {
-    let message = "no --pins are given: nothing but its own signature would vouch for the backup";
+    let message = "without --pins, only the backup's own signature would vouch for it";
     CliError::new(Exit::Usage, message).with_remedy(Some(
-        "pass --pins with the customer.toml of one customer at least, or --without-pins if there is none to be had",
+        "pass --pins with at least one customer's customer.toml, or --without-pins if none is available",
     ))
 }
 
@@ -174,7 +176,7 @@ fn desk(args: &RecoverArgs, plan: &Plan) -> CliResult<Box<dyn Desk>> {
     Ok(Box::new(desk))
 }
 
-/// Where only JSON may come on standard output.
+/// Prints a refusal when standard output is reserved for JSON.
 fn print_refusal(judgement: &Judgement, holder: &HolderName) {
     if !judgement.is_accepted() {
         screens::print_judgement_of(judgement, holder);
@@ -227,8 +229,8 @@ fn announce(recovered: &Recovered, json: bool) -> CliResult {
     screens::print_wrapped("Revoked identities: ", super::REVOCATIONS_LOST);
     screens::print_wrapped(
         "Next: ",
-        "give every customer the new node key (authority.vkey); their own keys are as they were. Give the authority another \
-         anchor_dir: the old one is of the old log.",
+        "give every customer the new node key (authority.vkey); their own keys are unchanged. Give the authority a \
+         new anchor_dir: the old one belongs to the old log.",
     );
     screens::read_out([
         ("authority id", authority_id.as_bytes()),
@@ -237,7 +239,7 @@ fn announce(recovered: &Recovered, json: bool) -> CliResult {
     Ok(())
 }
 
-/// Which exit code belongs to an error of a recovery.
+/// The exit code for a recovery error.
 pub(super) fn exit(error: &RecoverError) -> Exit {
     match error {
         RecoverError::Hsm(_) | RecoverError::KHsm(_) => Exit::Hsm,

@@ -1,4 +1,4 @@
-//! `dta ceremony restore`: a state directory out of a backup, with its own `dta hsm` child.
+//! `dta ceremony restore`: restores a state directory from a backup, using its own `dta hsm` child.
 
 use std::path::PathBuf;
 
@@ -11,10 +11,10 @@ use crate::cli::backup::read_backup;
 use crate::owner::GiveBack;
 use crate::term::{CliError, CliResult, print_json};
 
-/// Make the state directory anew out of a backup, when the disk is lost and HSM and unlock set remain.
+/// Restore the state directory from a backup, when the disk is lost but the HSM and the unlock set remain.
 ///
-/// Nothing that exists is touched. The D-TA comes up sealed; M holders unlock it as always. A backup from before a reshare
-/// is refused.
+/// Nothing that exists is changed. The D-TA comes up sealed, and M holders unlock it as usual. A backup from before a
+/// reshare is refused.
 #[derive(Debug, clap::Args)]
 #[command(
     group = clap::ArgGroup::new("log").required(true),
@@ -30,7 +30,7 @@ pub(crate) struct RestoreArgs {
     /// The backup that `dta backup` wrote.
     #[arg(long, value_name = "FILE")]
     backup: PathBuf,
-    /// The state directory to be made: missing, or empty.
+    /// The state directory to create; it must be new or empty.
     #[arg(long, value_name = "DIR")]
     state_dir: PathBuf,
     /// The machine's hsm.toml.
@@ -39,13 +39,14 @@ pub(crate) struct RestoreArgs {
     /// The surviving audit log, the directory with `journal` and `checkpoint`. It is copied.
     #[arg(long, value_name = "DIR", group = "log")]
     audit: Option<PathBuf>,
-    /// Begin a new audit log, whose first entry says that the old one is lost.
+    /// Start a new audit log, whose first entry records that the old one is lost.
     #[arg(long, group = "log")]
     log_is_lost: bool,
-    /// The `anchor_dir` of authority.toml, with the copy of the log's last checkpoint. Give it whenever it survives.
+    /// The `anchor_dir` of authority.toml, with the copy of the log's last checkpoint. Always pass it if it has
+    /// survived.
     #[arg(long, value_name = "DIR")]
     anchor_dir: Option<PathBuf>,
-    /// Give up the changes that were made after the backup.
+    /// Discard the changes that were made after the backup.
     #[arg(long, conflicts_with = "log_is_lost")]
     accept_older: bool,
     /// Print one JSON object at the end, and nothing else.
@@ -101,7 +102,7 @@ fn announce(args: &RestoreArgs, restored: &Restored) -> CliResult {
     }
     println!();
     if !restored.lost.is_empty() {
-        println!("Lost, to be made again:");
+        println!("These changes were lost; make them again:");
         for change in &restored.lost {
             println!("  {change}");
         }
@@ -113,14 +114,14 @@ fn announce(args: &RestoreArgs, restored: &Restored) -> CliResult {
     Ok(())
 }
 
-/// What becomes of identities that were revoked after the backup, where there can be any.
+/// The notice about identities revoked after the backup, if there can be any.
 fn revocations(restored: &Restored) -> Option<&'static str> {
     let revoked = |change: &String| change.contains(" identity-revoked ");
     match restored.before {
         Some(_) => Some(super::REVOCATIONS_LOST),
         None if restored.lost.iter().any(revoked) => Some(
-            "those of the lost changes above stay revoked. The D-TA takes them over from the audit log when it is unlocked; \
-             they need not be made again.",
+            "the revocations among the lost changes above still apply. The D-TA recovers them from the audit log \
+             when it is unlocked, so you need not repeat them.",
         ),
         None => None,
     }

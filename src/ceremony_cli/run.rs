@@ -25,17 +25,19 @@ use crate::term::{CliError, CliResult, print_json};
 /// The program and its version, for transcripts.
 pub(super) const TOOL: &str = concat!("dta ", env!("CARGO_PKG_VERSION"));
 
-/// Found a D-TA as the plan says. Nothing that exists is touched; what a failed run made is removed again.
+/// Found a D-TA from a plan. Nothing that exists is changed, and a failed run removes what it created.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Example: dta ceremony run plan.toml --state-dir /var/lib/dta --hsm-config /etc/dta/hsm.toml \
-                  --out ceremony/\n\nWithout --holder-key each holder is asked in turn on the terminal. With it, once for \
-                  each holder of the plan, nobody is asked."
+    after_help = "Example: dta ceremony run plan.toml --state-dir /var/lib/dta --hsm-config /etc/dta/hsm.toml --out \
+     ceremony/\n\
+     \n\
+     Without --holder-key, the tool prompts each holder in turn. If you pass it for every holder in the plan, there \
+     are no prompts."
 )]
 pub(crate) struct RunArgs {
     /// The plan.
     plan: PathBuf,
-    /// The state directory to be made: missing, or empty.
+    /// The state directory to create; it must be new or empty.
     #[arg(long, value_name = "DIR")]
     state_dir: PathBuf,
     /// The machine's hsm.toml.
@@ -46,11 +48,11 @@ pub(crate) struct RunArgs {
     out: PathBuf,
     #[command(flatten)]
     deal: DealArgs,
-    /// With an admin set: the SO PIN that the token has now, in a file of mode 0600; asked for without it. It is offered once,
-    /// and replaced at the end by the one that the admin set shares.
+    /// With an admin set: a file of mode 0600 with the token's current SO PIN. By default the tool prompts for it. The
+    /// PIN is tried once, and replaced at the end by the one that the admin set shares.
     #[arg(long, value_name = "FILE")]
     so_pin_file: Option<PathBuf>,
-    /// Offer the user PIN and the SO PIN even when the token says that one wrong try is left.
+    /// Try the user PIN and the SO PIN even if the token reports that only one try is left.
     #[arg(long)]
     spend_last_try: bool,
     /// Print one JSON object at the end, and nothing else.
@@ -99,7 +101,7 @@ pub(super) fn run(args: RunArgs) -> CliResult {
     announce(&report, args.json)
 }
 
-/// The SO PIN that the token has now, for a plan with an admin set.
+/// The token's current SO PIN, for a plan with an admin set.
 fn so_pin(args: &RunArgs, plan: &Plan) -> CliResult<Option<Pin>> {
     if plan.admin.is_none() {
         return Ok(None);
@@ -175,7 +177,7 @@ fn announce(report: &Report, json: bool) -> CliResult {
     Ok(())
 }
 
-/// Whose share is in which file.
+/// Prints which file holds whose share.
 pub(super) fn print_dealt(dealt: &[Dealt]) {
     for share in dealt {
         let whose = format!("{} share {} of {}", share.set, share.index, share.holder);

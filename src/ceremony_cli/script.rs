@@ -12,8 +12,9 @@ use crate::term::{CliError, CliResult, Exit};
 
 /// Print the script of a ceremony: roles, materials, each step with a box for initials, exception sheets.
 ///
-/// Without --for of what the plan is for: a founding; with `succeeds` a reshare with everybody at one terminal; a change of
-/// HSMs. A D-TA that exists is described by --manifest. A restore and a drill have no plan, only that.
+/// Without --for, the plan selects the script: a founding, a reshare with everybody at one terminal (if it has
+/// `succeeds`), or a change of HSMs. For an existing D-TA, pass --manifest. A restore and a drill need only --manifest,
+/// and no plan.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  \
     dta ceremony script plan.toml --html > script.html\n  \
@@ -24,16 +25,16 @@ use crate::term::{CliError, CliResult, Exit};
     dta ceremony script --for drill --manifest manifest.json > script.txt\n  \
     dta ceremony script --for restore --manifest manifest.json > script.txt")]
 pub(crate) struct ScriptArgs {
-    /// The plan, where the ceremony has one.
+    /// The plan, if the ceremony has one.
     #[arg(required_unless_present = "ceremony")]
     plan: Option<PathBuf>,
     /// Which ceremony [default: what the plan is for].
     #[arg(long = "for", value_name = "CEREMONY", value_enum)]
     ceremony: Option<Scripted>,
-    /// The manifest in force, or the one in the backup; or a chain of manifests that ends with it.
+    /// The current manifest or the one in the backup, or a chain of manifests that ends with it.
     #[arg(long, value_name = "FILE")]
     manifest: Option<PathBuf>,
-    /// One HTML page that prints well, instead of plain text.
+    /// Write one printable HTML page instead of plain text.
     #[arg(long)]
     html: bool,
 }
@@ -41,23 +42,23 @@ pub(crate) struct ScriptArgs {
 /// The ceremonies that have a script.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 enum Scripted {
-    /// A D-TA is founded.
+    /// Found a D-TA.
     Run,
-    /// It gets new holders.
+    /// Change its holders.
     Reshare,
-    /// It goes on with another HSM.
+    /// Recover it on another HSM.
     Recover,
-    /// Its disk is lost, its HSM is not.
+    /// Restore it after losing its disk but not its HSM.
     Restore,
-    /// The unlock set proves that it opens a backup.
+    /// Prove that the unlock set opens a backup.
     Drill,
-    /// The domain set proves it.
+    /// Prove that the domain set opens a backup.
     DomainDrill,
-    /// The HSM gets another user PIN, and the holders of the plan's `[admin]` new shares.
+    /// Reset the HSM's user PIN, and deal new shares to the plan's `[admin]` holders.
     ResetPin,
-    /// The holders of the plan's `[admin]` get the SO PIN.
+    /// Deal the SO PIN to the plan's `[admin]` holders.
     Renew,
-    /// An HSM comes or goes, as the plan says.
+    /// Add or remove an HSM, according to the plan.
     Hsm,
 }
 
@@ -97,13 +98,13 @@ impl ScriptArgs {
                 Scripted::Restore | Scripted::Drill | Scripted::DomainDrill => {
                     let message = "a restore and a drill have no plan";
                     Err(CliError::new(Exit::Usage, message)
-                        .with_remedy(Some("leave the plan out, and pass --manifest")))
+                        .with_remedy(Some("omit the plan, and pass --manifest")))
                 }
             },
         }
     }
 
-    /// The ceremonies that nobody plans for.
+    /// The scripts for ceremonies that have no plan.
     fn without_plan(&self) -> CliResult<Script> {
         match self.ceremony {
             Some(Scripted::Restore) => Ok(Script::of_restore(&self.manifest()?)),
@@ -112,9 +113,9 @@ impl ScriptArgs {
                 Ok(Script::of_drill(SetKind::Domain, &self.manifest()?)?)
             }
             _ => {
-                let message = "this ceremony has a plan, and it is not named";
+                let message = "this ceremony needs a plan";
                 Err(CliError::new(Exit::Usage, message)
-                    .with_remedy(Some("pass the plan in front of the flags")))
+                    .with_remedy(Some("pass the plan before the flags")))
             }
         }
     }
@@ -122,7 +123,7 @@ impl ScriptArgs {
     fn manifest(&self) -> CliResult<Manifest> {
         let path = self.manifest.as_deref().ok_or_else(|| {
             let message =
-                "the D-TA exists, and --manifest does not say which people and HSMs it has";
+                "this script is for an existing D-TA, so --manifest is needed to list its holders and HSMs";
             CliError::new(Exit::Usage, message).with_remedy(Some(
                 "pass --manifest with the last manifest.json or manifest-NUMBER.json",
             ))
@@ -139,6 +140,6 @@ fn ceremony_of(plan: &Plan) -> Scripted {
 }
 
 fn other_plan(path: &Path, of: &str) -> CliError {
-    let message = format!("{} is a plan of {of}, not of this ceremony", path.display());
-    CliError::new(Exit::Usage, message).with_remedy(Some("leave --for out, or pass its plan"))
+    let message = format!("{} is a plan for {of}, not for this ceremony", path.display());
+    CliError::new(Exit::Usage, message).with_remedy(Some("omit --for, or pass the plan for that ceremony"))
 }

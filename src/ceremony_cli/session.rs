@@ -1,4 +1,4 @@
-//! `dta session`: the operator's side of unlock sessions, and what carries them to holders elsewhere.
+//! `dta session`: the operator's side of unlock sessions, including requests to remote holders and their answers.
 
 use std::path::PathBuf;
 
@@ -23,20 +23,20 @@ pub(crate) enum SessionCommand {
     /// Open a session that collects the holders' shares.
     Open(OpenArgs),
     Extend(ExtendArgs),
-    /// Say which session is open, and who has answered.
+    /// Show the open session, and who has answered.
     Show(ShowArgs),
-    /// Write the open session as text, for holders elsewhere.
+    /// Write the open session as a request for remote holders.
     Request(RequestArgs),
-    /// Give the authority an answer that came from elsewhere.
+    /// Submit a remote holder's answer to the authority.
     Submit(SubmitArgs),
-    /// End the open session; the shares it holds are wiped.
+    /// Close the open session and wipe its shares.
     Close(CloseArgs),
 }
 
 /// Open a session that collects the holders' shares.
 ///
-/// Not needed when a holder is at the machine: the first `dta unlock` opens one. There is one session at a time, and
-/// nobody can replace it; `dta session close` ends it.
+/// You do not need this if a holder is at the machine: the first `dta unlock` opens a session. Only one session can be
+/// open, and nobody can replace it; `dta session close` ends it.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: dta session open --minutes 120")]
 pub(crate) struct OpenArgs {
@@ -49,18 +49,18 @@ pub(crate) struct OpenArgs {
 
 /// Give the open session more time.
 ///
-/// Shares that are there stay, and answers that are on their way still count. No session lives longer than 24 hours in all.
+/// Accepted shares are kept, and answers in transit still count. A session lasts at most 24 hours in total.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: dta session extend --minutes 60")]
 pub(crate) struct ExtendArgs {
-    /// How many minutes more [default: session_minutes of authority.toml].
+    /// How many minutes to add [default: session_minutes of authority.toml].
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=1440))]
     minutes: Option<u16>,
     #[command(flatten)]
     common: CommonArgs,
 }
 
-/// Say which session is open, and who has answered.
+/// Show the open session, and who has answered.
 ///
 /// Exits with 0 when a session is open and with 4 when none is.
 #[derive(Debug, clap::Args)]
@@ -72,13 +72,14 @@ pub(crate) struct ShowArgs {
     common: CommonArgs,
 }
 
-/// Write the open session as text, for holders elsewhere.
+/// Write the open session as a request for remote holders.
 ///
-/// The text is public and names no secret; send it over any channel. Holders answer it with `dta answer`.
+/// The request is public and contains no secret, so you can send it over any channel. Holders answer it with `dta
+/// answer`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: dta session request --out request.txt")]
 pub(crate) struct RequestArgs {
-    /// Write it into this new file instead of to standard output.
+    /// Write it to this new file instead of standard output.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
     #[command(flatten)]
@@ -88,10 +89,10 @@ pub(crate) struct RequestArgs {
     json: bool,
 }
 
-/// Give the authority an answer that came from elsewhere.
+/// Submit a remote holder's answer to the authority.
 ///
-/// Whoever carries an answer cannot read the share in it. Exits with 0 when the share was accepted and with 4 when it
-/// was refused.
+/// Nobody who carries an answer can read the share in it. Exits with 0 if the share was accepted and with 4 if it was
+/// refused.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: dta session submit answer.txt")]
 pub(crate) struct SubmitArgs {
@@ -102,7 +103,7 @@ pub(crate) struct SubmitArgs {
     common: CommonArgs,
 }
 
-/// End the open session; the shares it holds are wiped.
+/// Close the open session and wipe its shares.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: dta session close")]
 pub(crate) struct CloseArgs {
@@ -139,7 +140,7 @@ fn open(args: &OpenArgs) -> CliResult {
         return print_json(&request.session);
     }
     describe(&request);
-    println!("Holders here: `dta unlock`. Holders elsewhere: `dta session request`.");
+    println!("Holders here: `dta unlock`. Remote holders: `dta session request`.");
     Ok(())
 }
 
@@ -158,21 +159,21 @@ fn extend(args: &ExtendArgs) -> CliResult {
     Ok(())
 }
 
-/// Why an answer finds no session, and what helps.
+/// Explains why there is no session for an answer, with a remedy.
 fn too_late(socket: &SocketArgs, holder: &Name) -> Option<CliError> {
     let (why, remedy) = match socket.status().ok()?.state {
         AuthorityState::Unlocking => return None,
-        AuthorityState::Unlocked => ("the authority is unlocked already", "nothing is left to do"),
+        AuthorityState::Unlocked => ("the authority is already unlocked", "nothing is left to do"),
         AuthorityState::Sealed => (
-            "no unlock session is open any more",
-            "`dta session open --minutes 120`, then send `dta session request` to the holders: all must answer again. \
-             `dta session extend` gives more time before a session ends",
+            "the unlock session is no longer open",
+            "run `dta session open --minutes 120`, then send the output of `dta session request` to the holders, who \
+             must all answer again; next time, use `dta session extend` before the session ends",
         ),
     };
     Some(
         CliError::new(
             Exit::Refused,
-            format!("the answer of {holder} comes too late: {why}"),
+            format!("the answer from {holder} came too late: {why}"),
         )
         .with_remedy(Some(remedy)),
     )
@@ -221,7 +222,7 @@ fn request(args: &RequestArgs) -> CliResult {
         return print_json(&json!({ "request_file": path, "expires": expires }));
     }
     let text = format!(
-        "{} is written; answers must be here by {expires}",
+        "Wrote {}; answers must arrive by {expires}",
         path.display()
     );
     screens::print_wrapped("", &text);
@@ -247,7 +248,7 @@ fn close(args: &CloseArgs) -> CliResult {
     if args.common.json {
         return print_json(&report);
     }
-    println!("closed: the shares that the session held are wiped");
+    println!("closed: the session's shares were wiped");
     Ok(())
 }
 

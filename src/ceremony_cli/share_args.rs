@@ -1,4 +1,4 @@
-//! Where a holder's share comes from: a file, a page of words, the keyboard; with its PIN.
+//! Reads a holder's share and its PIN. The share comes from a file, a page of words or the keyboard.
 
 use std::path::{Path, PathBuf};
 
@@ -18,7 +18,7 @@ pub(crate) struct ShareArgs {
     /// The share file.
     #[arg(long, value_name = "FILE", required_unless_present = "paper")]
     share: Option<PathBuf>,
-    /// The share on paper instead: a file with the words of the page or what a scanner read from its QR code; `-` to type them.
+    /// Use a paper share instead: a file with its words or its scanned QR code, or `-` to type the words.
     #[arg(long, value_name = "FILE", conflicts_with = "share")]
     paper: Option<PathBuf>,
     /// Take the PIN of this copy from the first line of this file.
@@ -42,7 +42,7 @@ impl ShareArgs {
         self.share.is_some() || self.paper.is_some()
     }
 
-    /// The label in the name of the file, for another copy of this share.
+    /// The label from the file name, for naming another copy of this share.
     pub(super) fn label(&self, set_id: SetId) -> ShareLabel {
         let file = self.share.as_ref().or(self.paper.as_ref());
         file.map(|file| ShareLabel::of(file, set_id))
@@ -67,7 +67,7 @@ impl ShareArgs {
     }
 }
 
-/// The page in a file; `-` is typed in.
+/// Reads a page from a file, or from the keyboard for `-`.
 pub(super) fn read_page(path: &Path) -> Result<Page, AskError> {
     if path == Path::new("-") {
         return prompts::type_page();
@@ -75,7 +75,7 @@ pub(super) fn read_page(path: &Path) -> Result<Page, AskError> {
     Ok(paper::read(path)?)
 }
 
-/// What people who are here came with, as it was passed.
+/// The files of the holders present, as passed on the command line.
 #[derive(Default)]
 pub(super) struct Given<'a> {
     pub(super) shares: &'a [PathBuf],
@@ -85,7 +85,7 @@ pub(super) struct Given<'a> {
     pub(super) passphrase_files: &'a [PathBuf],
 }
 
-/// A share that was opened, to be judged.
+/// An opened share that has yet to be checked.
 pub(super) struct Offered<'a> {
     pub(super) path: &'a Path,
     /// The key that opened it.
@@ -93,21 +93,21 @@ pub(super) struct Offered<'a> {
     pub(super) share: &'a OpenedShare,
 }
 
-/// The people who are here.
+/// The keys and shares of the holders present.
 #[derive(Default)]
 pub(super) struct Table {
     pub(super) keys: Vec<(PathBuf, HolderSecrets)>,
-    /// Shares of the set in force, each with the place of its holder's key.
+    /// Shares of the current set, each with the index of its holder's key.
     pub(super) shares: Vec<(usize, OpenedShare)>,
 }
 
 impl Table {
-    /// Opens all keys and shares before anything is asked of an authority, so a mistake costs nothing.
+    /// Opens all keys and shares before contacting an authority, so a mistake costs nothing.
     pub(super) fn gather(given: &Given<'_>) -> CliResult<Self> {
         Self::gather_judged(given, |_| Ok(()))
     }
 
-    /// The same, where each share is judged before the next one is opened.
+    /// Like `gather`, but checks each share before opening the next.
     pub(super) fn gather_judged(
         given: &Given<'_>,
         mut judge: impl FnMut(&Offered<'_>) -> CliResult,
@@ -154,7 +154,7 @@ impl Table {
         }
     }
 
-    /// The share at `path`, opened with whichever key opens it.
+    /// Opens the share at `path` with whichever key works.
     fn open(
         &self,
         path: &Path,
@@ -170,8 +170,8 @@ impl Table {
                 Err(error) => return Err(error.into()),
             }
         }
-        let message = format!("none of the keys given opens {}", path.display());
-        let remedy = Some("pass the --holder-key of the holder whose share it is");
+        let message = format!("none of the keys you passed opens {}", path.display());
+        let remedy = Some("pass --holder-key with the key of the share's holder");
         Err(CliError::new(Exit::Refused, message).with_remedy(remedy))
     }
 }
@@ -187,15 +187,16 @@ pub(super) fn share_pins(
         if shares.contains(&share) && !pin.as_os_str().is_empty() {
             return Ok((share, pin));
         }
-        let message = format!("--share-pin {text} is for none of the --share files");
+        let message = format!("--share-pin {text} does not match any --share file");
         Err(CliError::new(Exit::Usage, message).with_remedy(Some(
-            "write SHARE=FILE, with SHARE as it stands behind --share",
+            "write SHARE=FILE, with SHARE exactly as you passed it to --share",
         )))
     };
     given.iter().map(split).collect()
 }
 
-/// Opens each key file with the passphrase file at the same place, or by asking; nobody is asked for what is not there.
+/// Opens each key file with the matching passphrase file, or prompts for the passphrase. Never prompts for a key file
+/// that is missing.
 pub(super) fn open_keys(
     paths: &[PathBuf],
     passphrases: &[PathBuf],

@@ -14,7 +14,7 @@ pub(super) fn spawn_hsm(config: &Path) -> CliResult<HsmChild> {
     spawn_hsm_in(&std::env::temp_dir(), config, Vec::new(), LastTry::Spare).map_err(hsm_error)
 }
 
-/// The same for a trial of the HSM, whose findings say all that its log would.
+/// Starts a silent `dta hsm` for testing the HSM. The findings cover everything that its log would show.
 pub(super) fn spawn_for_trial(config: &Path, last_try: LastTry) -> Result<HsmChild, HsmError> {
     let log = std::env::var_os("DTA_LOG").unwrap_or_else(|| "off".into());
     HsmChild::spawn_in(
@@ -26,7 +26,7 @@ pub(super) fn spawn_for_trial(config: &Path, last_try: LastTry) -> Result<HsmChi
     )
 }
 
-/// The security officer's process in front of `token`, as quiet as the user's.
+/// Starts the security officer's process for `token`, as quiet as the user's.
 pub(super) fn spawn_officer(
     config: &Path,
     token: &TokenId,
@@ -39,7 +39,7 @@ pub(super) fn spawn_officer(
     Officer::spawn(&this_program()?, config, token, &environment)
 }
 
-/// The same with its socket inside `place` and further variables in its environment.
+/// Starts a private `dta hsm` with its socket in `place` and extra environment variables.
 pub(super) fn spawn_hsm_in(
     place: &Path,
     config: &Path,
@@ -59,7 +59,7 @@ pub(super) fn this_program() -> Result<PathBuf, HsmError> {
     })
 }
 
-/// What `--spend-last-try` means.
+/// Converts the `--spend-last-try` flag.
 pub(crate) fn last_try(spend: bool) -> LastTry {
     if spend {
         LastTry::Spend

@@ -10,18 +10,18 @@ use tempfile::TempDir;
 
 const PREFIX: &str = "dta-rehearsal-";
 
-/// A directory for its owner alone, locked for as long as its owner lives. Gone on drop.
+/// A private directory, locked while its owning process lives and removed on drop.
 pub(super) struct ThrowAway {
     directory: TempDir,
     _lock: File,
 }
 
 impl ThrowAway {
-    /// Makes it where temporary files are.
+    /// Creates it in the temporary directory.
     pub(super) fn make() -> io::Result<Self> {
         loop {
             let directory = tempfile::Builder::new().prefix(PREFIX).tempdir()?;
-            // Until the lock is there it looks like one whose owner was killed, and a rehearsal that begins now removes it.
+            // Until it is locked, the directory looks abandoned, and a rehearsal that starts now may remove it.
             let lock = match File::open(directory.path()) {
                 Err(error) if error.kind() == ErrorKind::NotFound => continue,
                 opened => opened?,
@@ -49,7 +49,7 @@ impl ThrowAway {
     }
 }
 
-/// Removes the directories of this user's rehearsals that were killed; which, and why one could not be removed.
+/// Removes the directories of this user's killed rehearsals. Returns each path with its result.
 pub(super) fn remove_forgotten() -> Vec<(PathBuf, io::Result<()>)> {
     let entries = std::fs::read_dir(std::env::temp_dir());
     let paths = entries.into_iter().flatten().flatten().map(|it| it.path());
@@ -68,7 +68,7 @@ fn is_of_a_rehearsal(path: &Path) -> bool {
             .is_ok_and(|it| it.is_dir() && it.uid() == geteuid().as_raw())
 }
 
-/// `None` when its owner lives. The kernel takes the lock from a process that ends, however it ends.
+/// `None` if its owner is still running. The kernel releases the lock when a process ends for any reason.
 fn remove_unlocked(path: &Path) -> Option<io::Result<()>> {
     let lock = File::open(path).ok()?;
     lock.try_lock().ok()?;

@@ -19,10 +19,10 @@ use serde_json::json;
 use crate::cli::plan_file::PlanFile;
 use crate::term::{CliError, CliResult, Exit, print_json};
 
-/// A manifest or transcript is never longer, in bytes.
+/// The size limit of a manifest or transcript, in bytes.
 const LONGEST_PAPER: u64 = 4 * 1024 * 1024;
 
-/// Check offline that a transcript, its manifests and a plan belong together, and say what that proves.
+/// Check offline that a transcript, its manifests and a plan belong together, and print what that proves.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  \
     dta ceremony verify --transcript transcript.json --manifest manifest.json --plan plan.toml \
@@ -33,7 +33,8 @@ pub(crate) struct VerifyArgs {
     /// transcript.json of the ceremony, or transcript-NUMBER.json of a reshare or of a change of HSMs.
     #[arg(long, value_name = "FILE")]
     transcript: PathBuf,
-    /// manifest.json of the ceremony; for a reshare or a change of HSMs every manifest from genesis on, in order. That of a recovery has them all.
+    /// The ceremony's manifest.json. For a reshare or a change of HSMs, pass every manifest from the genesis on, in
+    /// order. A recovery's manifest.json contains them all.
     #[arg(long = "manifest", value_name = "FILE", required = true)]
     manifests: Vec<PathBuf>,
     /// The plan that was carried out.
@@ -100,13 +101,13 @@ struct Verified {
 }
 
 impl Given<'_> {
-    /// All manifests that were given, which begin with the genesis.
+    /// All supplied manifests, which must start with the genesis.
     fn chain(&self) -> CliResult<ManifestChain> {
         if self.manifests[0].manifest.predecessor.is_some() {
             let message =
-                "the first --manifest is a later one: the manifests before it are missing";
+                "the first --manifest is not the genesis: earlier manifests are missing";
             let remedy =
-                "pass every manifest from the first on, manifest.json, manifest-2.json and so on";
+                "pass every manifest in order: manifest.json, manifest-2.json and so on";
             return Err(CliError::new(Exit::Usage, message).with_remedy(Some(remedy)));
         }
         Ok(ManifestChain::verify(self.manifests.to_vec()).map_err(Misfit::from)?)
@@ -150,7 +151,7 @@ impl Given<'_> {
                 verifier,
             })?,
         };
-        // What was verified names this very D-TA.
+        // The verified papers name this same D-TA.
         Ok(Verified {
             proven,
             id: transcript.transcript.authority_id,
@@ -196,7 +197,7 @@ fn read_manifests(bytes: &[u8]) -> Result<Vec<SignedManifest>, String> {
 
 fn read<T>(path: &Path, parse: impl FnOnce(&[u8]) -> Result<T, String>) -> CliResult<T> {
     let mut json = files::read_json(path, LONGEST_PAPER)?.to_string();
-    // A transcript has sentences. Where no ordinary space is left in one, an editor has replaced them.
+    // A transcript contains sentences. If it has no ordinary spaces left, an editor has replaced them.
     if !json.contains(' ') && CeremonyKind::of_transcript(json.as_bytes()).is_ok() {
         json = json.replace('\u{a0}', " ");
     }

@@ -14,13 +14,13 @@ use crate::operator::{AuthorityState, Op, StatusReport};
 use crate::term::{CliError, CliResult, Exit};
 
 const PERIOD: Duration = Duration::from_secs(1);
-/// A quiet session says every so many seconds that it is still there.
+/// Seconds between reminders while a session is quiet.
 const REMINDER: u64 = 60;
 
 /// `--wait` and `--no-wait`.
 #[derive(Debug, clap::Args)]
 pub(super) struct WaitArgs {
-    /// Show the shares of all holders as they come in, until it is unlocked or the session ends.
+    /// Show all holders' shares as they arrive, until the authority is unlocked or the session ends.
     ///
     /// The default on a terminal. Ctrl-C ends only the display.
     #[arg(long)]
@@ -31,12 +31,12 @@ pub(super) struct WaitArgs {
 }
 
 impl WaitArgs {
-    /// Whether the others' shares are waited for.
+    /// Whether to wait for the other holders' shares.
     pub(super) fn wanted(&self) -> bool {
         self.wait || (!self.no_wait && std::io::stdout().is_terminal())
     }
 
-    /// Whether it was asked for in so many words.
+    /// Whether `--wait` was passed explicitly.
     pub(super) fn explicit(&self) -> bool {
         self.wait
     }
@@ -48,7 +48,7 @@ pub(super) fn roster(request: &SessionRequest) -> Vec<String> {
     roster.map(|holder| holder.name.to_string()).collect()
 }
 
-/// Shows how a session goes on, to its end.
+/// Shows a session's progress until it ends.
 ///
 /// # Errors
 /// `sealed` when the session ended and nothing was unlocked.
@@ -68,7 +68,7 @@ pub(super) fn watch(socket: &SocketArgs, request: &SessionRequest) -> CliResult 
             Some(End::Over) => {
                 return Err(CliError::new(
                     Exit::Sealed,
-                    "the session is over and nothing is unlocked; its shares are wiped",
+                    "the session ended without unlocking; its shares were wiped",
                 )
                 .with_remedy(Some("begin again with `dta unlock`")));
             }
@@ -77,7 +77,7 @@ pub(super) fn watch(socket: &SocketArgs, request: &SessionRequest) -> CliResult 
     }
 }
 
-/// A line at once, also into a pipe.
+/// Prints a line and flushes it, even into a pipe.
 fn say(line: &str) -> CliResult {
     let mut out = std::io::stdout().lock();
     writeln!(out, "{line}")
@@ -91,12 +91,12 @@ enum End {
     Over,
 }
 
-/// What was shown of a session.
+/// The progress shown so far.
 struct Progress<'a> {
     id: &'a str,
     roster: &'a [String],
     shown: Vec<u8>,
-    /// The seconds left when something was last said.
+    /// The seconds that were left at the last output.
     said: Option<u64>,
 }
 
@@ -110,7 +110,7 @@ impl<'a> Progress<'a> {
         }
     }
 
-    /// What a status adds to what was shown, and whether that is the end.
+    /// Returns the new lines for a status report, and whether the session has ended.
     fn take(&mut self, report: &StatusReport) -> (Vec<String>, Option<End>) {
         let session = match (&report.state, &report.session) {
             (AuthorityState::Unlocked, _) => {
@@ -148,10 +148,10 @@ impl<'a> Progress<'a> {
         let (have, m) = (report.accepted.len(), report.set.m);
         let time = format!("{}:{:02} left", left / 60, left % 60);
         if have >= usize::from(m) {
-            return format!("sealed, {have} of {m}, {time}; enough are there: see `dta status`");
+            return format!("sealed, {have} of {m}, {time}; enough shares: see `dta status`");
         }
         format!(
-            "sealed, {have} of {m}, {time}; may come: {}",
+            "sealed, {have} of {m}, {time}; waiting for: {}",
             missing.join(", ")
         )
     }

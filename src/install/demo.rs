@@ -9,16 +9,16 @@ use crate::term::CliResult;
 
 const SCRIPT: &str = include_str!("../../scripts/demo.sh");
 
-/// Show two D-TAs on this machine, from the ceremony to a login.
+/// Run a demo of two D-TAs on this machine, from the ceremony to a login.
 ///
 /// It takes about a minute and needs SoftHSM2 and openssl, but no root and no network.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: dta demo --once")]
 pub(crate) struct DemoArgs {
-    /// Where it keeps everything. An earlier demo there is replaced.
+    /// The directory for the demo's files. An earlier demo there is replaced.
     #[arg(long, value_name = "DIR", default_value = "dta-demo")]
     dir: PathBuf,
-    /// Stop at the end. Without it both D-TAs stay up for you to try.
+    /// Stop at the end. By default both D-TAs stay up for you to try.
     #[arg(long)]
     once: bool,
     /// Stop the demo and remove its directory.

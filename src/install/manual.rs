@@ -11,7 +11,7 @@ use crate::term::CliResult;
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: dta manual --out /usr/share")]
 pub(crate) struct ManualArgs {
-    /// The directory that gets `man` and those of the shells.
+    /// The directory in which to create `man` and the shells' completion directories.
     #[arg(long, value_name = "DIR")]
     out: PathBuf,
 }

@@ -1,4 +1,4 @@
-//! From a bare machine to a D-TA that runs: `dta demo`, `setup`, `doctor` and `ping`, and the manual pages of the package.
+//! From a bare machine to a running D-TA: `dta demo`, `setup`, `doctor` and `ping`, and the package's manual pages.
 
 #![allow(clippy::print_stdout)]
 

@@ -15,11 +15,11 @@ use crate::{authority, proxy};
 
 const PATIENCE: Duration = Duration::from_secs(3);
 
-/// Say whether a process on this machine answers, sealed or not.
+/// Check that a process on this machine answers, sealed or not.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: dta ping proxy --config /etc/dta/east/proxy.toml")]
 pub(crate) struct PingArgs {
-    /// Which process.
+    /// The process to check.
     #[arg(value_parser = ["hsm", "authority", "proxy"])]
     role: String,
     /// Its configuration file; by default /etc/dta/ROLE.toml.
@@ -50,7 +50,7 @@ pub(crate) fn ping(PingArgs { role, config, json }: &PingArgs) -> CliResult {
             let address = load::<proxy::Config>(&path)?.listen;
             knock(address).map_err(|error| {
                 failed(format!("no proxy answers on {address}: {error}"))
-                    .with_remedy(Some("look at the log of `dta proxy`"))
+                    .with_remedy(Some("check the log of `dta proxy`"))
             })?;
         }
     }
@@ -61,7 +61,7 @@ pub(crate) fn ping(PingArgs { role, config, json }: &PingArgs) -> CliResult {
     Ok(())
 }
 
-/// The kernel accepts connections for a frozen process too. Only a live one turns away what is no TLS.
+/// The kernel accepts connections even for a frozen process. Only a live one rejects input that is not TLS.
 fn knock(address: SocketAddr) -> std::io::Result<()> {
     let mut stream = TcpStream::connect_timeout(&address, PATIENCE)?;
     stream.set_read_timeout(Some(PATIENCE))?;

@@ -15,56 +15,56 @@ use crate::term::CliResult;
 
 /// Prepare this machine for a D-TA or a login service: configuration, directories, owners.
 ///
-/// It asks for what the flags leave open, overwrites nothing, and ends with `dta doctor`.
+/// It prompts for anything that the flags do not set, overwrites nothing, and finishes by running `dta doctor`.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  dta setup east --public-authority localhost:8443 --softhsm --self-signed\n  \
     dta setup login --issuer https://login.example --customer customer.toml --self-signed"
 )]
 pub(crate) struct SetupArgs {
-    /// What the D-TA is called: 1 to 28 of a-z 0-9 -
+    /// The D-TA's name: 1 to 28 characters from a-z 0-9 -
     #[arg(value_parser = name)]
     pub(super) name: String,
     /// HOST or HOST:PORT, as customers write it in their URL.
     #[arg(long, value_name = "HOST", value_parser = public_authority)]
     public_authority: Option<PublicAuthority>,
-    /// Set up a login service at this address, in place of a D-TA.
+    /// Set up a login service at this address, instead of a D-TA.
     #[arg(long, value_name = "URL", requires = "customer", conflicts_with_all = ["public_authority", "softhsm", "module", "token_label", "pin_file", "anchor_dir"])]
     pub(super) issuer: Option<Origin>,
     /// Its customer.toml, which names the D-TAs. It is copied, with its key.
     #[arg(long, value_name = "FILE", requires = "issuer")]
     pub(super) customer: Option<PathBuf>,
-    /// A reverse proxy on this machine ends TLS for the login service, and calls it at --listen.
+    /// A reverse proxy on this machine terminates TLS for the login service, and forwards to --listen.
     #[arg(long, requires_all = ["issuer", "listen"], conflicts_with_all = ["self_signed", "tls_cert"])]
     pub(super) behind_proxy: bool,
-    /// Where the proxy listens; by default at that port, on all addresses unless the host is localhost.
+    /// Where the proxy listens. By default it uses the public port, on all addresses unless the host is localhost.
     #[arg(long, value_name = "ADDRESS:PORT")]
     listen: Option<SocketAddr>,
-    /// Make a SoftHSM2 token. It is for trials: its keys lie on this disk.
+    /// Create a SoftHSM2 token. For trials only: its keys are stored on this disk.
     #[arg(long, conflicts_with_all = ["module", "token_label", "pin_file"])]
     softhsm: bool,
     /// The PKCS#11 library of your HSM.
     #[arg(long, value_name = "FILE", value_parser = existing)]
     module: Option<PathBuf>,
-    /// The label of its token, which is initialised already.
+    /// The label of its token, which must already be initialised.
     #[arg(long, value_name = "LABEL", value_parser = label)]
     token_label: Option<String>,
     /// A file of mode 0600 with the token's user PIN. It is copied.
     #[arg(long, value_name = "FILE")]
     pin_file: Option<PathBuf>,
-    /// Make a certificate of a CA of its own, which customers name in `ca_file`.
+    /// Create a certificate from a new private CA, which customers put in `ca_file`.
     #[arg(long, conflicts_with_all = ["tls_cert", "tls_key"])]
     self_signed: bool,
-    /// The proxy's certificate chain. It stays where it is, so that a renewal there is taken.
+    /// The proxy's certificate chain. It is used in place, so renewals are picked up.
     #[arg(long, value_name = "FILE", value_parser = existing)]
     tls_cert: Option<PathBuf>,
     /// Its private key.
     #[arg(long, value_name = "FILE", value_parser = existing)]
     tls_key: Option<PathBuf>,
-    /// A directory of its own on another disk, for the last checkpoint; by default /var/lib/dta-anchor/NAME.
+    /// A dedicated directory on another disk, for the last checkpoint; by default /var/lib/dta-anchor/NAME.
     #[arg(long, value_name = "DIR", value_parser = plain_path)]
     pub(super) anchor_dir: Option<PathBuf>,
-    /// Put everything below this directory, owned by you. Needs no root.
+    /// Put everything under this directory, owned by you. Does not need root.
     #[arg(long, value_name = "DIR", default_value = "/", value_parser = plain_path)]
     pub(super) root: PathBuf,
     /// Print the doctor's findings as one JSON object.
@@ -77,9 +77,9 @@ pub(super) struct Answers {
     pub(super) listen: SocketAddr,
     pub(super) module: PathBuf,
     pub(super) token_label: String,
-    /// None where a SoftHSM2 token is to be made.
+    /// `None` if setup creates a SoftHSM2 token.
     pub(super) pin: Option<Zeroizing<Vec<u8>>>,
-    /// Chain and key; none where they are to be made.
+    /// The chain and key, or `None` if setup creates them.
     pub(super) certificate: Option<(PathBuf, PathBuf)>,
 }
 
@@ -135,19 +135,19 @@ impl SetupArgs {
         })
     }
 
-    /// Chain and key; none where they are to be made.
+    /// The chain and key, or `None` if setup creates them.
     pub(super) fn certificate(&self) -> CliResult<Option<(PathBuf, PathBuf)>> {
         let certificate = match optional(
             self.self_signed,
             &self.tls_cert,
-            "file of the TLS certificate (Enter: make one): ",
+            "TLS certificate file (Enter: create one): ",
             CERTIFICATE,
         )? {
             Some(chain) => Some((
                 chain,
                 ask(
                     self.tls_key.clone(),
-                    "file of its private key: ",
+                    "its private key file: ",
                     CERTIFICATE,
                     existing,
                 )?,
@@ -161,7 +161,7 @@ impl SetupArgs {
         self.listen.map_or_else(|| usual_address(public), Ok)
     }
 
-    /// Typed twice, as a wrong one costs one of the token's few tries.
+    /// Asks twice, because a wrong PIN costs one of the token's few tries.
     fn pin(&self) -> CliResult<Zeroizing<Vec<u8>>> {
         if let Some(file) = &self.pin_file {
             return Ok(files::read_secret(file, 1_024)?);
@@ -171,7 +171,7 @@ impl SetupArgs {
     }
 }
 
-/// What a flag gave. Without one it asks until the answer is good.
+/// Returns the flag's value, or prompts until the answer is valid.
 fn ask<T>(
     given: Option<T>,
     prompt: &str,
@@ -189,7 +189,7 @@ fn ask<T>(
     }
 }
 
-/// A file, or none.
+/// Returns an optional file, from its flag or a prompt.
 fn optional(
     none: bool,
     file: &Option<PathBuf>,
@@ -213,21 +213,21 @@ fn usual_address(public: &str) -> CliResult<SocketAddr> {
     Ok((address, port).into())
 }
 
-/// It is part of paths, of unit names and of a token's label.
+/// Restricts the name, because it is used in paths, unit names and a token's label.
 fn name(text: &str) -> Result<String, String> {
     let is_plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
     let is_good =
         (1..=28).contains(&text.len()) && text.bytes().all(is_plain) && !text.starts_with('-');
     is_good
         .then(|| text.to_owned())
-        .ok_or_else(|| "expected 1 to 28 of a-z 0-9 -, such as east".to_owned())
+        .ok_or_else(|| "expected 1 to 28 characters from a-z 0-9 -, such as east".to_owned())
 }
 
 fn label(text: &str) -> Result<String, String> {
     (1..=32)
         .contains(&text.len())
         .then(|| text.to_owned())
-        .ok_or_else(|| "a token's label has 1 to 32 bytes".to_owned())
+        .ok_or_else(|| "a token's label must be 1 to 32 bytes long".to_owned())
 }
 
 fn public_authority(text: &str) -> Result<PublicAuthority, String> {
@@ -241,7 +241,7 @@ fn existing(text: &str) -> Result<PathBuf, String> {
         .ok_or_else(|| format!("there is no file {text:?}"))
 }
 
-/// It stands in unit files, between quotes.
+/// Restricts the path, because it appears between quotes in unit files.
 fn plain_path(text: &str) -> Result<PathBuf, String> {
     let path = std::path::absolute(text).map_err(|error| error.to_string())?;
     match path

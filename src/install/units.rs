@@ -1,9 +1,9 @@
-//! Reads settings out of systemd's unit files. It works where systemd does not run, as in an image that is being built.
+//! Reads settings from systemd's unit files. It works without a running systemd, such as during an image build.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
-/// A later one overrides an earlier one.
+/// Unit directories. Later ones override earlier ones.
 const PLACES: [&str; 4] = [
     "lib/systemd/system",
     "usr/lib/systemd/system",
@@ -11,13 +11,14 @@ const PLACES: [&str; 4] = [
     "etc/systemd/system",
 ];
 
-/// The values of `key` in a unit such as `dta-proxy@east.socket`, its template and their drop-ins. An empty one clears the list.
+/// The values of `key` in a unit such as `dta-proxy@east.socket`, its template and their drop-ins. An empty value
+/// clears the list.
 pub(super) fn values(root: &Path, unit: &str, key: &str) -> Vec<String> {
     let template = unit
         .split_once('@')
         .zip(unit.rsplit_once('.'))
         .map(|((name, _), (_, kind))| format!("{name}@.{kind}"));
-    // By name. The unit itself has the empty one, and comes first.
+    // Sorted by name. The unit itself has the empty name, so it comes first.
     let mut files = BTreeMap::new();
     for name in template.as_deref().into_iter().chain([unit]) {
         for place in PLACES.map(|place| root.join(place)) {

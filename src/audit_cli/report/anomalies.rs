@@ -1,4 +1,4 @@
-//! What an auditor should look at: fixed rules, each with a name, so that two auditors find the same.
+//! Anomalies for an auditor to review. The rules are fixed and named, so that two auditors get the same findings.
 
 use std::collections::BTreeMap;
 
@@ -9,47 +9,48 @@ use super::facts::{Days, Issued, text};
 use super::html::moment;
 use super::uptime::{Gap, GapKind};
 
-/// The rules, each with what it means. The page ends with them, docs/audit.md has them too.
+/// The rules and their meanings. They also appear at the end of the page and in docs/audit.md.
 pub(super) const RULES: [(&str, &str); 13] = [
     (
         "impossible",
-        "an entry cannot follow from those before it, such as a share while sealed; this rule looks at the whole log",
+        "an entry contradicts earlier ones, such as a share issued while sealed; this rule checks the whole log",
     ),
     (
         "refused-start",
-        "the authority was started and refused to go on",
+        "the authority refused to start",
     ),
     (
         "killed",
-        "the authority started without having stopped: it was killed, crashed or lost its power",
+        "the authority started without a clean stop: it was killed, crashed or lost power",
     ),
     (
         "unsigned",
-        "a start or a ceremony found entries that no checkpoint covered: a crash left them, or somebody made them up",
+        "a start or a ceremony found entries that no checkpoint covered: a crash left them, or somebody forged them",
     ),
     (
         "other-program",
-        "the authority started with another program or another configuration than the time before",
+        "the program or the configuration changed since the authority's previous start",
     ),
     (
         "share-refused",
-        "an unlock session was given a share that was refused, and not as a duplicate",
+        "an unlock session refused a share that was not merely a duplicate",
     ),
     (
         "unlock-failed",
-        "enough shares were there and the authority stayed sealed",
+        "the authority had enough shares but stayed sealed",
     ),
     (
         "log-trouble",
-        "the log was blocked, repaired or let go on after a failed write, a change was found without its entry, the clock was wrong, or the log key is another one",
+        "the log was blocked, repaired or unblocked after a failed write, a change had no entry, the clock was \
+         wrong, or the log key changed",
     ),
     (
         "recovery",
-        "the state was restored from a backup, or the D-TA recovered with another HSM",
+        "the state was restored from a backup, or the D-TA was recovered on another HSM",
     ),
     (
         "powerful-act",
-        "the security officer's PIN was put together or a user PIN set anew, or the log key was handed out",
+        "the security officer's PIN was reconstructed, a user PIN was reset, or the log key was exported",
     ),
     ("drill", "a drill failed or is overdue"),
     (
@@ -58,21 +59,22 @@ pub(super) const RULES: [(&str, &str); 13] = [
     ),
     (
         "burst",
-        "on one day a customer was issued 100 or more, and over 5 times its median of the days on which it was issued anything, of which there are 5 or more",
+        "on one day a customer was issued 100 or more, and over 5 times its median for the days on which it was \
+         issued anything; this rule needs at least 5 such days",
     ),
 ];
 
-/// Something that a rule found.
+/// A finding of one rule.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Anomaly {
     pub(super) rule: &'static str,
-    /// The entry's index, or nothing where it is about a day.
+    /// The entry's index, or `None` if the finding is about a whole day.
     pub(super) index: Option<u64>,
     pub(super) time: String,
     pub(super) what: String,
 }
 
-/// What the rules must remember of the entries before.
+/// The state that the rules keep from earlier entries.
 #[derive(Debug, Default)]
 pub(super) struct Watch {
     /// Binary and configuration of the last start.
@@ -108,7 +110,7 @@ impl Watch {
                 }
                 if let Some(gap) = gap.filter(|gap| gap.kind == GapKind::Killed) {
                     let what = format!(
-                        "it started again without a stop, last heard of at {}",
+                        "restarted without a clean stop; the last entry before was at {}",
                         moment(gap.from)
                     );
                     say("killed", what);
@@ -117,10 +119,10 @@ impl Watch {
                 let before = self.program.replace(program.clone());
                 if let Some(before) = before.filter(|before| *before != program) {
                     let what = match (before.0 == program.0, before.1 == program.1) {
-                        (false, true) => format!("another program, SHA-256 {}", program.0),
-                        (true, _) => format!("another configuration, SHA-256 {}", program.1),
+                        (false, true) => format!("the program changed, SHA-256 {}", program.0),
+                        (true, _) => format!("the configuration changed, SHA-256 {}", program.1),
                         (false, false) => format!(
-                            "another program, SHA-256 {}, and another configuration",
+                            "the program changed, SHA-256 {}, and so did the configuration",
                             program.0
                         ),
                     };
@@ -131,7 +133,7 @@ impl Watch {
                 let key = said("log_key_check");
                 let before = self.log_key.replace(key.clone());
                 if before.is_some_and(|before| before != key) {
-                    let what = "another log key: identities before and after are found with different ones";
+                    let what = "the log key changed: finding identities before and after this entry needs different keys";
                     say("log-trouble", what.to_owned());
                 }
             }
@@ -149,12 +151,12 @@ impl Watch {
             "log-repaired" => {
                 say(
                     "log-trouble",
-                    format!("repaired: {} bytes were cut off", said("removed")),
+                    format!("repaired: {} bytes were truncated", said("removed")),
                 );
             }
             "log-unblocked" => {
                 let what = format!(
-                    "{} failed: {}; user {} let it go on",
+                    "{} failed: {}; user {} unblocked the log",
                     said("operation"),
                     said("error"),
                     said("operator")
@@ -163,7 +165,7 @@ impl Watch {
             }
             "clock-fault" => {
                 let what = format!(
-                    "the clock {}: {} for about {}",
+                    "clock fault ({}): it read {}, expected about {}",
                     said("fault"),
                     said("wall"),
                     said("expected")
@@ -173,7 +175,7 @@ impl Watch {
             "clock-confirmed" => say(
                 "log-trouble",
                 format!(
-                    "user {} said that {} is right",
+                    "user {} confirmed that {} is the correct time",
                     said("operator"),
                     said("wall")
                 ),
@@ -190,32 +192,32 @@ impl Watch {
                 "log-trouble",
                 format!("found after a crash: {}", said("change")),
             ),
-            "restored" => say("recovery", format!("out of the backup {}", said("backup"))),
+            "restored" => say("recovery", format!("restored from backup {}", said("backup"))),
             "ceremony-recover" => say(
                 "recovery",
-                format!("with another HSM, out of the backup {}", said("backup")),
+                format!("recovered on another HSM from backup {}", said("backup")),
             ),
             "admin-pin-used" => say(
                 "powerful-act",
-                format!("the SO PIN, to {}", said("purpose")),
+                format!("the SO PIN was used for {}", said("purpose")),
             ),
             "user-pin-reset" => say(
                 "powerful-act",
-                format!("the user PIN of {} was set anew", said("hsm")),
+                format!("the user PIN of {} was reset", said("hsm")),
             ),
             "log-key-exported" => {
                 say(
                     "powerful-act",
-                    format!("the log key was handed out to user {}", said("operator")),
+                    format!("the log key was exported to user {}", said("operator")),
                 );
             }
             "drill" if said("outcome") != "good" => {
                 say(
                     "drill",
-                    format!("of the {} set failed: {}", said("kind"), said("reason")),
+                    format!("the {} set's drill failed: {}", said("kind"), said("reason")),
                 );
             }
-            "drill-overdue" => say("drill", format!("of the {} set is overdue", said("kind"))),
+            "drill-overdue" => say("drill", format!("the {} set's drill is overdue", said("kind"))),
             _ => {}
         }
         found

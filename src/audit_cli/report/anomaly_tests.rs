@@ -39,7 +39,7 @@ fn drill(outcome: &str) -> String {
     )
 }
 
-/// So many single permits for acme, in one entry or none.
+/// One entry with `count` single permits for acme, or no entry for 0.
 fn permits(count: u64) -> Vec<String> {
     let tags = vec![format!("\"{}\"", "1d".repeat(32)); usize::try_from(count).unwrap()];
     let entry = format!(
@@ -59,7 +59,7 @@ fn refused(count: usize) -> Vec<String> {
 /// A rule, logs that trigger it once, and logs that narrowly do not.
 type Case<'a> = (&'a str, &'a [&'a [&'a str]], &'a [&'a [&'a str]]);
 
-/// The rules that find something in a log of these events, an hour apart.
+/// The rules triggered by a log of these events, an hour apart.
 fn rules(events: &[&str]) -> Vec<&'static str> {
     let events = events.iter().map(|text| event(text));
     rules_of(events.enumerate().map(|(hour, event)| (hour as u64, event)))
@@ -70,7 +70,7 @@ fn rules_of(events: impl IntoIterator<Item = (u64, Event)>) -> Vec<&'static str>
     found.iter().map(|one| one.rule).collect()
 }
 
-/// Each list of entries of a day, from the first of the month on.
+/// The rules triggered by one list of entries per day, starting on the first of the month.
 fn days(days: Vec<Vec<String>>) -> Vec<&'static str> {
     let of_day = |(day, entries): (usize, Vec<String>)| {
         entries

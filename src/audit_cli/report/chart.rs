@@ -1,4 +1,4 @@
-//! Stacked bars per day as inline SVG: no script, no font, no colour that is needed to tell two parts apart.
+//! Stacked bars per day as inline SVG. They need no script or font, and are readable without colour.
 
 use std::fmt::Write;
 
@@ -18,7 +18,7 @@ const LEFT: u64 = 64;
 const BOTTOM: u64 = 22;
 const TOP: u64 = 10;
 
-/// The fills, told apart by brightness and by a pattern too: see [`PATTERNS`].
+/// The fills differ in brightness and pattern as well as colour: see [`PATTERNS`].
 const FILLS: [&str; 3] = ["#1f4e79", "#e69f00", "url(#hatch)"];
 
 /// Defined once in a page that has charts.
@@ -26,7 +26,7 @@ pub(super) const PATTERNS: &str = "<svg width=\"0\" height=\"0\" aria-hidden=\"t
     <pattern id=\"hatch\" width=\"6\" height=\"6\" patternUnits=\"userSpaceOnUse\" patternTransform=\"rotate(45)\">\
     <rect width=\"6\" height=\"6\" fill=\"#cfe8dd\"/><rect width=\"2\" height=\"6\" fill=\"#00664b\"/></pattern></defs></svg>\n";
 
-/// Bars over these days, each `YYYY-MM-DD`, with a legend and a text for who does not see them.
+/// Draws bars for these days (`YYYY-MM-DD`), with a legend and a text alternative for screen readers.
 pub(super) fn bars(title: &str, days: &[String], series: &[Series]) -> String {
     let totals = (0..days.len()).map(|day| sum(series.iter().map(|part| part.values[day])));
     let totals: Vec<u64> = totals.collect();
@@ -54,7 +54,7 @@ pub(super) fn bars(title: &str, days: &[String], series: &[Series]) -> String {
         );
     }
     let step = (WIDTH - LEFT) as f64 / days.len().max(1) as f64;
-    // A single day is no wall.
+    // Cap the width, so that a single day does not fill the chart.
     let wide = (step * 0.8).min(48.0);
     for (number, day) in days.iter().enumerate() {
         let x = LEFT as f64 + step * number as f64;
@@ -100,7 +100,7 @@ pub(super) fn bars(title: &str, days: &[String], series: &[Series]) -> String {
     out
 }
 
-/// The next of 2, 4, 10, 20, 40, 100, ... that is not smaller.
+/// Rounds up to the next of 2, 4, 10, 20, 40, 100, ...
 fn nice(peak: u64) -> u64 {
     let mut scale = 1_u64;
     loop {

@@ -23,7 +23,7 @@ pub(super) struct Period {
 }
 
 impl Period {
-    /// From the first moment of a day to the one after the last day; at least one day, at most 366.
+    /// From the start of the first day to the start of the day after the last. A period has 1 to 366 days.
     pub(super) fn new(from: Timestamp, until: Timestamp) -> Option<Self> {
         let (from, end) = (from.unix_millis() / A_DAY, until.unix_millis() / A_DAY);
         let days = end.checked_sub(from)?;
@@ -65,7 +65,7 @@ pub(super) struct Issued {
     pub(super) permits: u64,
     /// Correctly signed requests that were refused.
     pub(super) refused: u64,
-    /// Requests by which identities were revoked, and revocations lifted.
+    /// Requests that revoked identities or lifted revocations.
     pub(super) revocations: u64,
 }
 
@@ -83,7 +83,7 @@ impl Issued {
     }
 }
 
-/// The days of a period on which there was something, by their number.
+/// The days that had activity, by their index in the period.
 pub(super) type Days = BTreeMap<usize, Issued>;
 
 /// Saturates, because a log can contain any number.
@@ -120,7 +120,7 @@ impl<K: Ord> Counts<K> {
     }
 }
 
-/// Rows of a table, and how many there are that it does not show.
+/// The rows of a table, and the number of rows left out.
 #[derive(Debug, Default)]
 pub(super) struct Rows {
     pub(super) rows: Vec<Vec<String>>,
@@ -141,13 +141,13 @@ impl Rows {
     }
 }
 
-/// What the log says of a period.
+/// The facts that the log records for a period.
 #[derive(Debug)]
 pub(super) struct Facts {
     period: Period,
     /// The name of the D-TA, if its ceremony is in these shards.
     pub(super) name: Option<String>,
-    /// How many entries the period has, and the first and the last of them.
+    /// The number of entries in the period, and the first and last of them.
     pub(super) entries: u64,
     pub(super) range: Option<(u64, u64)>,
     /// Daily issuance by customer, for as many customers as a table shows.
@@ -156,9 +156,9 @@ pub(super) struct Facts {
     pub(super) other_customers: Days,
     /// Refusals before a valid signature, on each day.
     pub(super) unsigned_refusals: Vec<u64>,
-    /// Customer and problem to the number of signed requests refused so.
+    /// Refused signed requests, by customer and problem.
     pub(super) refusals: Counts<(String, String)>,
-    /// Problem to the number of requests refused before a valid signature.
+    /// Requests refused before a valid signature, by problem.
     pub(super) counted: Counts<String>,
     /// Entries that are listed individually, by their place on the page.
     pub(super) lists: BTreeMap<Place, Rows>,
@@ -168,14 +168,13 @@ pub(super) struct Facts {
     pub(super) more_anomalies: u64,
     watch: Watch,
     uptime: Uptime,
-    /// Index and time of the first entry that was read, whenever it is of.
+    /// The index and time of the first entry read, even if it is outside the period.
     begin: Option<(u64, Timestamp)>,
-    /// The time of the last one.
+    /// The time of the last entry read.
     end: Option<Timestamp>,
 }
 
 impl Facts {
-    /// Nothing yet.
     pub(super) fn of(period: Period) -> Self {
         Self {
             period,
@@ -198,14 +197,14 @@ impl Facts {
         }
     }
 
-    /// Takes the next entry of the log, whenever it is of.
+    /// Takes the next entry of the log, even if it is outside the period.
     pub(super) fn take(&mut self, entry: &Entry<'_>) {
         self.begin.get_or_insert((entry.index, entry.time));
         self.end = Some(entry.time);
         let day = self.period.day_of(entry.wall());
         // Entries before the period set the baseline for anomalies in it.
         let gap = self.uptime.take(entry.event, entry.time);
-        // One that began before the period, or ended after it, is one of the period, too.
+        // A gap counts if it overlaps the period at all.
         if let Some(gap) = &gap
             && !self.period.is_after(gap.from)
             && !self.period.is_before(gap.to)
@@ -232,7 +231,8 @@ impl Facts {
         self.list(entry, &fields);
     }
 
-    /// What the verification found, within the period or not: `count` entries, of which these are the first.
+    /// Records the impossible entries that verification found anywhere in the log. There are `count` in all, starting
+    /// with `first`.
     pub(super) fn notice_impossible(&mut self, first: &[Impossible], count: u64) {
         let anomaly = |found: &Impossible| Anomaly {
             rule: "impossible",
@@ -244,7 +244,7 @@ impl Facts {
         self.more_anomalies += count - first.len() as u64;
     }
 
-    /// Everything was read.
+    /// Call this after the last entry.
     pub(super) fn finish(&mut self) {
         let days = self.period.days();
         let found = self.watch.of_activity(&days, &self.customers);
@@ -269,7 +269,7 @@ impl Facts {
         let mut said = Vec::new();
         match self.begin {
             Some((index @ 1.., time)) if !self.period.is_before(time) => said.push(format!(
-                "The entries before {}, 0 to {}, are not in this report: they are in shards that were not given.",
+                "This report omits the entries before {} (0 to {}): their shards were not supplied.",
                 moment(time),
                 index - 1
             )),
@@ -281,13 +281,14 @@ impl Facts {
         }
         if !self.other_customers.is_empty() {
             said.push(format!(
-                "There are more than {MAX_ROWS} customers: those that came after the first {MAX_ROWS} are counted together, and no rule looks at each of them."
+                "There are more than {MAX_ROWS} customers. Those after the first {MAX_ROWS} are counted together, \
+                 and the rules do not check them individually."
             ));
         }
         match self.end {
             None => said.push("There are no entries.".to_owned()),
             Some(time) if !self.period.is_after(time) => said.push(format!(
-                "The log, as it was given, ends at {}: what came later is not in this report.",
+                "The supplied log ends at {}, so this report covers nothing later.",
                 moment(time)
             )),
             Some(_) => {}
@@ -299,17 +300,17 @@ impl Facts {
     /// if the entries span the period.
     pub(super) fn unknown_time(&self) -> Option<String> {
         let (Some((_, begin)), Some(end)) = (self.begin, self.end) else {
-            return Some("Nothing is known of this period: there are no entries.".to_owned());
+            return Some("Nothing is known about this period: there are no entries.".to_owned());
         };
         if self.period.is_after(begin) || self.period.is_before(end) {
-            return Some("Nothing is known of this period: no entry that was read is of it, or of before and after it.".to_owned());
+            return Some("Nothing is known about this period: the entries that were read all lie before it or all after it.".to_owned());
         }
         let from = (!self.period.is_before(begin)).then(|| format!("before {}", moment(begin)));
         let to = (!self.period.is_after(end)).then(|| format!("after {}", moment(end)));
         let parts: Vec<_> = from.into_iter().chain(to).collect();
         (!parts.is_empty()).then(|| {
             format!(
-                "Nothing is known of the time {}: no entry that was read is of it.",
+                "Nothing is known about the time {}: the entries that were read do not cover it.",
                 parts.join(" and ")
             )
         })

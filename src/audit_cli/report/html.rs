@@ -28,7 +28,7 @@ pub(super) fn escape(text: &str) -> String {
     out
 }
 
-/// A time as a person reads it, in UTC: `2026-11-20 18:48:00`.
+/// Formats a time for people, in UTC: `2026-11-20 18:48:00`.
 pub(super) fn moment(time: Timestamp) -> String {
     time.to_string()[..19].replace('T', " ")
 }
@@ -61,7 +61,7 @@ pub(super) fn table(head: &[&str], rows: &[Vec<String>], when_empty: &str) -> St
     out
 }
 
-/// Whether it stays on one line although it has a blank.
+/// Whether the cell is a time, which must stay on one line despite its space.
 fn is_moment(cell: &str) -> bool {
     let is_part = |byte: u8| byte.is_ascii_digit() || b"-: ".contains(&byte);
     cell.len() == 19 && cell.bytes().all(is_part)

@@ -32,28 +32,29 @@ use super::{input, seen, words};
 use crate::cli::new_file::refuse_existing;
 use crate::term::{CliError, CliResult, Exit};
 
-/// What `dta audit report` takes.
+/// Arguments of `dta audit report`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ReportArgs {
     /// The directory that holds `journal` and `checkpoint`.
     #[arg(long, value_name = "DIR")]
     log: PathBuf,
-    /// The directory of a closed shard that was moved away (repeatable).
+    /// The directory of an archived shard (repeatable).
     #[arg(long, value_name = "DIR")]
     shard: Vec<PathBuf>,
     /// The authority's verifier key, `authority.vkey`.
     #[arg(long, value_name = "FILE")]
     vkey: PathBuf,
-    /// A checkpoint that was shown to you earlier, or your NAME.holder.seen; the log must contain all of it (repeatable).
+    /// A checkpoint that you saw earlier, or your NAME.holder.seen. The log must contain everything it covers
+    /// (repeatable).
     #[arg(long, value_name = "FILE")]
     seen: Vec<PathBuf>,
-    /// The first day, 2026-11-01 (UTC).
+    /// The first day, such as 2026-11-01 (UTC).
     #[arg(long, value_name = "DAY", value_parser = parse_first_day)]
     from: Timestamp,
-    /// The last day, 2026-11-30 (UTC).
+    /// The last day, such as 2026-11-30 (UTC).
     #[arg(long, value_name = "DAY", value_parser = parse_last_day)]
     to: Timestamp,
-    /// The new file; nothing is overwritten.
+    /// The file to create; it must not exist.
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
     /// Print the outcome as one line of JSON.
@@ -61,12 +62,13 @@ pub(crate) struct ReportArgs {
     json: bool,
 }
 
-/// Verifies the log and writes the page, also of a log that does not verify: then it says so, and so does the exit code.
+/// Verifies the log and writes the page. If verification fails, it still writes the page, and both the page and the
+/// exit code report the failure.
 pub(super) fn report(args: ReportArgs) -> CliResult {
     refuse_existing(&args.out)?;
     let period = Period::new(args.from, args.to).ok_or_else(|| {
-        CliError::new(Exit::Usage, "a report is of 1 to 366 days")
-            .with_remedy(Some("give --from and --to, the first and the last day"))
+        CliError::new(Exit::Usage, "a report must cover 1 to 366 days")
+            .with_remedy(Some("pass the first day to --from and the last day to --to"))
     })?;
     let key = input::verifier_key(&args.vkey)?;
     input::log_and_shards(&args.log, &args.shard)?;
@@ -128,7 +130,7 @@ pub(super) fn report(args: ReportArgs) -> CliResult {
     )
 }
 
-/// Verifies all of the log, tiles and all, then reads again just what was signed. Returns how many entries those are, too.
+/// Verifies the whole log, including its tiles, then reads the signed entries again. Also returns their number.
 fn verified(
     args: &ReportArgs,
     key: &VerifierKey,
@@ -154,7 +156,7 @@ fn verified(
     Ok((report, entries.checkpoint().head().size))
 }
 
-/// What can be read before the first entry that is damaged.
+/// Reads up to the first damaged entry.
 fn read_what_is_there(args: &ReportArgs, facts: &mut Facts) {
     let Ok(mut entries) = Entries::open(&args.log, &args.shard) else {
         return;
@@ -164,7 +166,7 @@ fn read_what_is_there(args: &ReportArgs, facts: &mut Facts) {
     }
 }
 
-/// What the verification found, and that the page tells of the first `told` entries only.
+/// The verification results, with a note if the page covers only the first `told` entries.
 fn checked(report: &VerifyReport, told: u64) -> Vec<(&'static str, String)> {
     let mut lines = vec![
         ("entries", report.size.to_string()),
@@ -175,14 +177,14 @@ fn checked(report: &VerifyReport, told: u64) -> Vec<(&'static str, String)> {
         (
             "earlier checkpoints",
             match report.seen {
-                0 => "none was given to compare with: a log that was cut looks the same".to_owned(),
+                0 => "none was supplied, so a truncated log would go unnoticed".to_owned(),
                 1 => "1 is part of this log".to_owned(),
                 seen => format!("{seen} are part of this log"),
             },
         ),
     ];
     if let Some(tiles) = report.tiles {
-        lines.push(("tiles", format!("{tiles} files are those of the entries")));
+        lines.push(("tiles", format!("{tiles} files match the entries")));
     }
     if let Some(path) = &report.underived_tile {
         let signed = words::which_are_signed(report.signed, report.size);
@@ -196,7 +198,7 @@ fn checked(report: &VerifyReport, told: u64) -> Vec<(&'static str, String)> {
         lines.push(("older checkpoint", said));
     }
     if !report.passed_over.is_empty() {
-        lines.push(("ignored, no part of a log", report.passed_over.join(", ")));
+        lines.push(("ignored, not part of a log", report.passed_over.join(", ")));
     }
     if told < report.size {
         let said = format!(

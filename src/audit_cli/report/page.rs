@@ -1,4 +1,4 @@
-//! The page: one file, no script, nothing from elsewhere, well-formed also as XML.
+//! The report page: one file with no scripts or external resources. It is also well-formed XML.
 
 use std::fmt::Write;
 
@@ -14,7 +14,7 @@ use crate::version::VERSION;
 /// How many customers have a chart of their own.
 const MAX_CHARTS: usize = 12;
 
-/// The sections that list entries, in their order: place, id, title, and what is said when there are none.
+/// The sections that list entries, in order: place, id, title, and the text for an empty section.
 const SECTIONS: [(Place, &str, &str, &str); 6] = [
     (
         Place::Unlocks,
@@ -26,7 +26,7 @@ const SECTIONS: [(Place, &str, &str, &str); 6] = [
         Place::Ceremonies,
         "ceremonies",
         "Ceremonies, drills and backups",
-        "There was none.",
+        "There were none.",
     ),
     (
         Place::Hsms,
@@ -44,17 +44,17 @@ const SECTIONS: [(Place, &str, &str, &str); 6] = [
         Place::Service,
         "service",
         "The service and its log",
-        "It was neither started nor stopped.",
+        "The service was neither started nor stopped.",
     ),
     (
         Place::Unknown,
         "unknown",
-        "Events that this program does not know",
+        "Events that this program does not recognise",
         "",
     ),
 ];
 
-/// What the page says beside the facts.
+/// The page's content apart from the facts.
 pub(super) struct Heading {
     /// The log's name.
     pub(super) origin: String,
@@ -67,21 +67,21 @@ pub(super) struct Heading {
 
 /// The result of the verification.
 pub(super) enum Verdict {
-    /// Good, as far as it is here.
+    /// The supplied part of the log is valid.
     Verified {
-        /// What was checked, in names and values.
+        /// What was checked, as labels and values.
         checked: Vec<(&'static str, String)>,
         /// The missing part of the log, if any.
         missing: Option<String>,
     },
-    /// Formally sound, with entries that cannot have happened.
+    /// Well-formed and signed, but some entries cannot have happened.
     Impossible,
-    /// Why not.
+    /// Verification failed for this reason.
     Refused(String),
 }
 
-const IMPOSSIBLE: &str = "<div class=\"verdict refused\"><strong>The log tells an IMPOSSIBLE history.</strong>\n\
-    <p>Its form and signatures are good. <a href=\"#anomalies\">What to look at</a> names the entries.</p></div>\n";
+const IMPOSSIBLE: &str = "<div class=\"verdict refused\"><strong>The log records an IMPOSSIBLE history.</strong>\n\
+ <p>Its format and signatures are valid. <a href=\"#anomalies\">What to look at</a> lists the entries.</p></div>\n";
 
 const STYLE: &str = include_str!("page.css");
 
@@ -105,7 +105,7 @@ pub(super) fn write(heading: &Heading, facts: &Facts) -> String {
     );
     let _ = writeln!(
         out,
-        "<p class=\"made\">Made {} UTC by dta {VERSION}, with the verifier key <span class=\"origin\">{}</span></p>",
+        "<p class=\"made\">Generated {} UTC by dta {VERSION}, with the verifier key <span class=\"origin\">{}</span></p>",
         moment(heading.made),
         escape(&heading.verifier_key.trim().replace('\n', " "))
     );
@@ -121,14 +121,14 @@ pub(super) fn write(heading: &Heading, facts: &Facts) -> String {
     ));
     out.push_str(&contents(facts));
     out.push_str("</header>\n<main>\n");
-    // In the order in which the guide goes through them.
+    // The sections follow the order of the auditor's guide.
     out.push_str(&section("anomalies", "What to look at", &anomalies(facts)));
     out.push_str(&section("gaps", "Gaps", &gaps(facts)));
     let is_whole = facts.unknown_time().is_none();
     for (place, id, title, none) in SECTIONS {
         let none = match is_whole {
             true => none,
-            false => "The entries that were read have nothing of it.",
+            false => "None in the entries that were read.",
         };
         let rows = facts.lists.get(&place);
         // Events from a later version get a section only if there are any.
@@ -142,20 +142,24 @@ pub(super) fn write(heading: &Heading, facts: &Facts) -> String {
     out.push_str(&section(
         "rules",
         "The rules",
-        &table(&["rule", "found when"], &rules, ""),
+        &table(&["rule", "triggered when"], &rules, ""),
     ));
     out.push_str(
-        "</main>\n<footer><p>All days and times are UTC. The log proves what was logged; that nothing was issued without being \
-         logged it cannot prove.</p>\n<p class=\"paper\">Reviewed by ______________________________ on ______________</p></footer>\n</body>\n</html>\n",
+        "</main>\n\
+         <footer><p>All days and times are UTC. The log proves what was logged. It cannot prove that nothing was \
+         issued without being logged.</p>\n\
+         <p class=\"paper\">Reviewed by ______________________________ on ______________</p></footer>\n\
+         </body>\n\
+         </html>\n",
     );
     out
 }
 
-/// When it was down or had nothing to log, and of which time that is not known.
+/// Lists when the authority was down or had nothing to log, and any time that the log does not cover.
 fn gaps(facts: &Facts) -> String {
     let head = ["last entry", "next entry", "how long", "what"];
     let Some(unknown) = facts.unknown_time() else {
-        let none = "It was never down, and never a day without an entry.";
+        let none = "The authority was never down, and never went a day without an entry.";
         return listed(&head, &facts.gaps, none);
     };
     let known = match facts.gaps.count() {
@@ -165,7 +169,7 @@ fn gaps(facts: &Facts) -> String {
     format!("{known}<p>{}</p>\n", escape(&unknown))
 }
 
-/// Links to the sections that have something, with how much.
+/// Links to the non-empty sections, with their counts.
 fn contents(facts: &Facts) -> String {
     let mut links = vec![
         ("anomalies", "What to look at", facts.to_look_at()),
@@ -190,8 +194,10 @@ fn verdict(verdict: &Verdict) -> String {
                     "<div class=\"verdict\"><strong>The log verifies.</strong>\n<dl>".to_owned()
                 }
                 Some(missing) => format!(
-                    "<div class=\"verdict missing\"><strong>What is here of the log verifies, and a part is MISSING.</strong>\n\
-                     <p>{}</p>\n<dl>",
+                    "<div class=\"verdict missing\"><strong>The supplied entries verify, but part of the log is \
+                     MISSING.</strong>\n\
+                     <p>{}</p>\n\
+                     <dl>",
                     escape(missing)
                 ),
             };
@@ -203,8 +209,9 @@ fn verdict(verdict: &Verdict) -> String {
         }
         Verdict::Impossible => IMPOSSIBLE.to_owned(),
         Verdict::Refused(why) => format!(
-            "<div class=\"verdict refused\"><strong>The log does NOT verify.</strong>\n<p>{}</p>\n<p>What follows was read up to \
-             there and proves nothing.</p></div>\n",
+            "<div class=\"verdict refused\"><strong>The log does NOT verify.</strong>\n\
+             <p>{}</p>\n\
+             <p>The rest of this page shows what was read up to that point, and proves nothing.</p></div>\n",
             escape(why)
         ),
     }
@@ -231,7 +238,7 @@ fn tiles(facts: &Facts) -> String {
     if let Some((first, last)) = facts.range {
         let _ = writeln!(
             out,
-            "<p>Entries {first} to {last} of the log are of this period.</p>"
+            "<p>This period covers entries {first} to {last} of the log.</p>"
         );
     }
     out
@@ -257,7 +264,7 @@ fn anomalies(facts: &Facts) -> String {
     ) + &and_more(facts.more_anomalies)
 }
 
-/// What was issued, as the charts have it.
+/// The issuance counts, as chart series.
 fn series(days: &[Issued]) -> [Series; 3] {
     let of = |name, value: fn(&Issued) -> u64| Series {
         name,
@@ -287,7 +294,7 @@ fn activity(heading: &Heading, facts: &Facts) -> String {
         ));
     }
     if customers.len() > MAX_CHARTS {
-        out.push_str("<p>Customers with less are in the table only.</p>\n");
+        out.push_str("<p>Less active customers appear only in the table.</p>\n");
     }
     let row = |customer: &str, days: &Days| {
         let all = |of: fn(&Issued) -> u64| sum(days.values().map(of)).to_string();
@@ -311,7 +318,7 @@ fn activity(heading: &Heading, facts: &Facts) -> String {
         "server shares",
         "time permits",
         "refused",
-        "revocations, also lifted",
+        "revocations made or lifted",
     ];
     out.push_str("<h3>Per customer</h3>\n");
     out.push_str(&table(&head, &rows, "No customer was issued anything."));
@@ -345,7 +352,7 @@ fn activity(heading: &Heading, facts: &Facts) -> String {
     if quiet > 0 {
         let _ = writeln!(
             out,
-            "<p>Of {quiet} days the log has nothing issued or refused.</p>"
+            "<p>On {quiet} days the log shows nothing issued or refused.</p>"
         );
     }
     out
@@ -389,15 +396,15 @@ fn refusals(heading: &Heading, facts: &Facts) -> String {
     out + &table(&["problem", "number"], &rows, "None was refused.") + &others(facts.counted.others)
 }
 
-/// What the rows above leave out.
+/// A note on how many the table above leaves out.
 fn others(count: u64) -> String {
     match count {
         0 => String::new(),
-        count => format!("<p>And {count} more that are in none of these rows.</p>\n"),
+        count => format!("<p>These rows leave out {count} more.</p>\n"),
     }
 }
 
-/// Entries one by one; without the column for people where none took part.
+/// Lists entries individually. Omits the column for people if nobody took part.
 fn entries(rows: Option<&Rows>, none: &str) -> String {
     const PEOPLE: usize = 3;
     let mut head = vec!["entry", "time", "event", "who took part", "details"];

@@ -6,7 +6,7 @@ use std::path::Path;
 use super::super::testing::{event, november};
 use super::*;
 
-/// One event of each name, out of the pinned vectors of the schema.
+/// One event of each name, from the schema's pinned vectors.
 fn one_of_each() -> BTreeMap<String, audit::Event> {
     let vectors = Path::new(env!("CARGO_MANIFEST_DIR")).join("audit/tests/vectors");
     let files = std::fs::read_dir(vectors).unwrap();

@@ -17,12 +17,12 @@ pub(super) enum Place {
     Hsms,
     Changes,
     Service,
-    /// Written by a later version: listed all the same.
+    /// Written by a later version, but still listed.
     Unknown,
 }
 
 impl Place {
-    /// Every event of the schema has one.
+    /// Every event in the schema has a place.
     pub(super) fn of(event: &str) -> Self {
         match event {
             "client-share" | "server-share" | "time-permits" | "identity-revoked"
@@ -54,7 +54,7 @@ enum Form {
     Plain,
     /// Seconds since 1970.
     Time,
-    /// A digest that some paper has, too.
+    /// A digest that also appears in a ceremony's papers.
     Digest,
 }
 
@@ -68,7 +68,7 @@ const SAID: [(&str, &str, Form); 44] = [
     ("slot", "share", Form::Plain),
     ("fault", "the clock", Form::Plain),
     ("wall", "said", Form::Plain),
-    ("expected", "for about", Form::Plain),
+    ("expected", "expected about", Form::Plain),
     ("operation", "after a failure of", Form::Plain),
     ("error", "error:", Form::Plain),
     ("failed", "at", Form::Plain),
@@ -95,7 +95,7 @@ const SAID: [(&str, &str, Form); 44] = [
     ("tried", "looked for at", Form::Plain),
     ("directory", "in", Form::Plain),
     ("anchors", "checkpoints kept in", Form::Plain),
-    ("removed", "bytes cut off:", Form::Plain),
+    ("removed", "bytes truncated:", Form::Plain),
     ("version", "version", Form::Plain),
     ("binary", "program", Form::Digest),
     ("config", "configuration", Form::Digest),
@@ -113,7 +113,7 @@ pub(super) fn details(fields: &Map<String, Value>) -> String {
         let Some(value) = fields.get(name).filter(|value| !is_empty(value)) else {
             continue;
         };
-        // Elsewhere it is the time of the row.
+        // In other events, `wall` only repeats the row's time.
         if name == "wall" && !fields.contains_key("expected") {
             continue;
         }

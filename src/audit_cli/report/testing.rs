@@ -1,4 +1,4 @@
-//! Real logs for the tests of the page: signed, with a clock that is set.
+//! Real, signed logs for the page's tests, written with a fake clock.
 #![allow(clippy::unwrap_used)]
 
 use std::convert::Infallible;
@@ -15,12 +15,13 @@ use super::facts::{Facts, Period};
 const FIRST: u64 = 1_793_491_200_000;
 const AN_HOUR: u64 = 3_600_000;
 
-/// As it stands in an entry, without index and time.
+/// Parses an event as it appears in an entry, without index and time.
 pub(super) fn event(text: &str) -> Event {
     serde_json::from_str(text).unwrap_or_else(|error| panic!("{text}: {error}"))
 }
 
-/// What the report of November finds in a log of these events, each so many hours after the month began.
+/// The facts for November from a log of these events. Each event comes with its offset in hours from the start of the
+/// month.
 pub(super) fn november(events: impl IntoIterator<Item = (u64, Event)>) -> Facts {
     let directory = tempfile::tempdir().unwrap();
     let log = directory.path().join("audit");
@@ -56,7 +57,7 @@ fn write(directory: &Path, events: impl IntoIterator<Item = (u64, Event)>) -> Ve
     key
 }
 
-/// Milliseconds since the month began, one more each time they are asked for.
+/// Milliseconds since the start of the month. Each read adds one.
 #[derive(Default)]
 struct Hours(AtomicU64);
 

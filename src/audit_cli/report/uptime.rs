@@ -18,21 +18,21 @@ const BEFORE_A_START: [&str; 10] = [
     "ceremony-recover",
 ];
 
-/// Whether the authority is there.
+/// Whether the authority is running.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum State {
     /// The log does not say.
     #[default]
     Unknown,
-    /// It was made and has never started.
+    /// Created, but never started.
     New,
-    /// It stopped then.
+    /// Stopped at this time.
     Stopped(Timestamp),
-    /// It is, and wrote its last entry then.
+    /// Running, with the time of its last entry.
     Up(Timestamp),
 }
 
-/// A time without entries of the authority.
+/// A period in which the authority logged nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Gap {
     pub(super) from: Timestamp,
@@ -40,23 +40,23 @@ pub(super) struct Gap {
     pub(super) kind: GapKind,
 }
 
-/// Why there are none.
+/// The reason for a gap.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum GapKind {
-    /// It had stopped in good order.
+    /// The authority stopped cleanly.
     Stopped,
-    /// It started again and had not stopped.
+    /// The authority restarted without a clean stop.
     Killed,
-    /// It was there, and for a day or more there was nothing to log.
+    /// The authority was running, but had nothing to log for a day or more.
     Quiet,
 }
 
 impl GapKind {
-    /// For a person.
+    /// The description in the report.
     pub(super) fn said(self) -> &'static str {
         match self {
-            Self::Stopped => "down, stopped in good order",
-            Self::Killed => "down without a stop: killed, crashed or without power",
+            Self::Stopped => "down, stopped cleanly",
+            Self::Killed => "down without a clean stop: killed, crashed or lost power",
             Self::Quiet => "no entry",
         }
     }
@@ -81,7 +81,7 @@ impl Uptime {
             ("ceremony-init", _) => State::New,
             ("stop", _) => State::Stopped(time),
             ("start", _) => State::Up(time),
-            // The first entry of a new log, if it is one.
+            // This may be the first entry of a new log.
             ("restored" | "ceremony-recover", State::Unknown) => State::New,
             (event, state) if BEFORE_A_START.contains(&event) => state,
             (_, State::Unknown | State::Up(_)) => State::Up(time),
@@ -104,7 +104,7 @@ impl Uptime {
 mod tests {
     use super::*;
 
-    /// The gaps of these events, each so many hours after 1970.
+    /// The gaps between these events. Times are in hours since 1970.
     fn gaps(events: &[(&str, u64)]) -> Vec<(u64, u64, GapKind)> {
         let mut uptime = Uptime::default();
         let hour = |time: Timestamp| time.unix_millis() / 3_600_000;
@@ -139,7 +139,7 @@ mod tests {
             ("user-pin-reset", 3),
             ("start", 4),
             ("client-share", 5),
-            // Written by the next start, of which the crash was.
+            // The start that follows the crash writes this entry.
             ("log-repaired", 7),
             ("start", 7),
             ("client-share", 30),

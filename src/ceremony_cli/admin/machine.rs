@@ -14,10 +14,10 @@ use crate::ceremony_cli::failure::hsm_error;
 use crate::ceremony_cli::spawn::{spawn_hsm, spawn_officer};
 use crate::term::{CliError, CliResult, Exit};
 
-/// What the log calls a use of the SO PIN by which the user PIN changes.
+/// The purpose that the log records when the SO PIN is used to reset the user PIN.
 const RESET_PIN: &str = "reset-pin";
 
-/// What all of them need.
+/// Arguments that all admin commands share.
 #[derive(Debug, clap::Args)]
 pub(super) struct Machine {
     /// The state directory. The authority must be stopped: only one process may use it.
@@ -26,7 +26,7 @@ pub(super) struct Machine {
     /// The hsm.toml of the HSM.
     #[arg(long, value_name = "FILE")]
     hsm_config: PathBuf,
-    /// The hsm.toml of a further HSM of this D-TA; repeat for each.
+    /// The hsm.toml of another HSM of this D-TA; repeat for each.
     #[arg(long = "also-hsm-config", value_name = "FILE")]
     also: Vec<PathBuf>,
     /// Where the authority keeps the last checkpoint of its log, as in authority.toml.
@@ -39,8 +39,8 @@ pub(super) fn open_state(machine: &Machine) -> CliResult<StateDir> {
         let in_use = matches!(error, state::StateError::InUse { .. });
         let remedy = match in_use {
             true => Some(
-                "stop the authority first (systemctl stop dta-authority@NAME): the admin set is used while nobody else does \
-                 anything",
+                "stop the authority first (systemctl stop dta-authority@NAME): nothing else may run while the admin \
+                 set is in use",
             ),
             false => error.remedy(),
         };
@@ -53,11 +53,11 @@ pub(super) fn open_state(machine: &Machine) -> CliResult<StateDir> {
     })
 }
 
-/// The audit log, and what it knows of the user PIN.
+/// The audit log, and what it records about the user PIN.
 pub(super) struct OpenLog {
     pub(super) log: Log,
-    /// Whether `pin_file` may hold another user PIN than the HSM has: there was a `reset-pin`, whole or cut short, and no unlock since,
-    /// which takes the right one.
+    /// Whether `pin_file` may differ from the HSM's user PIN. True after a `reset-pin`, finished or interrupted, until
+    /// an unlock proves that the PIN is right.
     pin_in_doubt: bool,
 }
 
@@ -89,7 +89,7 @@ pub(super) fn open_log(machine: &Machine, chain: &ManifestChain) -> CliResult<Op
     Ok(OpenLog { log, pin_in_doubt })
 }
 
-/// The officer's process of each HSM that is named.
+/// Starts an officer's process for each HSM on the command line.
 pub(super) fn open_hsms(machine: &Machine, chain: &ManifestChain) -> CliResult<Vec<AdminHsm>> {
     let configs = std::iter::once(&machine.hsm_config).chain(&machine.also);
     let mut hsms: Vec<AdminHsm> = Vec::new();
@@ -105,7 +105,7 @@ pub(super) fn open_hsms(machine: &Machine, chain: &ManifestChain) -> CliResult<V
     Ok(hsms)
 }
 
-/// The HSM of the manifest that a configuration names: by label, and by serial number where it says one.
+/// Finds the manifest's HSM that a configuration refers to, by label and, if present, by serial number.
 fn token_of(path: &Path, chain: &ManifestChain) -> CliResult<TokenId> {
     let config = Config::read(path).map_err(hsm_error)?;
     let keys = &chain.current().hsm_keys;
@@ -124,13 +124,13 @@ fn token_of(path: &Path, chain: &ManifestChain) -> CliResult<TokenId> {
         (None, _) => {
             let known: Vec<&str> = keys.iter().map(|key| key.hsm.as_str()).collect();
             let message = format!(
-                "{} names token {:?}, and the manifest has no such HSM; it has {}",
+                "{} names token {:?}, which is not in the manifest; the manifest lists {}",
                 path.display(),
                 config.token_label,
                 known.join(", ")
             );
             Err(CliError::new(Exit::Conflict, message)
-                .with_remedy(Some("give the hsm.toml of an HSM of this D-TA")))
+                .with_remedy(Some("pass the hsm.toml of one of this D-TA's HSMs")))
         }
         (Some(_), Some(_)) => {
             let message = format!(
@@ -138,13 +138,13 @@ fn token_of(path: &Path, chain: &ManifestChain) -> CliResult<TokenId> {
                 config.token_label
             );
             Err(CliError::new(Exit::Conflict, message)
-                .with_remedy(Some("say token_serial in hsm.toml")))
+                .with_remedy(Some("set token_serial in hsm.toml")))
         }
     }
 }
 
-/// Signs the log while it is still open, if the user can log in; otherwise the authority does it at its next start. A user PIN that
-/// may be the wrong one is not offered: a try is worth more than a signature now.
+/// Signs the log while it is still open, if the user can log in. Otherwise the authority signs it at its next start.
+/// Never tries a user PIN that may be wrong: a PIN try is worth more than an early signature.
 pub(super) fn sign_log(
     machine: &Machine,
     (opened, chain): (&OpenLog, &ManifestChain),
@@ -153,8 +153,8 @@ pub(super) fn sign_log(
     if opened.pin_in_doubt {
         console::print_complaint(
             "note: ",
-            "the log is signed at the next start of the authority: since reset-pin the user PIN in pin_file may not be that of \
-             the HSM, and no try is spent on it here",
+            "the authority will sign the log at its next start: after reset-pin, the user PIN in pin_file may not \
+             match the HSM's, so this command does not risk a try",
         );
         return;
     }
@@ -175,11 +175,11 @@ pub(super) fn sign_log(
             client.sign(node.as_str(), bytes)
         });
     if let Err(error) = signed {
-        eprintln!("note: the log is signed at the next start of the authority ({error})");
+        eprintln!("note: the authority will sign the log at its next start ({error})");
     }
 }
 
-/// The node that a process is unless the HSM says otherwise: the one whose key is the manifest's first.
+/// The default node, unless the HSM identifies another: the one with the manifest's first node key.
 fn node_of(chain: &ManifestChain) -> &NodeKey {
     chain
         .current()

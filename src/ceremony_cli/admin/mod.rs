@@ -1,4 +1,4 @@
-//! `dta ceremony admin`: the security officer's PIN of the HSM, which M holders of the admin set have together.
+//! `dta ceremony admin`: uses the HSM's security officer PIN, which M holders of the admin set reconstruct together.
 
 mod machine;
 mod people;
@@ -31,30 +31,31 @@ use crate::term::{CliError, CliResult, Exit, print_json};
 /// `dta ceremony admin ...`
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum AdminCommand {
-    /// Say which admin set holds the SO PIN, and whether the HSM agrees. Needs nobody and tries no PIN.
+    /// Show which admin set holds the SO PIN, and whether the HSM agrees. Needs no holders and tries no PIN.
     Status(StatusArgs),
-    /// Set the HSM's user PIN anew, with M admin holders; then deal a new admin set.
+    /// Reset the HSM's user PIN with M admin holders, then deal a new admin set.
     ResetPin(ResetPinArgs),
-    /// Deal a new admin set, to the same holders or to those of a plan.
+    /// Deal a new admin set, to the same holders or to those in a plan.
     Renew(RenewArgs),
-    /// End a change that was interrupted: each PIN that may be in force is tried at most once.
+    /// Finish an interrupted change. Each candidate PIN is tried at most once.
     Finish(FinishArgs),
 }
 
-/// Where the next set comes from and goes to.
+/// Arguments for dealing the next admin set.
 #[derive(Debug, clap::Args)]
 struct Next {
-    /// Where the new shares are written; made if missing.
+    /// The directory for the new shares; created if missing.
     #[arg(long, value_name = "DIR")]
     out: PathBuf,
-    /// A plan whose `[admin]` says who gets the next set, M and copies, and whose `follows` names the set in force. Without it the
-    /// same holders get it.
+    /// A plan whose `[admin]` lists the next set's holders, M and copies, and whose `follows` names the current set. By
+    /// default the holders stay the same.
     #[arg(long, value_name = "FILE", conflicts_with = "copies")]
     plan: Option<PathBuf>,
-    /// An approver's signature on this very plan, from `dta ceremony approve`; repeat for each, or name their directory.
+    /// An approver's signature on this exact plan, from `dta ceremony approve`; repeat for each, or pass their
+    /// directory.
     #[arg(long = "approval", value_name = "FILE|DIR", requires = "plan")]
     approvals: Vec<PathBuf>,
-    /// How many copies of each new share.
+    /// The number of copies of each new share.
     #[arg(long, value_name = "NUMBER", default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=9))]
     copies: u8,
     /// The PIN file for one copy of one holder's new share, such as ann:1=FILE; repeat for each. Copies without one have no PIN.
@@ -67,15 +68,16 @@ struct Next {
     /// Make one copy of one new share on paper instead of as a file, such as ann:2=paper; repeat for each.
     #[arg(long, value_name = "HOLDER:COPY=MEDIUM")]
     onto: Vec<ForCopy<Medium>>,
-    /// Where the scan of such a page will be, such as ann:2=scan.txt; it is waited for, 10 minutes at most. Holders who are
-    /// called to the terminal may type the words instead.
+    /// The file that will hold the scan of such a page, such as ann:2=scan.txt. The tool waits up to 10 minutes for it.
+    /// Holders at the terminal may type the words instead.
     #[arg(
         long = "paper-readback",
         value_name = "HOLDER:COPY=FILE",
         requires = "onto"
     )]
     paper_readbacks: Vec<ForCopy<PathBuf>>,
-    /// An HSM of this D-TA that cannot be reached and keeps the set it has, by its serial number; finish it later.
+    /// The serial number of an unreachable HSM of this D-TA. It keeps its current admin set until you run `finish` for
+    /// it.
     #[arg(long = "leave-behind", value_name = "SERIAL")]
     left_behind: Vec<String>,
 }
@@ -90,7 +92,7 @@ impl Next {
     }
 }
 
-/// Say which admin set holds the SO PIN.
+/// Show which admin set holds the SO PIN.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Example: dta ceremony admin status --state-dir /var/lib/dta --hsm-config /etc/dta/hsm.toml"
@@ -103,7 +105,7 @@ pub(crate) struct StatusArgs {
     json: bool,
 }
 
-/// Set the HSM's user PIN anew, then deal a new admin set.
+/// Reset the HSM's user PIN, then deal a new admin set.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Example: dta ceremony admin reset-pin --state-dir /var/lib/dta --hsm-config /etc/dta/hsm.toml \
@@ -112,10 +114,10 @@ pub(crate) struct StatusArgs {
 pub(crate) struct ResetPinArgs {
     #[command(flatten)]
     machine: Machine,
-    /// Make a random user PIN and write it to this new file, mode 0600.
+    /// Generate a random user PIN and write it to this new file, mode 0600.
     #[arg(long, value_name = "FILE", required_unless_present = "user_pin_file")]
     user_pin_out: Option<PathBuf>,
-    /// The new user PIN is in this file of mode 0600.
+    /// Read the new user PIN from this file, which must have mode 0600.
     #[arg(long, value_name = "FILE", conflicts_with = "user_pin_out")]
     user_pin_file: Option<PathBuf>,
     #[command(flatten)]
@@ -139,18 +141,19 @@ pub(crate) struct RenewArgs {
     people: People,
 }
 
-/// End a change that was interrupted.
+/// Finish an interrupted change.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Example: dta ceremony admin finish --state-dir /var/lib/dta --hsm-config /etc/dta/hsm.toml\n\n\
-                        M holders of the newest set bring their shares, and if its PIN is not in force yet, M of the set \
-                        before as well."
+    after_help = "Example: dta ceremony admin finish --state-dir /var/lib/dta --hsm-config /etc/dta/hsm.toml\n\
+     \n\
+     M holders of the newest set bring their shares. If the HSM does not have that set's PIN yet, M holders of the \
+     previous set are needed too."
 )]
 pub(crate) struct FinishArgs {
     #[command(flatten)]
     machine: Machine,
-    /// The SO PIN that the HSM had before any admin set, in a file of mode 0600: when the founding was interrupted, or for an
-    /// HSM that is new to this D-TA.
+    /// A file of mode 0600 with the SO PIN that the HSM had before any admin set. Needed after an interrupted founding,
+    /// or for an HSM that is new to this D-TA.
     #[arg(long, value_name = "FILE")]
     so_pin_file: Option<PathBuf>,
     #[command(flatten)]
@@ -249,12 +252,12 @@ fn run_reset(args: &ResetPinArgs) -> CliResult {
         Err(Stopped { error, begun }) => {
             match (made, begun) {
                 (Some((path, _)), false) => {
-                    // No HSM ever saw it.
+                    // No HSM has received the new PIN.
                     let _ = std::fs::remove_file(path);
                 }
                 (_, true) => console::print_complaint(
                     "note: ",
-                    "the user PIN is the one before or the new one: keep both; after finish, reset-pin sets it anew",
+                    "the user PIN may be the old one or the new one: keep both, run finish, then run reset-pin again",
                 ),
                 (None, false) => {}
             }
@@ -265,7 +268,7 @@ fn run_reset(args: &ResetPinArgs) -> CliResult {
     announce(&report, &args.people, json!({ "user_pin_file": file }))?;
     if let (Some(file), false) = (file, args.people.json) {
         let text = format!(
-            "put {} in the place of pin_file in hsm.toml, then start dta hsm and the authority.",
+            "replace the pin_file of hsm.toml with {}, then start dta hsm and the authority.",
             file.display()
         );
         screens::print_wrapped("Next: ", &text);
@@ -316,25 +319,25 @@ fn is_settled(machine: &Machine) -> CliResult<bool> {
     Ok(standings.iter().all(Standing::is_settled))
 }
 
-/// Which HSMs follow the newest set of which that was not known.
+/// Reports the HSMs that are now confirmed to follow the newest set.
 fn say_finished(args: &FinishArgs, hsms: &[String]) -> CliResult {
     if args.people.json {
         return print_json(&json!({ "settled": hsms }));
     }
     if hsms.is_empty() {
-        println!("Nothing to finish: every HSM given follows the newest admin set.");
+        println!("Nothing to finish: every HSM you named follows the newest admin set.");
     }
     Ok(())
 }
 
-/// The plan of the next set, with as many approvals as it asks for.
+/// The plan for the next set, with the approvals that it requires.
 struct Planned {
     plan: Plan,
     approved: Approved,
 }
 
 impl Planned {
-    /// Read, like every plan, before anybody is asked for anything.
+    /// Reads the plan before any prompt, as every command does.
     fn read(next: &Next, json: bool) -> CliResult<Option<Self>> {
         let Some(path) = &next.plan else {
             return Ok(None);
@@ -352,7 +355,7 @@ impl Planned {
     }
 }
 
-/// Why a use stopped, and whether an HSM may have been changed.
+/// Why a use of the SO PIN stopped, and whether an HSM may have changed.
 struct Stopped {
     error: CliError,
     begun: bool,
@@ -399,7 +402,7 @@ fn use_pin(
     Ok(report)
 }
 
-/// A random user PIN, on the disk before an HSM has it.
+/// Generates a random user PIN, and writes it to disk before any HSM receives it.
 fn new_pin(path: &Path) -> CliResult<Zeroizing<String>> {
     let pin = random_user_pin().map_err(|error| CliError::new(Exit::Failed, error.to_string()))?;
     let mut line = Zeroizing::new(String::with_capacity(pin.len() + 1));
@@ -426,24 +429,24 @@ fn announce(report: &AdminReport, people: &People, more: Value) -> CliResult {
     }
     match report.left_behind.is_empty() {
         true => {
-            println!("\nThe new shares, each for its holder; the old ones open nothing any more:")
+            println!("\nGive each new share to its holder; the old shares no longer work:")
         }
-        false => println!("\nThe new shares, each for its holder:"),
+        false => println!("\nGive each new share to its holder:"),
     }
     for path in &report.shares {
         println!("  {}", path.display());
     }
     for serial in &report.left_behind {
         let text = format!(
-            "keep the old shares: HSM {serial} was left behind and has the SO PIN from before, until \
-             `dta ceremony admin finish` with its hsm.toml says that it follows set {}.",
+            "keep the old shares: HSM {serial} was left behind and still has the old SO PIN. You need them until \
+             `dta ceremony admin finish`, run with its hsm.toml, reports that it follows set {}.",
             report.number
         );
         screens::print_wrapped("Next: ", &text);
     }
     if !waived.is_empty() {
         let text = format!(
-            "bring them to {}, who could not confirm.",
+            "deliver the new shares to {}, who could not confirm.",
             waived.join(", ")
         );
         screens::print_wrapped("Next: ", &text);

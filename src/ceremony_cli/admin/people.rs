@@ -8,22 +8,23 @@ use crate::ceremony_cli::copy_args::{self, Dealt, ForCopies};
 use crate::ceremony_cli::share_args::{open_keys, share_pins};
 use crate::term::CliResult;
 
-/// Who is here.
+/// The holders who are present.
 #[derive(Debug, clap::Args)]
 pub(super) struct People {
-    /// A holder's share file, or the words or scanned QR code of a share on paper as a file; repeat for each. Without --holder-key each holder is asked in turn on the terminal.
+    /// A holder's share file, or a file with the words or scanned QR code of a paper share; repeat for each. Without
+    /// --holder-key, the tool prompts each holder in turn.
     #[arg(long = "share", value_name = "FILE", requires = "holder_keys")]
     shares: Vec<PathBuf>,
-    /// The PIN of the share files, where they have one, as SHARE=FILE; repeat for each.
+    /// The PIN of a share file that has one, as SHARE=FILE; repeat for each.
     #[arg(long = "share-pin", value_name = "SHARE=FILE", requires = "shares")]
     share_pins: Vec<String>,
-    /// The key file of somebody who is here, for old shares and for new ones; repeat for each.
+    /// The key file of a holder who is present, for old and new shares; repeat for each.
     #[arg(long = "holder-key", value_name = "FILE")]
     holder_keys: Vec<PathBuf>,
-    /// The passphrase file of the --holder-key at the same place; repeat for each.
+    /// The passphrase file for each --holder-key, in the same order.
     #[arg(long = "passphrase-file", value_name = "FILE")]
     passphrase_files: Vec<PathBuf>,
-    /// Offer a PIN even when the HSM says that one wrong try is left.
+    /// Try a PIN even if the HSM reports that only one try is left.
     #[arg(long)]
     pub(super) spend_last_try: bool,
     /// Print one JSON object at the end, and nothing else.
@@ -31,7 +32,7 @@ pub(super) struct People {
     pub(super) json: bool,
 }
 
-/// Opened before anything is made, so a wrong passphrase costs nothing.
+/// Opens the keys before anything is created, so a wrong passphrase costs nothing.
 pub(super) fn desk(people: &People, copies: ForCopies<'_>) -> CliResult<Box<dyn Desk>> {
     let asks = people.holder_keys.is_empty();
     let papers = copy_args::papers(copies.onto, copies.scans, Dealt::Admin, asks)?;

@@ -23,7 +23,7 @@ pub(super) fn run(args: &DrillArgs) -> CliResult {
     let path = args
         .backup
         .as_deref()
-        .ok_or_else(|| CliError::new(Exit::Usage, "--backup names the backup to be opened"))?;
+        .ok_or_else(|| CliError::new(Exit::Usage, "--backup must name the backup to open"))?;
     let backup = read_backup(path)?;
     let signed = hold(args, &backup)?;
     if let Some(out) = &args.out {
@@ -39,7 +39,7 @@ pub(super) fn run(args: &DrillArgs) -> CliResult {
     let names: Vec<_> = signed.signatures.iter().map(|s| s.name.as_str()).collect();
     screens::print_wrapped("signed    ", &names.join(", "));
     println!(
-        "opened    {}, each under its commitment",
+        "opened    {}, each matching its commitment",
         counted(report.keys.len() as u64, "master key")
     );
     println!("{}", drill::WIPED);
@@ -47,16 +47,16 @@ pub(super) fn run(args: &DrillArgs) -> CliResult {
         Some(out) => screens::print_wrapped(
             "",
             &format!(
-                "{} is the report: `dta ceremony drill --record` tells the authority.",
+                "Wrote the report to {}. Submit it to the authority with `dta ceremony drill --record`.",
                 out.display()
             ),
         ),
-        None => println!("Without --out there is no report to be recorded."),
+        None => println!("No report was written; pass --out to get one to record."),
     }
     Ok(())
 }
 
-/// Judges the shares that are given, then on a terminal those of the holders who come, until there are enough.
+/// Checks the shares on the command line. On a terminal, then prompts more holders until there are enough shares.
 fn hold(args: &DrillArgs, backup: &Backup) -> CliResult<SignedReport> {
     if args.brings_no_share() {
         Needed::SHARE.check()?;
@@ -89,7 +89,7 @@ fn say_judgement(args: &DrillArgs, judgement: &Judgement, (path, key): (&Path, &
     }
 }
 
-/// Tells the authority of a drill that was held offline.
+/// Reports an offline drill to the authority.
 pub(super) fn record(args: &DrillArgs, path: &Path) -> CliResult {
     let signed = SignedReport::parse(files::read_json(path, LONGEST_REPORT as u64)?.as_bytes())?;
     give_text(&args.socket, &signed.to_bytes())?;

@@ -34,12 +34,12 @@ use crate::term::{CliError, CliResult, Exit, print_json};
 
 /// Prove that a set still opens a backup, without going live.
 ///
-/// The unlock set: M holders give their shares to a session of the running
-/// authority, sealed or unlocked, which opens the backup in memory with the
-/// HSM, compares every commitment, and wipes. With --backup the drill is
-/// opened; without it the open one is joined. The domain set: --domain, on any
-/// machine, with all M holders at it, who are asked in turn where no --share is
-/// given; --record tells the authority.
+/// For the unlock set, M holders submit their shares to a session of the running authority, sealed or unlocked. The
+/// authority opens the backup in memory with the HSM, compares every commitment, and wipes the secrets. With --backup
+/// this command opens a drill; without it, it joins the open one.
+///
+/// For the domain set, pass --domain on any machine, with all M holders present. Without --share, the tool prompts them
+/// in turn. Then use --record to report the drill to the authority.
 #[derive(Debug, clap::Args)]
 #[command(
     group = clap::ArgGroup::new("given").multiple(true),
@@ -57,10 +57,10 @@ use crate::term::{CliError, CliResult, Exit, print_json};
     dta ceremony drill --record report.json"
 )]
 pub(crate) struct DrillArgs {
-    /// The backup to be opened.
+    /// The backup to open.
     #[arg(long, value_name = "FILE")]
     backup: Option<PathBuf>,
-    /// A holder's share; repeat for each holder who is there.
+    /// A holder's share; repeat for each holder who is present.
     #[arg(
         long = "share",
         value_name = "FILE",
@@ -68,8 +68,7 @@ pub(crate) struct DrillArgs {
         requires = "holder_keys"
     )]
     shares: Vec<PathBuf>,
-    /// Such a share on paper: a file with the words of the page or what a
-    /// scanner read from its QR code; `-` to type them.
+    /// A paper share: a file with its words or its scanned QR code, or `-` to type the words.
     #[arg(
         long = "paper",
         value_name = "FILE",
@@ -77,36 +76,35 @@ pub(crate) struct DrillArgs {
         requires = "holder_keys"
     )]
     pages: Vec<PathBuf>,
-    /// The PIN file of the --share at the same place, then of the --paper;
-    /// repeat for each. Without it a PIN is asked for where there is one.
+    /// The PIN file for each --share, then for each --paper, in the same order. By default the tool prompts if a share
+    /// has a PIN.
     #[arg(long = "pin-file", value_name = "FILE", requires = "given")]
     pin_files: Vec<PathBuf>,
     /// A holder's key file; repeat for each.
     #[arg(long = "holder-key", value_name = "FILE", requires = "given")]
     holder_keys: Vec<PathBuf>,
-    /// The passphrase file of the --holder-key at the same place; repeat for
-    /// each. Without it each passphrase is asked for.
+    /// The passphrase file for each --holder-key, in the same order. By default the tool prompts for each passphrase.
     #[arg(long = "passphrase-file", value_name = "FILE")]
     passphrase_files: Vec<PathBuf>,
-    /// Of the domain set, on this machine alone.
+    /// Drill the domain set, offline on this machine.
     #[arg(long, requires = "backup")]
     domain: bool,
-    /// Record the report of a drill of the domain set in the authority's log.
+    /// Record the report of a domain set's drill in the authority's log.
     #[arg(long, value_name = "FILE", group = "mode")]
     record: Option<PathBuf>,
-    /// Write the open drill as text, for holders elsewhere, into this new file.
+    /// Write the open drill's request to this new file, for remote holders.
     #[arg(long, value_name = "FILE", group = "mode")]
     request: Option<PathBuf>,
     /// Answer the request in this file; no authority is needed.
     #[arg(long, value_name = "FILE", group = "mode", hide = true, requires_all = ["given", "out"])]
     remote: Option<PathBuf>,
-    /// Give the authority an answer that came from elsewhere.
+    /// Submit a remote holder's answer to the authority.
     #[arg(long, value_name = "FILE", group = "mode")]
     submit: Option<PathBuf>,
-    /// End the open drill; the shares it holds are wiped.
+    /// Close the open drill and wipe its shares.
     #[arg(long, group = "mode")]
     close: bool,
-    /// Write the report (--domain) into this new file.
+    /// Write the report (--domain) to this new file.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
     /// How long the drill stays open, 1 to 1440 minutes
@@ -141,13 +139,13 @@ pub(super) fn run(args: DrillArgs) -> CliResult {
         return say(
             &args,
             &report,
-            "closed: the shares that the drill held are wiped",
+            "closed: the drill's shares were wiped",
         );
     }
     at_the_machine(&args)
 }
 
-/// Opens a drill or joins the open one, and gives the shares that are here.
+/// Opens a drill or joins the open one, and submits the local shares.
 fn at_the_machine(args: &DrillArgs) -> CliResult {
     if args.backup.is_none() && args.brings_no_share() {
         let message = "--backup opens a drill, --share and --holder-key join one";
@@ -180,14 +178,14 @@ fn at_the_machine(args: &DrillArgs) -> CliResult {
         None if args.json => print_json(&session),
         None => {
             println!("Holders here: `dta ceremony drill --share ... --holder-key ...`.");
-            println!("Holders elsewhere: `dta ceremony drill --request FILE`.");
+            println!("Remote holders: `dta ceremony drill --request FILE`.");
             Ok(())
         }
         Some(_) => Ok(()),
     }
 }
 
-/// Gives one share after another to the open drill; `last` is what became of the last that was accepted.
+/// Submits the shares to the open drill in turn. `last` is the progress after the last accepted share.
 fn give_all(
     args: &DrillArgs,
     reply: DrillReply,
@@ -213,16 +211,16 @@ fn give_all(
     Ok(request.session)
 }
 
-/// A drill that this command opened and nobody is in yet is closed again, so that the next attempt finds none in its way.
+/// Closes a drill that this command opened if it has no shares yet, so that it does not block the next attempt.
 fn leave(args: &DrillArgs, last: Option<&DrillProgress>) {
     let text = match last {
         Some(progress) if progress.outcome.is_some() => return,
         Some(progress) => format!(
-            "the drill stays open, with {} of {} shares: go on without --backup, or end it with `dta ceremony drill --close`",
+            "the drill stays open with {} of {} shares: continue without --backup, or end it with `dta ceremony drill --close`",
             progress.have, progress.m
         ),
         None => match args.socket.call::<StatusReport>(Op::DrillClose {}) {
-            Ok(_) => "the drill that was opened is closed again".to_owned(),
+            Ok(_) => "the drill that this command opened is now closed".to_owned(),
             // The drill has ended, or the authority has stopped.
             Err(_) => return,
         },
@@ -232,7 +230,7 @@ fn leave(args: &DrillArgs, last: Option<&DrillProgress>) {
 
 fn join(socket: &SocketArgs) -> CliResult<DrillReply> {
     socket.call(Op::DrillGet {}).map_err(|error: CliError| {
-        error.with_remedy(Some("`dta ceremony drill --backup FILE` opens a drill"))
+        error.with_remedy(Some("open a drill with `dta ceremony drill --backup FILE`"))
     })
 }
 
@@ -241,7 +239,7 @@ fn read(args: &DrillArgs, reply: DrillReply) -> CliResult<SessionRequest> {
     asking::read(&args.socket, SessionReply { session })
 }
 
-/// The text of a backup or of a report, piece by piece.
+/// Sends the text of a backup or report in chunks.
 fn give_text(socket: &SocketArgs, text: &[u8]) -> CliResult {
     let text = std::str::from_utf8(text).map_err(|error| CliError::new(Exit::Refused, error))?;
     let mut offset = 0;
@@ -253,7 +251,7 @@ fn give_text(socket: &SocketArgs, text: &[u8]) -> CliResult {
             text: piece,
         })?;
         if loaded.bytes != end as u64 {
-            let message = "the authority took another number of bytes than it was given";
+            let message = "the authority received a different number of bytes than was sent";
             return Err(CliError::new(Exit::Failed, message));
         }
         offset = end;
@@ -261,7 +259,7 @@ fn give_text(socket: &SocketArgs, text: &[u8]) -> CliResult {
     Ok(())
 }
 
-/// Checks what is asked against all that the holder knows, shows it, and seals the share to it.
+/// Checks the request against everything the holder knows, shows it, and seals the share to it.
 fn answer(
     args: &DrillArgs,
     request: &SessionRequest,
@@ -296,7 +294,7 @@ fn show(answerable: &Answerable<'_>) -> CliResult {
         .map_err(|error| CliError::new(Exit::Failed, error))
 }
 
-/// A person at a terminal says yes to every drill; whoever passes passphrase files has said so.
+/// A person at a terminal must confirm every drill. Passing passphrase files counts as consent.
 fn confirm(args: &DrillArgs) -> CliResult {
     if !args.passphrase_files.is_empty() || !console::can_ask() {
         return Ok(());
@@ -334,7 +332,7 @@ fn report(progress: &DrillProgress) {
     {
         println!("{}", drill::OPENED_WITH_THE_HSM);
         println!(
-            "opened    {} of {}, each under its commitment",
+            "opened    {} of {}, each matching its commitment",
             counted(*keys, "master key"),
             counted(*customers, "customer")
         );
@@ -360,7 +358,7 @@ fn write_request(args: &DrillArgs, path: &Path) -> CliResult {
     screens::print_wrapped(
         "",
         &format!(
-            "{} is written; answers must be here by {until}",
+            "Wrote {}; answers must arrive by {until}",
             path.display()
         ),
     );
@@ -371,12 +369,12 @@ fn answer_elsewhere(args: &DrillArgs, path: &Path) -> CliResult {
     let out = args
         .out
         .as_deref()
-        .ok_or_else(|| CliError::new(Exit::Usage, "--out names the new file for the answer"))?;
+        .ok_or_else(|| CliError::new(Exit::Usage, "--out must name a new file for the answer"))?;
     refuse_existing(out)?;
     let request = asking::read_request(path)?;
     let table = args.gather()?;
     let [(at, share)] = table.shares.as_slice() else {
-        let message = "an answer carries one holder's share; answer for each holder apart";
+        let message = "an answer carries one holder's share; answer separately for each holder";
         return Err(CliError::new(Exit::Usage, message));
     };
     let (path, key) = &table.keys[*at];
@@ -388,7 +386,7 @@ fn answer_elsewhere(args: &DrillArgs, path: &Path) -> CliResult {
     screens::print_wrapped(
         "",
         &format!(
-            "{} is written: only this drill can read the share in it",
+            "Wrote {}; only this drill can read the share in it",
             out.display()
         ),
     );
@@ -416,7 +414,7 @@ fn say(args: &DrillArgs, status: &StatusReport, line: &str) -> CliResult {
 }
 
 impl DrillArgs {
-    /// The holders who are here.
+    /// Opens the keys and shares of the holders who are present.
     fn gather(&self) -> CliResult<Table> {
         Table::gather(&Given {
             shares: &self.shares,

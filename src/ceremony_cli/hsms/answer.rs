@@ -1,5 +1,5 @@
-//! A holder answers a change of HSMs from elsewhere. Nothing but the request, the reviewed plan and the holder's own key is
-//! needed: no share, no socket, no network.
+//! A holder answers a change of HSMs remotely. This needs only the request, the reviewed plan and the holder's key: no
+//! share, no socket and no network.
 
 use std::path::Path;
 
@@ -40,7 +40,7 @@ pub(in crate::ceremony_cli) fn run(
     let memory = SeenFile::of(path, args.seen);
     let seen = memory.load()?;
     let (recognised, reviewed) = review(&request, &plan, &seen)?;
-    // Refused before anything is shown, if the key is none of a holder in force.
+    // Refuse a key that is not a current holder's before showing anything.
     let signature = reviewed.sign(holder)?;
     show(holder, &plan, &recognised, &reviewed)?;
     // The holder must confirm even if the answer or JSON goes to standard output.
@@ -56,7 +56,7 @@ pub(in crate::ceremony_cli) fn run(
     let report = json!({ "asked": answering::asked(&recognised) });
     args.outbox.deliver(&answer.to_armour(), report, |file| {
         vec![format!(
-            "{file} is written; send it to the operator, over any channel."
+            "Wrote {file}; send it to the operator over any channel."
         )]
     })
 }
@@ -85,7 +85,7 @@ pub(super) fn review<'a>(
     Ok((recognised, reviewed))
 }
 
-/// What is asked, who asks, what changes, and what this holder is about to sign.
+/// Shows the request, its sender, the changes, and what this holder is about to sign.
 fn show(
     holder: &HolderSecrets,
     plan: &HsmPlan,

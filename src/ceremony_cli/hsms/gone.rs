@@ -9,23 +9,25 @@ use crate::cli::socket::SocketArgs;
 use crate::operator::{HsmGoneReply, Op};
 use crate::term::{CliError, CliResult, Exit, print_json};
 
-/// Say that an HSM that was removed is there no more.
+/// Declare that a removed HSM is gone for good.
 ///
-/// For one that was burnt, crushed or lost before anybody reached it, so that its seal keys were never seen to be destroyed. It is
-/// looked for once more, and if it answers, they are destroyed instead; if nobody can tell whether it is there, that is refused.
-/// Otherwise the log keeps who declared it gone, and `dta status` says no longer that they are owed. Nothing is destroyed by that:
-/// whoever finds the HSM opens an old copy of the disk with M shares of then.
+/// Use this for an HSM that was burnt, crushed or lost before anybody could confirm that its seal keys were destroyed.
+/// The authority looks for it once more. If the HSM answers, the keys are destroyed instead. If the authority cannot
+/// tell whether it is there, the command is refused.
 ///
-/// Asks for the serial number again; where there is no terminal, --yes names it.
+/// Otherwise the log records who declared it gone, and `dta status` no longer lists its keys as awaiting destruction.
+/// This destroys nothing: anyone who finds the HSM can still open an old copy of the disk with M shares from that time.
+///
+/// It asks you to retype the serial number. Without a terminal, pass the number to --yes.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: dta hsm gone 7f3a9b2c --yes 7f3a9b2c")]
 pub(crate) struct GoneArgs {
     /// Its serial number, as in `dta status`.
     serial: String,
-    /// The serial number once more: nobody is asked.
+    /// Repeat the serial number here to skip the prompt.
     #[arg(long, value_name = "SERIAL")]
     yes: Option<String>,
-    /// The socket of a `dta hsm` where it might still answer, beside `other_hsm_sockets`.
+    /// The socket of a `dta hsm` where the HSM might still answer, in addition to `other_hsm_sockets`.
     #[arg(long, value_name = "SOCKET")]
     hsm_socket: Option<PathBuf>,
     #[command(flatten)]
@@ -42,7 +44,7 @@ pub(super) fn run(args: &GoneArgs) -> CliResult {
     };
     if typed.as_deref() != Some(&args.serial) {
         let message = format!(
-            "HSM {} is to be given up, and nobody has confirmed it",
+            "you have not confirmed that HSM {} is gone",
             args.serial
         );
         let remedy = "type its serial number when asked, or pass it a second time with --yes";
@@ -59,16 +61,16 @@ pub(super) fn run(args: &GoneArgs) -> CliResult {
     say_destroyed(&reply.destroyed);
     for key in &reply.given_up {
         let line = format!(
-            "HSM {} is declared gone. Its seal key {key} was not seen to be destroyed: destroy every copy of the disk from before \
-             it was removed, and if the HSM is found, initialise it with its vendor's tool.",
+            "HSM {} is declared gone. Nobody could confirm that its seal key {key} was destroyed. Destroy every copy \
+             of the disk from before its removal. If the HSM turns up, initialise it with the vendor's tool.",
             reply.hsm
         );
         screens::print_wrapped("", &line);
     }
     if !reply.given_up.is_empty() {
         match reply.tried.is_empty() {
-            true => println!("It was looked for nowhere: no socket is named."),
-            false => println!("It was looked for here:"),
+            true => println!("The authority did not look for it: no socket was named."),
+            false => println!("The authority looked for it here:"),
         }
         for found in &reply.tried {
             screens::print_wrapped("  ", found);
@@ -77,7 +79,7 @@ pub(super) fn run(args: &GoneArgs) -> CliResult {
     Ok(())
 }
 
-/// Says what it means and has the serial number typed once more; nothing where nobody can be asked.
+/// Explains the consequences and asks for the serial number again. `None` if prompting is impossible.
 fn ask(serial: &str) -> CliResult<Option<String>> {
     if !console::can_ask() {
         return Ok(None);
@@ -85,8 +87,8 @@ fn ask(serial: &str) -> CliResult<Option<String>> {
     console::print_complaint(
         "",
         &format!(
-            "Nobody will wait for HSM {serial} any longer, and nothing is destroyed by that: whoever finds it opens a copy of the \
-             disk from before with M shares of then."
+            "The D-TA will stop waiting for HSM {serial}. This destroys nothing: anyone who finds the HSM can open \
+             an old copy of the disk with M shares from that time."
         ),
     );
     let typed = console::ask(

@@ -1,4 +1,5 @@
-//! `dta hsm list | plan | add | remove | gone | abort`: the HSMs of a running D-TA, with M holders at one terminal or far apart.
+//! `dta hsm list | plan | add | remove | gone | abort`: manages the HSMs of a running D-TA, with M holders at one
+//! terminal or remote.
 
 pub(super) mod answer;
 mod gone;
@@ -35,21 +36,21 @@ use crate::term::{CliError, CliResult, Exit, print_json};
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum HsmCommand {
     Check(hsm_check::CheckArgs),
-    /// Say which HSMs belong to the D-TA, and which one is in use.
+    /// List the D-TA's HSMs, and show which one is in use.
     List(ListArgs),
-    /// Write the plan of a change of HSMs to standard output.
+    /// Print a plan for adding or removing an HSM.
     Plan(plan::PlanArgs),
-    /// Add an HSM, from which the D-TA can be unlocked as well.
+    /// Add another HSM that can unlock the D-TA.
     Add(AddArgs),
-    /// Take an HSM out of the D-TA, and destroy its keys if it is reachable.
+    /// Remove an HSM from the D-TA, and destroy its keys if it is reachable.
     Remove(RemoveArgs),
-    /// Say that an HSM that was removed is there no more, so that nobody waits for its keys.
+    /// Declare that a removed HSM is gone for good, and stop waiting to destroy its keys.
     Gone(gone::GoneArgs),
-    /// End a change that waits for its holders, without effect.
+    /// Abort a change that is waiting for its holders.
     Abort(AbortArgs),
 }
 
-/// Say which HSMs belong to the D-TA, and which one is in use.
+/// List the D-TA's HSMs, and show which one is in use.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: dta hsm list")]
 pub(crate) struct ListArgs {
@@ -60,7 +61,7 @@ pub(crate) struct ListArgs {
     json: bool,
 }
 
-/// End a change that waits for its holders, without effect.
+/// Abort a change that is waiting for its holders.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: dta hsm abort")]
 pub(crate) struct AbortArgs {
@@ -68,44 +69,45 @@ pub(crate) struct AbortArgs {
     common: ListArgs,
 }
 
-/// Add an HSM, from which the D-TA can be unlocked as well.
+/// Add another HSM that can unlock the D-TA.
 ///
-/// The D-TA must be unlocked. Keys are made on the new token, M holders sign the manifest, and the HSM's half of the lock is
-/// wrapped once more; shares are not needed. With everybody at one terminal, one command does it all. For holders elsewhere it
-/// is opened, its request is sent to them, and their answers are submitted as they come in; both ways can be mixed.
+/// The D-TA must be unlocked. The authority creates keys on the new token, M holders sign the manifest, and the HSM's
+/// half of the lock is wrapped for the new token. No shares are needed.
+///
+/// If everybody is at one terminal, one command does it all. For remote holders, open the change, send them its
+/// request, and submit their answers as they arrive. You can mix both ways.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Examples, everybody at one terminal:\n  \
-    dta hsm add hsm2.toml --hsm-socket /run/dta/hsm2.sock --out hsm2/ \
-    --holder-key alice.holder --holder-key bob.holder\n\n\
-    Holders elsewhere:\n  \
-    dta hsm add hsm2.toml --open --hsm-socket /run/dta/hsm2.sock --minutes 1440\n  \
-    dta hsm add --request --out request.txt\n  \
-    # Each holder, on any machine:\n  \
-    dta answer request.txt --plan hsm2.toml --holder-key alice.holder --out alice.txt\n  \
-    dta hsm add --submit alice.txt\n  \
-    dta hsm add --show\n  \
-    dta hsm add --commit --out hsm2/\n\n\
-    `dta hsm plan --add --hsm-socket /run/dta/hsm2.sock` writes the plan.")]
+#[command(after_help = "Examples, everybody at one terminal:\n  dta hsm add hsm2.toml --hsm-socket \
+ /run/dta/hsm2.sock --out hsm2/ --holder-key alice.holder --holder-key bob.holder\n\
+ \n\
+ Remote holders:\n  dta hsm add hsm2.toml --open --hsm-socket /run/dta/hsm2.sock --minutes 1440\n  dta hsm add \
+ --request --out request.txt\n  # Each holder, on any machine:\n  dta answer request.txt --plan hsm2.toml \
+ --holder-key alice.holder --out alice.txt\n  dta hsm add --submit alice.txt\n  dta hsm add --show\n  dta hsm add \
+ --commit --out hsm2/\n\
+ \n\
+ `dta hsm plan --add --hsm-socket /run/dta/hsm2.sock` writes the plan.")]
 pub(crate) struct AddArgs {
     #[command(flatten)]
     change: ChangeArgs,
 }
 
-/// Take an HSM out of the D-TA, and destroy its keys if it is reachable.
+/// Remove an HSM from the D-TA, and destroy its keys if it is reachable.
 ///
-/// As `dta hsm add`, in the same ways. The HSM in use is not removed.
+/// It works like `dta hsm add`. You cannot remove the HSM that is in use.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Examples, everybody at one terminal:\n  \
-    dta hsm remove less.toml --hsm-socket /run/dta/hsm2.sock --out without/ \
-    --holder-key alice.holder --holder-key bob.holder\n\n\
-    Holders elsewhere: see `dta hsm add --help`.\n\n\
-    Keys that are owed on an HSM that was away:\n  \
-    dta hsm remove --finish --hsm-socket /run/dta/hsm2.sock\n\n\
-    `dta hsm plan --remove SERIAL` writes the plan.")]
+#[command(after_help = "Examples, everybody at one terminal:\n  dta hsm remove less.toml --hsm-socket \
+ /run/dta/hsm2.sock --out without/ --holder-key alice.holder --holder-key bob.holder\n\
+ \n\
+ Remote holders: see `dta hsm add --help`.\n\
+ \n\
+ To destroy the keys left on an HSM that was unreachable:\n  dta hsm remove --finish --hsm-socket \
+ /run/dta/hsm2.sock\n\
+ \n\
+ `dta hsm plan --remove SERIAL` writes the plan.")]
 pub(crate) struct RemoveArgs {
     #[command(flatten)]
     change: ChangeArgs,
-    /// Destroy what is owed on HSMs that were removed while nobody reached them, on each that can be reached now.
+    /// Destroy the keys left on HSMs that were unreachable when they were removed, on each one that is reachable now.
     #[arg(long, conflicts_with_all = ["ModeArgs", "plan"])]
     finish: bool,
 }
@@ -116,25 +118,26 @@ struct ChangeArgs {
     plan: Option<PathBuf>,
     #[command(flatten)]
     mode: ModeArgs,
-    /// The socket of a `dta hsm` in front of the HSM; the authority must be allowed to use it.
+    /// The socket of a `dta hsm` that serves the HSM; the authority must be allowed to use it.
     #[arg(long, value_name = "SOCKET")]
     hsm_socket: Option<PathBuf>,
     /// With --open: how long it stays open, 1 to 1440 minutes [default: session_minutes of authority.toml].
     #[arg(long, requires = "open", value_parser = clap::value_parser!(u16).range(1..=1440))]
     minutes: Option<u16>,
-    /// Where the papers are written; made if missing. With --request: the new file for the text.
+    /// The directory for the papers; created if missing. With --request: the new file for the request.
     #[arg(long, value_name = "PATH")]
     out: Option<PathBuf>,
-    /// With --remote: write the answer into this new file instead of to standard output.
+    /// With --remote: write the answer to this new file instead of standard output.
     #[arg(long, value_name = "FILE", hide = true, requires = "remote")]
     answer: Option<PathBuf>,
-    /// An approver's signature on this very plan, from `dta ceremony approve`; repeat for each, or name their directory.
+    /// An approver's signature on this exact plan, from `dta ceremony approve`; repeat for each, or pass their
+    /// directory.
     #[arg(long = "approval", value_name = "FILE|DIR")]
     approvals: Vec<PathBuf>,
-    /// A holder's key file; repeat for M holders of the set in force. Without any the holders are called to the terminal.
+    /// A holder's key file; repeat for M current holders. By default the tool calls the holders to the terminal.
     #[arg(long = "holder-key", value_name = "FILE")]
     holder_keys: Vec<PathBuf>,
-    /// The passphrase file of the --holder-key at the same place; repeat for each. Without it each passphrase is asked for.
+    /// The passphrase file for each --holder-key, in the same order. By default the tool prompts for each passphrase.
     #[arg(long = "passphrase-file", value_name = "FILE")]
     passphrase_files: Vec<PathBuf>,
     #[command(flatten)]
@@ -220,7 +223,7 @@ impl ChangeArgs {
     fn plan_file(&self) -> CliResult<&Path> {
         self.plan.as_deref().ok_or_else(|| {
             CliError::new(Exit::Usage, "a plan is needed").with_remedy(Some(
-                "write one with `dta hsm plan`, have it reviewed, and name it",
+                "write one with `dta hsm plan`, have it reviewed, and pass it to this command",
             ))
         })
     }
@@ -228,7 +231,7 @@ impl ChangeArgs {
     fn out(&self) -> CliResult<&Path> {
         self.out.as_deref().ok_or_else(|| {
             CliError::new(Exit::Usage, "--out is needed")
-                .with_remedy(Some("say where the papers are to be written"))
+                .with_remedy(Some("name the directory for the papers"))
         })
     }
 
@@ -237,13 +240,13 @@ impl ChangeArgs {
         self.passphrase_files.is_empty() && !self.json && console::can_ask()
     }
 
-    /// The operation that opens the change by this plan, with approvals that count.
+    /// The operation that opens the change for this plan, with its valid approvals.
     fn opening(&self, plan: &HsmPlan, text: &str) -> CliResult<Op> {
         let approved = read_approvals(&self.approvals, plan)?;
         if plan.change == PlannedChange::Add && self.hsm_socket.is_none() {
             return Err(
                 CliError::new(Exit::Usage, "--hsm-socket is needed").with_remedy(Some(
-                    "name the socket of the `dta hsm` in front of the new token",
+                    "name the socket of the `dta hsm` that serves the new token",
                 )),
             );
         }
@@ -271,7 +274,7 @@ fn list(args: &ListArgs) -> CliResult {
     Ok(())
 }
 
-/// What is open, if anything is.
+/// The open change, if any.
 fn find_open(socket: &SocketArgs) -> CliResult<Option<HsmChangeReply>> {
     match socket.ask(Op::HsmGet {})? {
         Ok(reply) => Ok(Some(reply)),
@@ -280,15 +283,15 @@ fn find_open(socket: &SocketArgs) -> CliResult<Option<HsmChangeReply>> {
     }
 }
 
-/// What is open.
+/// The open change. Fails if there is none.
 fn join(socket: &SocketArgs) -> CliResult<HsmChangeReply> {
     find_open(socket)?.ok_or_else(|| {
-        CliError::new(Exit::Refused, "no change of the HSMs is open")
+        CliError::new(Exit::Refused, "no change of HSMs is open")
             .with_remedy(Some("open one with `dta hsm add PLAN --open`"))
     })
 }
 
-/// What is open as it travels, its manifests verified.
+/// The open change as a request for holders, with its manifests verified.
 fn request_of(socket: &SocketArgs, reply: &HsmChangeReply) -> CliResult<ChangeRequest> {
     let asking = Asking {
         session: &reply.session,
@@ -316,7 +319,7 @@ fn open(args: &ChangeArgs, change: PlannedChange) -> CliResult {
     }
     say_progress(&request_of(&args.socket, &reply)?, &reply.progress);
     let how = format!(
-        "Holders elsewhere: `dta hsm {change} --request --out FILE`. At this terminal: the same command as without --open."
+        "Remote holders: `dta hsm {change} --request --out FILE`. At this terminal: run the same command without --open."
     );
     screens::print_wrapped("", &how);
     Ok(())
@@ -362,17 +365,17 @@ fn abort(socket: &SocketArgs, json: bool) -> CliResult {
     if json {
         return print_json(&report);
     }
-    println!("The change is ended; the HSMs are those of before.");
+    println!("The change was aborted; the HSMs are unchanged.");
     Ok(())
 }
 
-/// The whole board: what is open, who has signed, and how many are missing.
+/// Shows the open change, who has signed, and how many signatures are missing.
 fn say_progress(request: &ChangeRequest, progress: &HsmProgress) {
     for line in header(request, progress.session.left) {
         println!("{line}");
     }
     let set = &request.chain.current().unlock;
-    println!("of the {} holders in force:", set.threshold());
+    println!("of the {} current holders:", set.threshold());
     let word = |holder: &Holder| {
         let mut signed = progress.signed.iter();
         match signed.any(|word| word.index == holder.index.get()) {
@@ -385,11 +388,11 @@ fn say_progress(request: &ChangeRequest, progress: &HsmProgress) {
     }
     match progress.missing_in_words() {
         Some(missing) => screens::print_wrapped("", &missing),
-        None => println!("nobody is missing: the same command with --commit --out DIR does it"),
+        None => println!("nobody is missing: finish with the same command and --commit --out DIR"),
     }
 }
 
-/// What is different, before anybody signs: the HSM and its keys, to be compared with what the vendor's tool says.
+/// Describes the HSM and its keys before anybody signs, for comparison with the vendor's tool.
 fn described(reviewed: &ReviewedChange<'_>) -> Vec<String> {
     let change = reviewed.change();
     let what = match change.planned() {

@@ -1,4 +1,4 @@
-//! What is written once a change of HSMs is done: the manifest, `authority.vkey` and the transcript.
+//! The papers of a finished change of HSMs: the manifest, `authority.vkey` and the transcript.
 
 use std::path::{Path, PathBuf};
 
@@ -21,22 +21,22 @@ use crate::term::{CliError, CliResult, Exit, print_json};
 pub(super) fn commit(args: &ChangeArgs, request: &ChangeRequest, keys: &[&Path]) -> CliResult {
     let out = args.out()?;
     let plan = plan::check_hsm(&request.plan).map_err(|mistakes| {
-        let message = format!("the authority has a plan that is none: {mistakes}");
+        let message = format!("the authority's plan is invalid: {mistakes}");
         CliError::new(Exit::Refused, message)
     })?;
     let before = &request.chain;
     PaperKind::Hsms.refuse_existing(out, before)?;
     make_directory(out)?;
     let unsure = format!(
-        "start the authority: if `dta hsm list` shows the HSMs that the plan asks for, it is done, and \
-         `dta hsm {} --papers --out DIR` writes its papers; if not, nothing was changed",
+        "start the authority and run `dta hsm list`: if it shows the HSMs that the plan asks for, the change is \
+         done, and `dta hsm {} --papers --out DIR` writes its papers; if not, nothing was changed",
         plan.change
     );
     let done: HsmDone = args.socket.commit(Op::HsmCommit {}, unsure)?;
     let chain = verify_chain(done.papers.chain)?;
     let wanted = &request.proposal.proposal.manifest;
     if chain.current() != wanted || chain.authority_id() != before.authority_id() {
-        let message = "the authority went over to another manifest than the one that was signed";
+        let message = "the authority switched to a manifest other than the one that was signed";
         return Err(CliError::new(Exit::Refused, message));
     }
     let transcript: SignedHsmTranscript = done.papers.transcript;
@@ -84,12 +84,12 @@ pub(super) fn say_destroyed(keys: &[DestroyedKey]) {
     for DestroyedKey { hsm, key } in keys {
         screens::print_wrapped(
             "",
-            &format!("seal key {key} is destroyed on HSM {hsm}, and it is gone"),
+            &format!("destroyed seal key {key} on HSM {hsm}; the key is gone"),
         );
     }
 }
 
-/// `--finish`: what is owed on HSMs that were removed.
+/// `--finish`: destroys the keys left on removed HSMs.
 pub(super) fn finish(args: &ChangeArgs) -> CliResult {
     let socket = args.hsm_socket.as_ref();
     let finished: HsmFinished = args.socket.call(Op::HsmFinish {
@@ -100,7 +100,7 @@ pub(super) fn finish(args: &ChangeArgs) -> CliResult {
     } else {
         say_destroyed(&finished.destroyed);
         if finished.destroyed.is_empty() && finished.left.is_empty() {
-            println!("nothing is owed on an HSM that was removed");
+            println!("no keys are left to destroy on removed HSMs");
         }
     }
     match finished.left.is_empty() {
@@ -113,7 +113,7 @@ pub(super) fn finish(args: &ChangeArgs) -> CliResult {
     }
 }
 
-/// `--papers`: those that the authority kept.
+/// `--papers`: writes the papers that the authority kept.
 pub(super) fn write_papers(args: &ChangeArgs) -> CliResult {
     let out = args.out()?;
     let kept: crate::operator::HsmPapersReply = args.socket.call(Op::HsmPapers {})?;

@@ -13,25 +13,25 @@ use crate::ceremony_cli::plan::read_people;
 use crate::cli::socket::{SocketArgs, manifest_chain};
 use crate::term::{CliError, CliResult, Exit, print_json};
 
-/// Write the plan of a change of HSMs to standard output.
+/// Print a plan for adding or removing an HSM.
 ///
-/// It names the manifest in force, which the running authority is asked for, so it is good for this moment only.
+/// The plan names the running authority's current manifest, so it is valid only until that manifest changes.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  \
     dta hsm plan --add --hsm-socket /run/dta/hsm2.sock > hsm2.toml\n  \
     dta hsm plan --remove 7f3a9b2c > less.toml")]
 #[group(id = "which", required = true, multiple = false, args = ["add", "remove"])]
 pub(crate) struct PlanArgs {
-    /// One HSM more: the one behind --hsm-socket.
+    /// Add the HSM behind --hsm-socket.
     #[arg(long, requires = "hsm_socket")]
     add: bool,
-    /// One HSM less: the one with this serial number, as in `dta hsm list`.
+    /// Remove the HSM with this serial number, as shown by `dta hsm list`.
     #[arg(long, value_name = "SERIAL")]
     remove: Option<String>,
-    /// The socket of the `dta hsm` in front of the new token, which is tried as by `dta hsm check`.
+    /// The socket of the `dta hsm` that serves the new token. The token is tested as in `dta hsm check`.
     #[arg(long, value_name = "SOCKET")]
     hsm_socket: Option<PathBuf>,
-    /// An approver's public file (made by `dta holder new`); at least twice, or not at all.
+    /// An approver's public file, from `dta holder new`. Pass at least two, or none.
     #[arg(long = "approver-pub", value_name = "FILE")]
     approvers: Vec<PathBuf>,
     #[command(flatten)]
@@ -80,7 +80,7 @@ pub(super) fn run(args: &PlanArgs) -> CliResult {
     Ok(())
 }
 
-/// `--hash`: the hash of the manifest in force, for a plan.
+/// `--hash`: prints the hash of the current manifest, for a plan.
 pub(super) fn print_hash(socket: &SocketArgs, json: bool) -> CliResult {
     let hash = manifest_chain(socket)?.current().hash();
     if json {

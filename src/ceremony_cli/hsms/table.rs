@@ -70,7 +70,7 @@ pub(super) fn run(args: &ChangeArgs, change: PlannedChange) -> CliResult {
     performed
 }
 
-/// Opens all keys before anything is asked of the authority, so a mistake costs nothing.
+/// Opens all keys before contacting the authority, so a mistake costs nothing.
 fn gather(
     args: &ChangeArgs,
     chain: &ManifestChain,
@@ -84,8 +84,8 @@ fn gather(
     let opened = open_keys(&args.holder_keys, &args.passphrase_files)?;
     let keys: Vec<_> = args.holder_keys.iter().cloned().zip(opened).collect();
     if alone && keys.len() < need {
-        let message = format!("{} holders are here; it takes {need}", keys.len());
-        let remedy = "pass --holder-key for each of M holders of the set in force; for holders elsewhere --open it first";
+        let message = format!("{} holders are present, but {need} are needed", keys.len());
+        let remedy = "pass --holder-key for each of M current holders; for remote holders, use --open first";
         return Err(CliError::new(Exit::Usage, message).with_remedy(Some(remedy)));
     }
     Ok(keys)
@@ -94,7 +94,7 @@ fn gather(
 /// Aborts an uncommitted change now instead of letting it expire. After a commit nothing is open.
 fn abandon(socket: &SocketArgs) {
     if let Ok(Ok(_)) = socket.ask::<StatusReport>(Op::HsmAbort {}) {
-        eprintln!("The change is ended without effect; the HSMs are those of before.");
+        eprintln!("The change was aborted; the HSMs are unchanged.");
     }
 }
 
@@ -122,13 +122,13 @@ impl Ceremony<'_> {
             Some(progress) => self.leave_open(&progress),
             None => Err(CliError::new(
                 Exit::Usage,
-                "nobody here has anything to say in this change",
+                "nobody present can sign this change",
             )
-            .with_remedy(Some("pass --holder-key of a holder of the set in force"))),
+            .with_remedy(Some("pass --holder-key for a current holder"))),
         }
     }
 
-    /// One holder: everything is checked against what this one has seen, then signed.
+    /// Checks the request against what this holder has seen, then signs it.
     fn sign(&mut self, path: &Path, holder: &HolderSecrets, first: bool) -> CliResult<HsmProgress> {
         let memory = SeenFile::of(path, None);
         let seen = memory.load()?;
@@ -151,7 +151,7 @@ impl Ceremony<'_> {
         Ok(progress)
     }
 
-    /// Others are still to answer.
+    /// Leaves the change open for the holders who have yet to answer.
     fn leave_open(&self, progress: &HsmProgress) -> CliResult {
         if self.args.json {
             return print_json(&json!({ "progress": progress }));

@@ -1,4 +1,4 @@
-//! The rehearsal of a founding, within this very process.
+//! Rehearses a founding within this process.
 
 use std::path::Path;
 
@@ -15,7 +15,7 @@ use super::token::Token;
 use crate::ceremony_cli::run::TOOL;
 use crate::term::CliResult;
 
-/// What a founding is rehearsed with, before there is a token.
+/// The inputs for rehearsing a founding, before a token exists.
 pub(super) struct Founding<'a> {
     pub(super) directory: &'a Path,
     pub(super) plan: &'a Plan,

@@ -30,24 +30,25 @@ use crate::term::{CliError, CliResult, Exit, print_json};
 
 /// Rehearse a plan: every step of the ceremony on a throw-away SoftHSM2 token, then a drill. Nothing is kept.
 ///
-/// At a terminal the holders practise: each is asked what the ceremony will ask, and M of them enter their shares again in the
-/// drill. A throw-away key takes the place of their own one. With --non-interactive or --json nobody is asked.
+/// At a terminal the holders practise: each gets the same prompts as in the ceremony, and M of them enter their shares
+/// again in the drill. A throw-away key replaces each holder's own. With --non-interactive or --json there are no
+/// prompts.
 ///
-/// A plan with `succeeds` is rehearsed on a throw-away D-TA that stands as the one of --manifest does, which is not touched and
-/// need not run.
+/// A plan with `succeeds` is rehearsed on a throw-away D-TA modelled on --manifest. The real D-TA is not touched and
+/// need not be running.
 ///
-/// A signal ends it and leaves nothing behind, too; what one that was killed at once has left is removed by the next.
+/// A signal ends the rehearsal and leaves nothing behind. If it is killed outright, the next rehearsal removes the
+/// leftovers.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Examples:\n  \
-    dta ceremony rehearse plan.toml\n  \
-    dta ceremony rehearse reshare.toml --manifest manifest.json\n  \
-    dta ceremony rehearse recover.toml --for recover --manifest manifest.json\n\n\
-    Needs SoftHSM2 (libsofthsm2.so and softhsm2-util) and no other HSM, and no holder's key. Holders whose --holder-key is \
-    given use their own all the same. Approvals are not asked for.")]
+#[command(after_help = "Examples:\n  dta ceremony rehearse plan.toml\n  dta ceremony rehearse reshare.toml \
+ --manifest manifest.json\n  dta ceremony rehearse recover.toml --for recover --manifest manifest.json\n\
+ \n\
+ Needs SoftHSM2 (libsofthsm2.so and softhsm2-util), but no other HSM, no holder's key and no approvals. Holders who \
+ pass --holder-key rehearse with their own key.")]
 pub(crate) struct RehearseArgs {
     /// The plan.
     plan: PathBuf,
-    /// The manifest in force, for a plan with `succeeds`; or a chain of manifests that ends with it.
+    /// For a plan with `succeeds`: the current manifest, or a chain of manifests that ends with it.
     #[arg(long, value_name = "FILE")]
     manifest: Option<PathBuf>,
     /// What a plan with `succeeds` is for [default: reshare].
@@ -61,14 +62,14 @@ pub(crate) struct RehearseArgs {
     /// The key file of a holder who rehearses a founding with their own key; repeat for each.
     #[arg(long = "holder-key", value_name = "FILE", conflicts_with = "manifest")]
     holder_keys: Vec<PathBuf>,
-    /// The passphrase file of the --holder-key at the same place; repeat for each.
+    /// The passphrase file for each --holder-key, in the same order.
     #[arg(
         long = "passphrase-file",
         value_name = "FILE",
         conflicts_with = "manifest"
     )]
     passphrase_files: Vec<PathBuf>,
-    /// Rehearse one copy of one holder's share on paper, such as alice:2=paper; of a founding. Repeat for each.
+    /// For a founding: rehearse one copy of one holder's share on paper, such as alice:2=paper; repeat for each.
     #[arg(
         long = "onto",
         value_name = "HOLDER:[SET:]COPY=MEDIUM",
@@ -85,7 +86,7 @@ pub(crate) struct RehearseArgs {
 enum Succeeding {
     /// The D-TA gets new holders.
     Reshare,
-    /// It goes on with another HSM.
+    /// The D-TA is recovered on another HSM.
     Recover,
 }
 
@@ -99,7 +100,7 @@ pub(super) fn run_rehearse(args: RehearseArgs) -> CliResult {
     // Signals are handled between steps, and the work so far is undone.
     let interrupt = Interrupt::listen().map_err(failed)?;
     if !args.json {
-        println!("REHEARSAL. Nothing of what follows is kept; no D-TA comes of it.");
+        println!("REHEARSAL. Nothing below is kept, and no D-TA is created.");
         print_notices(&plan.notices());
     }
     let may_ask = !args.json && args.passphrase_files.is_empty() && console::can_ask();
@@ -111,7 +112,7 @@ pub(super) fn run_rehearse(args: RehearseArgs) -> CliResult {
             plan: &plan,
             keys,
             papers,
-            // The holders practise where somebody can be asked, and a program does not answer for them.
+            // The holders practise only if prompting is possible and no program is answering for them.
             practice: may_ask.then(Practice::begin).transpose()?,
             interrupt: &interrupt,
             json: args.json,
@@ -119,7 +120,8 @@ pub(super) fn run_rehearse(args: RehearseArgs) -> CliResult {
         .hold(),
     };
     let closed = directory.close();
-    // Before the error of a step: a signal to all processes of a terminal ends some that it waited for.
+    // Check this before the step's error: Ctrl-C signals every process on the terminal, so it may have killed a child
+    // that the step was waiting for.
     interrupt.check()?;
     rehearsed?;
     closed.map_err(failed)?;
@@ -129,26 +131,28 @@ pub(super) fn run_rehearse(args: RehearseArgs) -> CliResult {
         );
     }
     println!(
-        "\nREHEARSAL passed: the plan can be carried out. Token, keys, shares and\nstate are gone. The real HSM was not tried: `dta hsm check` does that."
+        "\n\
+         REHEARSAL passed: the plan can be carried out. Token, keys, shares and\n\
+         state are gone. The real HSM was not tested: `dta hsm check` does that."
     );
     screens::print_hash("plan", plan.hash.as_bytes());
     Ok(())
 }
 
 impl RehearseArgs {
-    /// The manifest in force, which the plan fits; nothing for a founding.
+    /// The current manifest, checked against the plan. `None` for a founding.
     fn in_force(&self, plan: &Plan) -> CliResult<Option<Manifest>> {
         match (plan.succeeds, &self.manifest) {
             (None, None) => Ok(None),
             (None, Some(_)) => {
                 let message =
-                    "the plan has no `succeeds`: it founds a D-TA, and no manifest is in force";
-                let remedy = "leave --manifest out";
+                    "the plan has no `succeeds`: it founds a D-TA, so there is no current manifest";
+                let remedy = "omit --manifest";
                 Err(CliError::new(Exit::Usage, message).with_remedy(Some(remedy)))
             }
             (Some(_), None) => {
                 let message =
-                    "the plan is for a D-TA that exists, and --manifest does not say how it stands";
+                    "the plan is for an existing D-TA, so --manifest is needed";
                 Err(CliError::new(Exit::Usage, message).with_remedy(Some(
                     "pass --manifest with the last manifest.json or manifest-NUMBER.json",
                 )))
@@ -192,16 +196,16 @@ impl RehearseArgs {
     }
 }
 
-/// On standard error, for with `--json` nothing else is printed.
+/// Reports on standard error, because `--json` reserves standard output.
 fn say_removed(forgotten: &[(PathBuf, io::Result<()>)]) {
     for (path, outcome) in forgotten {
         let path = path.display();
         let text = match outcome {
             Ok(()) => {
-                format!("{path}, which a rehearsal that was killed has left, is removed")
+                format!("removed {path}, left over from a killed rehearsal")
             }
             Err(error) => format!(
-                "{path} is left of a rehearsal that was killed ({error}); it opens nothing, remove it by hand"
+                "cannot remove {path}, left over from a killed rehearsal ({error}); it opens nothing, so remove it by hand"
             ),
         };
         console::print_complaint("note: ", &text);

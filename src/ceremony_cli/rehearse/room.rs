@@ -22,17 +22,17 @@ use crate::cli::socket::SocketArgs;
 use crate::service::process::LIFETIME_VARIABLE;
 use crate::term::{CliError, CliResult, Exit};
 
-/// How long the authority may take to start, and to end.
+/// How long the authority may take to start or stop.
 const PATIENCE: Duration = Duration::from_secs(20);
 /// The delay before a signal is forwarded to the command on screen. Ctrl-C already reaches it directly.
 const COURTESY: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// The directory, and who may end it all.
+/// The rehearsal's directory and its interrupt handler.
 pub(super) struct Room<'a> {
     pub(super) directory: &'a Path,
     pub(super) interrupt: &'a Interrupt,
-    /// Whether there are screens.
+    /// Whether to show screens.
     pub(super) shows: bool,
 }
 
@@ -43,20 +43,20 @@ pub(super) struct Server {
 }
 
 impl Room<'_> {
-    /// Says something that the day itself does not show.
+    /// Prints a remark that the real ceremony does not show.
     pub(super) fn say(&self, text: &str) {
         if self.shows {
             screens::print_wrapped("REHEARSAL: ", text);
         }
     }
 
-    /// Where the authority's operators connect.
+    /// The authority's operator socket.
     pub(super) fn socket(&self) -> SocketArgs {
         let socket = self.directory.join("operator.sock");
         SocketArgs { socket }
     }
 
-    /// Carries out a command that belongs to the preparations, and returns what it printed.
+    /// Runs a setup command, and returns its output.
     pub(super) fn prepare(&self, token: &Token, words: &[String]) -> CliResult<String> {
         self.interrupt.check()?;
         let mut command = self.command(token, words)?;
@@ -67,7 +67,7 @@ impl Room<'_> {
         }
         self.interrupt.check()?;
         let said = String::from_utf8_lossy(&output.stderr);
-        let message = format!("the rehearsal could not be prepared: {}", said.trim());
+        let message = format!("cannot prepare the rehearsal: {}", said.trim());
         Err(CliError::new(Exit::Failed, message))
     }
 
@@ -124,8 +124,8 @@ impl Room<'_> {
             let ended = server.process.try_wait().map_err(failed)?.is_some();
             if ended || Instant::now() > deadline {
                 let said = std::fs::read_to_string(&log).unwrap_or_default();
-                let last = said.lines().last().unwrap_or("it says nothing");
-                let message = format!("the throw-away authority does not start: {last}");
+                let last = said.lines().last().unwrap_or("it printed nothing");
+                let message = format!("the throw-away authority did not start: {last}");
                 return Err(CliError::new(Exit::Failed, message));
             }
             std::thread::sleep(PAUSE);
@@ -180,7 +180,7 @@ impl Drop for Server {
     }
 }
 
-/// A path inside the room, as a command that runs there names it.
+/// A path inside the room, as seen by a command that runs there.
 pub(super) fn within(room: &Path, path: &Path) -> String {
     let inside: PathBuf = path.strip_prefix(room).unwrap_or(path).to_owned();
     inside.display().to_string()

@@ -22,15 +22,15 @@ use crate::cli::socket::manifest_chain;
 use crate::operator::{AuthorityState, Op, StatusReport};
 use crate::term::{CliError, CliResult, Exit};
 
-/// What the D-TA is founded in, and what succeeds it.
+/// The stand-in D-TA's state directory.
 const STATE: &str = "state";
 const PLAN: &str = "plan.toml";
 const PASSPHRASE_FILE: &str = "passphrase";
 
-/// What is rehearsed.
+/// The reshare or recovery to rehearse.
 pub(super) struct Succession<'a> {
     pub(super) room: Room<'a>,
-    /// The plan, which fits the manifest in force, and its text.
+    /// The plan, already checked against the current manifest, and its text.
     pub(super) plan: &'a Plan,
     pub(super) text: &'a str,
     pub(super) in_force: &'a Manifest,
@@ -38,21 +38,21 @@ pub(super) struct Succession<'a> {
     pub(super) practise: bool,
 }
 
-/// The D-TA that stands in for the one in force.
+/// The D-TA that stands in for the real one.
 struct Twin {
     token: Token,
     manifest: Manifest,
     people: People,
 }
 
-/// The stand-ins, and where the key file of each lies.
+/// The stand-in holders and their key files.
 struct People {
     stand_ins: StandIns,
     files: BTreeMap<HolderKey, String>,
 }
 
 impl Succession<'_> {
-    /// New holders, with everybody at one terminal.
+    /// Rehearses a reshare with everybody at one terminal.
     pub(super) fn reshare(&self) -> CliResult {
         let twin = self.found()?;
         let authority = self.open(&twin)?;
@@ -65,12 +65,12 @@ impl Succession<'_> {
         self.drill(&twin, (&twin.token, STATE, "reshare"))
     }
 
-    /// Another HSM, with M holders of the domain set.
+    /// Rehearses a recovery on another HSM, with M holders of the domain set.
     pub(super) fn recover(&self) -> CliResult {
         let twin = self.found()?;
         let authority = self.open(&twin)?;
         let prepare = |said: &[&str]| self.room.prepare(&twin.token, &words(said));
-        // A customer, so that there is a key to recover, and somebody who vouches for it.
+        // Add a customer, so that there is a key to recover and a pin that vouches for it.
         prepare(&["request", "new-key", "--out", "acme.key"])?;
         let pins = prepare(&["customer", "add", "acme", "--key", "acme.pub"])?;
         self.write("acme.toml", pins.as_bytes())?;
@@ -100,7 +100,7 @@ impl Succession<'_> {
         self.drill(&twin, (&token, "recovered", "recovery"))
     }
 
-    /// Founds the D-TA that stands in: each holder in force has a key file and, beside it, a share.
+    /// Founds the stand-in D-TA. Each current holder gets a key file and a share next to it.
     fn found(&self) -> CliResult<Twin> {
         let people = self.write_keys()?;
         let label = self.in_force.hsm_keys.first();
@@ -160,7 +160,7 @@ impl Succession<'_> {
         Ok(People { stand_ins, files })
     }
 
-    /// Starts it and unlocks it with M of its holders.
+    /// Starts the stand-in D-TA and unlocks it with M holders.
     fn open(&self, twin: &Twin) -> CliResult<super::room::Server> {
         let authority = self.room.serve(&twin.token, STATE)?;
         let set = &twin.manifest.unlock;
@@ -206,19 +206,19 @@ impl Succession<'_> {
             SetKind::Unlock | SetKind::Admin => "",
         };
         self.room.say(
-            "a throw-away D-TA stands in for yours: the same names, the same M of N, and other keys. What follows is done to it, \
-             with the commands of the day. The plan names the other keys, so its hash is another one, too.",
+            "a throw-away D-TA stands in for yours, with the same names and the same M of N, but different keys. The \
+             real commands now run against it. The plan names those keys, so its hash differs too.",
         );
         let hsms = self.in_force.hsm_keys.len();
         if hsms > 1 && old == SetKind::Unlock {
             self.room.say(&format!(
-                "yours has {hsms} HSMs, and this one has one: on the day there is a step more for each."
+                "your D-TA has {hsms} HSMs, and this one has one: the real ceremony has an extra step for each."
             ));
         }
         if self.practise {
             self.room.say(&format!(
-                "nothing of yours is needed. Where a key file is asked for, yours is called NAME.holder here, and your old share \
-                 NAME{of_set}.share; the passphrase of every key is the word {PASSPHRASE}. Take a throw-away PIN.",
+                "you need none of your own files. When prompted, your key file is NAME.holder and your old share is \
+                 NAME{of_set}.share. The passphrase of every key is the word {PASSPHRASE}. Choose a throw-away PIN.",
             ));
         }
     }
@@ -231,7 +231,7 @@ impl Succession<'_> {
             println!();
         }
         self.room
-            .say("drill, as after a restart: the new shares open it.");
+            .say("drill, as after a restart: the new shares unlock the D-TA.");
         let socket = self.room.socket();
         let chain = manifest_chain(&socket)?;
         let set = &chain.current().unlock;
@@ -248,7 +248,7 @@ impl Succession<'_> {
             }
             if !self.room.show(token, &words, &more)? {
                 self.room
-                    .say("on the day another holder takes this place, as now.");
+                    .say("another holder now steps in, as in the real ceremony.");
             }
             let status: StatusReport = socket.call(Op::Status {})?;
             if status.state == AuthorityState::Unlocked {
@@ -289,7 +289,7 @@ impl People {
     }
 }
 
-/// M holders of the old set with their shares, and all who get new ones.
+/// The arguments for M old holders with their shares, and for everybody who gets a new share.
 fn everybody(twin: &Twin, plan: &Plan, old: SetKind) -> CliResult<Vec<String>> {
     let set = twin.manifest.set(old);
     let set = set.ok_or_else(|| failed(format!("there is no {old} set")))?;
@@ -308,12 +308,12 @@ fn everybody(twin: &Twin, plan: &Plan, old: SetKind) -> CliResult<Vec<String>> {
     Ok(words)
 }
 
-/// As many of a set's holders as are needed.
+/// The first M holders of a set.
 fn first(set: &SetDescription) -> &[Holder] {
     &set.roster()[..usize::from(set.threshold().m())]
 }
 
-/// The name of an old share in the room: one that can be typed.
+/// A name for an old share in the room that is easy to type.
 fn share_name(set: SetKind, holder: &Holder) -> String {
     match set {
         SetKind::Unlock => format!("{}.share", holder.name),
@@ -336,13 +336,14 @@ fn words(words: &[&str]) -> Vec<String> {
 }
 
 fn stopped(what: &str) -> CliError {
-    let message = format!("{what} did not come to its end");
+    let message = format!("{what} did not finish");
     CliError::new(Exit::Refused, message).with_remedy(Some(
-        "see above why; on the day it would stop here as well. Then rehearse again",
+        "the real ceremony would stop here too; fix the cause shown above, then rehearse again",
     ))
 }
 
-/// It protects nothing, so a debug build, which tests use, does not wait for it; a release build has the one way alone.
+/// The passphrase protects nothing here, so debug builds, which tests use, skip the slow key derivation. Release builds
+/// have only the strong one.
 fn write_key(
     key: &HolderSecrets,
     place: &Path,

@@ -1,4 +1,4 @@
-//! A throw-away SoftHSM2 token, in a directory of its own inside the rehearsal's.
+//! A throw-away SoftHSM2 token, in a subdirectory of the rehearsal's directory.
 
 use std::cell::RefCell;
 use std::ffi::OsString;
@@ -12,9 +12,9 @@ use crate::ceremony_cli::failure::hsm_error;
 use crate::ceremony_cli::spawn::{spawn_hsm_in, spawn_officer};
 use crate::term::{CliError, CliResult, Exit};
 
-/// The token, for as long as the rehearsal's directory is there.
+/// The token. It lasts as long as the rehearsal's directory.
 pub(super) struct Token {
-    /// Where sockets may lie.
+    /// The directory for sockets.
     place: PathBuf,
     directory: PathBuf,
 }
@@ -37,19 +37,19 @@ impl Token {
         self.directory.join("hsm.toml")
     }
 
-    /// What a process needs in its environment to see it.
+    /// The environment variable that a process needs to see the token.
     pub(super) fn environment(&self) -> (OsString, OsString) {
         let conf = self.directory.join("softhsm2.conf");
         ("SOFTHSM2_CONF".into(), conf.into())
     }
 
-    /// Starts a process in front of it.
+    /// Starts a `dta hsm` for the token.
     pub(super) fn serve(&self) -> CliResult<HsmChild> {
         let environment = vec![self.environment()];
         spawn_hsm_in(&self.place, &self.config(), environment, LastTry::Spare).map_err(hsm_error)
     }
 
-    /// Its security officer, with the SO PIN that it was made with.
+    /// The token's security officer and its initial SO PIN.
     pub(super) fn officer(&self, hsm: &HsmClient) -> CliResult<(RefCell<AdminHsm>, Pin)> {
         let token = hsm.token_info().map_err(hsm_error)?.id();
         let environment = vec![self.environment()];

@@ -88,7 +88,7 @@ struct Part<'a> {
 }
 
 impl<'a> Reply<'a> {
-    /// The session, examined against the old share if there is one.
+    /// The session, checked against the old share if there is one.
     fn question<'q>(&self, table: &'q Table, seen: &'q Seen) -> CliResult<Option<Answerable<'q>>>
     where
         'a: 'q,
@@ -113,7 +113,7 @@ impl<'a> Reply<'a> {
         Ok(Some(answerable))
     }
 
-    /// The same for a holder without an old share. The plan identifies the D-TA by naming its manifest.
+    /// Checks the session for a holder without an old share. The plan identifies the D-TA by naming its manifest.
     fn recognise<'q>(&self, seen: &'q Seen) -> CliResult<Recognised<'q>>
     where
         'a: 'q,
@@ -143,11 +143,11 @@ impl<'a> Reply<'a> {
             return Ok(part);
         }
         let message = format!(
-            "{} is no new holder, and without the old share cannot consent",
+            "{} is not a new holder, and cannot consent without the old share",
             self.holder.name()
         );
         Err(CliError::new(Exit::Refused, message).with_remedy(Some(
-            "pass --share with the share of the set in force, or use the key that the plan names",
+            "pass --share with your share of the current set, or use the key that the plan names",
         )))
     }
 
@@ -157,11 +157,11 @@ impl<'a> Reply<'a> {
             .find(|holder| holder.name.as_str() == name)
             .ok_or_else(|| {
                 CliError::new(Exit::Usage, format!("the plan has no new holder {name}"))
-                    .with_remedy(Some("see the names in the plan"))
+                    .with_remedy(Some("check the names in the plan"))
             })
     }
 
-    /// What is asked, who asks, what changes, and what this holder is about to sign.
+    /// Shows the request, its sender, the changes, and what this holder is about to sign.
     fn show(
         &self,
         recognised: &Recognised<'_>,
@@ -189,11 +189,11 @@ impl<'a> Reply<'a> {
             lines.extend(console::wrapped("note: ", &note));
         }
         if part.consents {
-            lines.push("You show the old share and sign the new manifest.".to_owned());
+            lines.push("You present your old share and sign the new manifest.".to_owned());
         } else if old.holder_by_key(&self.key()).is_some() {
             lines.extend(console::wrapped(
                 "note: ",
-                "You hold a share of the set in force, too; without --share you do not consent.",
+                "You also hold a share of the current set; without --share you do not consent.",
             ));
         }
         for (kind, slot, _) in &part.new {
@@ -272,13 +272,13 @@ impl<'a> Reply<'a> {
             .deliver(&answer.to_armour(), report, |answer| {
                 let new = |file: &PathBuf| {
                     format!(
-                        "{} is your new share: read back and opened; keep it",
+                        "{} is your new share. It was read back and opens; keep it",
                         file.display()
                     )
                 };
                 let mut lines: Vec<_> = files.iter().map(new).collect();
                 lines.push(format!(
-                    "{answer} is written; send it to the operator, over any channel."
+                    "Wrote {answer}; send it to the operator over any channel."
                 ));
                 let in_force = &self.request.chain.current().unlock;
                 if in_force.holder_by_key(&self.key()).is_some() {

@@ -24,14 +24,14 @@ pub(super) struct Room<'a> {
     pub(super) people: &'a PeopleArgs,
     pub(super) plan: &'a Plan,
     pub(super) chain: &'a ManifestChain,
-    /// How far the reshare is that was opened before, for holders elsewhere, too: some may not be here.
+    /// The progress of a reshare that was opened earlier. It includes remote holders, so some may be absent.
     pub(super) before: Option<&'a ReshareProgress>,
 }
 
 impl Room<'_> {
     /// Shows the plan's changes before holders consent. The authority's proposal is checked against the plan.
     pub(super) fn say_changes(&self) {
-        screens::print_wrapped("", "Whoever brings an old share consents to this:");
+        screens::print_wrapped("", "By presenting an old share, you consent to this:");
         for change in SetChange::planned(self.plan, self.chain.current()) {
             screens::print_wrapped("  ", &change.to_string());
         }
@@ -45,7 +45,7 @@ impl Room<'_> {
             console::say("");
             screens::print_wrapped(
                 "",
-                "This reshare is open already: those who are here add to the answers from elsewhere.",
+                "This reshare is already open: the holders here add their answers to the remote ones.",
             );
         }
         let mut table = Table::default();
@@ -67,7 +67,7 @@ impl Room<'_> {
             if slots.iter().all(|slot| copies.has_pins(slot)) {
                 continue;
             }
-            turns.call(&format!("It is the turn of {}.", key.name()))?;
+            turns.call(&format!("It is {}'s turn.", key.name()))?;
             for slot in &slots {
                 copies.choose_pins(slot)?;
             }
@@ -101,7 +101,7 @@ impl Room<'_> {
             turns.next()?;
             self.say_changes();
             let turn = format!(
-                "Old share {} of the {need} that are needed. A holder of the set in force, please.",
+                "Old share {} of the {need} needed. A current holder, please.",
                 consented.len() + table.shares.len() + 1
             );
             screens::print_wrapped("", &turn);
@@ -109,7 +109,7 @@ impl Room<'_> {
                 let slot = set.holder_by_key(key);
                 !table.has(key) && slot.is_some_and(|holder| !elsewhere(holder))
             };
-            let brought = self.ask_key(fits, "it is none that is waited for here")?;
+            let brought = self.ask_key(fits, "that holder is not expected now")?;
             let (path, key) = match brought {
                 Some(brought) => brought,
                 None if self.before.is_some() => break,
@@ -140,10 +140,10 @@ impl Room<'_> {
                 continue;
             }
             turns.call(&format!(
-                "A new {}share is for {name}. It is the turn of {name}.",
+                "The next new {}share is for {name}. It is {name}'s turn.",
                 of_set(kind)
             ))?;
-            let wrong = format!("the plan names another one for {name}");
+            let wrong = format!("the plan names a different key for {name}");
             if self.before.is_none() {
                 screens::offer_later();
             }
@@ -185,7 +185,7 @@ pub(in crate::ceremony_cli) fn call_signers(
     let mut turns = Turns::default();
     while keys.len() < need {
         turns.call(&format!(
-            "Signature {} of the {need} that are needed. A holder of the set in force, please.",
+            "Signature {} of the {need} needed. A current holder, please.",
             keys.len() + 1
         ))?;
         let fits = |key: &HolderKey| {
@@ -194,7 +194,7 @@ pub(in crate::ceremony_cli) fn call_signers(
                 .any(|(_, other)| other.public().sign_key == *key);
             !here && set.holder_by_key(key).is_some()
         };
-        let brought = ask_key("Key file: ", fits, "it is none that is waited for here")?;
+        let brought = ask_key("Key file: ", fits, "that holder is not expected now")?;
         turns.taken = brought.is_some();
         keys.extend(brought);
     }
@@ -259,6 +259,6 @@ fn ask_share(
             }
             complain(&refusal(&answer, key, &judgement), judgement.remedy());
         }
-        console::say("Enter alone: another holder comes.");
+        console::say("Press Enter to let another holder take over.");
     }
 }

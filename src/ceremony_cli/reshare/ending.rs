@@ -14,12 +14,12 @@ use crate::cli::socket::{SocketArgs, manifest_chain};
 use crate::operator::{Op, StatusReport};
 use crate::term::{CliError, Exit};
 
-/// Who opened the reshare that is carried out.
+/// Which command opened the reshare.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Opened {
-    /// This command, for those who are here: nobody else knows of it.
+    /// This command, for the holders present. Nobody else knows about it.
     Here,
-    /// Another one before, for holders elsewhere.
+    /// An earlier command, for remote holders.
     Before,
 }
 
@@ -28,15 +28,15 @@ pub(super) struct Failed<'a> {
     pub(super) socket: &'a SocketArgs,
     pub(super) request: &'a ChangeRequest,
     pub(super) opened: Opened,
-    /// The authority was asked to go over to the new set.
+    /// The authority was asked to commit the new set.
     pub(super) commit_was_asked: bool,
     /// New shares that were written.
     pub(super) files: &'a [PathBuf],
-    /// The directory of the new shares, if it was made for them.
+    /// The directory of the new shares, if this command created it.
     pub(super) directory: Option<&'a Path>,
 }
 
-/// Which set is in force now.
+/// Which set is current.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum InForce {
     Old,
@@ -56,11 +56,11 @@ impl Failed<'_> {
                 Ok(Ok(_))
             );
             if ended && !self.commit_was_asked {
-                eprintln!("The reshare is ended without effect; the old set is in force.");
+                eprintln!("The reshare was aborted; the old set is still current.");
             }
         }
         let in_force = self.in_force();
-        // A commit that was asked for and failed may be found done at the next start.
+        // A commit that reported failure may turn out to be complete at the next start.
         let certain = gone || !self.commit_was_asked;
         if ended && certain && in_force == InForce::Old {
             self.remove();
@@ -103,37 +103,37 @@ impl Failed<'_> {
             print_complaint(word, &path.display().to_string());
         }
         if let Some(directory) = self.directory {
-            // Whatever else is in it stays.
+            // This fails harmlessly if the directory contains anything else.
             let _ = fs::remove_dir(directory);
         }
     }
 
-    /// Why the authority knows of no open reshare any more.
+    /// Explains why the authority no longer has an open reshare.
     fn not_open(&self, in_force: InForce) -> CliError {
         let expires = self.request.session.session.expires;
         let (exit, message, remedy) = match in_force {
             InForce::Old if screens::wall_clock() >= expires => (
                 Exit::Refused,
                 format!(
-                    "the reshare had time until {expires}, and that is over; the old set is in force"
+                    "the reshare expired at {expires}; the old set is still current"
                 ),
-                "run it again; --minutes says how long it stays open",
+                "run it again; --minutes sets how long it stays open",
             ),
             InForce::Old => (
                 Exit::Refused,
-                "the reshare was ended by somebody else; the old set is in force".to_owned(),
+                "somebody else aborted the reshare; the old set is still current".to_owned(),
                 "ask the operator, then run it again",
             ),
             InForce::New => (
                 Exit::Conflict,
-                "the reshare was carried out by another command; the new set is in force"
+                "another command completed the reshare; the new set is now current"
                     .to_owned(),
                 "`dta ceremony reshare --papers --out DIR` writes its papers",
             ),
             InForce::Unknown => (
                 Exit::Failed,
-                "the reshare is not open any more".to_owned(),
-                "keep the old shares and the new ones; `dta status` says which epoch is in force",
+                "the reshare is no longer open".to_owned(),
+                "keep both the old and the new shares; `dta status` shows the current epoch",
             ),
         };
         CliError::new(exit, message).with_remedy(Some(remedy))

@@ -17,7 +17,8 @@ use crate::cli::socket::{SocketArgs, verify_chain};
 use crate::operator::{DestroyedKey, Op, ReshareDone, ReshareProgress};
 use crate::term::{CliError, CliResult, Exit, print_json};
 
-/// Writes the new share of a holder who does not confirm it, as the authority sealed it. One that is there already is as good.
+/// Writes the new share of a holder who does not confirm it, as the authority sealed it. An identical existing file is
+/// accepted.
 pub(super) fn keep_share(
     out: &Path,
     manifest: &Manifest,
@@ -41,7 +42,7 @@ pub(super) fn keep_share(
     Ok(path)
 }
 
-/// Writes the new share of everybody who was waived: once it is done the authority has it no more.
+/// Writes the new share of every waived holder, because the authority discards them after the commit.
 pub(super) fn keep_waived(
     out: &Path,
     request: &ChangeRequest,
@@ -89,7 +90,7 @@ pub(super) fn submit(
     Ok(progress)
 }
 
-/// What is written once it is done.
+/// Commits a reshare and writes its papers.
 pub(super) struct Completion<'a> {
     request: &'a ChangeRequest,
     out: &'a Path,
@@ -107,13 +108,13 @@ pub(super) struct Done {
 }
 
 impl<'a> Completion<'a> {
-    /// Once it is known that they can be written into `out`.
+    /// Checks first that the papers can be written to `out`.
     pub(super) fn new(request: &'a ChangeRequest, out: &'a Path) -> CliResult<Self> {
         PaperKind::Reshare.refuse_existing(out, &request.chain)?;
         let plan = plan::check(&request.plan).map_err(|mistakes| {
             CliError::new(
                 Exit::Refused,
-                format!("the authority has a plan that is none: {mistakes}"),
+                format!("the authority's plan is invalid: {mistakes}"),
             )
         })?;
         Ok(Self {
@@ -129,8 +130,9 @@ impl<'a> Completion<'a> {
     pub(super) fn commit(&mut self, socket: &SocketArgs) -> CliResult<&Done> {
         let epoch = self.request.proposal.proposal.manifest.unlock.epoch();
         let unsure = format!(
-            "keep the old shares and the new ones, and start the authority: if `dta status` says epoch {epoch}, it is done, the \
-             new shares open it, and `dta ceremony reshare --papers --out DIR` writes its papers; if not, nothing was changed"
+            "keep both the old and the new shares, and start the authority: if `dta status` shows epoch {epoch}, the \
+             reshare is done, the new shares unlock it, and `dta ceremony reshare --papers --out DIR` writes the \
+             papers; if not, nothing was changed"
         );
         let done: ReshareDone = socket.commit(Op::ReshareCommit {}, unsure)?;
         let chain = verify_chain(done.chain)?;
@@ -138,7 +140,7 @@ impl<'a> Completion<'a> {
         let wanted = &self.request.proposal.proposal.manifest;
         if chain.current() != wanted || chain.authority_id() != before.authority_id() {
             let message =
-                "the authority went over to another manifest than the one that was signed";
+                "the authority switched to a manifest other than the one that was signed";
             return Err(CliError::new(Exit::Refused, message));
         }
         let transcript: SignedReshareTranscript = done.transcript;
@@ -161,13 +163,13 @@ impl<'a> Completion<'a> {
         if let Some(done) = &self.done {
             let written = write(self.out, &done.chain, &done.transcript);
             self.files.extend(written.inspect_err(|_| {
-                eprintln!("The new set is in force; `dta ceremony reshare --papers --out DIR` writes its papers.");
+                eprintln!("The new set is current; `dta ceremony reshare --papers --out DIR` writes its papers.");
             })?);
         }
         Ok(())
     }
 
-    /// Says what is in force now. `shares` are the files that were written before.
+    /// Announces the new set. `shares` are the files written earlier.
     pub(super) fn announce(&self, json: bool, shares: &[PathBuf]) -> CliResult {
         let Some(done) = &self.done else {
             return Ok(());
@@ -189,7 +191,7 @@ impl<'a> Completion<'a> {
             }));
         }
         println!(
-            "\nFrom now on {} holders open it; the old shares open nothing.",
+            "\nFrom now on {} holders unlock it; the old shares no longer work.",
             set.threshold()
         );
         println!("Files:");
@@ -205,8 +207,8 @@ impl<'a> Completion<'a> {
         }
         if let Some(why) = &done.unfinished {
             let text = format!(
-                "the old seal key is not destroyed yet ({why}). The authority tries again by itself, and its audit log \
-                 says `seal-key-destroyed` when it is done. Until then old shares open old backups."
+                "the old seal key has not been destroyed yet ({why}). The authority retries automatically, and logs \
+                 `seal-key-destroyed` when it succeeds. Until then, old shares can open old backups."
             );
             screens::print_wrapped("note: ", &text);
         }
@@ -222,7 +224,7 @@ impl<'a> Completion<'a> {
     }
 }
 
-/// "unlock share 2 of bob", where a file is a copy of a share that was dealt.
+/// A label such as "unlock share 2 of bob", if the file is a copy of a dealt share.
 fn whose(manifest: &Manifest, file: &Path) -> Option<String> {
     let name = paper::copy_of(file.file_name()?.to_str()?)?;
     let (kind, set) = manifest

@@ -1,4 +1,4 @@
-//! `dta ceremony reshare`: new holders for a running, unlocked authority, at one terminal or far apart.
+//! `dta ceremony reshare`: new holders for a running, unlocked authority, at one terminal or remote.
 
 pub(super) mod answer;
 mod calling;
@@ -33,27 +33,26 @@ use crate::term::{CliError, CliResult, Exit, print_json};
 pub(super) use self::calling::call_signers;
 pub(super) use self::progress::{header, roster};
 
-/// Give a running, unlocked authority new holders, another M or another N.
+/// Change the holders, M or N of a running, unlocked authority.
 ///
-/// The customers' secrets stay. Everything that protects them is made anew, M holders of the set in force sign for it, and every
-/// new holder opens the new share before it counts. Until the last step the old set is in force; after it only the new one.
-/// With everybody at one terminal, one command does it all. For holders elsewhere it is opened, its request is sent to
-/// them, and their answers are submitted as they come in; both ways can be mixed.
+/// The customers' secrets stay the same, but everything that protects them is replaced. M current holders sign the
+/// change, and every new holder must open their new share before it counts. The old set is valid until the last step;
+/// after that, only the new set is.
+///
+/// If everybody is at one terminal, one command does it all. For remote holders, open the reshare, send them its
+/// request, and submit their answers as they arrive. You can mix both ways.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Examples, everybody at one terminal:\n  \
-    dta ceremony reshare plan.toml --out reshare/ --share 5eed...-1-1-1.share \
-    --share 5eed...-1-2-1.share --holder-key alice.holder --holder-key bob.holder --holder-key dave.holder\n\n\
-    Holders elsewhere:\n  \
-    dta ceremony reshare plan.toml --open --minutes 1440\n  \
-    dta ceremony reshare --request --out request.txt\n  \
-    # Each holder, on any machine:\n  \
-    dta answer request.txt --plan plan.toml --share 5eed...-1-1-1.share \
-    --holder-key alice.holder --out alice.txt\n  \
-    dta ceremony reshare --submit alice.txt\n  \
-    dta ceremony reshare --show\n  \
-    dta ceremony reshare --commit --out reshare/\n\n\
-    The plan has the line `succeeds = \"...\"` with the hash of the manifest in force; `dta ceremony \
-    reshare --hash` prints it.")]
+#[command(after_help = "Examples, everybody at one terminal:\n  dta ceremony reshare plan.toml --out reshare/ \
+ --share 5eed...-1-1-1.share --share 5eed...-1-2-1.share --holder-key alice.holder --holder-key bob.holder \
+ --holder-key dave.holder\n\
+ \n\
+ Remote holders:\n  dta ceremony reshare plan.toml --open --minutes 1440\n  dta ceremony reshare --request --out \
+ request.txt\n  # Each holder, on any machine:\n  dta answer request.txt --plan plan.toml --share \
+ 5eed...-1-1-1.share --holder-key alice.holder --out alice.txt\n  dta ceremony reshare --submit alice.txt\n  dta \
+ ceremony reshare --show\n  dta ceremony reshare --commit --out reshare/\n\
+ \n\
+ The plan needs the line `succeeds = \"...\"` with the hash of the current manifest; `dta ceremony reshare --hash` \
+ prints it.")]
 pub(crate) struct ReshareArgs {
     /// The plan.
     plan: Option<PathBuf>,
@@ -66,13 +65,15 @@ pub(crate) struct ReshareArgs {
         conflicts_with_all = ["request", "remote", "submit", "show", "commit", "papers", "abort", "hash"]
     )]
     minutes: Option<u16>,
-    /// Where the new shares and the papers are written; made if missing. With --request: the new file for the text.
+    /// The directory for the new shares and the papers; created if missing. With --request: the new file for the
+    /// request.
     #[arg(long, value_name = "PATH")]
     out: Option<PathBuf>,
-    /// With --remote: write the answer into this new file instead of to standard output.
+    /// With --remote: write the answer to this new file instead of standard output.
     #[arg(long, value_name = "FILE", hide = true, requires = "remote")]
     answer: Option<PathBuf>,
-    /// An approver's signature on this very plan, from `dta ceremony approve`; repeat for each, or name their directory.
+    /// An approver's signature on this exact plan, from `dta ceremony approve`; repeat for each, or pass their
+    /// directory.
     #[arg(long = "approval", value_name = "FILE|DIR")]
     approvals: Vec<PathBuf>,
     #[command(flatten)]
@@ -84,24 +85,24 @@ pub(crate) struct ReshareArgs {
     json: bool,
 }
 
-/// Who is there, with what.
+/// The holders who are present, and their files.
 #[derive(Debug, clap::Args)]
 struct PeopleArgs {
-    /// A share of the set in force; repeat for each old holder who consents.
+    /// A share of the current set; repeat for each old holder who consents.
     #[arg(long = "share", value_name = "FILE")]
     shares: Vec<PathBuf>,
-    /// Such a share on paper: a file with the words of the page or what a scanner read from its QR code; `-` to type them.
+    /// A paper share of the current set: a file with its words or its scanned QR code, or `-` to type the words.
     #[arg(long = "paper", value_name = "FILE")]
     pages: Vec<PathBuf>,
-    /// The PIN file of the --share at the same place, then of the --paper; repeat for each. Without it a PIN is asked for where
-    /// there is one.
+    /// The PIN file for each --share, then for each --paper, in the same order. By default the tool prompts if a share
+    /// has a PIN.
     #[arg(long = "pin-file", value_name = "FILE")]
     pin_files: Vec<PathBuf>,
-    /// A holder's key file; repeat for everybody who is there, old holders and new ones. Where neither keys nor shares are
-    /// given, the holders are called to the terminal one after another.
+    /// A holder's key file; repeat for every old and new holder who is present. If you pass no keys or shares, the tool
+    /// calls the holders to the terminal in turn.
     #[arg(long = "holder-key", value_name = "FILE")]
     holder_keys: Vec<PathBuf>,
-    /// The passphrase file of the --holder-key at the same place; repeat for each. Without it each passphrase is asked for.
+    /// The passphrase file for each --holder-key, in the same order. By default the tool prompts for each passphrase.
     #[arg(long = "passphrase-file", value_name = "FILE")]
     passphrase_files: Vec<PathBuf>,
     /// The PIN file for one copy of one new share, such as dave:2=FILE; repeat for each.
@@ -110,15 +111,15 @@ struct PeopleArgs {
     /// Make one copy of one new share on paper instead of as a file, such as dave:2=paper; repeat for each.
     #[arg(long = "onto", value_name = "HOLDER:[SET:]COPY=MEDIUM")]
     onto: Vec<ForCopy<Medium>>,
-    /// Where the scan of a page that --onto asks for will be, such as dave:2=scan.txt; it is waited for, 10 minutes at most,
-    /// after the page was written. Without it the words are typed, where there is a terminal. Repeat for each page.
+    /// The file that will hold the scan of an --onto page, such as dave:2=scan.txt; repeat for each page. After writing
+    /// the page, the tool waits up to 10 minutes for it. By default the holder types the words, if there is a terminal.
     #[arg(
         long = "paper-readback",
         value_name = "HOLDER:[SET:]COPY=FILE",
         requires = "onto"
     )]
     paper_readbacks: Vec<ForCopy<PathBuf>>,
-    /// A new holder who need not confirm; the old holders who are there sign for that.
+    /// A new holder who need not confirm. The old holders who are present sign the waiver.
     #[arg(long = "waive", value_name = "NAME")]
     waived: Vec<String>,
 }
@@ -172,13 +173,13 @@ impl ReshareArgs {
     fn out(&self) -> CliResult<&Path> {
         self.out.as_deref().ok_or_else(|| {
             CliError::new(Exit::Usage, "--out is needed").with_remedy(Some(
-                "say where the new shares and the papers are to be written",
+                "name the directory for the new shares and the papers",
             ))
         })
     }
 }
 
-/// The operation that opens a reshare by the plan at `path`, with approvals that count.
+/// The operation that opens a reshare for the plan at `path`, with its valid approvals.
 fn opening(args: &ReshareArgs, path: &Path, minutes: Option<u16>) -> CliResult<Op> {
     let file = PlanFile::approved(path, &args.approvals)?;
     let plan = file.plan(args.json)?;
@@ -190,7 +191,7 @@ fn opening(args: &ReshareArgs, path: &Path, minutes: Option<u16>) -> CliResult<O
     })
 }
 
-/// What is open, if anything is.
+/// The open reshare, if any.
 fn find_open(socket: &SocketArgs) -> CliResult<Option<ReshareReply>> {
     match socket.ask(Op::ReshareGet {})? {
         Ok(reply) => Ok(Some(reply)),
@@ -199,7 +200,7 @@ fn find_open(socket: &SocketArgs) -> CliResult<Option<ReshareReply>> {
     }
 }
 
-/// What is open.
+/// The open reshare. Fails if there is none.
 fn join(socket: &SocketArgs) -> CliResult<ReshareReply> {
     find_open(socket)?.ok_or_else(|| {
         CliError::new(Exit::Refused, "no reshare is open").with_remedy(Some(
@@ -208,7 +209,7 @@ fn join(socket: &SocketArgs) -> CliResult<ReshareReply> {
     })
 }
 
-/// What is open as it travels, its manifests verified.
+/// The open reshare as a request for holders, with its manifests verified.
 fn request_of(socket: &SocketArgs, reply: &ReshareReply) -> CliResult<ChangeRequest> {
     let asking = Asking {
         session: &reply.session,
@@ -234,7 +235,7 @@ fn open(args: &ReshareArgs) -> CliResult {
     say_progress(&request, &reply.progress);
     screens::print_wrapped(
         "",
-        "Holders elsewhere: `dta ceremony reshare --request --out FILE`. At this terminal: the same command as without \
+        "Remote holders: `dta ceremony reshare --request --out FILE`. At this terminal: run the same command without \
          --open.",
     );
     Ok(())
@@ -253,9 +254,9 @@ fn submit(args: &ReshareArgs, path: &Path) -> CliResult {
     let reply = join(&args.socket)?;
     let request = request_of(&args.socket, &reply)?;
     if answer.session != request.session.session.session {
-        let message = "this answers another reshare than the one that is open";
+        let message = "this answer is not for the reshare that is open";
         return Err(CliError::new(Exit::Refused, message)
-            .with_remedy(Some("send the holder the request of the one that is open")));
+            .with_remedy(Some("send the holder the request for the open reshare")));
     }
     let progress = hand::submit(&args.socket, &answer)?.unwrap_or(reply.progress);
     if args.json {
@@ -271,7 +272,7 @@ fn commit(args: &ReshareArgs) -> CliResult {
     let request = request_of(&args.socket, &reply)?;
     let mut papers = Completion::new(&request, out)?;
     make_directory(out)?;
-    // An incomplete one is refused by the authority, which says who is missing.
+    // The authority refuses an incomplete reshare, and reports who is missing.
     let shares = match &reply.progress.missing {
         Some(_) => Vec::new(),
         None => hand::keep_waived(out, &request, &reply.progress)?,
@@ -300,7 +301,7 @@ fn abort(args: &ReshareArgs) -> CliResult {
     if args.json {
         return print_json(&report);
     }
-    println!("The reshare is ended; the old set is in force.");
+    println!("The reshare was aborted; the old set is still current.");
     Ok(())
 }
 

@@ -1,4 +1,5 @@
-//! A new share, taken by its holder: opened, every copy made as a file or on paper and read back, and only then confirmed.
+//! A holder takes a new share: opens it, makes every copy as a file or on paper, reads each back, and only then
+//! confirms.
 
 use std::path::{Path, PathBuf};
 
@@ -44,7 +45,7 @@ impl Word {
         })
     }
 
-    /// Puts it into the answer that goes to the authority.
+    /// Adds the confirmation to the answer for the authority.
     pub(super) fn put(self, answer: &mut ReshareAnswer) {
         match self {
             Self::Unlock(word) => answer.confirmation = Some(word),
@@ -53,8 +54,8 @@ impl Word {
     }
 }
 
-/// Opens the share of a set that the authority sealed to this holder, makes every copy of it under the PIN that the holder
-/// wants, reads each back, and only then confirms. Every copy is among `files` as soon as it is written.
+/// Opens the share that the authority sealed to this holder, and makes every copy with the holder's chosen PIN.
+/// Confirms only after reading each copy back. Each copy is added to `files` as soon as it is written.
 pub(super) fn take_share(
     holder: NewHolder<'_>,
     kind: SetKind,

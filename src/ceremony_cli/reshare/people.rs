@@ -1,4 +1,4 @@
-//! Who is at the terminal for a reshare, and whether these people can do it.
+//! The holders at the terminal for a reshare, and whether they are enough.
 
 use std::fmt::Display;
 
@@ -20,7 +20,7 @@ impl PeopleArgs {
         self.holder_keys.is_empty() && self.shares.is_empty() && self.pages.is_empty()
     }
 
-    /// What was given for the copies of new shares.
+    /// The arguments for the copies of new shares.
     pub(super) fn for_copies(&self) -> ForCopies<'_> {
         ForCopies {
             pin_files: &self.new_pin_files,
@@ -29,7 +29,7 @@ impl PeopleArgs {
         }
     }
 
-    /// Opens all keys and shares. A share that is not of the set in force, or is there already, is refused.
+    /// Opens all keys and shares. Refuses duplicates and shares that are not from the current set.
     pub(super) fn gather_for(&self, chain: &ManifestChain) -> CliResult<Table> {
         let mut collector = Collector::new(chain);
         Table::gather_judged(&self.given(), |offered| {
@@ -54,12 +54,12 @@ impl PeopleArgs {
         }
     }
 
-    /// Whether the old holders sign that this one need not confirm: nobody of a domain set is waived.
+    /// Whether the old holders waive this holder's confirmation. Domain holders are never waived.
     pub(super) fn waives(&self, set: SetKind, holder: &str) -> bool {
         set == SetKind::Unlock && self.waived.iter().any(|name| name == holder)
     }
 
-    /// Everybody who is to take a share of a set that the plan deals, set by set.
+    /// Everybody who gets a new share under the plan, set by set.
     pub(super) fn awaited<'p>(
         &self,
         plan: &'p Plan,
@@ -71,7 +71,7 @@ impl PeopleArgs {
 }
 
 impl Table {
-    /// Whether everybody is here, or will be waived.
+    /// Checks that every required holder is present or waived.
     pub(super) fn suffices(
         &self,
         people: &PeopleArgs,
@@ -81,13 +81,13 @@ impl Table {
         let need = usize::from(chain.current().unlock.threshold().m());
         if self.shares.len() < need {
             let message = format!(
-                "{} shares of the set in force are given; it takes {need}",
+                "you passed {} shares of the current set, but {need} are needed",
                 self.shares.len()
             );
             return Err(
                 CliError::new(Exit::Usage, message).with_remedy(Some(concat!(
                     "pass --share and --holder-key for each of M old holders; ",
-                    "for holders elsewhere --open it first"
+                    "for remote holders, use --open first"
                 ))),
             );
         }
@@ -100,14 +100,14 @@ impl Table {
         }
     }
 
-    /// Whether who has this key is here.
+    /// Whether this key's holder is present.
     pub(super) fn has(&self, key: &HolderKey) -> bool {
         let mut keys = self.keys.iter();
         keys.any(|(_, here)| here.public().sign_key == *key)
     }
 }
 
-/// Which share is not taken, whose key opened it, and why.
+/// Describes a refused share: which one, whose key opened it, and why it was refused.
 pub(super) fn refusal(share: impl Display, key: &HolderSecrets, judgement: &Judgement) -> String {
     format!("{share}, opened by {}: {judgement}", key.name())
 }
@@ -135,11 +135,11 @@ fn not_given(kind: SetKind, holder: &PlannedHolder) -> CliError {
             "pass --holder-key for each new holder, or --waive for one who cannot come"
         }
         SetKind::Admin | SetKind::Domain => {
-            "pass --holder-key for each of them, nobody of this set is waived; for holders elsewhere --open it first"
+            "pass --holder-key for each holder, because this set allows no waivers; for remote holders, use --open first"
         }
     };
     let message = format!(
-        "the key of new {}holder {} is not among those given",
+        "you did not pass the key of new {}holder {}",
         of_set(kind),
         holder.name
     );

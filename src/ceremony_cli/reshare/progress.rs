@@ -25,7 +25,7 @@ pub(super) fn say_progress(request: &ChangeRequest, progress: &ReshareProgress) 
     }
     match &progress.missing {
         Some(missing) => screens::print_wrapped("", missing),
-        None => println!("nobody is missing: `dta ceremony reshare --commit --out DIR` does it"),
+        None => println!("nobody is missing: finish with `dta ceremony reshare --commit --out DIR`"),
     }
 }
 
@@ -36,7 +36,7 @@ fn board(request: &ChangeRequest, progress: &ReshareProgress) -> Vec<String> {
     for change in SetChange::between(request.chain.current(), &proposal.manifest) {
         lines.extend(console::wrapped("", &change.to_string()));
     }
-    lines.push(format!("of the {} holders in force:", old.threshold()));
+    lines.push(format!("of the {} current holders:", old.threshold()));
     let old_word = |holder: &Holder| match spoke(&progress.consented, holder) {
         true => "consented".to_owned(),
         false => "-".to_owned(),
@@ -66,7 +66,7 @@ fn board(request: &ChangeRequest, progress: &ReshareProgress) -> Vec<String> {
     lines
 }
 
-/// What is open, and for how many seconds more.
+/// Describes the open change, with `left` seconds remaining.
 pub(in crate::ceremony_cli) fn header(request: &ChangeRequest, left: u64) -> Vec<String> {
     let session = &request.session.session;
     vec![

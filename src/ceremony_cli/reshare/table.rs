@@ -71,9 +71,9 @@ pub(super) fn run(args: &ReshareArgs) -> CliResult {
     let table = if called {
         room.call_in(&mut copies).inspect_err(|_| {
             let text = match &before {
-                None => "Nothing was opened, and nothing has changed: the old set is in force.",
+                None => "Nothing was opened or changed: the old set is still current.",
                 Some(_) => {
-                    "The reshare stays open, and until its last step the old set is in force."
+                    "The reshare stays open. The old set remains current until the last step."
                 }
             };
             console::print_complaint("", text);
@@ -142,7 +142,7 @@ impl Open {
         })
     }
 
-    /// Opens it, and ends it at once if it cannot be read.
+    /// Opens a reshare, and aborts it at once if the reply cannot be read.
     fn anew(args: &ReshareArgs, op: Op, text: &str) -> CliResult<Self> {
         let reply: ReshareReply = args.socket.call(op)?;
         Self::read(args, reply, text).inspect_err(|_| {
@@ -221,13 +221,13 @@ impl Ceremony<'_> {
             None => self.commit(&progress),
             Some(missing) if self.opened == Opened::Here => {
                 let remedy =
-                    "run it again when everybody can come; for holders elsewhere --open it first";
+                    "run it again when everybody can come; for remote holders, use --open first";
                 Err(CliError::new(Exit::Conflict, missing.as_str()).with_remedy(Some(remedy)))
             }
             Some(_) if nobody_spoke => {
-                let message = "nobody here has anything to say in this reshare";
+                let message = "nobody present has anything to add to this reshare";
                 let remedy =
-                    "pass --holder-key of a new holder, or --share and --holder-key of an old one";
+                    "pass --holder-key for a new holder, or --share and --holder-key for an old one";
                 Err(CliError::new(Exit::Usage, message).with_remedy(Some(remedy)))
             }
             Some(_) => self.leave_open(&progress),
@@ -238,7 +238,7 @@ impl Ceremony<'_> {
         if self.args.shows() {
             let until = self.request.session.session.expires;
             let text = format!(
-                "The reshare is open until {until} at the latest; before its last step nothing changes."
+                "The reshare is open until {until} at the latest; nothing changes before its last step."
             );
             screens::print_wrapped("", &text);
         }
@@ -268,7 +268,7 @@ impl Ceremony<'_> {
         papers.announce(self.args.json, &self.files)
     }
 
-    /// Others are still to answer: it was opened for them before.
+    /// Leaves the reshare open for the remote holders who have yet to answer.
     fn leave_open(&self, progress: &ReshareProgress) -> CliResult {
         if self.args.json {
             return print_json(&json!({ "progress": progress, "files": self.files }));
@@ -280,7 +280,7 @@ impl Ceremony<'_> {
         Ok(())
     }
 
-    /// One old holder: the session examined, the share sealed to it, the successor signed.
+    /// Handles one old holder: checks the session, seals the share to it, and signs the new manifest.
     fn consent(
         &mut self,
         reviewed: &Reviewed<'_>,
@@ -332,7 +332,7 @@ impl Ceremony<'_> {
         };
         let typed_back = self.copies.is_typed_back(kind, name);
         if typed_back {
-            self.turns.call(&format!("It is the turn of {name}."))?;
+            self.turns.call(&format!("It is {name}'s turn."))?;
         }
         let new = NewHolder {
             key,
@@ -354,7 +354,7 @@ impl Ceremony<'_> {
         Ok(progress)
     }
 
-    /// The share is written as the authority sealed it, and the old holders here sign that it need not be confirmed.
+    /// Writes the share as the authority sealed it, and has the old holders present sign a waiver.
     fn waive(
         &mut self,
         reviewed: &Reviewed<'_>,
@@ -388,7 +388,7 @@ impl Ceremony<'_> {
         }
         let planned = TableStep::sequence(self.plan, self.request.chain.current()).len();
         let needed = usize::from(self.request.chain.current().unlock.threshold().m());
-        // More of the old holders may have come than are needed.
+        // More old holders may be present than are needed.
         let total = planned - needed + self.table.shares.len();
         let record = StepRecord {
             number: self.steps,

@@ -1,4 +1,4 @@
-//! `dta unlock` without flags: the holder is told what is asked, and picks key and share from a list.
+//! `dta unlock` without flags: explains the request, and lets the holder pick a key and a share from a list.
 
 use std::path::{Path, PathBuf};
 
@@ -19,7 +19,7 @@ const FILES: Needed = Needed {
     instead: "pass --holder-key, and --share or --paper; or run it on a terminal",
 };
 
-/// A list fits on one screen.
+/// Keeps the list to one screen.
 const MOST_OFFERED: usize = 16;
 
 /// Asks for whatever the command line does not name, until a key and its share are open.
@@ -28,7 +28,7 @@ pub(super) fn hold(args: &UnlockArgs) -> CliResult<(PathBuf, Brought)> {
     let status = args.socket.status()?;
     let chain = manifest_chain(&args.socket)?;
     if status.state == AuthorityState::Unlocked {
-        let done = format!("{} is unlocked already", chain.current().authority);
+        let done = format!("{} is already unlocked", chain.current().authority);
         return Err(CliError::new(Exit::Conflict, done).with_remedy(Some("nobody else is needed")));
     }
     let dialogue = Dialogue {
@@ -75,7 +75,7 @@ impl Dialogue {
                 "  {}{}",
                 holder.name,
                 if self.has_come(holder) {
-                    " (has come)"
+                    " (done)"
                 } else {
                     ""
                 }
@@ -99,8 +99,8 @@ impl Dialogue {
             .holder_by_key(&key.public().sign_key)
         {
             Some(holder) if !self.has_come(holder) => return Ok(holder),
-            Some(_) => "that share is there already",
-            None => "it is not one that unlocks this D-TA",
+            Some(_) => "that holder's share was already accepted",
+            None => "it is not one of this D-TA's unlock keys",
         };
         Err(DeskError::NotAwaited {
             have: key.name().clone(),
@@ -138,7 +138,7 @@ impl Dialogue {
         let place = |file: &Path| {
             paper::copy_of(file.file_name()?.to_str()?).map(|name| (name.set_id, name.index))
         };
-        // A file that was renamed may be the right one too.
+        // A renamed file may still be the right one.
         let mut offered: Vec<_> = self
             .ending_in("share")
             .filter(|file| place(file).is_none_or(|place| place == own))
@@ -163,7 +163,7 @@ impl Dialogue {
     }
 }
 
-/// One of the offered files by its number, or whatever else is typed.
+/// Lets the holder pick a listed file by number, or type something else.
 fn choose(what: &str, offered: &[&Path]) -> Result<String, DeskError> {
     for (number, file) in (1..=MOST_OFFERED).zip(offered) {
         console::say(&format!("  {number:>2}  {}", file.display()));

@@ -1,4 +1,5 @@
-//! `dta unlock`: one holder gives one share to a sealed authority, over its socket or in armour over any channel.
+//! `dta unlock`: one holder gives one share to a sealed authority, over its socket or as armoured text over any
+//! channel.
 
 mod dialogue;
 mod search;
@@ -26,11 +27,11 @@ use crate::term::{CliError, CliResult, Exit, print_json};
 
 /// Give one holder's share to a sealed authority.
 ///
-/// Without flags it says which D-TA asks, offers the files that it finds, and asks for the passphrase.
+/// Without flags it shows which D-TA is asking, lists the files that it finds, and prompts for the passphrase.
 ///
-/// The share is opened here, checked against the authority that asks, and sealed to its session; it never leaves this
-/// machine in the clear. Holders elsewhere use `dta answer`. Exits with 0 when the share was accepted
-/// and with 4 when it was refused.
+/// The tool opens the share locally, checks it against the authority, and seals it to the session. The share never
+/// leaves this machine in the clear. Remote holders use `dta answer`. Exits with 0 if the share was accepted and with 4
+/// if it was refused.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  dta unlock\n  dta unlock --share east-unlock-alice-...share --holder-key alice.holder",
@@ -45,13 +46,13 @@ pub(crate) struct UnlockArgs {
     /// Take the key's passphrase from the first line of this file.
     #[arg(long, value_name = "FILE", requires = "holder_key")]
     passphrase_file: Option<PathBuf>,
-    /// Keep what you have seen of the authority in this file, and not beside the key.
+    /// Keep the record of what you have seen of the authority in this file, instead of next to the key.
     #[arg(long, value_name = "FILE")]
     seen: Option<PathBuf>,
     /// Answer the request in this file (`-`: standard input) that `dta session request` wrote.
     #[arg(long, value_name = "FILE", hide = true, conflicts_with_all = ["socket", "wait", "no_wait"])]
     remote: Option<PathBuf>,
-    /// Write the answer into this new file instead of to standard output.
+    /// Write the answer to this new file instead of standard output.
     #[arg(long, value_name = "FILE", hide = true, requires = "remote")]
     out: Option<PathBuf>,
     #[command(flatten)]
@@ -130,12 +131,12 @@ impl UnlockArgs {
 }
 
 impl Giver<'_> {
-    /// Answers in armour, for any channel.
+    /// Writes the answer as armoured text, for any channel.
     pub(super) fn write_answer(&self, source: &ShareArgs) -> CliResult {
         let (_, envelope, asked) = self.answer(self.open(source)?)?;
         self.outbox.deliver(&envelope.to_armour(), json!({ "asked": asked }), |file| vec![format!(
-            "{file} is written: only the session of this authority can read the share in it. Send it to the operator, over any \
-             channel, before the session ends."
+            "Wrote {file}. Only this authority's session can read the share in it. Send it to the operator over any \
+             channel before the session ends."
         )])
     }
 
@@ -145,7 +146,7 @@ impl Giver<'_> {
         Ok(Brought { key, share })
     }
 
-    /// Key and share are wiped when it returns, before anybody waits for the others.
+    /// The key and share are wiped on return, before the wait for other holders.
     fn answer(&self, brought: Brought) -> CliResult<(SessionRequest, Envelope, Value)> {
         let Brought { key, share } = &brought;
         let request = match self.asker {
@@ -185,14 +186,14 @@ fn open_share(
             _ => None,
         };
         let why = match owner {
-            Some(owner) => format!("{error}; by its name that of {owner}"),
+            Some(owner) => format!("{error}; its file name suggests that it belongs to {owner}"),
             None => error.to_string(),
         };
         refused(args, verdict, why).with_remedy(error.remedy())
     })
 }
 
-/// Whose share the file is by its name, which says its set and its index.
+/// The share's holder, going by the set and index in the file name.
 fn owner(args: &Giver<'_>, source: &ShareArgs) -> Option<Name> {
     let file = source.file()?.file_name()?;
     let name: ShareFileName = file.to_str()?.parse().ok()?;
@@ -204,7 +205,7 @@ fn owner(args: &Giver<'_>, source: &ShareArgs) -> Option<Name> {
     Some(set.holder(name.index)?.name.clone())
 }
 
-/// A share that was not accepted. With `--json` the verdict is printed too: it is the answer that was asked for.
+/// The error for a refused share. With `--json` it also prints the verdict, which is the command's result.
 fn refused(args: &Giver<'_>, verdict: &str, why: impl Display) -> CliError {
     match say_verdict(args.outbox.json, verdict) {
         Ok(()) => share_refused(verdict, why),
@@ -229,7 +230,7 @@ pub(super) fn refusal(json: bool, problem: Problem) -> CliError {
     }
 }
 
-/// A line for the holder: beside the answer where that, or JSON, goes to standard output.
+/// Prints a line for the holder. Uses standard error if standard output may carry the answer or JSON.
 fn tell(args: &Giver<'_>, line: &str) -> CliResult {
     let written = if args.is_remote() || args.outbox.json {
         writeln!(std::io::stderr(), "{line}")
@@ -239,7 +240,7 @@ fn tell(args: &Giver<'_>, line: &str) -> CliResult {
     written.map_err(|error| CliError::new(Exit::Failed, error))
 }
 
-/// What is asked, who asks, who else is asked, and what is new since the holder answered last.
+/// Shows the request, its sender, the other holders, and any changes since this holder's last answer.
 fn show(args: &Giver<'_>, answerable: &Answerable<'_>) -> CliResult {
     let mut lines = describe(answerable.recognised(), Some(answerable.slot()));
     for note in notes(answerable.recognised()) {
@@ -248,8 +249,8 @@ fn show(args: &Giver<'_>, answerable: &Answerable<'_>) -> CliResult {
     lines.iter().try_for_each(|line| tell(args, line))
 }
 
-/// A person at a terminal says yes to what is new, and to every request that came from elsewhere; whoever passes a
-/// passphrase file has said so.
+/// A person at a terminal must confirm any change, and every remote request. Passing a passphrase file counts as
+/// consent.
 fn confirm(args: &Giver<'_>, answerable: &Answerable<'_>) -> CliResult {
     let recognised = answerable.recognised();
     let changed = recognised.notice().is_some() || recognised.earlier_report().is_some();
@@ -288,7 +289,7 @@ fn report(
     watch::watch(&args.socket, request)
 }
 
-/// What became of a share, and where the authority stands.
+/// Prints the verdict on a share, and the authority's state.
 pub(super) fn say_reply(reply: &ShareReply) {
     let judged = format!(
         "share {} of {} is {}",

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 /// Deep enough for `/run/media/USER/STICK/folder/file`.
 const DEEPEST: usize = 4;
-/// Entries looked at below each place, so that a large home directory keeps nobody waiting.
+/// The limit on entries searched under each location, so that a large home directory causes no delay.
 const MOST_ENTRIES: usize = 20_000;
 
 /// Files called `*.holder` or `*.share`: here, in the home directory, and on removable media. The nearest come first.

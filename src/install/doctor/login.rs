@@ -1,4 +1,4 @@
-//! What `dta doctor` checks of a login service.
+//! The `dta doctor` checks for a login service.
 
 use std::net::TcpStream;
 use std::path::{Path, absolute};
@@ -69,7 +69,7 @@ impl Visit<'_> {
                 Level::Fail,
                 "service",
                 format!("no portal listens on {}", config.listen),
-                "start `dta portal`, or look at its log",
+                "start `dta portal`, or check its log",
             );
         }
     }
@@ -87,7 +87,7 @@ impl Visit<'_> {
             self.say(
                 Level::Fail,
                 "mail",
-                format!("there is no {program}"),
+                format!("cannot find {program}"),
                 "install it, or correct `mail_command`",
             );
         }
@@ -99,7 +99,7 @@ impl Visit<'_> {
                     self.directory.display()
                 ),
             };
-            self.say(Level::Next, "service", "the verifier does not run", start);
+            self.say(Level::Next, "service", "the verifier is not running", start);
         } else if let Some(status) = self.attempt("service", login_cli::ask(config, &Order::Status))
         {
             self.logins(&status);
@@ -108,7 +108,7 @@ impl Visit<'_> {
             self.say(
                 Level::Next,
                 "applications",
-                "there is none yet",
+                "none yet",
                 "dta app add NAME --redirect URL",
             );
         }
@@ -128,13 +128,13 @@ impl Visit<'_> {
             Some("database") => self.say(
                 Level::Fail,
                 "service",
-                "login.db takes no writes",
-                "free its disk; the verifier's log has the cause",
+                "cannot write to login.db",
+                "free disk space; the verifier's log has the cause",
             ),
             Some(_) => self.say(
                 Level::Fail,
                 "service",
-                "no D-TA has said since the start who is revoked",
+                "no D-TA has sent its revocations since the start",
                 SEE_TO_IT,
             ),
         }
@@ -150,8 +150,8 @@ impl Visit<'_> {
             self.say(
                 Level::Warn,
                 "revocations",
-                format!("{} are owed to a D-TA", counts.owed),
-                "if it answers, check that the signing key has the role revoke there",
+                format!("{} not yet delivered to a D-TA", counts.owed),
+                "if the D-TA answers, check that the signing key has its revoke role",
             );
         }
         if let Some(until) = counts.covered_until {
@@ -164,14 +164,14 @@ impl Visit<'_> {
                 level,
                 "permits",
                 format!("everybody is covered until {}", moment(until)),
-                "if every D-TA answers, have `permit_window_days` raised to 3 or more there",
+                "if all D-TAs answer, have them raise `permit_window_days` to 3 or more",
             );
         }
         if counts.users == 0 {
             self.say(
                 Level::Next,
                 "users",
-                "there is none yet",
+                "none yet",
                 "dta user add alice",
             );
         }

@@ -1,4 +1,4 @@
-//! `dta doctor`: looks at an installation, running or not, and says what to do about each finding. It changes nothing.
+//! `dta doctor`: checks an installation, running or not, and suggests a remedy for each finding. It changes nothing.
 
 mod login;
 
@@ -27,13 +27,13 @@ use crate::service::process::free_bytes;
 use crate::term::{CliResult, print_json};
 use crate::{authority, proxy};
 
-/// Check this machine's D-TAs and login services, and say what to do about each finding.
+/// Check this machine's D-TAs and login services, and suggest a remedy for each finding.
 ///
-/// It exits with 1 if a line says FAIL. Where `dta hsm` does not run, it logs in to the token once.
+/// It exits with 1 if any check reports FAIL. If `dta hsm` is not running, it logs in to the token once.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: dta doctor east")]
 pub(crate) struct DoctorArgs {
-    /// Which D-TA; by default all in /etc/dta.
+    /// The D-TA to check; by default all in /etc/dta.
     pub(super) name: Option<String>,
     /// Check the configuration files in this directory instead.
     #[arg(long, value_name = "DIR", conflicts_with_all = ["name", "root"])]
@@ -73,7 +73,7 @@ pub(crate) fn doctor(args: &DoctorArgs) -> CliResult {
         0 => Ok(()),
         _ => Err(
             failed(format!("{failures} of {} checks failed", findings.len()))
-                .with_remedy(Some("do what each says, then run `dta doctor` again")),
+                .with_remedy(Some("apply the suggested remedies, then run `dta doctor` again")),
         ),
     }
 }
@@ -92,7 +92,7 @@ fn chosen(args: &DoctorArgs) -> CliResult<Vec<(String, PathBuf)>> {
     let others: Vec<_> = others.into_iter().map(|(name, _)| name).collect();
     let what = match others.is_empty() {
         true => "no D-TA is set up on this machine".to_owned(),
-        false => format!("there is no D-TA of that name, only: {}", others.join(", ")),
+        false => format!("there is no D-TA with that name; found only: {}", others.join(", ")),
     };
     Err(failed(what).with_remedy(Some(
         "`dta setup NAME` sets one up; --config-dir checks files elsewhere",
@@ -152,7 +152,7 @@ impl Visit<'_> {
             return self.say(
                 Level::Fail,
                 "configuration",
-                "there is none here",
+                "no configuration files here",
                 "name the directory that holds authority.toml",
             );
         }
@@ -275,15 +275,15 @@ impl Visit<'_> {
             ])
             .output();
         let what = match said.as_ref().map(|said| said.stdout.trim_ascii()) {
-            Ok(b"yes") => return self.ok("clock", "NTP keeps it right"),
-            Ok(b"no") => "NTP does not keep it right",
-            _ => "cannot tell whether NTP keeps it right",
+            Ok(b"yes") => return self.ok("clock", "synchronised by NTP"),
+            Ok(b"no") => "not synchronised by NTP",
+            _ => "cannot tell whether NTP synchronises it",
         };
         self.say(
             Level::Warn,
             "clock",
             what,
-            "run systemd-timesyncd or chrony: 5 seconds behind refuses every request",
+            "run systemd-timesyncd or chrony: a 5-second lag fails every request",
         );
     }
 
@@ -318,7 +318,7 @@ impl Visit<'_> {
                     level,
                     "certificate",
                     format!("`{}` {concern}", one.key),
-                    "put a new one in its place; no restart is needed",
+                    "replace it with a new one; no restart is needed",
                 ),
                 None => self.ok(
                     "certificate",
@@ -356,8 +356,8 @@ impl Visit<'_> {
             self.say(
                 Level::Warn,
                 "disk",
-                "`anchor_dir` is on the disk of `state_dir`",
-                "mount another disk there, so that one snapshot does not take both back",
+                "`anchor_dir` and `state_dir` share a disk",
+                "mount another disk there, so that one snapshot cannot roll back both",
             );
         }
         match (SocketArgs {
@@ -383,7 +383,7 @@ impl Visit<'_> {
             self.say(
                 Level::Next,
                 "ceremony",
-                "each holder makes a key",
+                "each holder creates a key",
                 "dta holder new alice",
             );
             self.say(
@@ -411,14 +411,14 @@ impl Visit<'_> {
         self.say(
             Level::Next,
             "service",
-            "the authority does not run; backups are checked once it does",
+            "the authority is not running; backups are checked later",
             start,
         );
     }
 
     fn running(&mut self, status: &StatusReport) {
         match status.hindrance() {
-            None => self.ok("service", "it issues"),
+            None => self.ok("service", "it is issuing"),
             Some(one) => self.say(
                 if one == Hindrance::Sealed {
                     Level::Next
@@ -435,7 +435,7 @@ impl Visit<'_> {
                 Level::Fail,
                 "hsm",
                 reason,
-                "start `dta hsm`, or look at its log",
+                "start `dta hsm`, or check its log",
             );
         }
         if let Some(ahead) = status.clock_difference {
@@ -443,7 +443,7 @@ impl Visit<'_> {
                 Level::Fail,
                 "clock",
                 clock_warning(ahead),
-                "set it right, then run `dta clock confirm`",
+                "correct it, then run `dta clock confirm`",
             );
         }
         match status
@@ -468,7 +468,7 @@ impl Visit<'_> {
         }
     }
 
-    /// Checks owner, mode and space. Returns the device.
+    /// Checks the owner, mode and free space. Returns the device id.
     fn data_directory(
         &mut self,
         role: &str,
@@ -479,7 +479,7 @@ impl Visit<'_> {
         let (shown, user) = (path.display(), self.user(role));
         let missing = |error| {
             failed(format!("{shown}: {error}")).with_remedy(Some(
-                "mount its disk; for a new D-TA, make it with mode 0700 for the service's user",
+                "mount its disk; for a new D-TA, create it for the service's user, mode 0700",
             ))
         };
         let found = self.attempt("permissions", fs::metadata(path).map_err(missing))?;
@@ -515,7 +515,7 @@ impl Visit<'_> {
             _ if found.mode() & forbidden_mode != 0 => self.say(
                 Level::Fail,
                 "permissions",
-                format!("{shown} is open to others"),
+                format!("{shown} is open to other users"),
                 format!("chmod 700 {shown}"),
             ),
             Ok(others) if others.status.success() => {
@@ -524,7 +524,7 @@ impl Visit<'_> {
             _ => self.say(
                 Level::Warn,
                 "permissions",
-                format!("cannot look into {shown}"),
+                format!("cannot inspect {shown}"),
                 "run it as root",
             ),
         }
@@ -542,7 +542,7 @@ impl Visit<'_> {
         Some(found.dev())
     }
 
-    /// Tried as that user, so that groups, access lists and the directories above count.
+    /// Tests access as the role's user, so that groups, ACLs and parent directories count.
     fn readable(&mut self, role: &str, path: &Path) {
         let Some(hsm::User { name, .. }) = self
             .user(role)
@@ -567,7 +567,7 @@ impl Visit<'_> {
             .any(|hidden| path.starts_with(hidden));
         if is_hidden || tried.is_ok_and(|status| !status.success()) {
             let remedy = format!(
-                "let group {name} read it and enter the directories above it, outside /home, /root and /tmp"
+                "let group {name} read it and enter its parent directories, outside /home, /root and /tmp"
             );
             self.say(
                 Level::Fail,
@@ -578,7 +578,7 @@ impl Visit<'_> {
         }
     }
 
-    /// That of the unit. Without one, that of this shell.
+    /// Checks the unit's resource limit, or this shell's if there is no unit.
     fn limit(&mut self, role: &str, key: &str, resource: Resource, needed: u64) {
         let set = self
             .unit_values(role, "service", key)
@@ -608,7 +608,7 @@ impl Visit<'_> {
             self.ok("socket unit", format!("{unit} listens on {address}"));
         } else if !streams.is_empty() {
             let what = format!(
-                "{unit} listens on {}, and `{key}` says {address}",
+                "{unit} listens on {}, but `{key}` is {address}",
                 streams.join(", ")
             );
             self.say(
@@ -621,7 +621,7 @@ impl Visit<'_> {
             self.say(
                 Level::Warn,
                 "socket unit",
-                "there is none, so a restart of the proxy refuses connections",
+                "none, so connections are refused while the proxy restarts",
                 "install the package, and use its units",
             );
         }
@@ -641,7 +641,7 @@ impl Visit<'_> {
         }
     }
 
-    /// As whom systemd runs a process.
+    /// The user that systemd runs a role as.
     fn user(&self, role: &str) -> Option<hsm::User> {
         self.unit_values(role, "service", "User")
             .pop()?

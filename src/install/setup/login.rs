@@ -1,4 +1,4 @@
-//! `dta setup NAME --issuer URL`: what the units of a login service expect.
+//! `dta setup NAME --issuer URL`: writes the files that a login service's units expect.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -57,7 +57,7 @@ pub(super) fn set_up(site: &Site, args: &SetupArgs, issuer: &Origin, customer: &
         args.behind_proxy,
     ));
     site.refuse_others(texts.iter().map(|(path, text)| (path, text.as_bytes())))?;
-    // Before anything is written, since a D-TA may be sealed.
+    // Do this before writing anything, since a D-TA may be sealed.
     let client = Client::new(config).map_err(failure::client)?;
     let share = wait(client.server_share(Which::Only, Source::All))?
         .map_err(failure::client)?
@@ -85,7 +85,7 @@ pub(super) fn set_up(site: &Site, args: &SetupArgs, issuer: &Origin, customer: &
     Ok(())
 }
 
-/// `customer.toml` and the certificates that it names, as they will lie beside `verifier.toml`.
+/// The copies of `customer.toml` and its certificates to store next to `verifier.toml`.
 fn copy_of_customer(site: &Site, path: &Path) -> CliResult<Vec<(PathBuf, String)>> {
     let read = |path: &Path| files::read_text(path, base::text::LONGEST_FILE);
     let mut table = base::text::parse(&read(path)?, str::parse::<toml::Table>).map_err(failed)?;

@@ -1,4 +1,4 @@
-//! `dta setup`: writes what the units expect of a D-TA. After an interruption the same command finishes the work.
+//! `dta setup`: writes the files that a D-TA's units expect. After an interruption, the same command finishes the work.
 
 mod login;
 
@@ -25,7 +25,7 @@ const FIRST_MONITOR_PORT: u16 = 9_464;
 
 pub(crate) fn setup(args: SetupArgs) -> CliResult {
     let site = Site::of(&args)?;
-    // The services must reach their files, whatever root's own mask is.
+    // The services must be able to reach their files, regardless of root's umask.
     rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o022));
     match args.issuer.as_ref().zip(args.customer.as_ref()) {
         Some((issuer, customer)) => login::set_up(&site, &args, issuer, customer)?,
@@ -90,7 +90,7 @@ struct Site {
     name: String,
     root: PathBuf,
     anchor: PathBuf,
-    /// Whether each process has a user of its own.
+    /// Whether each process runs as its own user.
     is_system: bool,
 }
 
@@ -135,11 +135,11 @@ impl Site {
             fs::read(path).is_ok_and(|found| Zeroizing::new(found).ct_ne(content).into())
         }) {
             let what = format!(
-                "{} exists and says something else; nothing was changed",
+                "{} already exists with different content; nothing was changed",
                 path.display()
             );
             let remedy = format!(
-                "edit it and run `dta doctor {}`, or remove it to have it written anew",
+                "edit it and run `dta doctor {}`, or remove it so that setup writes it again",
                 self.name
             );
             return Err(CliError::new(Exit::Conflict, what).with_remedy(Some(remedy)));
@@ -155,7 +155,7 @@ impl Site {
         self.place("etc/dta").join(file)
     }
 
-    /// Every file that is no secret, with its text.
+    /// Every non-secret file, with its text.
     fn texts(&self, answers: &Answers) -> Vec<(PathBuf, String)> {
         let path = |path: &Path| toml::Value::from(path.display().to_string());
         let socket = |name: &str| path(&self.place("run/dta").join(name));
@@ -257,7 +257,7 @@ impl Site {
         )
     }
 
-    /// The first pair of ports that no other D-TA here has.
+    /// The first pair of ports that no other D-TA on this machine uses.
     fn monitor_port(&self) -> u16 {
         let others = installed(&self.root)
             .into_iter()
@@ -275,7 +275,7 @@ impl Site {
             .unwrap_or(FIRST_MONITOR_PORT)
     }
 
-    /// User and group id; none where everything stays the caller's.
+    /// The user and group id, or `None` if the caller owns everything.
     fn account(&self, user: &str) -> CliResult<Option<(u32, u32)>> {
         let found = || {
             let user = hsm::User::try_from(user.to_owned()).ok()?;
@@ -314,7 +314,7 @@ impl Site {
             .with_remedy(Some("give the D-TA a directory of its own")))
     }
 
-    /// As the units make it at each start.
+    /// Creates the socket directory the same way as the units do at each start.
     fn socket_directory(&self) -> CliResult {
         let path = self.place("run/dta");
         fs::create_dir_all(&path).map_err(at(&path))?;
@@ -328,7 +328,7 @@ impl Site {
         Ok(())
     }
 
-    /// One that is there stays.
+    /// Writes a secret file, unless it already exists.
     fn secret(&self, file: &str, content: &[u8], user: &str) -> CliResult {
         let path = self.etc(file);
         if !path.exists() {
@@ -337,7 +337,7 @@ impl Site {
         self.give(&path, user)
     }
 
-    /// The PIN file is the service's, so that root's ceremonies load SoftHSM2 as that user too.
+    /// The service's user owns the PIN file, so that ceremonies run by root load SoftHSM2 as that user too.
     fn software_token(&self) -> CliResult {
         self.private_directory(&self.place("var/lib/dta-hsm"), "dta-hsm")?;
         for (file, user) in [("pin", "dta-hsm"), ("so-pin", "root")] {
@@ -360,7 +360,8 @@ impl Site {
         .map_err(hsm_error)
     }
 
-    /// Good for two years. The CA's key is thrown away, so that trusting it means trusting this one certificate.
+    /// Creates a certificate that is valid for two years. The CA's key is discarded, so trusting the CA means trusting
+    /// only this certificate.
     fn certificate(&self, host: &str, user: &str) -> CliResult {
         let (ca_key, key) = (
             KeyPair::generate().map_err(failed)?,
@@ -407,7 +408,7 @@ impl Site {
 
 fn at(path: &Path) -> impl Fn(io::Error) -> CliError {
     move |error| {
-        failed(format!("cannot make {}: {error}", path.display()))
-            .with_remedy(Some("mend that, and run the same command again"))
+        failed(format!("cannot create {}: {error}", path.display()))
+            .with_remedy(Some("fix the cause, then run the same command again"))
     }
 }
