@@ -1,8 +1,10 @@
 //! Approvals: an approver's signature on the hash of a plan.
 //!
-//! `PLANHASH-NAME.approval` is armour around the canonical JSON `{"approval":{...},"signature":"128 hex digits"}`; the signature is
-//! over the line `dta plan approval v1\n` and the canonical JSON of `approval`. [`Approved::check`] decides whether a plan may be
-//! carried out; only approvals of exactly this plan, by approvers it names, count, and each of them once.
+//! `PLANHASH-NAME.approval` is armour around the canonical JSON `{"approval":{...},"signature":"128 hex digits"}`. The
+//! signature covers the line `dta plan approval v1\n` and the canonical JSON of `approval`.
+//!
+//! [`Approved::check`] decides whether a plan may be carried out. An approval counts only if it is for this exact plan
+//! and the plan names its signer. Each approver counts once.
 
 use std::fmt;
 
@@ -14,23 +16,23 @@ use crate::armour::{ArmourError, Armoured};
 use crate::holder::{HolderName, HolderSecrets};
 use crate::plan::{Approvable, ApprovalPlan, Approver, Plan, PlanHash};
 
-/// What an approver's signature is for.
+/// The domain separator for an approver's signature.
 pub const APPROVAL: Purpose = Purpose::new("dta plan approval v1");
-/// An approval is never longer, in bytes, with the mail around it.
+/// The maximum size of an approval in bytes, including the mail around it.
 pub const LONGEST_APPROVAL: u64 = 256 * 1024;
 
-/// What an approver says.
+/// The statement that an approver signs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Approval {
     pub v: Version1,
     /// SHA-256 of the plan file.
     pub plan: Hex<32>,
-    /// What the D-TA is called, for people who look at the file.
+    /// The D-TA's name, for people who read the file.
     pub authority: Name,
     pub name: Name,
     pub sign_key: HolderKey,
-    /// When, by the approver's own clock.
+    /// The time of signing, by the approver's clock.
     pub time: Timestamp,
 }
 
@@ -49,7 +51,7 @@ pub struct SignedApproval {
 pub enum CannotApprove {
     #[error("this plan names no approvers")]
     NoApprovers,
-    #[error("the key of {0} is not that of an approver whom this plan names")]
+    #[error("the key of {0} does not belong to any approver in this plan")]
     NotAnApprover(HolderName),
 }
 
@@ -57,13 +59,13 @@ impl CannotApprove {
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
-            Self::NoApprovers => Some("add [approval] to the plan if it is to be approved"),
-            Self::NotAnApprover(_) => Some("use the key whose public file went into the plan"),
+            Self::NoApprovers => Some("if the plan needs approval, add [approval] to it"),
+            Self::NotAnApprover(_) => Some("use the key whose public file is in the plan"),
         }
     }
 }
 
-/// Bytes that are no approval.
+/// Why a file is not a valid approval.
 #[derive(Debug, thiserror::Error)]
 pub enum BadApproval {
     #[error("not an approval file")]
@@ -76,26 +78,26 @@ pub enum BadApproval {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Fault {
-    /// It approves another plan, or an earlier version of this one.
-    #[error("{name} approved another plan, {plan}")]
+    /// The approval is for a different plan, or an earlier version of this one.
+    #[error("{name} approved a different plan, {plan}")]
     OtherPlan {
         name: Name,
         /// The hash that was approved.
         plan: Hex<32>,
     },
-    #[error("{0} is not an approver whom the plan names, or signs with another key")]
+    #[error("{0} is not an approver in this plan, or signed with a different key")]
     Stranger(Name),
-    #[error("the signature of {0} does not verify: it was changed after it was signed")]
+    #[error("the signature of {0} does not verify: the approval was changed after signing")]
     Signature(Name),
-    /// A second one of the same approver.
-    #[error("{0} has approved already; two approvals of one person count once")]
+    /// A second approval from the same approver.
+    #[error("{0} has already approved; each approver counts only once")]
     Twice(Name),
 }
 
 /// An approval that does not count.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Bad {
-    /// Where it came from: the path of its file.
+    /// The path of the approval's file.
     pub source: String,
     pub fault: Fault,
 }
@@ -106,14 +108,14 @@ impl fmt::Display for Bad {
     }
 }
 
-/// Too few approvals that count.
+/// The plan has too few valid approvals.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the plan needs {needed} approvals of exactly this file and has {}{}", .given.len(), listed(.given, .bad))]
+#[error("the plan needs {needed} approvals of this exact file but has {}{}", .given.len(), listed(.given, .bad))]
 pub struct NotApproved {
     pub needed: u8,
-    /// Whose approvals count.
+    /// The approvers whose approvals count.
     pub given: Vec<Name>,
-    /// Each one that does not count.
+    /// The approvals that do not count.
     pub bad: Vec<Bad>,
 }
 
@@ -121,7 +123,7 @@ impl NotApproved {
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         Some(
-            "have more approvers run `dta ceremony approve` on this very file, and pass each --approval",
+            "have more approvers run `dta ceremony approve` on this exact file, and pass each approval with --approval",
         )
     }
 }
@@ -138,14 +140,14 @@ fn listed(given: &[Name], bad: &[Bad]) -> String {
     text
 }
 
-/// Proof that a plan may be carried out: enough approvals count, or it names no approvers.
+/// Proof that a plan may be carried out: it has enough valid approvals, or names no approvers.
 #[derive(Clone, Debug)]
 pub struct Approved {
     approvals: Vec<SignedApproval>,
     bad: Vec<Bad>,
 }
 
-/// Something else that is put before the approvers of a plan: they sign its hash as they sign that of the plan.
+/// Another document for a plan's approvers. They sign its hash just as they sign the plan's.
 #[derive(Clone, Copy, Debug)]
 pub struct Paper<'a> {
     plan: &'a Plan,
@@ -153,7 +155,7 @@ pub struct Paper<'a> {
 }
 
 impl<'a> Paper<'a> {
-    /// The paper with these bytes. They must be of a format that no plan has, so that no hash is one of both.
+    /// Wraps a document. Its format must differ from every plan's, so that its hash can never pass for a plan's hash.
     #[must_use]
     pub fn new(plan: &'a Plan, bytes: &[u8]) -> Self {
         let hash = PlanHash(base::sha256(bytes));
@@ -182,10 +184,10 @@ impl Approval {
 }
 
 impl SignedApproval {
-    /// The approval of `plan` by the holder of `key`.
+    /// Approves `plan` as the holder of `key`.
     ///
     /// # Errors
-    /// [`CannotApprove`] when the plan does not name this key as that of an approver.
+    /// [`CannotApprove`] when the plan does not list this key as an approver's.
     pub fn sign(
         plan: &impl Approvable,
         key: &HolderSecrets,
@@ -211,7 +213,7 @@ impl SignedApproval {
         })
     }
 
-    /// Reads an approval file. Whether it counts is for [`Approved::check`].
+    /// Parses an approval file. [`Approved::check`] decides whether it counts.
     pub fn parse(bytes: &[u8]) -> Result<Self, BadApproval> {
         Ok(serde_json::from_slice(
             &Armoured::Approval.read_or_bare(bytes)?,
@@ -232,7 +234,7 @@ impl SignedApproval {
         format!("{}-{}.approval", self.approval.plan, self.approval.name)
     }
 
-    /// What is wrong with this approval of `plan` by one of `approvers`.
+    /// Why this is not a valid approval of `plan` by one of `approvers`. `None` if it is valid.
     fn fault(&self, plan: &impl Approvable, approvers: &[Approver]) -> Option<Fault> {
         let Approval {
             plan: approved,
@@ -272,7 +274,7 @@ impl Approved {
     /// Checks approvals of `plan`, each with the path it came from.
     ///
     /// # Errors
-    /// [`NotApproved`] when too few count; it names each one that does not.
+    /// [`NotApproved`] when too few are valid. The error lists the invalid ones.
     pub fn check(
         plan: &impl Approvable,
         approvals: Vec<(String, SignedApproval)>,
@@ -308,16 +310,16 @@ impl Approved {
         })
     }
 
-    /// The approvals that count, in the order in which they were given.
+    /// The valid approvals, in the order they were passed.
     #[must_use]
     pub fn approvals(&self) -> &[SignedApproval] {
         &self.approvals
     }
 
-    /// The names of those who approved `plan`, for a screen.
+    /// The names of the people who approved `plan`, for display.
     ///
     /// # Errors
-    /// [`NotApproved`] when these approvals are of another plan.
+    /// [`NotApproved`] when these approvals are for a different plan.
     pub fn names_for(&self, plan: &impl Approvable) -> Result<String, NotApproved> {
         let named = |signed: &SignedApproval| (signed.approval.name.to_string(), signed.clone());
         let of_this = Self::check(plan, self.approvals.iter().map(named).collect())?;
@@ -329,7 +331,7 @@ impl Approved {
             .join(", "))
     }
 
-    /// The approvals that do not count. There are enough without them.
+    /// The invalid approvals. The plan has enough without them.
     #[must_use]
     pub fn bad(&self) -> &[Bad] {
         &self.bad
@@ -343,12 +345,12 @@ impl Approved {
     }
 }
 
-/// The line of the step in which approvals of a plan were checked.
+/// The line for the step that checks a plan's approvals.
 pub(crate) fn approved_by(names: &dyn fmt::Display, plan: &impl Approvable) -> String {
     approved(names, plan.approval().map_or(0, |approval| approval.m))
 }
 
-/// The same where only the number of those who are needed is known.
+/// The same line, for a caller that knows only how many approvals are needed.
 pub(crate) fn approved(names: &dyn fmt::Display, needed: u8) -> String {
     format!("approved by {names}; {needed} approvals are needed")
 }
@@ -431,7 +433,7 @@ mod tests {
             )
         );
         assert!(error.remedy().is_some());
-        // With enough good ones the bad ones are still said.
+        // Bad approvals are still reported when there are enough good ones.
         let also = approve(&plan, &people[1]);
         let approved = Approved::check(&plan, from(&[&good, &also, &elsewhere])).unwrap();
         assert_eq!(approved.bad().len(), 1);

@@ -9,8 +9,8 @@
 //!
 //! The label is `REQUEST` or `ANSWER` for sessions, and the whole title, such as `RESHARE REQUEST` or `HSM ANSWER`, otherwise.
 //!
-//! [`base::text`] reads through what mail does. Anything else shows in the checksum. It finds accidents only; who wrote the
-//! document is for its signature to say.
+//! [`base::text`] undoes the changes that mail makes, and the checksum reveals any others. The checksum only detects
+//! accidents: the document's signature proves who wrote it.
 
 use base::text::{self, Block, NotText};
 use base64::Engine;
@@ -26,17 +26,17 @@ const BEGIN: &str = "-----BEGIN DTA ";
 const END: &str = "-----END DTA ";
 const DASHES: &str = "-----";
 
-/// Which document the armour is around.
+/// The kind of document inside the armour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Armoured {
-    /// What an authority asks its holders: session and manifest chain.
+    /// An authority's request to its holders: the session and the manifest chain.
     Request,
-    /// What one holder answers: an envelope.
+    /// One holder's answer: an envelope.
     Answer,
-    /// What an authority asks old and new holders in a reshare.
+    /// An authority's request to the old and new holders in a reshare.
     ChangeRequest,
     ReshareAnswer,
-    /// What an authority asks its holders when an HSM comes or goes.
+    /// An authority's request to its holders to add or remove an HSM.
     HsmRequest,
     HsmAnswer,
     /// `NAME.holder.pub`
@@ -45,7 +45,6 @@ pub enum Armoured {
 }
 
 impl Armoured {
-    /// Every kind there is.
     pub const ALL: [Self; 8] = [
         Self::Request,
         Self::Answer,
@@ -70,15 +69,15 @@ impl Armoured {
         }
     }
 
-    /// What a person calls it.
+    /// The kind's name in messages.
     fn described(self) -> &'static str {
         match self {
             Self::Request => "a request",
             Self::Answer => "an answer",
-            Self::ChangeRequest => "a request of a reshare",
-            Self::ReshareAnswer => "an answer to a reshare",
-            Self::HsmRequest => "a request of a change of HSMs",
-            Self::HsmAnswer => "an answer to a change of HSMs",
+            Self::ChangeRequest => "a reshare request",
+            Self::ReshareAnswer => "a reshare answer",
+            Self::HsmRequest => "an HSM change request",
+            Self::HsmAnswer => "an HSM change answer",
             Self::Holder => "a holder's public file",
             Self::Approval => "an approval",
         }
@@ -101,7 +100,7 @@ impl Armoured {
         hex::encode(&digest[..CHECKSUM])
     }
 
-    /// Puts the document into armour; the text ends with a line feed.
+    /// Wraps the document in armour. The text ends with a line feed.
     #[must_use]
     pub fn write(self, document: &[u8]) -> String {
         let body = STANDARD.encode(document);
@@ -115,7 +114,8 @@ impl Armoured {
         text
     }
 
-    /// Takes the document of this kind out of a text. Of several in a mail thread the newest counts: the least quoted.
+    /// Extracts the document of this kind from a text. If a mail thread has several, takes the least quoted one, which
+    /// is the newest.
     pub fn read(self, text: &[u8]) -> Result<Vec<u8>, ArmourError> {
         let blocks = ours(text)?;
         let mut wanted = blocks.iter().filter(|block| Self::of(block) == Some(self));
@@ -146,7 +146,7 @@ impl Armoured {
             .ok_or(ArmourError::Mangled)
     }
 
-    /// The same for a document that is also found as bare JSON.
+    /// The same, but also accepts the document as bare JSON.
     pub(crate) fn read_or_bare(self, text: &[u8]) -> Result<Vec<u8>, ArmourError> {
         match self.read(text) {
             Err(ArmourError::NoBegin(_)) => Ok(text::unwrapped_json(&text::decode(text)?)
@@ -191,28 +191,28 @@ fn ours(text: &[u8]) -> Result<Vec<Block>, ArmourError> {
 #[non_exhaustive]
 pub enum ArmourError {
     /// More than [`LONGEST_ARMOUR`] bytes.
-    #[error("the text has {0} bytes; at most {LONGEST_ARMOUR} are read")]
+    #[error("the text is {0} bytes long; the limit is {LONGEST_ARMOUR}")]
     TooLong(usize),
     #[error(transparent)]
     NotText(#[from] NotText),
-    #[error("there is no line `-----BEGIN DTA {0}-----`")]
+    #[error("the line `-----BEGIN DTA {0}-----` is missing")]
     NoBegin(&'static str),
-    #[error("this is {found}, where {wanted} is expected")]
+    #[error("this is {found}, but {wanted} is expected")]
     OtherKind {
         found: &'static str,
         wanted: &'static str,
     },
-    /// The text ends, or goes on, where the last line of the armour should be.
+    /// The last line of the armour is not where it should be.
     #[error("the end of the block is missing: it was cut off")]
     CutOff,
     #[error("there is more than one block")]
     Several,
     #[error("the checksum line before the end of the block is missing")]
     NoChecksum,
-    /// A line that cannot be of armour; its number in the text, from 1.
-    #[error("line {0} is damaged: it has a character that does not belong there")]
+    /// A line that is not valid armour, with its number in the text, from 1.
+    #[error("line {0} is damaged: it contains an invalid character")]
     Line(usize),
-    #[error("the block was changed on its way: its checksum does not fit")]
+    #[error("the block was changed in transit: its checksum does not fit")]
     Mangled,
 }
 
@@ -223,9 +223,9 @@ impl ArmourError {
             Self::OtherKind { .. } => {
                 "`dta answer` reads requests; `dta session submit`, or `--submit` of the ceremony, reads answers"
             }
-            Self::Several => "put each block into a file of its own",
+            Self::Several => "put each block in a separate file",
             Self::TooLong(_) => "check that this is the file you meant",
-            _ => "have the whole block sent again, best as an attachment",
+            _ => "ask for the whole block again, preferably as an attachment",
         })
     }
 }
@@ -329,7 +329,7 @@ mod tests {
             let mut changed = text.clone().into_bytes();
             changed[at] = if changed[at] == b'A' { b'B' } else { b'A' };
             let mut lost = text.clone().into_bytes();
-            // Dashes and white space may come and go; they never change the document.
+            // Adding or losing dashes and white space never changes the document.
             let is_layout = b"- \n".contains(&lost.remove(at));
             for read in [changed, lost].iter().flat_map(|text| Armoured::Request.read(text)) {
                 prop_assert!(is_layout && read == document);

@@ -12,23 +12,22 @@ use serde::{Deserialize, Serialize};
 
 use crate::holder::HolderSecrets;
 
-/// What a confirmation's signature is for.
+/// The domain separator for a confirmation's signature.
 pub const SET_CONFIRMATION: Purpose = Purpose::new("dta set confirmation v1");
 
-/// "My share of this set of this manifest opens."
+/// A holder's signed statement that their share of one set of a manifest opens.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SetConfirmation {
-    /// The holder's place in the set.
+    /// The holder's index in the set.
     pub index: ShareIndex,
-    /// The holder's name.
     pub name: Name,
     /// Ed25519, 64 bytes.
     pub signature: HolderSignature,
 }
 
 impl SetConfirmation {
-    /// By the holder of `key`, if it is one of `set`.
+    /// Signs a confirmation, if the holder of `key` belongs to `set`.
     #[must_use]
     pub fn sign(
         manifest: ManifestHash,

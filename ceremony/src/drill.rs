@@ -21,24 +21,24 @@ use crate::holder::HolderSecrets;
 use crate::room::{self, AskError, Desk, Judgement};
 use crate::sharefile::OpenedShare;
 
-/// What a domain holder's signature on a report is for.
+/// The domain separator for a domain holder's signature on a report.
 pub const DRILL: Purpose = Purpose::new("dta domain drill v1");
-/// A report is never longer, in bytes.
+/// The maximum size of a report in bytes.
 pub const LONGEST_REPORT: usize = 16 * 1024 * 1024;
 
-/// What the screen says when the unlock set and the HSM have opened it.
+/// Shown when the unlock set and the HSM have opened the backup.
 pub const OPENED_WITH_THE_HSM: &str =
     "The drill succeeded: these shares and the HSM open the backup.";
-/// What it says then of the D-TA.
-pub const NOTHING_CHANGED: &str = "Everything that was opened is wiped; nothing has changed.";
-/// What it says when the domain set has opened it.
+/// Shown next, to confirm that the D-TA is unchanged.
+pub const NOTHING_CHANGED: &str = "Everything opened has been wiped; nothing has changed.";
+/// Shown when the domain set has opened the backup.
 pub const OPENED_ALONE: &str = "The drill succeeded: these shares open the backup without the HSM.";
-/// What it says then of what was opened.
-pub const WIPED: &str = "Everything that was opened is wiped.";
-/// What it says when the authority has taken a report.
-pub const RECORDED: &str = "recorded: the log says who held the drill, and when";
+/// Shown next, to confirm that no secret remains.
+pub const WIPED: &str = "Everything opened has been wiped.";
+/// Shown when the authority has accepted a report.
+pub const RECORDED: &str = "recorded: the log shows who held the drill and when";
 
-/// What the screen says of a share: index, holder and verdict; which it is, and how many are needed.
+/// The screen line for a share: its index, holder and verdict, then the number of shares accepted and needed.
 #[must_use]
 pub fn judged(
     (index, holder, verdict): (&dyn Display, &dyn Display, &dyn Display),
@@ -47,24 +47,24 @@ pub fn judged(
     format!("share {index} of {holder} is {verdict}; {have} of {m}")
 }
 
-/// What was proven.
+/// What a drill proved.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct DrillReport {
     pub v: Version1,
     /// The D-TA: hash of its genesis manifest.
     pub authority: AuthorityId,
-    /// The domain set that opened it.
+    /// The domain set that opened the backup.
     pub domain_set: SetId,
     /// SHA-256 of the backup.
     pub backup: Hex<32>,
     /// When the backup was made.
     pub made: Timestamp,
-    /// The registry's generation in it.
+    /// The registry's generation in the backup.
     pub generation: u64,
-    /// Every master key that is served: its secret was opened, and is the one under its commitment.
+    /// Every master key in service. The drill opened each secret and checked it against its commitment.
     pub keys: Vec<ProvenKey>,
-    /// When the drill was held, by the clock of that machine.
+    /// When the drill was held, by the clock of the machine that ran it.
     pub time: Timestamp,
 }
 
@@ -93,31 +93,30 @@ impl From<&MasterKey> for ProvenKey {
 pub struct DrillSignature {
     /// The holder's index in the domain set.
     pub index: ShareIndex,
-    /// The holder's name.
     pub name: Name,
-    /// By the holder, over the line of [`DRILL`] and the canonical JSON of the report.
+    /// The holder's signature over the [`DRILL`] line and the canonical JSON of the report.
     pub signature: HolderSignature,
 }
 
-/// A report with the signatures of those who took part.
+/// A report signed by the holders who took part.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SignedReport {
     pub report: DrillReport,
-    /// In the order in which the shares were given.
+    /// In the order the shares were entered.
     pub signatures: Vec<DrillSignature>,
 }
 
-/// A drill while its holders come.
+/// A drill that is collecting shares.
 pub struct DomainDrill<'a> {
     backup: &'a Backup,
     collector: Collector,
-    /// Whose shares were accepted, in that order.
+    /// The keys of the holders whose shares were accepted, in order.
     signers: Vec<HolderSecrets>,
 }
 
 impl<'a> DomainDrill<'a> {
-    /// Nobody has come yet.
+    /// Starts a drill with no shares.
     pub fn begin(backup: &'a Backup) -> Result<Self, DrillError> {
         let collector = Collector::of_kind(backup.chain(), SetKind::Domain);
         Ok(Self {
@@ -127,10 +126,10 @@ impl<'a> DomainDrill<'a> {
         })
     }
 
-    /// Calls holders to `desk` until there are enough, or nobody comes any more.
+    /// Calls holders to `desk` until there are enough shares or no more holders come.
     ///
     /// # Errors
-    /// When nobody can be asked any more.
+    /// When the desk can no longer prompt.
     pub fn call_holders(&mut self, desk: &mut dyn Desk) -> Result<(), AskError> {
         self.signers
             .extend(room::collect(desk, &mut self.collector)?);
@@ -143,13 +142,13 @@ impl<'a> DomainDrill<'a> {
         self.collector.have()
     }
 
-    /// Whether M shares are there.
+    /// Whether M shares have been accepted.
     #[must_use]
     pub fn is_complete(&self) -> bool {
         self.collector.is_complete()
     }
 
-    /// Judges a share that this key opened. One that is refused changes nothing.
+    /// Checks a share that this key opened. A refused share changes nothing.
     pub fn offer(&mut self, key: &HolderSecrets, share: &OpenedShare) -> Judgement {
         let judgement = Judgement::of(&mut self.collector, key, share);
         if judgement.is_accepted() {
@@ -202,7 +201,7 @@ impl SignedReport {
         serde_json::from_slice(bytes).map_err(|error| DrillError::NotJson(error.to_string()))
     }
 
-    /// Canonical JSON in one line, with its line end.
+    /// One line of canonical JSON, with a line ending.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut bytes = json::canonical(self);
@@ -260,21 +259,21 @@ pub enum DrillError {
     NoDomainSet,
     #[error(transparent)]
     Combine(#[from] quorum::CombineError),
-    #[error("the backup does not open")]
+    #[error("cannot open the backup")]
     Backup(#[from] BackupError),
     /// More than [`LONGEST_REPORT`] bytes.
-    #[error("the report has {0} bytes; at most {LONGEST_REPORT} are read")]
+    #[error("the report is {0} bytes long; the limit is {LONGEST_REPORT}")]
     TooLong(usize),
-    #[error("not the report of a drill: {0}")]
+    #[error("not a drill report: {0}")]
     NotJson(String),
-    #[error("the report is of authority {0}")]
+    #[error("the report is for a different authority, {0}")]
     OtherAuthority(AuthorityId),
-    #[error("the report is of domain set {0}, which is not the one in force")]
+    #[error("the report is for domain set {0}, which is not the current one")]
     OtherSet(SetId),
-    /// A signature that does not verify, or is there twice.
-    #[error("the signature of {0} on the report does not count")]
+    /// A signature that does not verify, or appears twice.
+    #[error("the signature of {0} on the report is invalid or repeated")]
     Signature(Name),
-    #[error("the report has {have} signatures of domain holders; it takes {need}")]
+    #[error("the report has {have} signatures from domain holders but needs {need}")]
     TooFew { have: usize, need: u8 },
 }
 
@@ -282,16 +281,16 @@ impl DrillError {
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         Some(match self {
-            Self::NoDomainSet => "leave out --domain: the unlock set has a drill of its own",
+            Self::NoDomainSet => "omit --domain to run a drill of the unlock set",
             Self::Combine(_) => "pass --share and --holder-key for each of M domain holders",
             Self::Backup(error) => return error.remedy(),
             Self::TooLong(_) | Self::NotJson(_) => {
                 "pass the file that `dta ceremony drill --domain --out` wrote"
             }
             Self::OtherAuthority(_) | Self::OtherSet(_) => {
-                "hold the drill again with a backup of today"
+                "repeat the drill with a fresh backup"
             }
-            Self::Signature(_) | Self::TooFew { .. } => "do not count on it; hold the drill again",
+            Self::Signature(_) | Self::TooFew { .. } => "do not rely on this report; repeat the drill",
         })
     }
 }

@@ -3,17 +3,17 @@
 use std::error::Error;
 use std::fmt;
 
-/// Why it stopped, with what is left behind.
+/// Why a ceremony stopped, and what it left behind.
 #[derive(Debug)]
 pub struct Failure<E> {
     error: Box<E>,
     aftermath: Aftermath,
 }
 
-/// What became of what it had made.
+/// What happened to the things that the ceremony had created.
 #[derive(Debug, Default)]
 pub(crate) struct Aftermath {
-    /// A line for each thing.
+    /// One line for each item.
     pub(crate) lines: Vec<String>,
     /// Whether a file or directory is left.
     pub(crate) leaves_files: bool,
@@ -32,7 +32,7 @@ impl<E> Failure<E> {
         &self.error
     }
 
-    /// Why, alone.
+    /// Returns only the cause.
     #[must_use]
     pub fn into_error(self) -> E {
         *self.error
@@ -44,7 +44,7 @@ impl<E> Failure<E> {
         &self.aftermath.lines
     }
 
-    /// Whether files are left that a second run would not write over.
+    /// Whether files remain that a second run would refuse to overwrite.
     #[must_use]
     pub fn leaves_files(&self) -> bool {
         self.aftermath.leaves_files

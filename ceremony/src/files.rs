@@ -15,7 +15,7 @@ use zeroize::Zeroizing;
 /// Who may read a file once it is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Privacy {
-    /// Mode 0600: the owner alone.
+    /// Mode 0600: only the owner.
     Secret,
     /// Mode 0644: anybody.
     Public,
@@ -34,8 +34,8 @@ impl Privacy {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum FileError {
-    /// The name is taken; the file there is untouched.
-    #[error("{} exists already and is left as it is", .0.display())]
+    /// The name is taken. The existing file is untouched.
+    #[error("{} already exists and was not changed", .0.display())]
     Exists(PathBuf),
     #[error("cannot {verb} {}", path.display())]
     Io {
@@ -45,16 +45,16 @@ pub enum FileError {
         #[source]
         source: io::Error,
     },
-    #[error("{} has more than {limit} bytes", path.display())]
+    #[error("{} is larger than {limit} bytes", path.display())]
     TooLong {
         path: PathBuf,
-        /// Largest length in bytes that is read.
+        /// The size limit in bytes.
         limit: u64,
     },
     #[error("{}: {what}", path.display())]
     NotText { path: PathBuf, what: NotText },
-    /// The file holds a secret and everybody on the machine may read it.
-    #[error("{} holds a secret and has mode {mode:03o}: others on this machine can read it", path.display())]
+    /// The file contains a secret and is world-readable.
+    #[error("{} contains a secret but has mode {mode:03o}: other users on this machine can read it", path.display())]
     Exposed { path: PathBuf, mode: u32 },
 }
 
@@ -65,15 +65,15 @@ impl FileError {
             Self::Exists(_) => {
                 Some("choose another name or directory; nothing is ever overwritten")
             }
-            Self::Exposed { .. } => Some("chmod 600 the file"),
+            Self::Exposed { .. } => Some("run chmod 600 on the file"),
             Self::Io { source, .. } => match source.kind() {
                 io::ErrorKind::NotFound => {
-                    Some("check the path: there is no such file, or no such directory")
+                    Some("check the path: the file or directory does not exist")
                 }
                 io::ErrorKind::PermissionDenied => {
                     Some("check who owns the directory and the file")
                 }
-                io::ErrorKind::StorageFull => Some("make room on the disk and run it again"),
+                io::ErrorKind::StorageFull => Some("free some disk space, then run this command again"),
                 _ => None,
             },
             Self::TooLong { .. } | Self::NotText { .. } => {
@@ -91,7 +91,7 @@ impl FileError {
     }
 }
 
-/// Writes `contents` to the new file `path`, durable when this returns.
+/// Writes `contents` to the new file `path`. The file is durable on return.
 ///
 /// # Errors
 /// [`FileError::Exists`] when the name is taken, [`FileError::Io`] otherwise; nothing is left behind in either case.
@@ -106,7 +106,7 @@ pub fn create(path: &Path, contents: &[u8], privacy: Privacy) -> Result<(), File
     sync_directory(path)
 }
 
-/// Sees whether [`create`] could write a file of so many bytes, before something is done that cannot be undone.
+/// Checks that [`create`] could write a file of this length. Call it before a step that cannot be undone.
 pub fn try_out(path: &Path, length: usize) -> Result<(), FileError> {
     stage(path, &vec![0; length], Privacy::Secret).map(drop)
 }
@@ -127,10 +127,10 @@ pub fn make_directories(path: &Path) -> Result<(), FileError> {
     sync_directory(path)
 }
 
-/// Puts `contents` in the place of whatever `path` holds, in one step.
+/// Atomically replaces the contents of `path` with `contents`.
 ///
 /// # Errors
-/// [`FileError::Io`]; the old contents are then still there.
+/// [`FileError::Io`]. The old contents remain.
 pub fn replace(path: &Path, contents: &[u8], privacy: Privacy) -> Result<(), FileError> {
     let staged = stage(path, contents, privacy)?;
     staged
@@ -145,17 +145,18 @@ pub fn read(path: &Path, limit: u64) -> Result<Zeroizing<Vec<u8>>, FileError> {
     read_from(&file, path, limit)
 }
 
-/// [`read`] for a text that a person hands over, in whatever encoding it was saved.
+/// Like [`read`], for text that a person supplies, in any encoding.
 pub fn read_text(path: &Path, limit: u64) -> Result<Text, FileError> {
     decode(path, &read(path, limit)?)
 }
 
-/// [`read_text`] for JSON that `dta` wrote on one line.
+/// Like [`read_text`], for JSON that `dta` wrote on one line.
 pub fn read_json(path: &Path, limit: u64) -> Result<Text, FileError> {
     Ok(text::unwrapped_json(&read_text(path, limit)?))
 }
 
-/// [`read`] for an age file. Armour is put back into the one form that age reads; anything else is left for age to judge.
+/// Like [`read`], for an age file. Restores armour to the only form that age accepts, and leaves anything else for age
+/// to check.
 pub(crate) fn read_age(path: &Path, limit: u64) -> Result<Zeroizing<Vec<u8>>, FileError> {
     let bytes = read(path, limit)?;
     if bytes.starts_with(b"age-encryption.org/") {
@@ -169,7 +170,7 @@ pub(crate) fn read_age(path: &Path, limit: u64) -> Result<Zeroizing<Vec<u8>>, Fi
     Ok(armour.map_or(bytes, |block| block.to_pem().as_bytes().to_vec().into()))
 }
 
-/// The text in the bytes that came from `path`.
+/// Decodes bytes read from `path` as text.
 pub fn decode(path: &Path, bytes: &[u8]) -> Result<Text, FileError> {
     text::decode(bytes).map_err(|what| FileError::NotText {
         path: path.to_owned(),
@@ -196,13 +197,13 @@ pub fn read_secret(path: &Path, limit: u64) -> Result<Zeroizing<Vec<u8>>, FileEr
 /// Asks the system to drop the synced pages of `path` from the page cache, so the next read comes from the medium.
 pub fn forget_cached(path: &Path) {
     if let Ok(file) = File::open(path) {
-        // Advice: a file system that cannot follow it (tmpfs) has no other medium to read from.
+        // This is only advice. A file system that ignores it (tmpfs) has no other medium to read from.
         let _ = rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed);
     }
 }
 
 fn read_from(file: &File, path: &Path, limit: u64) -> Result<Zeroizing<Vec<u8>>, FileError> {
-    // Room for everything at once: a vector that grows leaves copies of the secret behind.
+    // Allocate the full size at once: a growing vector leaves copies of the secret behind.
     let mut bytes = Zeroizing::new(Vec::with_capacity(usize::try_from(limit).unwrap_or(0) + 1));
     file.take(limit + 1)
         .read_to_end(&mut bytes)

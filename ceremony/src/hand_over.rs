@@ -1,4 +1,5 @@
-//! One copy of a share on its way to its holder: sealed, written as a file or a page, read back, opened and compared.
+//! Hands one copy of a share to its holder: seals it, writes it as a file or a page, reads it back, opens it and
+//! compares it.
 //!
 //! A founding, a recovery, a reshare, a new admin set and `dta holder duplicate` all make their copies here.
 
@@ -13,16 +14,16 @@ use crate::pin::SharePin;
 use crate::sharefile::ShareLabel;
 use crate::sharefile::{self, OpenedShare, ShareCopy, ShareFileError};
 
-/// What a copy of a share is made of.
+/// The form that a copy of a share takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Medium {
     /// `LABEL-SETID-EPOCH-INDEX-COPY.share`
     File,
-    /// The same, but a file that an earlier try left counts if it holds this very share.
+    /// The same, but accepts a file left by an earlier attempt if it contains exactly this share.
     FileOrExisting,
     /// A page to print, as text and as HTML.
     Paper,
-    /// A page that its passphrase opens without the holder's key.
+    /// A page that opens with its passphrase, without the holder's key.
     PaperWithoutKey,
 }
 
@@ -33,27 +34,28 @@ pub struct NewCopy<'a> {
     pub number: u8,
     pub medium: Medium,
     pub pin: Option<&'a SharePin>,
-    /// It is sealed to this recipient, and read back with `key`.
+    /// The copy is sealed to this recipient, and read back with `key`.
     pub recipient: &'a ShareRecipient,
     pub key: &'a HolderSecrets,
     pub directory: &'a Path,
     pub label: &'a ShareLabel,
 }
 
-/// A page that was written and is to be read back.
+/// A page that has been written and must be read back.
 #[derive(Clone, Copy, Debug)]
 pub struct Printed<'a> {
-    /// What it says, so that a desk can ask again after a slip. [`NewCopy::hand_over`] compares for itself.
+    /// The page's content, so that a desk can ask again after a typo. [`NewCopy::hand_over`] still does its own
+    /// comparison.
     pub page: &'a Page,
     pub files: &'a PageFiles,
 }
 
-/// The step that failed. Each ceremony has its own words for it.
+/// The step that failed. Each ceremony words its own message.
 #[derive(Debug)]
 pub enum HandOverError<E> {
     Write(ShareFileError),
     ReadBack(ShareFileError),
-    /// The file opens, and holds another share.
+    /// The file opens, but contains a different share.
     Differs(PathBuf),
     Paper(PaperError),
     /// Nobody read the page back.

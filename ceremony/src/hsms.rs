@@ -37,7 +37,7 @@ pub fn node_name(authority: &AuthorityId, serial: &Name) -> Option<Name> {
     format!("dta-node-{authority}-{serial}").parse().ok()
 }
 
-/// How many hexadecimal digits of an authority id stand in a node's name.
+/// How many hexadecimal digits of the authority id a node's name contains.
 const AUTHORITY_DIGITS: usize = 16;
 
 /// The labels that the node key on this HSM may have, if it was added to this D-TA.
@@ -77,17 +77,17 @@ pub fn node_on<'m>(manifest: &'m Manifest, serial: &Name) -> Option<&'m NodeKey>
         })
 }
 
-/// What is different.
+/// The difference between two manifests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HsmChange<'m> {
-    /// One HSM more, with its node.
+    /// An HSM and its node were added.
     Added(&'m HsmKey, &'m NodeKey),
-    /// One HSM less, with its node.
+    /// An HSM and its node were removed.
     Removed(&'m HsmKey, &'m NodeKey),
 }
 
 impl HsmChange<'_> {
-    /// The HSM that comes or goes.
+    /// The HSM that is added or removed.
     #[must_use]
     pub fn key(&self) -> &HsmKey {
         match self {
@@ -102,7 +102,7 @@ impl HsmChange<'_> {
         }
     }
 
-    /// Which of the two it is.
+    /// Whether this adds or removes an HSM.
     #[must_use]
     pub fn planned(&self) -> PlannedChange {
         match self {
@@ -111,7 +111,7 @@ impl HsmChange<'_> {
         }
     }
 
-    /// The first part in which it is not what the plan says.
+    /// The first detail that differs from the plan.
     pub(crate) fn differs_from(&self, plan: &HsmPlan) -> Option<&'static str> {
         let TokenChoice {
             label,
@@ -123,7 +123,7 @@ impl HsmChange<'_> {
             ("token serial", self.key().hsm.as_str() != serial),
             ("token label", self.key().token_label.as_str() != label),
             (
-                "way of sealing",
+                "sealing method",
                 matches!(self, Self::Added(key, _) if key.seal.way() != *seal),
             ),
         ];
@@ -135,41 +135,41 @@ impl HsmChange<'_> {
 /// What a holder was shown.
 #[derive(Clone, Copy, Debug)]
 pub struct Candidate<'a> {
-    /// What the authority sent.
+    /// The authority's proposal.
     pub proposal: &'a SignedProposal,
-    /// The session that it sent with it.
+    /// The session that came with the proposal.
     pub session: &'a SignedSession,
-    /// The manifests in force, verified.
+    /// The current manifest chain, already verified.
     pub chain: &'a ManifestChain,
     /// The plan that was reviewed.
     pub plan: &'a HsmPlan,
-    /// The approvals of it that the authority was given.
+    /// The approvals of the plan that the authority received.
     pub approvals: &'a [SignedApproval],
 }
 
-/// Why such a manifest is not signed.
+/// Why a holder's tool refuses to sign an HSM change.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum HsmChangeError {
-    #[error("the proposed manifest follows {0}, which is not the one in force")]
+    #[error("the proposed manifest follows {0}, which is not the current manifest")]
     OtherPredecessor(String),
     #[error("the proposed manifest is not signed by a node of this authority")]
     NotSigned,
-    #[error("the proposal belongs to another session")]
+    #[error("the proposal belongs to a different session")]
     OtherSession,
-    #[error("the proposal does not do what the plan says: {0} differs")]
+    #[error("the proposal does not match the plan: {0} differs")]
     NotThePlan(&'static str),
-    #[error("the plan succeeds another manifest than the one in force, {0}")]
+    #[error("the plan does not succeed the current manifest, {0}")]
     OtherMoment(ManifestHash),
-    /// Somebody is holder and approver, and the plan does not say so.
-    #[error("approver {0} holds a share: a person in two rosters")]
+    /// An approver is also a holder, and the plan does not allow that.
+    #[error("approver {0} also holds a share, so one person is in two rosters")]
     HolderApproves(String),
-    /// The plan asks for approvals that the authority was not given.
+    /// The plan requires approvals that the authority did not receive.
     #[error(transparent)]
     NotApproved(#[from] NotApproved),
     #[error("the proposed manifest changes more than one HSM and its node: {0} differs")]
     More(&'static str),
-    #[error("the manifest cannot be signed")]
+    #[error("cannot sign the manifest")]
     NotAHolder(#[from] NotAHolder),
 }
 
@@ -177,12 +177,12 @@ impl HsmChangeError {
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
-            Self::NotAHolder(_) => Some("use the key of a holder of the set in force"),
+            Self::NotAHolder(_) => Some("use the key of a holder in the current set"),
             Self::OtherMoment(_) => {
-                Some("put the hash of the manifest in force into the plan as `succeeds`")
+                Some("set `succeeds` in the plan to the hash of the current manifest")
             }
             Self::HolderApproves(_) => Some(HOLDER_APPROVES_REMEDY),
-            Self::NotApproved(_) => Some("do not sign; nobody may carry this plan out yet"),
+            Self::NotApproved(_) => Some("do not sign; this plan is not approved yet"),
             _ => Some("do not sign; tell the operator and the other holders"),
         }
     }
@@ -251,7 +251,7 @@ pub fn check_plan(plan: &HsmPlan, current: &Manifest) -> Result<(), HsmChangeErr
     }
 }
 
-/// Checks that a manifest follows the one in force, with one HSM and its node more or less and nothing else.
+/// Checks that a manifest follows the current one, and only adds or removes one HSM and its node.
 pub fn compare<'a>(
     next: &'a Manifest,
     chain: &'a ManifestChain,
@@ -290,7 +290,7 @@ pub(crate) fn change_between<'m>(
     difference(next, current).ok_or(HsmChangeError::More("list of HSMs"))
 }
 
-/// One HSM and one node at the end of the longer lists, or missing from anywhere.
+/// Finds the one HSM and node that only one of the manifests lists.
 fn difference<'m>(next: &'m Manifest, current: &'m Manifest) -> Option<HsmChange<'m>> {
     let (longer, shorter) = match next.hsm_keys.len() > current.hsm_keys.len() {
         true => (next, current),
@@ -308,7 +308,7 @@ fn difference<'m>(next: &'m Manifest, current: &'m Manifest) -> Option<HsmChange
     })
 }
 
-/// The one item that the longer list has more; all others are the same, in the same order.
+/// The one extra item in the longer list, if all the others are equal and in the same order.
 fn only_more<'m, T: PartialEq>(longer: &'m [T], shorter: &[T]) -> Option<&'m T> {
     if longer.len() != shorter.len() + 1 {
         return None;
@@ -322,13 +322,12 @@ fn only_more<'m, T: PartialEq>(longer: &'m [T], shorter: &[T]) -> Option<&'m T> 
 }
 
 impl<'a> ReviewedChange<'a> {
-    /// What is different.
     #[must_use]
     pub fn change(&self) -> HsmChange<'a> {
         self.change
     }
 
-    /// A holder's signature on it.
+    /// Signs the proposed manifest as a holder.
     pub fn sign(&self, holder: &HolderSecrets) -> Result<ManifestSignature, HsmChangeError> {
         let signers = &self.chain.current().unlock;
         Ok(self.next.sign(signers, holder.signing_key())?)

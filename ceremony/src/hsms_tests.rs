@@ -18,7 +18,7 @@ fn with_hsm(current: &Manifest) -> Manifest {
     let mut next = current.clone();
     next.predecessor = Some(current.hash());
     let serial: Name = "8a4b".parse().unwrap();
-    // As manifests have it from before two D-TAs could share a token.
+    // Older manifests use this form of name, which omits the D-TA.
     let node = "dta-node-8a4b".parse().unwrap();
     next.hsm_keys.push(HsmKey {
         hsm: serial,
@@ -46,7 +46,7 @@ fn plan_text(dealt: &Dealt, approvers: &[HolderPublic]) -> String {
     hsm_template(input).unwrap()
 }
 
-/// A D-TA that asks its holders for an HSM more.
+/// A D-TA that asks its holders to add an HSM.
 struct Room {
     dealt: Dealt,
     text: String,
@@ -90,7 +90,7 @@ impl Room {
         error
     }
 
-    /// What came of it when M holders had signed, and the account of it.
+    /// The chain and the transcript after M holders have signed.
     fn papers(&self) -> (ManifestChain, SignedHsmTranscript) {
         let reviewed = examine(self.candidate()).unwrap();
         let signers = &self.dealt.holders[..2];
@@ -183,7 +183,7 @@ fn one_hsm_more_or_less_is_signed_and_named() {
         HsmChange::Added(&next.hsm_keys[1], &next.node_keys[1])
     );
     let (chain, _) = room.papers();
-    // Either can go again, with its own node.
+    // Either HSM can be removed again, with its own node.
     for (at, node) in [(0, "node-1"), (1, "dta-node-8a4b")] {
         let current = chain.current();
         let mut less = current.clone();
@@ -234,7 +234,7 @@ fn a_manifest_that_changes_anything_else_is_not_signed() {
             .contains("list of HSMs differs")
     );
     assert!(refused(|next| next.predecessor = None).contains("follows nothing"));
-    // Good in itself, and not what the plan says.
+    // Valid in itself, but different from the plan.
     assert!(
         refused(|next| next.hsm_keys[1].token_label = "other".parse().unwrap())
             .contains("what the plan says: token label differs")
@@ -424,7 +424,7 @@ fn the_node_of_an_added_hsm_is_named_for_its_d_ta_too_and_found_by_either_name()
     assert_eq!(found(&next, "8a4b"), "dta-node-8a4b");
     next.node_keys[1] = NodeKey::new(name.clone(), NodeAlgorithm::Ed25519, vec![9; 32]).unwrap();
     assert_eq!(found(&next, "8a4b"), name.as_str());
-    // The first HSM has the node that is nobody else's; the end of a serial number is not the whole of it.
+    // The first HSM gets the node that no other HSM claims. A suffix of a serial number does not match.
     let first = next.hsm_keys[0].hsm.to_string();
     for serial in [first.as_str(), "4b", "b"] {
         assert_eq!(found(&next, serial), "node-1");

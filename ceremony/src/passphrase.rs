@@ -19,7 +19,7 @@ const LONGEST_FILE: u64 = 4096;
 /// A passphrase. Zeroised on drop; `Debug` prints `Passphrase(..)`.
 pub struct Passphrase(SecretString);
 
-/// Why a passphrase is not good enough to protect a key, or could not be read.
+/// Why a passphrase is too weak to protect a key, or could not be read.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum PassphraseError {
@@ -28,10 +28,10 @@ pub enum PassphraseError {
     Short(usize),
     /// Fewer than [`FEWEST_DIFFERENT`] different characters.
     #[error(
-        "the passphrase repeats {0} characters; at least {FEWEST_DIFFERENT} different ones are needed"
+        "the passphrase has only {0} different characters; at least {FEWEST_DIFFERENT} are needed"
     )]
     Monotonous(usize),
-    #[error("the passphrase is little more than the holder's name")]
+    #[error("the passphrase is too similar to the holder's name")]
     Name,
     #[error("the passphrase is empty")]
     Empty,
@@ -39,7 +39,7 @@ pub enum PassphraseError {
     Differ,
     #[error("the passphrase is not UTF-8 text")]
     NotText,
-    #[error("the passphrase file cannot be used")]
+    #[error("cannot use the passphrase file")]
     File(#[from] FileError),
 }
 
@@ -58,7 +58,7 @@ impl PassphraseError {
 }
 
 impl Passphrase {
-    /// A passphrase that opens something: anything but nothing is tried.
+    /// A passphrase for opening an existing file. Accepts any non-empty text.
     pub fn entered(text: String) -> Result<Self, PassphraseError> {
         let text = SecretString::from(text);
         if text.expose_secret().is_empty() {
@@ -68,7 +68,7 @@ impl Passphrase {
         }
     }
 
-    /// A passphrase chosen now for the holder `name`: long and varied enough to be worth its scrypt.
+    /// A new passphrase for the holder `name`. It must be long and varied enough for scrypt to protect it.
     pub fn chosen(text: String, name: &str) -> Result<Self, PassphraseError> {
         let passphrase = Self::entered(text)?.normalised();
         let characters = Zeroizing::new(passphrase.expose().chars().collect::<Vec<_>>());
@@ -89,7 +89,7 @@ impl Passphrase {
         Ok(passphrase)
     }
 
-    /// The first line of a file; the line end is not part of it.
+    /// Reads the passphrase from the first line of a file, without the line ending.
     ///
     /// # Errors
     /// [`PassphraseError::File`] (unreadable, or readable by everybody), `Empty`, `NotText`.
@@ -97,7 +97,7 @@ impl Passphrase {
         Self::entered(first_line(path)?)
     }
 
-    /// As [`Passphrase::from_file`], with the demands of [`Passphrase::chosen`].
+    /// Like [`Passphrase::from_file`], with the checks of [`Passphrase::chosen`].
     pub fn chosen_from_file(path: &Path, name: &str) -> Result<Self, PassphraseError> {
         Self::chosen(first_line(path)?, name)
     }
@@ -108,12 +108,13 @@ impl Passphrase {
         is_equal(&self.normalised().0, &other.normalised().0)
     }
 
-    /// As a new one is used: in NFC, and with nothing at its ends that its owner cannot see.
+    /// The form used for new passphrases: NFC, with no invisible characters at either end.
     pub(crate) fn normalised(&self) -> Self {
         Self(collect(self.visible().nfc()))
     }
 
-    /// What to try when opening, each once: systems differ in how they type `ü`, and older files took a passphrase as it came.
+    /// The distinct spellings to try when opening a file. Systems encode `ü` differently, and older files used the
+    /// passphrase without normalising it.
     pub(crate) fn spellings(&self) -> Vec<SecretString> {
         let mut spellings = vec![self.normalised().0];
         for other in [self.secret(), collect(self.visible().nfd())] {
@@ -152,7 +153,7 @@ fn is_equal(a: &SecretString, b: &SecretString) -> bool {
     .is_ok()
 }
 
-/// Without growing, which would leave copies behind.
+/// Collects without growing the string, which would leave copies behind.
 fn collect(characters: impl Iterator<Item = char> + Clone) -> SecretString {
     let mut text = String::with_capacity(characters.clone().map(char::len_utf8).sum());
     text.extend(characters);
@@ -162,7 +163,7 @@ fn collect(characters: impl Iterator<Item = char> + Clone) -> SecretString {
 pub(crate) fn first_line(path: &Path) -> Result<String, PassphraseError> {
     let bytes = files::read_secret(path, LONGEST_FILE)?;
     let decoded = text::decode(&bytes).map_err(|_| PassphraseError::NotText)?;
-    // An older key may have been made with this very file, its mark included.
+    // An older key may have been created from this file with its byte order mark included.
     let mark = if bytes.starts_with("\u{feff}".as_bytes()) {
         "\u{feff}"
     } else {

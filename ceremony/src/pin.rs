@@ -29,9 +29,9 @@ use zeroize::Zeroizing;
 
 use crate::passphrase::{self, Passphrase, PassphraseError};
 
-/// Fewest digits of a PIN.
+/// The minimum number of digits in a PIN.
 pub const FEWEST_DIGITS: usize = 4;
-/// Most digits of a PIN.
+/// The maximum number of digits in a PIN.
 pub const MOST_DIGITS: usize = 48;
 
 const AAD_PREFIX: &[u8] = b"dta share pin v1\n";
@@ -41,24 +41,24 @@ const PREFIX_BYTES: usize = 10 + SALT_BYTES + NONCE_LEN;
 /// Value, checksum and tag.
 const CIPHERTEXT_BYTES: usize = 32 + 8 + 16;
 
-/// A PIN or passphrase over one copy of a share. Zeroised on drop; `Debug` prints `SharePin(..)`.
+/// The PIN or passphrase for one copy of a share. Zeroised on drop; `Debug` prints `SharePin(..)`.
 pub struct SharePin(Passphrase);
 
-/// Why a PIN cannot be chosen, or a layer under a PIN cannot be read.
+/// Why a new PIN is refused, or a share's PIN layer cannot be read.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum PinError {
     /// Not 4 to 48 digits.
-    #[error("the PIN has {0} digits; it may have {FEWEST_DIGITS} to {MOST_DIGITS}")]
+    #[error("the PIN has {0} digits; it must have {FEWEST_DIGITS} to {MOST_DIGITS}")]
     Digits(usize),
     #[error(transparent)]
     Passphrase(#[from] PassphraseError),
-    /// The layer's parameters are not ones that this tool writes or bears.
-    #[error("the layer under the PIN asks for {0}")]
+    /// This tool does not support the layer's parameters.
+    #[error("the share's PIN protection has unsupported parameters: {0}")]
     Cost(String),
-    #[error("the layer under the PIN has {0} bytes, which is not its length")]
+    #[error("the PIN-protected share has the wrong length: {0} bytes")]
     Length(usize),
-    #[error("the layer under the PIN does not begin like a share")]
+    #[error("the PIN-protected share has an invalid header")]
     Header(#[from] ShareError),
     #[error("the system has {0}")]
     System(&'static str),
@@ -71,7 +71,7 @@ impl PinError {
             Self::Digits(_) => Some("choose 4 to 48 digits, or a passphrase of several words"),
             Self::Passphrase(error) => error.remedy(),
             Self::Cost(_) => {
-                Some("check where this share comes from; use a newer dta if it is newer")
+                Some("check where this share came from; if a newer dta wrote it, use that version")
             }
             Self::Length(_) | Self::Header(_) => Some("use another copy of this share"),
             Self::System(_) => Some("free some memory and try again"),
@@ -80,7 +80,7 @@ impl PinError {
 }
 
 impl SharePin {
-    /// A PIN chosen now by the holder `name`: 4 to 48 digits, or what is good enough as a passphrase.
+    /// A new PIN for the holder `name`: 4 to 48 digits, or a strong enough passphrase.
     pub fn chosen(text: String, name: &str) -> Result<Self, PinError> {
         let entered = Passphrase::entered(text)?.normalised();
         let digits = entered.expose().len();
@@ -94,17 +94,17 @@ impl SharePin {
         }
     }
 
-    /// A PIN that is to open something: anything but nothing is tried.
+    /// A PIN for opening an existing share. Accepts any non-empty text.
     pub fn entered(text: String) -> Result<Self, PinError> {
         Ok(Self(Passphrase::entered(text)?))
     }
 
-    /// The first line of a file.
+    /// Reads the PIN from the first line of a file.
     pub fn from_file(path: &Path) -> Result<Self, PinError> {
         Ok(Self(Passphrase::from_file(path)?))
     }
 
-    /// As [`SharePin::from_file`], with the demands of [`SharePin::chosen`].
+    /// Like [`SharePin::from_file`], with the checks of [`SharePin::chosen`].
     pub fn chosen_from_file(path: &Path, name: &str) -> Result<Self, PinError> {
         Self::chosen(passphrase::first_line(path)?, name)
     }
@@ -115,7 +115,7 @@ impl SharePin {
         self.0.is_same_as(&other.0)
     }
 
-    /// Whether it is digits alone: a confirmation, not protection.
+    /// Whether the PIN has only digits, which makes it a confirmation rather than protection.
     #[must_use]
     pub fn is_digits(&self) -> bool {
         is_digits(&self.0)
@@ -132,7 +132,7 @@ fn is_digits(text: &Passphrase) -> bool {
     text.expose().bytes().all(|byte| byte.is_ascii_digit())
 }
 
-/// What one try of a PIN costs.
+/// The cost of one PIN attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PinCost {
     kib: u32,
@@ -141,20 +141,20 @@ pub struct PinCost {
 }
 
 impl PinCost {
-    /// 256 MiB, 3 passes, 1 lane: about a second, the memory that a holder's key file needs too.
+    /// 256 MiB, 3 passes, 1 lane: about a second, and as much memory as opening a holder's key file.
     pub const STANDARD: Self = Self {
         kib: 256 * 1024,
         passes: 3,
         lanes: 1,
     };
-    /// More than this is somebody who means to keep the machine busy.
+    /// The upper limit. A higher cost can only be an attempt to tie up the machine.
     const MOST: Self = Self {
         kib: 1024 * 1024,
         passes: 16,
         lanes: 16,
     };
 
-    /// Next to nothing, so that tests do not wait. Release builds do not have it.
+    /// A minimal cost that keeps tests fast. Not available in release builds.
     #[cfg(any(test, debug_assertions))]
     #[must_use]
     pub fn weak() -> Self {
@@ -203,7 +203,7 @@ pub fn seal(encoded: &[u8], pin: &SharePin, cost: PinCost) -> Result<Vec<u8>, Pi
     Ok(layer)
 }
 
-/// A share under a PIN: everything but its value can be read.
+/// A PIN-protected share. Everything except its value is readable.
 #[derive(Clone, Debug)]
 pub struct PinnedShare {
     header: ShareHeader,
@@ -211,7 +211,7 @@ pub struct PinnedShare {
     layer: Vec<u8>,
 }
 
-/// The PIN is not the one that the share was put under.
+/// The PIN does not open the share.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WrongPin;
 
@@ -277,7 +277,7 @@ fn key(pin: &str, cost: PinCost, salt: &[u8]) -> Result<LessSafeKey, PinError> {
     let mut key = Zeroizing::new([0; 32]);
     Argon2::new(Algorithm::Argon2id, Version::V0x13, cost.params()?)
         .hash_password_into(pin.as_bytes(), salt, key.as_mut())
-        .map_err(|_| PinError::System("no room for the work behind the PIN"))?;
+        .map_err(|_| PinError::System("too little memory to derive a key from the PIN"))?;
     let key = UnboundKey::new(&AES_256_GCM, key.as_ref());
     Ok(LessSafeKey::new(
         key.map_err(|_| PinError::System("no cipher"))?,

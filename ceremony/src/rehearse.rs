@@ -24,46 +24,45 @@ use crate::room::{CopyName, Desk, DeskError, Seat};
 use crate::sharefile::{self, OpenedShare};
 use crate::transcript::StepRecord;
 
-/// What a rehearsal is held with.
+/// The inputs for a rehearsal.
 pub struct Rehearsal<'a> {
-    /// The very plan.
+    /// The real plan.
     pub plan: &'a Plan,
     /// A client of a `dta hsm` with a throw-away token that has the plan's label.
     pub hsm: &'a HsmClient,
     /// A directory that is removed afterwards.
     pub directory: &'a Path,
-    /// The officer of that token.
+    /// That token's security officer.
     pub officer: Option<FirstOfficer<'a>>,
-    /// Keys of holders who rehearse with their own; the others get throw-away keys.
+    /// The keys of holders who rehearse with their real key. The others get throw-away keys.
     pub keys: Vec<HolderSecrets>,
     /// Copies that are rehearsed on paper.
     pub papers: Vec<CopyName>,
-    /// Where the holders practise, if they are there.
+    /// The terminal where the holders practise, if they are present.
     pub practice: Option<Practice>,
     pub tool: &'a str,
     /// Lets a signal end the rehearsal early.
     pub interrupt: &'a Interrupt,
-    /// What the screen does.
     pub screen: Screen,
 }
 
-/// The screen of a rehearsal.
+/// The callbacks that display a rehearsal.
 #[derive(Clone, Copy)]
 pub struct Screen {
     /// The machine's clock.
     pub now: fn() -> Timestamp,
-    /// A step is done.
+    /// Called after each step.
     pub report: fn(&StepRecord, u32),
-    /// It is the turn of this holder.
+    /// Called when a holder's turn begins.
     pub turn: fn(Seat<'_>),
-    /// A page is there, and would be printed and read back.
+    /// Called for a page that the real ceremony would print and read back.
     pub page: fn(&PageFiles),
 }
 
-/// Rehearses: every step of the ceremony, then a drill in which M holders open what was made.
+/// Runs every step of the ceremony, then a drill in which M holders open the result.
 ///
 /// # Errors
-/// What would have stopped the ceremony; [`DeskError::Signalled`] when it was ended.
+/// The error that would have stopped the ceremony, or [`DeskError::Signalled`] after a signal.
 pub fn rehearse(mut rehearsal: Rehearsal<'_>) -> Result<(), InitError> {
     let Rehearsal {
         plan,
@@ -117,7 +116,7 @@ struct Made<'a> {
     shares: &'a [PathBuf],
 }
 
-/// The plan with a key at hand for each holder: the holder's own, or a throw-away one that is added to `keys`.
+/// Returns the plan with a usable key for each holder: the holder's own, or a throw-away key that is added to `keys`.
 fn with_keys(plan: &Plan, keys: &mut Vec<HolderSecrets>) -> Result<Plan, HolderSecretsError> {
     let mut rehearsed = plan.clone();
     let further = [&mut rehearsed.admin, &mut rehearsed.domain];
@@ -187,7 +186,7 @@ fn open_set(
     };
     let set_id = collector.set().set_id();
     let threshold = planned.threshold;
-    // The last M holders: a drill that always uses the first would never miss the others.
+    // Use the last M holders: a drill that always used the first M would never test the others.
     let seats: Vec<_> = threshold.indexes().zip(&planned.holders).collect();
     for (index, holder) in seats.into_iter().rev() {
         if collector.is_complete() {
@@ -215,7 +214,7 @@ fn open_set(
     Ok(collector.combine().map_err(DraftError::from)?)
 }
 
-/// The first copy of a share among the files that were written, be it a share file or a page.
+/// Finds the first copy of a share among the written files, as a share file or a page.
 fn first_copy((set_id, index): (SetId, ShareIndex), files: &[PathBuf]) -> Result<&Path, InitError> {
     let first = |path: &&PathBuf| {
         let name = path.file_name().and_then(|name| name.to_str());
@@ -245,7 +244,7 @@ fn open_copy(
 }
 
 struct RehearsalDesk<'a> {
-    /// First the holders' own, then those that were made for this rehearsal.
+    /// The holders' own keys first, then the throw-away keys.
     keys: &'a [HolderSecrets],
     own: usize,
     papers: &'a [CopyName],
@@ -257,7 +256,7 @@ struct RehearsalDesk<'a> {
 }
 
 impl<'a> RehearsalDesk<'a> {
-    /// The key of a holder who is called, unless the rehearsal is to end.
+    /// The key of the holder being called. Fails if the rehearsal was interrupted.
     fn key_of(&self, holder: &PlannedHolder) -> Result<(&'a HolderSecrets, KeyKind), DeskError> {
         self.interrupt.check()?;
         let at = self.keys.iter().position(|key| is_of(key, holder));
@@ -269,7 +268,7 @@ impl<'a> RehearsalDesk<'a> {
         Ok((&self.keys[at], kind))
     }
 
-    /// A share that was dealt, opened for the drill. `None` when its holder does not come to it.
+    /// Opens a dealt share for the drill. `None` when its holder does not take part.
     fn open_again(
         &mut self,
         seat: Seat<'_>,
@@ -327,7 +326,7 @@ impl Desk for RehearsalDesk<'_> {
         }
     }
 
-    /// Where nobody practises nothing is printed: the page is read back from its own file.
+    /// If nobody is practising, nothing is printed and the page is read back from its file.
     fn read_page(&mut self, seat: Seat<'_>, printed: Printed<'_>) -> Result<Page, DeskError> {
         if let Some(practice) = &mut self.practice {
             return practice.read_page(seat, printed);

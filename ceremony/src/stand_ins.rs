@@ -15,15 +15,15 @@ use crate::plan::{
     TokenChoice, template,
 };
 
-/// A throw-away key for each person, found by the person's own.
+/// A throw-away key for each person, looked up by their real key.
 #[derive(Debug)]
 pub struct StandIns(Vec<(HolderKey, HolderSecrets)>);
 
 impl StandIns {
-    /// For the holders in force, and for the holders and approvers of the plan.
+    /// Creates keys for the current holders, and for the plan's holders and approvers.
     ///
     /// # Errors
-    /// When there are no random numbers.
+    /// When the random number generator fails.
     pub fn of(plan: &Plan, in_force: &Manifest) -> Result<Self, HolderSecretsError> {
         let rosters = in_force.sets().flat_map(|(_, set)| set.roster());
         let rosters = rosters.filter_map(|holder| Some((holder.sign_key, name_of(&holder.name)?)));
@@ -39,7 +39,7 @@ impl StandIns {
             .map(Self)
     }
 
-    /// All throw-away keys: first those of the holders in force.
+    /// All throw-away keys, starting with the current holders'.
     pub fn keys(&self) -> impl Iterator<Item = &HolderSecrets> {
         self.0.iter().map(|(_, key)| key)
     }
@@ -47,7 +47,7 @@ impl StandIns {
     /// The plan that founds a stand-in D-TA on `token`, with the same names and the same M of N as this manifest.
     ///
     /// # Errors
-    /// [`TemplateError`], which a manifest in force never causes.
+    /// [`TemplateError`], which a valid manifest never causes.
     pub fn founding(
         &self,
         in_force: &Manifest,
@@ -60,7 +60,7 @@ impl StandIns {
             authority: &in_force.authority,
             m: in_force.unlock.threshold().m(),
             holders: &unlock,
-            // The holders of the SO PIN have no part in what succeeds a manifest.
+            // The admin set plays no part in creating a successor manifest.
             admin: None,
             domain: domain.map(|set| TemplateSet {
                 m: set.threshold().m(),
@@ -134,7 +134,7 @@ impl StandIns {
     }
 }
 
-/// Every holder of a manifest was in a plan once, which takes no other names.
+/// Every holder in a manifest came from a plan, and plans accept only valid holder names.
 fn name_of(name: &quorum::Name) -> Option<HolderName> {
     name.as_str().parse().ok()
 }
@@ -184,7 +184,7 @@ mod tests {
             (&plan.authority, &token())
         );
 
-        // As if it had been founded: the keys are what matters here.
+        // Pretend that it was founded: only the keys matter here.
         let mut other = in_force.clone();
         other.unlock = founding
             .unlock

@@ -1,8 +1,10 @@
-//! The transcript of a ceremony: what was done, when, with what and by whom, signed by the node key.
+//! The transcript of a ceremony: what was done, when, with what and by whom. The node key signs it.
 //!
-//! Canonical JSON `{"signature":"128 hex digits","transcript":{...}}`; the signature is over the line `dta transcript v1\n` and the
-//! canonical JSON of `transcript`. It is closed before the state directory is put in place, so that its hash can be in the first
-//! entry of the audit log; it holds no secret.
+//! The format is canonical JSON: `{"signature":"128 hex digits","transcript":{...}}`. The signature covers the line
+//! `dta transcript v1\n` and the canonical JSON of `transcript`.
+//!
+//! The transcript is closed before the state directory is put in place, so that the audit log's first entry can include
+//! its hash. It contains no secret.
 
 use std::fmt;
 
@@ -18,7 +20,7 @@ use crate::approval::SignedApproval;
 use crate::confirmation::SetConfirmation;
 use crate::plan::PlannedChange;
 
-/// What the node key's signature on a transcript is for.
+/// The domain separator for the node key's signature on a transcript.
 pub const TRANSCRIPT: Purpose = Purpose::new("dta transcript v1");
 
 /// Which ceremony it was.
@@ -32,11 +34,11 @@ pub enum CeremonyKind {
     Rehearsal,
     /// A D-TA got new holders; its transcript is a [`crate::reshare::ReshareTranscript`].
     Reshare,
-    /// A D-TA that had lost its HSM went on with another.
+    /// A D-TA that had lost its HSM moved to another.
     Recovery,
-    /// A D-TA got one HSM more; its transcript is a [`crate::hsms::HsmTranscript`].
+    /// An HSM was added. The transcript is a [`crate::hsms::HsmTranscript`].
     HsmAdd,
-    /// A D-TA got one HSM less; its transcript is such a one, too.
+    /// An HSM was removed. The transcript has the same type as for adding one.
     HsmRemove,
 }
 
@@ -45,12 +47,9 @@ pub enum CeremonyKind {
 #[serde(deny_unknown_fields)]
 pub struct TranscriptToken {
     pub label: String,
-    /// Its serial number.
     pub serial: String,
-    /// Who made it.
     pub manufacturer: String,
     pub model: String,
-    /// Its firmware version.
     pub firmware: String,
 }
 
@@ -68,9 +67,8 @@ impl fmt::Display for TranscriptToken {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Attendance {
-    /// The holder's place in the roster.
+    /// The holder's index in the roster.
     pub index: ShareIndex,
-    /// The holder's name.
     pub name: Name,
     /// The key with which the holder signed the manifest.
     pub sign_key: HolderKey,
@@ -78,7 +76,7 @@ pub struct Attendance {
     pub share_file: String,
 }
 
-/// A set beside the unlock set: who took part, and what they signed.
+/// The admin or domain set: who took part, and what they signed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TranscriptSet {
@@ -94,25 +92,25 @@ pub struct TranscriptSet {
     pub confirmations: Vec<SetConfirmation>,
 }
 
-/// What a recovery went on from, and who allowed it.
+/// What a recovery started from, and who authorised it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RecoveryRecord {
     /// SHA-256 of the backup.
     pub backup: Hex<32>,
-    /// The generation of the registry in it.
+    /// The registry's generation in the backup.
     pub generation: u64,
-    /// How many master keys were opened from their escrows and found to be under their commitments.
+    /// How many master keys were opened from their escrows and matched their commitments.
     pub master_keys: u32,
-    /// How many commitments that customers had pinned were found among them.
+    /// How many of the customers' pinned commitments were found among them.
     pub pins: u32,
-    /// The last checkpoint known of the audit log that was lost: the signed note.
+    /// The last known checkpoint of the lost audit log, as a signed note.
     pub before: String,
-    /// The manifest before.
+    /// The previous manifest.
     pub predecessor: ManifestHash,
-    /// The domain set that authorised it.
+    /// The domain set that authorised the recovery.
     pub domain_set: SetId,
-    /// Whose shares opened the domain key, and who signed the manifest.
+    /// The holders whose shares opened the domain key, and who signed the manifest.
     pub authorised: Vec<Authorisation>,
     /// Each new unlock holder's confirmation that they opened their share.
     pub confirmations: Vec<SetConfirmation>,
@@ -122,13 +120,12 @@ pub struct RecoveryRecord {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Authorisation {
-    /// The holder's place in the domain set.
+    /// The holder's index in the domain set.
     pub index: ShareIndex,
-    /// The holder's name.
     pub name: Name,
 }
 
-/// One step that was done.
+/// One completed step.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct StepRecord {
@@ -136,13 +133,13 @@ pub struct StepRecord {
     pub number: u32,
     /// The step's name, such as `seal-key`.
     pub step: String,
-    /// What came of it, in words.
+    /// The step's result, in words.
     pub detail: String,
     /// When it was done, by the machine's clock.
     pub time: Timestamp,
 }
 
-/// What was done in a ceremony.
+/// The record of a ceremony.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Transcript {
@@ -150,26 +147,26 @@ pub struct Transcript {
     pub ceremony: CeremonyKind,
     pub tool: String,
     pub authority: Name,
-    /// The hash of its genesis manifest.
+    /// The hash of the D-TA's genesis manifest.
     pub authority_id: AuthorityId,
     /// SHA-256 of the plan file.
     pub plan: Hex<32>,
-    /// The approvals that counted, as they were given; empty when the plan names no approvers.
+    /// The valid approvals, as received. Empty when the plan names no approvers.
     pub approvals: Vec<SignedApproval>,
     /// The suites that the plan allows.
     pub suites: Vec<String>,
-    /// The manifest that came of it.
+    /// The resulting manifest.
     pub manifest_hash: ManifestHash,
     /// The set that was dealt.
     pub set_id: SetId,
     pub epoch: Epoch,
-    /// How many shares open.
+    /// How many shares open the set.
     pub m: u8,
     pub n: u8,
     pub token: TranscriptToken,
     /// Who took part, in the order of the roster.
     pub present: Vec<Attendance>,
-    /// The sets beside the unlock set; absent where there are none.
+    /// The sets other than the unlock set. Absent if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub sets: Vec<TranscriptSet>,
     /// Present only for a recovery.
@@ -192,7 +189,7 @@ pub trait Account: Serialize + DeserializeOwned {
     fn node(&self) -> &Name;
 }
 
-/// A transcript with the signature of the node key.
+/// A transcript signed by the node key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, bound(deserialize = "T: DeserializeOwned"))]
 pub struct Signed<T> {
@@ -201,10 +198,10 @@ pub struct Signed<T> {
     pub signature: Hex<64>,
 }
 
-/// The transcript of a founding, a rehearsal or a recovery, signed.
+/// The signed transcript of a founding, a rehearsal or a recovery.
 pub type SignedTranscript = Signed<Transcript>;
 
-/// Bytes that are no transcript.
+/// The input is not a valid transcript.
 #[derive(Debug, thiserror::Error)]
 #[error("not a ceremony transcript")]
 pub struct BadTranscript(#[from] serde_json::Error);
@@ -219,7 +216,7 @@ impl From<PlannedChange> for CeremonyKind {
 }
 
 impl CeremonyKind {
-    /// Which ceremony a transcript says it is of, whatever else is in it.
+    /// Reads only which kind of ceremony a transcript claims to record.
     pub fn of_transcript(bytes: &[u8]) -> Result<Self, BadTranscript> {
         #[derive(Deserialize)]
         struct Outer {
@@ -245,7 +242,7 @@ impl Account for Transcript {
 }
 
 impl<T: Account> Signed<T> {
-    /// Reads a transcript of this kind. Its signature is for [`Signed::is_signed_by`].
+    /// Parses a transcript of this kind. Check its signature with [`Signed::is_signed_by`].
     pub fn parse(bytes: &[u8]) -> Result<Self, BadTranscript> {
         Ok(serde_json::from_slice(bytes)?)
     }
@@ -258,7 +255,7 @@ impl<T: Account> Signed<T> {
         bytes
     }
 
-    /// SHA-256 of what the node key signed: the transcript's name in the audit log.
+    /// SHA-256 of what the node key signed. It identifies the transcript in the audit log.
     #[must_use]
     pub fn hash(&self) -> Hex<32> {
         base::sha256(&self.transcript.signed_bytes())
@@ -273,11 +270,11 @@ impl<T: Account> Signed<T> {
     }
 }
 
-/// What to say of steps that are recorded in an order that their times deny.
+/// A note to show if the steps' times go backwards.
 pub(crate) fn clock_note(steps: &[StepRecord]) -> Option<String> {
     let back = |pair: &[StepRecord]| pair[1].time < pair[0].time;
     steps.windows(2).any(back).then(|| {
-        "note: the machine's clock was set back during the ceremony; the order of the steps is that of their numbers"
+        "note: the machine's clock was set back during the ceremony; the step numbers give the true order"
             .to_owned()
     })
 }

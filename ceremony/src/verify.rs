@@ -27,7 +27,7 @@ use crate::init;
 use crate::plan::Plan;
 use crate::transcript::{CeremonyKind, SignedTranscript, Transcript, TranscriptSet, clock_note};
 
-/// What is compared.
+/// The documents to compare.
 #[derive(Clone, Copy, Debug)]
 pub struct FoundingPapers<'a> {
     /// `transcript.json`.
@@ -35,15 +35,15 @@ pub struct FoundingPapers<'a> {
     /// `manifest.json`, the genesis.
     pub manifest: &'a SignedManifest,
     pub plan: &'a Plan,
-    /// `authority.vkey`, where there is one.
+    /// `authority.vkey`, if supplied.
     pub verifier: Option<&'a VerifierKey>,
 }
 
-/// What was proven, in the order of proving; a sentence each.
+/// The facts proven, in order, one sentence each.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Proven(pub Vec<String>);
 
-/// Checks the papers.
+/// Verifies the documents of a founding.
 ///
 /// # Errors
 /// [`Misfit`]: the first thing that does not fit.
@@ -64,7 +64,7 @@ pub fn verify(papers: FoundingPapers<'_>) -> Result<Proven, Misfit> {
     check_verifier(papers.verifier, chain.authority_id(), node)?;
     let mut proven = vec![
         format!(
-            "the manifest is the genesis of {} and signed by {}",
+            "the manifest is the genesis of {} and is signed by {}",
             transcript.authority,
             names(&transcript.present)
         ),
@@ -72,15 +72,15 @@ pub fn verify(papers: FoundingPapers<'_>) -> Result<Proven, Misfit> {
         of_this_plan(transcript),
         approvals,
         format!(
-            "it has every step of a ceremony for this plan, {} in all, by {}",
+            "it records every step of a ceremony for this plan, {} in all, run by {}",
             transcript.steps.len(),
             transcript.tool
         ),
     ];
-    // Behind the holders of the unlock set.
+    // Insert them after the line about the unlock holders.
     proven.splice(1..1, further);
     if papers.verifier.is_some() {
-        proven.push("authority.vkey is the node key of the manifest".to_owned());
+        proven.push("authority.vkey matches the manifest's node key".to_owned());
     }
     proven.extend(clock_note(&transcript.steps));
     Ok(Proven(proven))
@@ -119,7 +119,7 @@ fn check_further_set(
     plan: &Plan,
 ) -> Result<String, Misfit> {
     let (kind, the) = (recorded.set, "the manifest");
-    // Both were found to have this set.
+    // Earlier checks showed that both have this set.
     let (Some(set), Some(planned)) = (chain.genesis().set(kind), plan.set(kind)) else {
         return Err(Misfit::Confirmation(kind));
     };
@@ -135,7 +135,7 @@ fn check_further_set(
         return Err(Misfit::Confirmation(kind));
     }
     Ok(format!(
-        "the {kind} set is {}, and each of its holders has signed that their share opened: {}",
+        "the {kind} set is {}, and each of its holders has confirmed that their share opens: {}",
         set.threshold(),
         names(&recorded.present)
     ))

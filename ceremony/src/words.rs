@@ -1,11 +1,11 @@
-//! Hashes as words, to be read out: 32 bytes are 24 words of the English BIP-39 list, the last of which holds a checksum of
-//! eight bits.
+//! Hashes as words to read out. 32 bytes become 24 words from the English BIP-39 list. The last word includes an
+//! eight-bit checksum.
 //!
-//! For public hashes alone: nothing here is wiped from memory.
+//! Use this only for public hashes: nothing here is wiped from memory.
 
 use bip39::{Error, Language, Mnemonic};
 
-/// What a script shows where the ceremony will show a fact.
+/// A script's placeholder for a value known only during the ceremony.
 pub(crate) const BLANK: &str = "................";
 
 /// How many words a hash has.
@@ -17,18 +17,18 @@ const WORDS_A_LINE: usize = 6;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum BadWords {
-    /// Not as many words as a hash has.
-    #[error("{0} words; a hash of 32 bytes has {WORDS}")]
+    /// The wrong number of words.
+    #[error("found {0} words, but a 32-byte hash has {WORDS}")]
     Count(usize),
     #[error("word {number} ({word}) is not on the BIP-39 list")]
     Unknown {
-        /// Its place, from 1.
+        /// The word's position, from 1.
         number: usize,
         word: String,
     },
-    /// All words are on the list, and they do not belong together.
+    /// All words are on the list, but the checksum is wrong.
     #[error(
-        "every word is on the list, but the checksum is wrong: a word was misheard or two changed places"
+        "every word is on the list, but the checksum is wrong: a word was misheard or two were swapped"
     )]
     Checksum,
 }
@@ -61,7 +61,7 @@ pub fn lines_of_hash(hash: &[u8; 32]) -> Vec<String> {
         .collect()
 }
 
-/// The words of a text, without the numbers and signs between them.
+/// The words of a text, without the numbers and punctuation between them.
 pub(crate) fn split(text: &str) -> impl Iterator<Item = &str> {
     let pieces = text.split(|c: char| !c.is_alphanumeric());
     pieces
@@ -69,7 +69,7 @@ pub(crate) fn split(text: &str) -> impl Iterator<Item = &str> {
         .filter(|word| !word.is_empty())
 }
 
-/// The place of a word in the list, in any case. Four letters are enough: no two words begin with the same four.
+/// A word's position in the list, ignoring case. Four letters are enough: no two words begin with the same four.
 pub(crate) fn number_of(word: &str) -> Option<u16> {
     let word = word.to_lowercase();
     let list = Language::English.word_list();

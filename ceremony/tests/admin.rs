@@ -210,7 +210,7 @@ fn a_so_pin_changed_by_other_means_is_found_out_with_one_try_and_nothing_is_deal
 fn what_was_interrupted_is_refused_for_use_and_finished_with_the_shares_of_both_sets() {
     let mut room = Room::new();
     room.renew(&["ann", "bea"], "two").unwrap();
-    // As if the disk had not learnt of it.
+    // Simulate a disk that missed the change.
     room.forget_on_disk(1);
     let error = room.renew(&["ann", "bea"], "three").unwrap_err();
     assert!(matches!(error, AdminError::Unsettled { .. }), "{error}");
@@ -224,7 +224,7 @@ fn what_was_interrupted_is_refused_for_use_and_finished_with_the_shares_of_both_
     assert_eq!(room.in_force(), 2);
     assert!(room.finish(&["ann", "bea"], &["two"]).unwrap().is_empty());
 
-    // As if the change itself had never happened: both sets' shares are needed.
+    // Simulate a PIN change that never happened: both sets' shares are needed.
     room.renew(&["ann", "bea"], "three").unwrap();
     room.put_back(2, "two");
     let error = room.finish(&["ann", "bea"], &["three"]).unwrap_err();
@@ -264,7 +264,7 @@ fn one_set_serves_two_hsms_each_with_a_pin_of_its_own() {
     let mut room = Room::new();
     let second = SoftHsm::start();
     room.renew(&["ann", "bea"], "two").unwrap();
-    // New to the D-TA, it has the SO PIN that it was made with.
+    // An HSM that is new to the D-TA still has its initial SO PIN.
     let taken_in = room.take_in(&second, &["ann", "bea"], "two").unwrap();
     assert_eq!(taken_in.len(), 1);
     let mut officer = second.officer();
@@ -301,13 +301,13 @@ fn notes_that_somebody_destroyed_on_the_token_do_not_ask_for_shares_that_are_gon
     room.finish(&["ann", "bea"], &["dta"]).unwrap();
     assert_eq!(room.in_force(), 1);
 
-    // The disk knows which set is in force.
+    // The disk records which set is current.
     room.renew(&["ann", "bea"], "two").unwrap();
     room.spoil_notes();
     room.finish(&["ann", "bea"], &["two"]).unwrap();
     assert_eq!(room.in_force(), 2);
 
-    // Nobody does.
+    // Nothing records the current set.
     room.spoil_notes();
     room.forget_hsms_on_disk();
     room.finish(&["ann", "bea"], &["two"]).unwrap();
@@ -382,10 +382,10 @@ fn an_unlock_set_of_people_who_have_the_so_pin_is_refused_and_of_an_hsm_that_was
     room.renew_to(2, &[ann, bea], "two").unwrap();
     assert!(refused(["ann", "bea"]).unwrap_err().contains("admin set 2"));
     refused(["bea", "cleo"]).unwrap();
-    // An HSM that was away has the SO PIN of set 1 still.
+    // An HSM that was unreachable still has the SO PIN of set 1.
     room.forget_on_disk(1);
     assert_eq!(refused(["bea", "cleo"]).unwrap_err(), of_set_one);
-    // Nor is it known of one of which nothing is noted, as after a restore.
+    // The SO PIN is also unknown for an HSM with no record, as after a restore.
     room.forget_hsms_on_disk();
     assert_eq!(refused(["bea", "cleo"]).unwrap_err(), of_set_one);
 }
@@ -412,7 +412,7 @@ fn who_holds_the_so_pin_now_approves_only_if_the_plan_says_so() {
     let cleo = "cleo is an approver of this plan and a holder of the admin set in force";
     assert_eq!(approved_by(["uma", "cleo"], false).unwrap_err(), cleo);
     approved_by(["uma", "cleo"], true).unwrap();
-    // Another set has it now, of which no manifest knows.
+    // The SO PIN now belongs to another set, which no manifest lists.
     let (ann, bea) = (room.machine.key("ann"), room.machine.key("bea"));
     room.renew_to(2, &[ann, bea], "two").unwrap();
     approved_by(["uma", "cleo"], false).unwrap();

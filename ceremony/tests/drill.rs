@@ -1,4 +1,4 @@
-//! The drill of the domain set: what is proven, what is refused, and what a report must say to count.
+//! The domain drill: what it proves, what it refuses, and what makes a report valid.
 #![allow(clippy::unwrap_used)]
 
 mod machine;
@@ -90,7 +90,7 @@ impl Founded {
         &self.chain.current().domain.as_ref().unwrap().set
     }
 
-    /// A drill to which these holders bring their shares of a set, and what became of each.
+    /// Runs a drill with these holders' shares of a set. Also returns the verdict on each share.
     fn held(&self, names: &[&str], set: &SetDescription) -> (DomainDrill<'_>, Vec<Judgement>) {
         let mut drill = DomainDrill::begin(&self.backup).unwrap();
         let offer = |name: &&str| {

@@ -1,4 +1,4 @@
-//! The founding ceremony on SoftHSM2: what it makes, and what it refuses from the start.
+//! The founding ceremony on SoftHSM2: what it creates, and what it refuses before it starts.
 #![allow(clippy::unwrap_used)]
 
 mod machine;
@@ -49,7 +49,7 @@ fn a_two_of_three_ceremony_makes_a_d_ta_that_any_two_holders_open() {
     assert!(state.unlock(&key).is_ok());
     assert!(state.log_key(&key).is_ok());
 
-    // The token knows which manifest is in force, and its key is the node of the manifest.
+    // The token records the current manifest, and holds that manifest's node key.
     let client = machine.hsm.client();
     let anchor = client
         .get_data(&AnchorObject::label(&report.authority_id))
@@ -185,7 +185,7 @@ fn a_second_run_into_the_same_directories_is_refused_and_changes_nothing() {
         before
     );
     assert!(report.shares.iter().all(|path| path.exists()));
-    // Nor into an output directory of another ceremony.
+    // It also refuses another ceremony's output directory.
     fs::rename(machine.path("a-out"), machine.path("b-out")).unwrap();
     assert!(matches!(
         machine.run("b").unwrap_err().error(),

@@ -1,4 +1,4 @@
-//! The founding ceremony on SoftHSM2: what goes wrong half way, and what is left then.
+//! The founding ceremony on SoftHSM2: failures half way through, and what they leave behind.
 #![allow(clippy::unwrap_used)]
 
 mod machine;
@@ -127,7 +127,7 @@ fn an_hsm_that_dies_half_way_is_named_and_what_is_left_on_it_too() {
     machine.run("b").unwrap();
 }
 
-/// Kills its own process at a step: a desk for the test below.
+/// A desk that kills its own process at a given step, for the test below.
 struct Deadly {
     keys: KeysAtHand<fn() -> Timestamp>,
     at: u32,
@@ -156,7 +156,7 @@ const KILL_AT: &str = "DTA_CEREMONY_TEST_KILL_AT";
 const KILL_IN: &str = "DTA_CEREMONY_TEST_KILL_IN";
 const KILL_SOCKET: &str = "DTA_CEREMONY_TEST_KILL_SOCKET";
 
-/// Not a test of its own: the process that the next test kills.
+/// Not a real test: the process that the next test kills.
 #[test]
 fn a_ceremony_to_be_killed() {
     let Some(at) = std::env::var_os(KILL_AT) else {
@@ -215,7 +215,7 @@ fn killed_at_any_step_there_is_no_d_ta_or_a_whole_one_and_a_fresh_run_works() {
                 assert_ne!(at, LAST);
             }
         }
-        // The same directories: refused as soon as they hold anything, untouched otherwise.
+        // Reusing the directories is refused if they contain anything. Otherwise they are untouched.
         let (hsm, out) = (machine.hsm.client(), dir.path().join("a-out"));
         let init = Init {
             plan: &machine.plan,
@@ -235,7 +235,7 @@ fn killed_at_any_step_there_is_no_d_ta_or_a_whole_one_and_a_fresh_run_works() {
         if at < first_share_written {
             again.unwrap();
         } else {
-            // Leftovers may go; a D-TA that exists is looked at before anything is removed.
+            // Leftovers may be removed, but an existing D-TA must be inspected first.
             let expected = match at {
                 LAST => "dta ceremony admin status",
                 _ => "killed half way",

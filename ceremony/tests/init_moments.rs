@@ -41,7 +41,7 @@ fn passphrase() -> Passphrase {
     Passphrase::entered("a passphrase for tests".into()).unwrap()
 }
 
-/// Not a test of its own: the process that the tests below break. The directory holds the plan and the holders' keys.
+/// Not a real test: the process that the tests below break. The directory contains the plan and the holders' keys.
 #[test]
 fn a_ceremony_in_a_process_of_its_own() {
     let Some(directory) = std::env::var_os(DIRECTORY).map(PathBuf::from) else {
@@ -115,7 +115,8 @@ impl Place {
         command
     }
 
-    /// What there is after an attempt: `true` for a D-TA that its two holders and the HSM open, `false` for none at all.
+    /// The outcome of an attempt: `true` if its two holders and the HSM open the D-TA, `false` if there is no D-TA at
+    /// all.
     #[track_caller]
     fn is_founded(&self, directory: &Path) -> bool {
         let state = match StateDir::open(&directory.join("state")) {
@@ -200,7 +201,7 @@ fn a_disk_that_is_full_at_any_write_leaves_no_d_ta_and_says_so() {
         let (directory, ran, _) = full(at);
         let said = String::from_utf8_lossy(&ran.stdout).into_owned();
         if ran.status.success() {
-            // What no longer counts may be lost: SQLite checkpoints its journal when it closes.
+            // A write that no longer matters may fail: SQLite checkpoints its journal when it closes.
             assert!(place.is_founded(directory.path()), "write {at}: {said}");
             continue;
         }
@@ -234,7 +235,7 @@ fn shim() -> &'static Path {
     })
 }
 
-/// A desk that takes the HSM away when a step is done.
+/// A desk that disconnects the HSM after a given step.
 struct Unplugging<F> {
     keys: KeysAtHand<fn() -> Timestamp>,
     at: u32,
@@ -305,7 +306,7 @@ fn the_hsm_lost_after_any_step_leaves_no_d_ta_and_the_next_run_works() {
                 assert!(named, "step {at}: {failure}");
                 assert!(!place.is_founded(directory.path()), "step {at}");
                 assert!(!directory.path().join("state").exists(), "step {at}");
-                // What could not be taken off the token is named.
+                // The failure lists what could not be removed from the token.
                 let left = failure
                     .aftermath()
                     .iter()

@@ -161,7 +161,7 @@ fn a_plan_that_does_not_fit_the_backup_is_refused_before_anything_is_asked() {
     let lost = Lost::new();
     let refused = |plan: &plan::Plan| {
         let failure = lost.recover_with("b", &mut lost.desk(&[]), |order| {
-            // A plan outlives the order in every test.
+            // Leak the plan, so that it outlives the order in every test.
             order.plan = Box::leak(Box::new(plan.clone()));
         });
         let failure = failure.unwrap_err();
@@ -211,12 +211,12 @@ fn a_token_on_which_the_d_ta_lives_by_a_change_that_the_backup_does_not_know_is_
     // It was added after the backup.
     let said = format!("token {serial} belongs to this D-TA: it knows a manifest, of epoch");
     assert!(refused(&anchor(1)).starts_with(&format!("{said} 1, ")));
-    // And there was a reshare after that, which moved its anchor.
+    // A later reshare then moved its anchor.
     let node = node_name(&authority, &serial.parse().unwrap()).unwrap();
     client.create_node_key(node.as_str()).unwrap();
     assert!(refused(&anchor(2)).starts_with(&format!("{said} 2, ")));
     assert!(refused("?").contains("cannot be used"));
-    // What a recovery leaves that was cut short is in nobody's way.
+    // The leftovers of an interrupted recovery do not block the next one.
     client.destroy_key(node.as_str()).unwrap();
     client.put_data(&label, anchor(2).as_bytes()).unwrap();
     lost.recover("b").unwrap();
@@ -478,7 +478,7 @@ fn nothing_is_recovered_over_anything() {
 }
 
 thread_local! {
-    /// After which step the process `dta hsm` is killed, and its id.
+    /// The step after which to kill `dta hsm`, and its process id.
     static UNPLUG: Cell<(u32, u32)> = const { Cell::new((0, 0)) };
 }
 

@@ -16,7 +16,7 @@ use quorum::{Collector, ManifestChain, SetKind, SignedManifest, Threshold};
 
 hsm::enable_test_server!();
 
-/// Anna is in the unlock and in the domain set.
+/// Anna is in both the unlock set and the domain set.
 fn machine() -> Machine {
     Machine::with_sets(
         (2, &["anna", "bert", "cleo"]),

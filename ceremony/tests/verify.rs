@@ -1,4 +1,4 @@
-//! Verifying and rehearsing ceremonies on SoftHSM2: what fits, and the first thing that does not.
+//! Verifying and rehearsing ceremonies on SoftHSM2: documents that match, and the first mismatch in those that do not.
 #![allow(clippy::unwrap_used)]
 
 mod machine;
@@ -52,7 +52,7 @@ impl Held {
         })
     }
 
-    /// What is said of a transcript that was changed and signed again by the right node key.
+    /// The error for a transcript that was changed and then re-signed with the right node key.
     fn misfit(&self, change: impl FnOnce(&mut Transcript)) -> String {
         let mut changed = self.transcript.clone();
         change(&mut changed.transcript);
@@ -168,7 +168,7 @@ fn a_rehearsal_needs_neither_the_plans_token_nor_its_holders() {
         hsm: &client,
         directory: directory.path(),
         keys: machine.keys().into_iter().take(1).collect(),
-        // The last holders open the drill: one copy of theirs is on paper.
+        // The drill uses the last holders, and one of their copies is on paper.
         practice: None,
         papers: vec![CopyName {
             holder: "holder-3".parse().unwrap(),

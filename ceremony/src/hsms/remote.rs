@@ -1,11 +1,11 @@
-//! A holder's answer to a change of HSMs, as it travels to the authority.
+//! A remote holder's answer to an HSM change.
 //!
 //! ```text
 //! answer  {"session":"32 hex","signature":MANIFEST SIGNATURE,"v":1}
 //! ```
 //!
-//! Canonical JSON in [armour](Armoured), and public. The signature is over the hash of the proposed manifest, so it is worth
-//! nothing for another one.
+//! The answer is public: canonical JSON in [armour](Armoured). The signature covers the hash of the proposed manifest,
+//! so it is useless for any other.
 
 use base::json;
 use quorum::{ManifestSignature, Version1};
@@ -24,13 +24,13 @@ pub struct HsmAnswer {
     pub signature: ManifestSignature,
 }
 
-/// Why a text is no such answer.
+/// Why a text is not a valid answer to an HSM change.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum HsmAnswerFault {
     #[error(transparent)]
     Armour(#[from] ArmourError),
-    #[error("not an answer to a change of HSMs")]
+    #[error("not an answer to an HSM change")]
     NotJson(#[from] serde_json::Error),
 }
 
@@ -39,19 +39,19 @@ impl HsmAnswerFault {
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
             Self::Armour(error) => error.remedy(),
-            Self::NotJson(_) => Some("use the version of dta that the authority runs"),
+            Self::NotJson(_) => Some("use the same version of dta as the authority"),
         }
     }
 }
 
 impl HsmAnswer {
-    /// The answer as text to carry over any channel.
+    /// The answer as text that can be sent over any channel.
     #[must_use]
     pub fn to_armour(&self) -> String {
         Armoured::HsmAnswer.write(&json::canonical(self))
     }
 
-    /// Reads an answer out of a text. Its signature is for the authority to check.
+    /// Extracts an answer from a text. The authority checks its signature later.
     pub fn from_armour(text: &[u8]) -> Result<Self, HsmAnswerFault> {
         Ok(serde_json::from_slice(&Armoured::HsmAnswer.read(text)?)?)
     }

@@ -9,18 +9,18 @@ use crate::plan::{HsmPlan, PlannedChange};
 use crate::reshare::Minutes;
 use crate::transcript::TranscriptToken;
 
-/// A step that is done, with the facts that were not known before.
+/// A completed step, with the facts that it established.
 #[derive(Clone, Copy)]
 pub enum HsmStep<'a> {
-    /// The plan was read, has no mistakes and succeeds the manifest in force.
+    /// The plan was read. It is valid and succeeds the current manifest.
     Plan,
     /// The approvers' signatures on the plan were checked.
     Approvals { names: &'a dyn Display },
     Token {
-        /// How it describes itself.
+        /// The token's description of itself.
         token: &'a TranscriptToken,
     },
-    /// Seal key and node key were made on the HSM that comes.
+    /// The seal key and node key were created on the new HSM.
     Keys {
         /// The label of the seal key.
         key: &'a dyn Display,
@@ -29,19 +29,19 @@ pub enum HsmStep<'a> {
     /// The successor manifest was written.
     Manifest {
         hash: &'a dyn Display,
-        /// The hash of the manifest in force.
+        /// The hash of the current manifest.
         predecessor: &'a dyn Display,
     },
-    /// A holder signed it.
+    /// A holder signed the manifest.
     Signature { name: &'a dyn Display },
-    /// The HSM that comes signed it with the node key that the holders have signed.
+    /// The new HSM signed the manifest with the node key that the holders approved.
     Proof { node: &'a dyn Display },
-    /// The HSM's half of the lock was wrapped once more.
+    /// The HSM's half of the lock was wrapped for the new HSM.
     KHsm,
 }
 
 impl HsmStep<'_> {
-    /// Its name in a transcript.
+    /// The step's name in a transcript.
     #[must_use]
     pub fn name(&self) -> &'static str {
         match self {
@@ -81,12 +81,12 @@ impl HsmStep<'_> {
         }
     }
 
-    /// Writes it down.
+    /// Records the step in the minutes.
     pub fn note(&self, minutes: &mut Minutes, plan: &HsmPlan, time: Timestamp) {
         minutes.write(self.name(), self.line(plan), time);
     }
 
-    /// The names of all steps, in order, of a change that so many holders signed.
+    /// The names of all steps, in order, for a change with this number of signatures.
     pub(crate) fn names(plan: &HsmPlan, reached: bool, signatures: usize) -> Vec<&'static str> {
         let comes = plan.change == PlannedChange::Add;
         let mut names = vec!["plan"];

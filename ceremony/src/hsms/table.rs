@@ -6,14 +6,14 @@ use std::fmt::Display;
 use crate::plan::HsmPlan;
 use crate::words::BLANK;
 
-/// A step that is done.
+/// A completed step.
 #[derive(Clone, Copy)]
 pub enum HsmTableStep<'a> {
-    /// The authority has opened what the plan says.
+    /// The authority has opened the planned change.
     Plan,
     /// A holder has signed.
     Signature { name: &'a dyn Display },
-    /// Nobody is missing.
+    /// Enough holders have signed.
     Commit,
 }
 
@@ -27,7 +27,7 @@ impl HsmTableStep<'_> {
         }
     }
 
-    /// The line that the screen shows when it is done.
+    /// The line that the screen shows after this step.
     #[must_use]
     pub fn line(&self, plan: &HsmPlan) -> String {
         match self {
@@ -36,17 +36,17 @@ impl HsmTableStep<'_> {
                 plan.change, plan.token.serial, plan.token.label, plan.hash
             ),
             Self::Signature { name } => format!("{name} has signed the new manifest"),
-            Self::Commit => "everybody who is needed has signed".to_owned(),
+            Self::Commit => "enough holders have signed".to_owned(),
         }
     }
 
-    /// How many there are with so many holders at the terminal.
+    /// The number of steps with this many holders at the terminal.
     #[must_use]
     pub fn count(holders: usize) -> usize {
         2 + holders
     }
 
-    /// All of them for so many holders, in order, with blanks for what only the ceremony will know.
+    /// All steps for this many holders, in order, with blanks for values known only during the ceremony.
     #[must_use]
     pub fn sequence(holders: usize) -> Vec<Self> {
         let mut steps = vec![Self::Plan];

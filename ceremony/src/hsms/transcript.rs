@@ -1,9 +1,11 @@
-//! The transcript of a change of HSMs: what was done, when, with what and by whom, signed by the node key.
+//! The transcript of an HSM change: what was done, when, with what and by whom. The node key signs it.
 //!
-//! Canonical JSON `{"signature":"128 hex digits","transcript":{...}}`; the signature is over the line
-//! `dta hsm transcript v1\n` and the canonical JSON of `transcript`. It is closed before anything is committed, so that the
-//! state directory and the log's entry `hsm-added` or `hsm-removed` can carry it. The keys of an HSM that goes are destroyed only
-//! afterwards: the entry `seal-key-destroyed` says when.
+//! The format is canonical JSON: `{"signature":"128 hex digits","transcript":{...}}`. The signature covers the line
+//! `dta hsm transcript v1\n` and the canonical JSON of `transcript`.
+//!
+//! The transcript is closed before anything is committed, so that the state directory and the log entry `hsm-added` or
+//! `hsm-removed` can include it. A removed HSM's keys are destroyed only afterwards. The entry `seal-key-destroyed`
+//! records when.
 
 use base::{Hex, json};
 use quorum::{
@@ -18,10 +20,10 @@ use crate::reshare::{Consenting, Minutes};
 use crate::session::SessionId;
 use crate::transcript::{Account, CeremonyKind, Signed, StepRecord, TranscriptToken};
 
-/// What the node key's signature on such a transcript is for.
+/// The domain separator for the node key's signature on this transcript.
 pub const HSM_TRANSCRIPT: Purpose = Purpose::new("dta hsm transcript v1");
 
-/// What was done when an HSM came or went.
+/// The record of adding or removing an HSM.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct HsmTranscript {
@@ -30,27 +32,27 @@ pub struct HsmTranscript {
     pub ceremony: CeremonyKind,
     pub tool: String,
     pub authority: Name,
-    /// The hash of its genesis manifest.
+    /// The hash of the D-TA's genesis manifest.
     pub authority_id: AuthorityId,
-    /// The session that asked.
+    /// The session for this change.
     pub session: SessionId,
     /// SHA-256 of the plan file.
     pub plan: Hex<32>,
-    /// The approvals that counted, as they were given; empty when the plan names no approvers.
+    /// The valid approvals, as received. Empty when the plan names no approvers.
     pub approvals: Vec<SignedApproval>,
-    /// The manifest that was in force.
+    /// The previous manifest.
     pub predecessor: ManifestHash,
-    /// The manifest that came of it.
+    /// The resulting manifest.
     pub manifest_hash: ManifestHash,
-    /// The HSM that came or went, and its seal key.
+    /// The HSM that was added or removed, and its seal key.
     pub hsm: HsmKey,
     pub hsm_node: NodeKey,
-    /// How its token described itself; absent when an HSM went that was not reached.
+    /// The token's description of itself. Absent when an unreachable HSM was removed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token: Option<TranscriptToken>,
     /// The holders who signed the manifest.
     pub signed: Vec<Consenting>,
-    /// The numeric user id that asked for it.
+    /// The numeric user id of the operator who requested the change.
     pub operator: u32,
     /// Every step, in order.
     pub steps: Vec<StepRecord>,
@@ -58,24 +60,24 @@ pub struct HsmTranscript {
     pub node: Name,
 }
 
-/// The transcript of a change of HSMs, signed.
+/// The signed transcript of an HSM change.
 pub type SignedHsmTranscript = Signed<HsmTranscript>;
 
-/// What a transcript is written from.
+/// The inputs for a transcript.
 #[derive(Clone, Copy, Debug)]
 pub struct HsmRecord<'a> {
     pub plan: &'a HsmPlan,
     pub approved: &'a Approved,
-    /// The manifests with the one that is about to be in force.
+    /// The manifest chain, including the manifest about to take effect.
     pub chain: &'a ManifestChain,
     pub change: HsmChange<'a>,
-    /// How the token described itself, if it was reached.
+    /// The token's description of itself, if it was reachable.
     pub token: Option<&'a TranscriptToken>,
-    /// The session that asked.
+    /// The session for this change.
     pub session: SessionId,
     /// Every step.
     pub minutes: &'a Minutes,
-    /// Who asked for it.
+    /// The operator who requested the change.
     pub operator: u32,
     pub tool: &'a str,
     /// The node that signs.
@@ -83,7 +85,7 @@ pub struct HsmRecord<'a> {
 }
 
 impl HsmTranscript {
-    /// Writes down what is about to be committed.
+    /// Records the change that is about to be committed.
     #[must_use]
     pub fn write(record: HsmRecord<'_>) -> Self {
         let HsmRecord {

@@ -16,23 +16,23 @@ use crate::plan::{Plan, PlannedHolder, SetPlan};
 #[serde(deny_unknown_fields)]
 pub struct SetChange {
     pub set: SetKind,
-    /// M and N until now; absent where there was no such set.
+    /// M and N before the change. Absent if the set did not exist.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub before: Option<Size>,
-    /// M and N from now on.
+    /// M and N after the change.
     pub after: Size,
-    /// Who is in the new roster only, in its order.
+    /// The holders who are only in the new roster, in its order.
     pub joining: Vec<Name>,
     /// The holders who are only in the old roster, in its order. A holder with the same name but a new key both leaves
     /// and joins.
     pub leaving: Vec<Name>,
 }
 
-/// M of N as a transcript has them.
+/// M of N as a transcript records them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Size {
-    /// How many shares open.
+    /// How many shares open the set.
     pub m: u8,
     pub n: u8,
 }
@@ -52,11 +52,11 @@ impl fmt::Display for Size {
     }
 }
 
-/// What tells one holder from another.
+/// What identifies a holder.
 type Person = (Name, HolderKey);
 
 impl SetChange {
-    /// What `plan` would change of the sets in force: those that it deals.
+    /// How `plan` would change each set that it deals.
     #[must_use]
     pub fn planned(plan: &Plan, in_force: &Manifest) -> Vec<Self> {
         let person = |holder: &PlannedHolder| (holder.name.to_name(), holder.sign_key);
@@ -67,7 +67,7 @@ impl SetChange {
         plan.sets().map(change).collect()
     }
 
-    /// What `after` has changed of the sets of the manifest before it.
+    /// How the sets changed from `before` to `after`.
     #[must_use]
     pub fn between(before: &Manifest, after: &Manifest) -> Vec<Self> {
         let sets = dealt(after, before).into_iter();
@@ -97,18 +97,18 @@ impl SetChange {
     }
 }
 
-/// `unlock set: 2 of 3 instead of 3 of 5; comes: dave; goes: bob, carol, erin`.
+/// `unlock set: 2 of 3 instead of 3 of 5; joining: dave; leaving: bob, carol, erin`.
 impl fmt::Display for SetChange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (set, after) = (self.set, self.after);
         match self.before {
-            None => write!(f, "{set} set: {after}, and there was none")?,
+            None => write!(f, "{set} set: {after}, newly created")?,
             Some(before) if before == after => write!(f, "{set} set: {after} as before")?,
             Some(before) => write!(f, "{set} set: {after} instead of {before}")?,
         }
         let comes = names(&self.joining, &self.leaving, "new");
         let goes = names(&self.leaving, &self.joining, "old");
-        write!(f, "; comes: {comes}; goes: {goes}")
+        write!(f, "; joining: {comes}; leaving: {goes}")
     }
 }
 

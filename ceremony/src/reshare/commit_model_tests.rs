@@ -8,25 +8,25 @@
 
 use stateright::{Checker, Model, Property};
 
-/// How often it is tried; each attempt makes a seal key of its own for the next epoch.
+/// The number of attempts. Each one creates its own seal key for the next epoch.
 const ATTEMPTS: u8 = 2;
 
-/// A seal key: 0 is that of the old epoch, the others are of the attempts.
+/// A seal key: 0 is the old epoch's, and the others belong to the attempts.
 type Key = u8;
 
-/// HSMs at most; where there is one, what belongs to the other stays as it was.
+/// The maximum number of HSMs. With only one, the other's state never changes.
 const HSMS: usize = 2;
 
-/// What is on a token, and what the log says of it.
+/// A token's contents, and what the log records about it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Token {
-    /// Which seal keys are on it, a bit each.
+    /// The seal keys on the token, one bit each.
     keys: u8,
-    /// The key that the note on it names.
+    /// The key named in the token's note.
     noted: Option<Key>,
-    /// The newest manifest that it has seen.
+    /// The newest manifest that the token has seen.
     anchor: Key,
-    /// Destructions on it that the log has, a bit each.
+    /// The keys whose destruction on this token is logged, one bit each.
     logged: u8,
 }
 
@@ -35,26 +35,26 @@ struct Durable {
     /// Which seal key the manifest on the disk names: 0 the old one, or the attempt that was committed.
     disk: Key,
     tokens: [Token; HSMS],
-    /// The log, whose end is kept on another disk too, has the entry `reshared`.
+    /// The log contains the entry `reshared`. The log's end is also kept on another disk.
     witnessed: bool,
-    /// The newest manifest that was ever committed; not written anywhere, it is what should be in force.
+    /// The newest manifest ever committed, which should be the current one. Only the model knows it.
     newest: Key,
 }
 
-/// Where the process is.
+/// The state of the process.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Process {
     Down,
-    /// It found that the disk is older than the token.
+    /// The process found that the disk is older than the token.
     Refused,
     Up,
-    /// Opening: the next step of the preparation for this attempt, two for each HSM.
+    /// Preparing this attempt. Holds the next step; there are two for each HSM.
     Opening(Key, usize),
-    /// Everything is prepared; holders speak.
+    /// Everything is prepared, and holders are answering.
     Open(Key),
-    /// Going over: the next step after the transaction.
+    /// Switching over. Holds the next step after the transaction.
     Committed(u8),
-    /// Destroying what must not exist on this HSM, the one in use first.
+    /// Destroying obsolete keys on this HSM, starting with the HSM in use.
     Retiring(usize),
 }
 
@@ -65,31 +65,31 @@ struct State {
     /// The HSM that is in use.
     used: usize,
     attempts: u8,
-    /// Holders were told that it is done.
+    /// Holders were told that the reshare is done.
     told: bool,
-    /// An older copy of the disk, from before.
+    /// An older copy of the disk has been restored.
     backup_used: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Action {
-    /// The next step of whatever is going on.
+    /// The next step of the current operation.
     Step,
-    /// The HSM does not do the next step; the process goes on as it does then.
+    /// The HSM fails the next step, and the process handles the failure.
     HsmFails,
     /// The process is killed.
     Crash,
-    /// It is started with this HSM.
+    /// The process starts with this HSM.
     Start(usize),
     /// An operator opens a reshare.
     Open,
-    /// The holders have spoken, and it is committed.
+    /// The holders have answered, and the reshare is committed.
     Commit,
-    /// Its time is over, or somebody ends it.
+    /// The reshare expires, or somebody cancels it.
     End,
-    /// While it is down somebody puts the first disk back.
+    /// Somebody restores the original disk while the process is down.
     PutBack,
-    /// The right disk is put in place again.
+    /// Somebody puts the right disk back.
     Repair,
 }
 
@@ -98,12 +98,12 @@ struct Order {
 }
 
 impl Order {
-    /// Whether the start with this HSM refuses the disk: the token or the log has seen a later one.
+    /// Whether a start with this HSM refuses the disk, because the token or the log has seen a later one.
     fn refuses(durable: &Durable, used: usize) -> bool {
         Self::is_older(durable, used) || Self::is_contradicted(durable)
     }
 
-    /// Whether the log has seen a later disk: it has the entry `reshared`, or that a key in force was destroyed.
+    /// Whether the log has seen a later disk: it records `reshared`, or the destruction of a current key.
     fn is_contradicted(durable: &Durable) -> bool {
         let mut tokens = durable.tokens.iter();
         durable.disk == 0 && (durable.witnessed || tokens.any(|token| token.logged & 1 == 1))
@@ -129,7 +129,7 @@ impl Order {
                 token.keys &= !(1 << key);
                 return Some(next);
             }
-            // What the log does not have is owed, and so is the entry of a key that is noted.
+            // An entry is still owed for a destruction that the log lacks, and for a noted key.
             if token.logged >> key & 1 == 0 {
                 token.logged |= 1 << key;
                 return Some(next);
@@ -161,7 +161,7 @@ impl Order {
         (0..self.hsms).any(|hsm| Self::retire(durable, hsm).is_some())
     }
 
-    /// The HSM after this one, beginning with the one in use; `None` after the last.
+    /// The next HSM, counting from the one in use. `None` after the last.
     fn after(&self, state: &State, hsm: usize) -> Process {
         let next = (hsm + 1) % self.hsms;
         match next == state.used {
@@ -170,7 +170,7 @@ impl Order {
         }
     }
 
-    /// A disk that somebody put back and no process has started from.
+    /// Whether somebody rolled the disk back and no process has started from it yet.
     fn is_put_back(state: &State) -> bool {
         let stopped = matches!(state.process, Process::Down | Process::Refused);
         stopped && state.backup_used && state.durable.disk == 0
@@ -214,7 +214,7 @@ impl Model for Order {
             Process::Refused => actions.push(Action::Repair),
             Process::Up => {
                 actions.push(Action::Crash);
-                // Whatever is left, on whichever HSM, is done before another is opened.
+                // Leftovers on every HSM are cleaned up before another reshare opens.
                 if self.is_left(&state.durable) {
                     actions.push(Action::Step);
                 } else if state.durable.disk == 0 && state.attempts < ATTEMPTS {
@@ -267,7 +267,7 @@ impl Model for Order {
                 };
             }
             (Process::Opening(..), _) => next.process = Process::Retiring(last.used),
-            // Every HSM is asked once more before this.
+            // Every HSM is checked again before the commit.
             (Process::Open(key), Action::Commit) => {
                 next.durable.disk = *key;
                 next.durable.newest = *key;
@@ -280,7 +280,7 @@ impl Model for Order {
             }
             // The log needs no HSM.
             (Process::Committed(0), _) => return None,
-            // The anchor of the one in use; if it is away the others are gone to all the same.
+            // Update the anchor on the HSM in use. If it is unreachable, still go on to the others.
             (Process::Committed(_), _) => {
                 if action == Action::Step {
                     next.durable.tokens[last.used].anchor = last.durable.disk;
@@ -294,7 +294,7 @@ impl Model for Order {
                     None => next.process = self.after(last, *hsm),
                 }
             }
-            // An HSM that is away, or has seen a later disk, keeps nothing from being destroyed on another.
+            // An HSM that is unreachable, or has seen a later disk, does not stop destruction on another.
             (Process::Retiring(hsm), _) => next.process = self.after(last, *hsm),
             _ => return None,
         }
@@ -327,7 +327,7 @@ impl Model for Order {
                     let by_the_log_alone = state.process == Process::Refused
                         && !durable.witnessed
                         && !Order::is_older(durable, state.used);
-                    // A single HSM knows it as well.
+                    // With a single HSM, the token detects it too.
                     by_the_log_alone || model.hsms == 1
                 },
             ),

@@ -1,5 +1,5 @@
-//! The beginning of a reshare: a fresh split of the unlock set, and of the domain set where the plan has one, and the manifest
-//! that describes them.
+//! Starts a reshare: deals a fresh unlock set, and a domain set if the plan has one, and writes the manifest that
+//! describes them.
 
 use base::Hex;
 use quorum::{
@@ -16,18 +16,18 @@ use crate::approval::Approved;
 use crate::plan::{Plan, PlannedHolder, SetPlan};
 use crate::session::QuorumSession;
 
-/// A fresh split for the holders of a plan, before the manifest that describes it.
+/// Fresh shares for a plan's holders, before their manifest is written.
 #[derive(Debug)]
 pub struct Dealing<'a> {
     plan: &'a Plan,
     chain: &'a ManifestChain,
     epoch: Epoch,
     unlock: Split<'a>,
-    /// With the key to which every master secret will be escrowed.
+    /// The domain set, with the key that every master secret will be escrowed to.
     domain: Option<(Split<'a>, DomainPublicKey)>,
 }
 
-/// One set, dealt.
+/// One dealt set.
 #[derive(Debug)]
 struct Split<'a> {
     plan: &'a SetPlan,
@@ -36,14 +36,14 @@ struct Split<'a> {
     commitments: Commitments,
 }
 
-/// What the successor manifest says beside its set.
+/// The contents of the successor manifest other than its sets.
 #[derive(Clone, Debug)]
 pub struct Facts {
     /// The new seal key on each HSM.
     pub hsm_keys: Vec<HsmKey>,
     /// The check value of the new `k_hsm`.
     pub check_value: CheckValue,
-    /// Now.
+    /// The current time.
     pub created: Timestamp,
 }
 
@@ -51,7 +51,7 @@ impl<'a> Dealing<'a> {
     /// Splits fresh secrets as `plan` says, under fresh set ids and the next epoch.
     ///
     /// # Errors
-    /// [`ReshareError::NotApproved`] when the approvals are not enough for this very plan; [`ReshareError::LastEpoch`].
+    /// [`ReshareError::NotApproved`] when this exact plan has too few approvals; [`ReshareError::LastEpoch`].
     pub fn deal(
         plan: &'a Plan,
         approved: &Approved,
@@ -86,11 +86,11 @@ impl<'a> Dealing<'a> {
         self.epoch
     }
 
-    /// Writes the successor manifest and proposes it in `session`. `sign` makes the node key's signature (64 bytes) over the
-    /// bytes it is given; it is asked twice, for the manifest and for the proposal.
+    /// Writes the successor manifest and proposes it in `session`. `sign` returns the node key's signature (64 bytes)
+    /// over its input. It is called twice: for the manifest and for the proposal.
     ///
     /// # Errors
-    /// [`ReshareError::Set`] as the outer error; the inner one is that of `sign`.
+    /// The outer error is [`ReshareError::Set`]. The inner one comes from `sign`.
     pub fn propose<E>(
         self,
         facts: Facts,
@@ -178,7 +178,7 @@ impl<'a> Split<'a> {
         self.plan.describe(self.set_id, epoch, commitments)
     }
 
-    /// Each share with the holder whom it is for.
+    /// Pairs each share with its holder.
     fn address(self, kind: SetKind, genesis: AuthorityId, epoch: Epoch) -> Vec<Slot> {
         let (set_id, threshold) = (self.set_id, self.plan.threshold);
         let slot = |(value, planned): (ShareValue, &PlannedHolder)| {

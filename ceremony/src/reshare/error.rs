@@ -8,29 +8,29 @@ use super::sealed::CannotSeal;
 use crate::approval::NotApproved;
 use crate::session::Refused;
 
-/// Why something was not taken. What was taken before is as it was.
+/// Why a reshare refused an input. Earlier inputs are unaffected.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReshareError {
     /// There is no epoch after this one.
-    #[error("the last epoch is reached")]
+    #[error("the D-TA has reached the last possible epoch")]
     LastEpoch,
-    /// The plan was not approved by enough of those who must.
+    /// Too few approvers signed the plan.
     #[error(transparent)]
     NotApproved(#[from] NotApproved),
-    #[error("the planned set cannot be described")]
+    #[error("the planned set is not valid")]
     Set(#[from] SetError),
     #[error(transparent)]
     Refused(#[from] Refused),
     #[error("{0}")]
     Share(Verdict),
-    /// The signature over the successor is not that of the holder who sent the share.
-    #[error("the consent of {0} is not a signature over the proposed manifest")]
+    /// The holder who sent the share did not sign the successor manifest.
+    #[error("the consent of {0} is not a valid signature on the proposed manifest")]
     NotConsent(Name),
-    #[error("this is for another proposal than the open one")]
+    #[error("this answer is not for the open proposal")]
     OtherProposal,
-    /// Not signed by whom it should be.
-    #[error("this is not signed by {0}")]
+    /// The signature is not the named holder's.
+    #[error("this answer is not signed by {0}")]
     NotSigned(Name),
     #[error("there is no holder {name} with index {index}")]
     Stranger { index: ShareIndex, name: Name },
@@ -43,13 +43,13 @@ pub enum ReshareError {
     NewShare(ShareIndex),
     #[error("the new shares do not open the new set")]
     Combine(#[from] CombineError),
-    /// The plan deals no domain set, so nobody confirms a share of one.
+    /// The plan deals no domain set, so there is no domain share to confirm.
     #[error("this reshare deals no domain set")]
     NoDomainSet,
-    /// The new domain shares give another key than the manifest says.
-    #[error("the new domain shares do not give the domain key of the new manifest")]
+    /// The new domain shares combine to a different key from the manifest's.
+    #[error("the new domain shares do not match the domain key in the new manifest")]
     OtherDomainKey,
-    #[error("share {index} cannot be sealed to its holder")]
+    #[error("cannot seal share {index} to its holder")]
     Seal {
         index: ShareIndex,
         #[source]
@@ -65,17 +65,17 @@ impl ReshareError {
             Self::Refused(refused) => refused.remedy(),
             Self::Share(verdict) => verdict.remedy(),
             Self::Seal { .. } => {
-                Some("plan with the X25519 recipient that `dta holder new` makes for this holder")
+                Some("in the plan, use the X25519 recipient that `dta holder new` creates for this holder")
             }
-            Self::OtherProposal => Some("begin again with the proposal that is open now"),
+            Self::OtherProposal => Some("start again with the proposal that is open now"),
             Self::Incomplete(_) => {
-                Some("the old set is in force until it is complete; call those who are missing")
+                Some("call the missing holders; the old set stays valid until the reshare is complete")
             }
             _ => None,
         }
     }
 
-    /// The verdict in one word where an old share is refused.
+    /// The one-word verdict, if an old share was refused.
     #[must_use]
     pub fn verdict(&self) -> Option<&'static str> {
         match self {
@@ -95,7 +95,7 @@ pub struct Missing {
     pub confirmations: Vec<Name>,
     /// The holders of a new domain set who have not confirmed.
     pub domain: Vec<Name>,
-    /// How many of the new holders must confirm themselves beyond those who did, waivers or not.
+    /// How many more new holders must confirm in person, regardless of waivers.
     pub present: usize,
 }
 
@@ -107,7 +107,7 @@ impl fmt::Display for Missing {
                 1 => "1 more holder".to_owned(),
                 more => format!("{more} more holders"),
             };
-            write!(f, "; {more} of the set in force must consent")?;
+            write!(f, "; {more} of the current set must consent")?;
         }
         if !self.confirmations.is_empty() {
             let names: Vec<_> = self.confirmations.iter().map(Name::as_str).collect();
@@ -115,7 +115,7 @@ impl fmt::Display for Missing {
         } else if self.present > 0 {
             write!(
                 f,
-                "; {} more of the new holders must confirm themselves",
+                "; {} more of the new holders must confirm their own shares",
                 self.present
             )?;
         }

@@ -1,4 +1,5 @@
-//! The holders' side: examine what is proposed, sign it; open the new share, confirm it.
+//! The holders' side of a reshare. Old holders examine and sign the proposal. New holders open and confirm their
+//! shares.
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use base::seal::SealWay;
@@ -19,45 +20,45 @@ use crate::sharefile::OpenedShare;
 /// What a holder was shown.
 #[derive(Clone, Copy, Debug)]
 pub struct Candidate<'a> {
-    /// What the authority sent.
+    /// The authority's proposal.
     pub proposal: &'a SignedProposal,
-    /// The session that it sent with it.
+    /// The session that came with the proposal.
     pub session: &'a SignedSession,
-    /// The manifests in force, verified.
+    /// The current manifest chain, already verified.
     pub chain: &'a ManifestChain,
     /// The plan that was reviewed.
     pub plan: &'a Plan,
-    /// The approvals of it that the authority was given.
+    /// The approvals of the plan that the authority received.
     pub approvals: &'a [SignedApproval],
 }
 
-/// Why a proposal is not signed.
+/// Why a holder's tool refuses to sign a proposal.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ExamineError {
-    /// Not signed by a node of the manifest in force.
+    /// Not signed by a node of the current manifest.
     #[error("the proposal is not signed by a node of this authority")]
     NotSigned,
-    #[error("the proposal belongs to another session")]
+    #[error("the proposal belongs to a different session")]
     OtherSession,
-    /// The plan asks for approvals that the authority was not given.
+    /// The plan requires approvals that the authority did not receive.
     #[error(transparent)]
     NotApproved(#[from] NotApproved),
-    #[error("the proposal does not do what the plan says: {0} differs")]
+    #[error("the proposal does not match the plan: {0} differs")]
     NotThePlan(&'static str),
     #[error(
-        "the plan deals an admin set, which has a chain of its own and is not part of a reshare"
+        "the plan deals an admin set, which has its own chain and is not part of a reshare"
     )]
     AdminSet,
-    #[error("{0} is an approver of this plan and a holder in force")]
+    #[error("{0} is both an approver of this plan and a current holder")]
     HolderApproves(String),
     #[error(transparent)]
     HoldsTwo(#[from] HoldsTwo),
-    #[error("the plan succeeds another manifest than the one in force, {0}")]
+    #[error("the plan does not succeed the current manifest, {0}")]
     OtherPredecessor(quorum::ManifestHash),
-    #[error("the proposed manifest cannot follow the one in force: {0} differs")]
+    #[error("the proposed manifest cannot follow the current one: {0} differs")]
     NoSuccessor(&'static str),
-    #[error("the manifest cannot be signed")]
+    #[error("cannot sign the manifest")]
     NotAHolder(#[from] NotAHolder),
 }
 
@@ -66,21 +67,21 @@ impl ExamineError {
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
             Self::OtherPredecessor(_) => {
-                Some("put the hash of the manifest in force into the plan as `succeeds`")
+                Some("set `succeeds` in the plan to the hash of the current manifest")
             }
             Self::HolderApproves(_) => Some(HOLDER_APPROVES_REMEDY),
             Self::HoldsTwo(error) => Some(error.remedy()),
             Self::AdminSet => {
-                Some("take [admin] out of the plan; `dta ceremony admin` renews the admin set")
+                Some("remove [admin] from the plan; use `dta ceremony admin` to renew the admin set")
             }
-            Self::NotApproved(_) => Some("do not sign; nobody may carry this plan out yet"),
-            Self::NotAHolder(_) => Some("use the key of a holder of the set in force"),
+            Self::NotApproved(_) => Some("do not sign; this plan is not approved yet"),
+            Self::NotAHolder(_) => Some("use the key of a holder in the current set"),
             _ => Some("do not sign; tell the operator and the other holders"),
         }
     }
 }
 
-/// A proposal that does what the plan says. Only such a one is signed.
+/// A proposal that matches the plan. Holders can sign no other kind.
 #[derive(Debug)]
 pub struct Reviewed<'a> {
     candidate: Candidate<'a>,
@@ -124,9 +125,9 @@ pub fn examine(candidate: Candidate<'_>) -> Result<Reviewed<'_>, ExamineError> {
     Ok(Reviewed { candidate })
 }
 
-/// What to do where a holder would approve.
+/// The remedy when an approver is also a holder.
 pub(crate) const HOLDER_APPROVES_REMEDY: &str =
-    "name somebody else, or say in [approval] that a holder may approve (`holders_approve`)";
+    "choose another approver, or allow holders to approve with `holders_approve` in [approval]";
 
 /// Checks that a plan is for this D-TA in its current state. Current holders may approve it only if the plan says so.
 ///
@@ -137,11 +138,11 @@ pub fn check_plan(plan: &Plan, in_force: &Manifest) -> Result<(), ExamineError> 
     if plan.authority != in_force.authority {
         return Err(ExamineError::NotThePlan("authority"));
     }
-    // Each HSM keeps its way. A plan need not repeat it, and must not name another one.
+    // Each HSM keeps its sealing method. A plan may omit it, but must not name a different one.
     let differs =
         |key: &HsmKey| key.hsm.as_str() == plan.token.serial && key.seal.way() != plan.token.seal;
     if plan.token.seal != SealWay::AesGcm && in_force.hsm_keys.iter().any(differs) {
-        return Err(ExamineError::NotThePlan("way of sealing"));
+        return Err(ExamineError::NotThePlan("sealing method"));
     }
     if plan.admin.is_some() {
         return Err(ExamineError::AdminSet);
@@ -153,14 +154,15 @@ pub fn check_plan(plan: &Plan, in_force: &Manifest) -> Result<(), ExamineError> 
     if let Some(both) = holder_who_approves(plan, in_force) {
         return Err(ExamineError::HolderApproves(both.to_owned()));
     }
-    // A domain set that the plan deals anew was compared when the plan was read; one that stays is not in it.
+    // A newly dealt domain set was checked when the plan was read. One that stays is not in the plan, so check it here.
     match (&plan.domain, in_force.set(SetKind::Domain)) {
         (None, Some(kept)) => Ok(plan.check_apart(SetKind::Unlock, (SetKind::Domain, kept))?),
         _ => Ok(()),
     }
 }
 
-/// The approver who is a holder in force as well, against the plan's word. The plan's own rosters are compared when it is read.
+/// Finds an approver who is also a current holder, unless the plan allows that. The plan's own rosters are checked when
+/// it is read.
 pub(crate) fn holder_who_approves<'p>(plan: &'p Plan, in_force: &Manifest) -> Option<&'p str> {
     let holders = in_force.sets().flat_map(|(_, set)| set.roster());
     let keys = holders.map(|holder| holder.sign_key);
@@ -199,7 +201,8 @@ fn check_successor(next: &Manifest, current: &Manifest) -> Result<(), ExamineErr
     }
 }
 
-/// What of the sets of `next` is not as planned: the unlock set, and the domain set, which stays when the plan has none.
+/// The first way in which the sets of `next` differ from the plan. The domain set must stay the same if the plan has
+/// none.
 pub(crate) fn differs_from(
     plan: &Plan,
     next: &Manifest,
@@ -236,31 +239,31 @@ fn differs(
 }
 
 impl<'a> Reviewed<'a> {
-    /// The manifest that would be in force.
+    /// The proposed manifest.
     #[must_use]
     pub fn manifest(&self) -> &'a Manifest {
         &self.candidate.proposal.proposal.manifest
     }
 
-    /// What would change of each set that is dealt.
+    /// How each dealt set would change.
     #[must_use]
     pub fn changes(&self) -> Vec<SetChange> {
         SetChange::between(self.candidate.chain.current(), self.manifest())
     }
 
-    /// An old holder's consent.
+    /// Signs the proposed manifest as an old holder's consent.
     pub fn sign(&self, holder: &HolderSecrets) -> Result<ManifestSignature, ExamineError> {
         let signers = &self.candidate.chain.current().unlock;
         Ok(self.manifest().sign(signers, holder.signing_key())?)
     }
 
-    /// The sets whose holders confirm: the unlock set, and the domain set where a new one is dealt.
+    /// The sets whose holders must confirm: the unlock set, and the domain set if a new one is dealt.
     #[must_use]
     pub fn dealt(&self) -> Vec<(SetKind, &'a SetDescription)> {
         dealt(self.manifest(), self.candidate.chain.current())
     }
 
-    /// A new holder's confirmation of the share that this holder opened.
+    /// Signs a new holder's confirmation of the share they opened.
     ///
     /// # Errors
     /// [`NotMyShare`]: nothing is signed.
@@ -341,7 +344,7 @@ impl<'a> Reviewed<'a> {
         }
     }
 
-    /// An old holder's waiver: the new holder `absent` need not confirm.
+    /// Signs an old holder's waiver, so that the new holder `absent` need not confirm.
     pub fn waive(&self, holder: &HolderSecrets, absent: &Holder) -> Result<Waiver, ExamineError> {
         let signers = &self.candidate.chain.current().unlock;
         let signer = signers
@@ -359,10 +362,10 @@ impl<'a> Reviewed<'a> {
     }
 }
 
-/// What was opened is not the share that the manifest describes for this holder.
+/// The opened share is not the one that the manifest describes for this holder.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the new share is not the one that the new manifest describes for {holder}: its {what} differs"
+    "the new share of {holder} does not match the new manifest: its {what} differs"
 )]
 pub struct NotMyShare {
     holder: String,

@@ -24,7 +24,7 @@ use crate::confirmation::SetConfirmation;
 use crate::holder::ShareRecipient;
 use crate::session::{Envelope, QuorumSession, Refused};
 
-/// A reshare that waits for its holders.
+/// A reshare that is waiting for its holders.
 pub struct Reshare {
     session: QuorumSession,
     chain: ManifestChain,
@@ -35,11 +35,11 @@ pub struct Reshare {
     confirmed: BTreeMap<ShareIndex, Confirmation>,
     /// The holders of a new domain set who have confirmed.
     escrowed: BTreeMap<ShareIndex, SetConfirmation>,
-    /// By the new slot, and then by the old holder who signed.
+    /// Keyed by new slot, then by the old holder who signed.
     waivers: BTreeMap<ShareIndex, BTreeMap<ShareIndex, Waiver>>,
 }
 
-/// What a reshare begins with.
+/// The inputs for a new reshare.
 pub(super) struct Beginning {
     pub(super) session: QuorumSession,
     pub(super) chain: ManifestChain,
@@ -48,7 +48,7 @@ pub(super) struct Beginning {
     pub(super) shares: Vec<Slot>,
 }
 
-/// A new share and whom it is for.
+/// A new share and its holder.
 pub(super) struct Slot {
     pub(super) kind: SetKind,
     pub(super) index: ShareIndex,
@@ -59,7 +59,6 @@ pub(super) struct Slot {
 /// An accepted message and its signer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Taken {
-    /// Who signed it.
     pub holder: Holder,
     /// Whether the message is new. Anyone who relays messages can replay one. A replay changes nothing and needs no log
     /// entry.
@@ -71,17 +70,17 @@ pub struct Taken {
 pub struct Successor {
     /// The chain with the new manifest.
     pub chain: ManifestChain,
-    /// From the new shares.
+    /// The secret combined from the new shares.
     pub secret: QuorumSecret,
     /// The old holders who consented.
     pub consented: Vec<Holder>,
-    /// The confirmations of the new holders, by their slots.
+    /// The new holders' confirmations, in slot order.
     pub confirmations: Vec<Confirmation>,
-    /// The confirmations of the holders of a new domain set, by their slots.
+    /// The new domain holders' confirmations, in slot order.
     pub domain_confirmations: Vec<SetConfirmation>,
     /// The new holders who did not confirm.
     pub waived: Vec<Holder>,
-    /// What old holders signed for that, by slot and signer.
+    /// The old holders' waivers for them, ordered by slot and signer.
     pub waivers: Vec<Waiver>,
 }
 
@@ -107,7 +106,7 @@ impl Reshare {
         }
     }
 
-    /// The session that asks the old holders.
+    /// The session that collects the old holders' shares.
     #[must_use]
     pub fn session(&self) -> &QuorumSession {
         &self.session
@@ -118,14 +117,14 @@ impl Reshare {
         &self.proposal
     }
 
-    /// The manifest that would be in force.
+    /// The proposed manifest.
     #[must_use]
     pub fn manifest(&self) -> &Manifest {
         &self.proposal.proposal.manifest
     }
 
-    /// The new shares as share files, each sealed to its holder, in the order of their indexes; those of a new domain set
-    /// after those of the unlock set.
+    /// The new shares as share files, each sealed to its holder, in index order. Unlock shares come first, then any new
+    /// domain shares.
     pub fn sealed_shares(&self) -> Result<Vec<String>, ReshareError> {
         let seal = |slot: &Slot| {
             sealed::seal(&slot.encoded, &slot.recipient).map_err(|source| ReshareError::Seal {
@@ -136,7 +135,7 @@ impl Reshare {
         self.shares.iter().map(seal).collect()
     }
 
-    /// Takes the consent of an old holder: the old share in an envelope and a signature over the successor. Giving it twice
+    /// Accepts an old holder's consent: the old share in an envelope, and a signature on the successor. Repeating it
     /// changes nothing.
     pub fn consent(
         &mut self,
@@ -167,7 +166,7 @@ impl Reshare {
         Ok(Taken { holder, first })
     }
 
-    /// Takes a new holder's confirmation.
+    /// Accepts a new holder's confirmation.
     pub fn confirm(&mut self, confirmation: &Confirmation) -> Result<Taken, ReshareError> {
         self.check_proposal(&confirmation.manifest)?;
         let set = &self.manifest().unlock;
@@ -192,7 +191,7 @@ impl Reshare {
         Ok(Taken { holder, first })
     }
 
-    /// Takes an old holder's waiver; returns who signed it.
+    /// Accepts an old holder's waiver and returns its signer.
     pub fn waive(&mut self, waiver: &Waiver) -> Result<Taken, ReshareError> {
         self.check_proposal(&waiver.manifest)?;
         let absent = named(&self.manifest().unlock, waiver.index, &waiver.holder)?.index;
@@ -210,7 +209,7 @@ impl Reshare {
         })
     }
 
-    /// Ends it when its time is over; returns whether it is.
+    /// Ends the reshare if its deadline has passed. Returns whether it has expired.
     pub fn expire(&mut self, now: Instant) -> bool {
         self.session.expire(now)
     }
@@ -240,12 +239,12 @@ impl Reshare {
         confirmed.filter_map(move |index| set?.holder(*index))
     }
 
-    /// What old holders signed so that somebody need not confirm, by slot and signer.
+    /// The old holders' waivers, ordered by slot and signer.
     pub fn waivers(&self) -> impl Iterator<Item = &Waiver> {
         self.waivers.values().flat_map(BTreeMap::values)
     }
 
-    /// What is missing; nothing when [`Reshare::finish`] would succeed.
+    /// What is still missing. `None` when [`Reshare::finish`] would succeed.
     #[must_use]
     pub fn missing(&self) -> Option<Missing> {
         let set = &self.manifest().unlock;
@@ -270,7 +269,7 @@ impl Reshare {
         (!complete).then_some(missing)
     }
 
-    /// Returns the signed successor and what opens it.
+    /// Returns the signed successor and the secret that opens it.
     ///
     /// # Errors
     /// [`ReshareError::Refused`] when the reshare has expired, or [`ReshareError::Incomplete`]. Any other error means a

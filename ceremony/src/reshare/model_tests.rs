@@ -29,9 +29,9 @@ enum Action {
     Confirm(u8),
     /// An old holder waives a new one.
     Waive(u8, u8),
-    /// Somebody says what must not count.
+    /// Somebody sends a message that must not count.
     Intrude(u8, Intrusion),
-    /// Time goes by, beyond the end.
+    /// Time passes the deadline.
     Expire,
 }
 
@@ -39,21 +39,21 @@ enum Action {
 enum Intrusion {
     /// An old holder signs, but presents an invalid share.
     WithoutShare,
-    /// An old holder shows the share, and the signature is of a key that is nowhere in the roster.
+    /// An old holder presents their share, but signs with a key that is not in the roster.
     WithoutSignature,
     /// An old holder's consent in another's name.
     ConsentOfAnother,
-    /// A confirmation in this new holder's name by another key.
+    /// A confirmation in this new holder's name, signed with a different key.
     ConfirmationOfAnother,
     /// This new holder's confirmation of another proposal.
     OtherProposal,
     /// A new holder, who is not an old holder, signs their own waiver.
     OwnWaiver,
-    /// A waiver for this new holder by one old holder in the name of all.
+    /// One old holder signs waivers for this new holder in every old holder's name.
     ManyNames,
 }
 
-/// Everything that an open reshare shows: a bit for each holder's word.
+/// Everything that an open reshare exposes, with one bit for each holder's answer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 struct Shown {
     consents: u16,
@@ -126,7 +126,7 @@ impl World {
         }
     }
 
-    /// The reshare as it was when it was opened, in a session of its own.
+    /// A freshly opened reshare, in its own session.
     fn begin(&self) -> Reshare {
         let slots = self.shares.iter().zip(&self.room.plan.unlock.holders);
         let slots = slots.zip(1..).map(|((encoded, planned), number)| Slot {
@@ -242,11 +242,11 @@ impl World {
         }
     }
 
-    /// What must be shown after `action`, by the rules and not by the machine.
+    /// The expected state after `action`, computed from the rules without the state machine.
     fn expected(&self, before: Shown, action: Action) -> Shown {
         let mut after = before;
         match action {
-            // The session of the old holders is over; what the others said costs nothing.
+            // Expiry stops only consents. Accepting confirmations and waivers afterwards does no harm.
             Action::Consent(number) if !before.over => after.consents |= 1 << (number - 1),
             Action::Confirm(number) => after.confirmed |= 1 << (number - 1),
             Action::Waive(signer, absent) => {
@@ -372,7 +372,7 @@ fn no_reachable_state_finishes_without_m_on_both_sides_or_heeds_a_stranger() {
         let checked = world.checker().threads(2).spawn_bfs().join();
         checked.assert_properties();
         let words = u32::from(old.1) + u32::from(new.1) + u32::from(old.1) * u32::from(new.1);
-        // Every set of words is reached, before the end and after it.
+        // Every combination of answers is reached, both before and after expiry.
         assert_eq!(
             checked.unique_state_count(),
             2 * 2_usize.pow(words),
@@ -381,7 +381,7 @@ fn no_reachable_state_finishes_without_m_on_both_sides_or_heeds_a_stranger() {
     }
 }
 
-/// Shares of the new set open nothing by fewer than M, shares of the old set nothing in the new one.
+/// Fewer than M new shares open nothing, and old shares do not open the new set.
 #[test]
 fn what_came_of_it_opens_with_m_new_shares_and_with_no_old_one() {
     for m in 1..=3u8 {

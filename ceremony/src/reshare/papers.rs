@@ -1,4 +1,5 @@
-//! What is signed in a reshare beside the manifest: the proposal, confirmations, waivers. All canonical JSON.
+//! The documents signed in a reshare besides the manifest: the proposal, confirmations and waivers. All are canonical
+//! JSON.
 //!
 //! ```text
 //! proposal      {"proposal":{"manifest":{...},"plan":"64 hex","session":"64 hex","v":1},"signature":"128 hex"}
@@ -17,11 +18,11 @@ use quorum::{
 };
 use serde::{Deserialize, Serialize};
 
-/// What the node key's signature on a proposal is for.
+/// The domain separator for the node key's signature on a proposal.
 pub const PROPOSAL: Purpose = Purpose::new("dta reshare proposal v1");
-/// What a new holder's signature on a confirmation is for.
+/// The domain separator for a new holder's signature on a confirmation.
 pub const CONFIRMATION: Purpose = Purpose::new("dta reshare confirmation v1");
-/// What an old holder's signature on a waiver is for.
+/// The domain separator for an old holder's signature on a waiver.
 pub const WAIVER: Purpose = Purpose::new("dta reshare waiver v1");
 
 /// What an authority proposes to its holders.
@@ -29,23 +30,23 @@ pub const WAIVER: Purpose = Purpose::new("dta reshare waiver v1");
 #[serde(deny_unknown_fields)]
 pub struct Proposal {
     pub v: Version1,
-    /// The hash of the session that asks.
+    /// The hash of the reshare's session.
     pub session: Hex<32>,
     /// SHA-256 of the plan file.
     pub plan: Hex<32>,
-    /// The manifest that would be in force.
+    /// The proposed manifest.
     pub manifest: Manifest,
 }
 
 impl Proposal {
-    /// What the node key signs: the line of [`PROPOSAL`] and the canonical JSON.
+    /// What the node key signs: the [`PROPOSAL`] line and the canonical JSON.
     #[must_use]
     pub fn signed_bytes(&self) -> Vec<u8> {
         PROPOSAL.frame(&json::canonical(self))
     }
 }
 
-/// A proposal with the signature of the node key.
+/// A proposal signed by the node key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SignedProposal {
@@ -62,7 +63,7 @@ impl SignedProposal {
     }
 }
 
-/// A new holder has opened the new share and found it good.
+/// A new holder's statement that they opened and checked their new share.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Confirmation {
@@ -84,7 +85,7 @@ impl Confirmation {
     }
 }
 
-/// An old holder says that the new holder of a slot need not confirm.
+/// An old holder's statement that one new holder need not confirm.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Waiver {
@@ -95,7 +96,7 @@ pub struct Waiver {
     pub index: ShareIndex,
     /// The name in that slot.
     pub holder: Name,
-    /// The old holder who signs, by the slot in the old set.
+    /// The signer's slot in the old set.
     pub signer: ShareIndex,
     pub signature: HolderSignature,
 }
@@ -108,7 +109,7 @@ impl Waiver {
     }
 }
 
-/// The message of confirmations and waivers: manifest hash and slot.
+/// The bytes that confirmations and waivers sign: manifest hash and slot.
 pub(super) fn slot_of(manifest: &ManifestHash, index: ShareIndex) -> Vec<u8> {
     [manifest.as_bytes().as_slice(), &[index.get()]].concat()
 }

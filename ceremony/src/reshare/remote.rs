@@ -1,6 +1,6 @@
-//! A reshare as it travels to holders who cannot reach the authority, and their answers on the way back.
+//! The reshare request for holders who cannot reach the authority, and their answers.
 //!
-//! Both are canonical JSON in [armour](Armoured), and public: whoever carries them learns who answered and nothing else.
+//! Both are public: canonical JSON in [armour](Armoured). Anyone who relays them learns who answered and nothing else.
 //!
 //! ```text
 //! request  {"approvals":[SIGNED APPROVAL,...],"chain":[SIGNED MANIFEST,...],"plan":TEXT,"proposal":SIGNED PROPOSAL,
@@ -22,23 +22,23 @@ use crate::armour::{ArmourError, Armoured};
 use crate::confirmation::SetConfirmation;
 use crate::session::{Envelope, SessionId, SignedSession};
 
-/// An answer is never longer, in bytes of JSON.
+/// The maximum size of an answer, in bytes of JSON.
 pub const LONGEST_RESHARE_ANSWER: usize = 64 * 1024;
 
-/// The authority's request to old and new holders, with proof that it is authorized. An HSM change uses the same
+/// The authority's request to old and new holders, with proof that it is authorised. An HSM change uses the same
 /// request, without new shares.
 #[derive(Clone, Debug)]
 pub struct ChangeRequest {
-    /// The session that asks the old holders.
+    /// The session that collects the old holders' shares.
     pub session: SignedSession,
     pub proposal: SignedProposal,
-    /// The manifests in force, verified from genesis on.
+    /// The current manifest chain, verified from genesis.
     pub chain: ManifestChain,
-    /// The text of the plan that the authority was given.
+    /// The text of the plan that the authority received.
     pub plan: String,
     pub approvals: Vec<SignedApproval>,
-    /// The new shares as share files, each sealed to its holder, in the order of their indexes; those of a new domain set after
-    /// those of the unlock set.
+    /// The new shares as share files, each sealed to its holder, in index order. Unlock shares come first, then any new
+    /// domain shares.
     pub shares: Vec<String>,
 }
 
@@ -54,15 +54,15 @@ struct RequestFields {
     shares: Vec<String>,
 }
 
-/// Why a text is no request of a reshare.
+/// Why a text is not a valid reshare request.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RequestFault {
     #[error(transparent)]
     Armour(#[from] ArmourError),
-    #[error("not a request of a reshare or of a change of HSMs")]
+    #[error("not a request for a reshare or an HSM change")]
     NotJson(#[from] serde_json::Error),
-    #[error("the request's manifest chain does not hold")]
+    #[error("the request's manifest chain does not verify")]
     Chain(#[from] ChainError),
     #[error("the request has {found} shares for {holders} new holders")]
     Shares { found: usize, holders: usize },
@@ -73,7 +73,7 @@ impl RequestFault {
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
             Self::Armour(error) => error.remedy(),
-            Self::NotJson(_) => Some("use the version of dta that the authority runs"),
+            Self::NotJson(_) => Some("use the same version of dta as the authority"),
             Self::Chain(_) | Self::Shares { .. } => {
                 Some("do not answer; tell the operator and the other holders")
             }
@@ -81,10 +81,10 @@ impl RequestFault {
     }
 }
 
-/// The plan that was reviewed is not the one that the authority was given.
+/// The authority's plan differs from the reviewed plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the authority was given another plan than this one: line {line} is the first that differs"
+    "the authority has a different plan: the first difference is on line {line}"
 )]
 pub struct OtherPlan {
     /// The first line that differs, from 1.
@@ -95,19 +95,19 @@ impl OtherPlan {
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         Some(
-            "pass the plan that was reviewed, byte for byte; if it is, do not answer and tell the other holders",
+            "pass the reviewed plan, byte for byte; if you did, do not answer, and tell the other holders",
         )
     }
 }
 
 impl ChangeRequest {
-    /// The request as text to carry over any channel.
+    /// The request as text that can be sent over any channel.
     #[must_use]
     pub fn to_armour(&self) -> String {
         self.write(Armoured::ChangeRequest)
     }
 
-    /// The request of a change of HSMs as text.
+    /// The same for an HSM change request.
     #[must_use]
     pub fn to_hsm_armour(&self) -> String {
         self.write(Armoured::HsmRequest)
@@ -126,12 +126,12 @@ impl ChangeRequest {
         kind.write(&json::canonical(&fields))
     }
 
-    /// Reads a request out of a text and verifies its chain of manifests.
+    /// Extracts a request from a text and verifies its manifest chain.
     pub fn from_armour(text: &[u8]) -> Result<Self, RequestFault> {
         Self::read(Armoured::ChangeRequest, text)
     }
 
-    /// Reads the request of a change of HSMs.
+    /// The same for an HSM change request.
     pub fn from_hsm_armour(text: &[u8]) -> Result<Self, RequestFault> {
         Self::read(Armoured::HsmRequest, text)
     }
@@ -175,7 +175,7 @@ impl ChangeRequest {
         })
     }
 
-    /// Every new slot of every new set, with the share that is sealed to its holder.
+    /// Every slot of every new set, with the share sealed to its holder.
     pub fn sealed(&self) -> impl Iterator<Item = (SetKind, &Holder, &str)> {
         let shares = self.shares.iter().map(String::as_str);
         let slots = self.slots().zip(shares);
@@ -199,13 +199,13 @@ pub struct ReshareAnswer {
     /// An old holder's share and signature.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub consent: Option<Consent>,
-    /// A new holder's word.
+    /// A new holder's confirmation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub confirmation: Option<Confirmation>,
     /// The confirmation of a holder of the new domain set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub domain_confirmation: Option<SetConfirmation>,
-    /// An old holder's word that others need not confirm.
+    /// An old holder's waivers for new holders who cannot confirm.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub waivers: Vec<Waiver>,
 }
@@ -220,18 +220,18 @@ pub struct Consent {
     pub signature: ManifestSignature,
 }
 
-/// Why a text is no answer to a reshare.
+/// Why a text is not a valid reshare answer.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum AnswerFault {
     #[error(transparent)]
     Armour(#[from] ArmourError),
     /// More than [`LONGEST_RESHARE_ANSWER`] bytes.
-    #[error("the answer has {0} bytes; at most {LONGEST_RESHARE_ANSWER} are read")]
+    #[error("the answer is {0} bytes long; the limit is {LONGEST_RESHARE_ANSWER}")]
     TooLong(usize),
     #[error("not an answer to a reshare")]
     NotJson(#[from] serde_json::Error),
-    #[error("the answer says nothing: no consent, no confirmation, no waiver")]
+    #[error("the answer is empty: it contains no consent, confirmation or waiver")]
     Empty,
 }
 
@@ -241,14 +241,14 @@ impl AnswerFault {
         match self {
             Self::Armour(error) => error.remedy(),
             Self::TooLong(_) => Some("check that this is the file you meant"),
-            Self::NotJson(_) => Some("use the version of dta that the authority runs"),
+            Self::NotJson(_) => Some("use the same version of dta as the authority"),
             Self::Empty => Some("have the holder answer again, with their own key"),
         }
     }
 }
 
 impl ReshareAnswer {
-    /// An answer to the session with this id, which says nothing yet.
+    /// An empty answer to the session with this id.
     #[must_use]
     pub fn to_session(session: SessionId) -> Self {
         Self {
@@ -261,7 +261,6 @@ impl ReshareAnswer {
         }
     }
 
-    /// Whether it says nothing.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.consent.is_none()
@@ -270,13 +269,13 @@ impl ReshareAnswer {
             && self.waivers.is_empty()
     }
 
-    /// The answer as text to carry over any channel.
+    /// The answer as text that can be sent over any channel.
     #[must_use]
     pub fn to_armour(&self) -> String {
         Armoured::ReshareAnswer.write(&json::canonical(self))
     }
 
-    /// Reads an answer out of a text. Its signatures are for the authority to check.
+    /// Extracts an answer from a text. The authority checks its signatures later.
     pub fn from_armour(text: &[u8]) -> Result<Self, AnswerFault> {
         let document = Armoured::ReshareAnswer.read(text)?;
         if document.len() > LONGEST_RESHARE_ANSWER {

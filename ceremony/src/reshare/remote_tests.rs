@@ -130,7 +130,7 @@ fn a_made_up_d_ta_with_the_real_roster_is_not_the_one_of_the_plan() {
         approvals: &[],
     })
     .unwrap_err();
-    // Both test authorities have one node key; the plan names the manifest of the right one.
+    // Both test authorities have the same node key. The plan names the manifest of the right one.
     assert_eq!(
         error,
         ExamineError::OtherPredecessor(elsewhere.chain.current().hash())

@@ -7,21 +7,21 @@ use zeroize::Zeroizing;
 
 use crate::holder::ShareRecipient;
 
-/// The line that a share file without a PIN begins with, see [`crate::sharefile`].
+/// The first line of a share file without a PIN; see [`crate::sharefile`].
 const HEADER: &[u8] = b"dta share file v1 plain\n";
 
-/// Why a share is not sealed.
+/// Why a share cannot be sealed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum CannotSeal {
     /// Not an X25519 recipient.
-    #[error("{0} is served by an age plugin, which the authority does not run")]
+    #[error("{0} needs an age plugin, and the authority does not run plugins")]
     Plugin(String),
     #[error(transparent)]
     Age(#[from] age::EncryptError),
 }
 
-/// The share file for `recipient`, from an encoded share.
+/// Seals an encoded share into a share file for `recipient`.
 pub(super) fn seal(encoded: &[u8], recipient: &ShareRecipient) -> Result<String, CannotSeal> {
     let recipient = recipient.to_string();
     let key: age::x25519::Recipient = recipient

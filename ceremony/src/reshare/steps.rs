@@ -12,16 +12,16 @@ use crate::approval::approved_by;
 use crate::plan::Plan;
 use crate::transcript::{StepRecord, TranscriptToken};
 
-/// A step that is done, with the facts that were not known before.
+/// A completed step, with the facts that it established.
 #[derive(Clone, Copy)]
 pub enum ReshareStep<'a> {
-    /// The plan was read, has no mistakes and succeeds the manifest in force.
+    /// The plan was read. It is valid and succeeds the current manifest.
     Plan,
     /// The approvers' signatures on the plan were checked.
     Approvals { names: &'a dyn Display },
-    /// A token that the manifest names is there.
+    /// A token listed in the manifest is reachable.
     Token {
-        /// How it describes itself.
+        /// The token's description of itself.
         token: &'a TranscriptToken,
     },
     /// The unlock secret was dealt.
@@ -30,19 +30,19 @@ pub enum ReshareStep<'a> {
         set_id: &'a dyn Display,
         epoch: &'a dyn Display,
     },
-    /// A seal key was made.
+    /// A seal key was created.
     SealKey {
         way: SealWay,
         label: &'a dyn Display,
-        /// The serial number of the token that it is on.
+        /// The serial number of the key's token.
         serial: &'a dyn Display,
     },
-    /// The HSM's half of the lock was wrapped, by each new seal key.
+    /// Each new seal key wrapped the HSM's half of the lock.
     KHsm,
     /// The successor manifest was written.
     Manifest {
         hash: &'a dyn Display,
-        /// The hash of the manifest in force.
+        /// The hash of the current manifest.
         predecessor: &'a dyn Display,
     },
     /// An old holder consented.
@@ -69,7 +69,7 @@ pub enum ReshareStep<'a> {
 }
 
 impl ReshareStep<'_> {
-    /// Its name in a transcript.
+    /// The step's name in a transcript.
     #[must_use]
     pub fn name(&self) -> &'static str {
         match self {
@@ -138,7 +138,7 @@ impl ReshareStep<'_> {
         }
     }
 
-    /// The names of the steps before anybody is asked, in order, for a D-TA with so many HSMs.
+    /// The names of the steps that run before any holder is asked, in order, for a D-TA with this many HSMs.
     pub(crate) fn prepared(plan: &Plan, hsms: usize) -> Vec<&'static str> {
         let mut names = vec!["plan"];
         names.extend(plan.approval.as_ref().map(|_| "approvals"));
@@ -150,19 +150,19 @@ impl ReshareStep<'_> {
     }
 }
 
-/// The steps that were done so far.
+/// The steps completed so far.
 #[derive(Clone, Debug, Default)]
 pub struct Minutes {
     steps: Vec<StepRecord>,
 }
 
 impl Minutes {
-    /// Writes down a step of the reshare that `plan` plans.
+    /// Records a step of the reshare in `plan`.
     pub fn note(&mut self, step: &ReshareStep<'_>, plan: &Plan, time: Timestamp) {
         self.write(step.name(), step.line(plan), time);
     }
 
-    /// Writes down a step by its name and its line.
+    /// Records a step, given its name and its line.
     pub(crate) fn write(&mut self, step: &str, detail: String, time: Timestamp) {
         let number = u32::try_from(self.steps.len()).unwrap_or(u32::MAX);
         self.steps.push(StepRecord {

@@ -9,39 +9,39 @@ use super::change::SetChange;
 use crate::plan::Plan;
 use crate::words::BLANK;
 
-/// A step that is done, with the facts that were not known before.
+/// A completed step, with the facts that it established.
 #[derive(Clone)]
 pub enum TableStep<'a> {
-    /// The authority has proposed what the plan says.
+    /// The authority has proposed the planned change.
     Proposal {
         /// The new set.
         set_id: &'a dyn Display,
         epoch: &'a dyn Display,
     },
-    /// What changes of a set: M of N, who comes and who goes.
+    /// How a set changes: M of N, who joins and who leaves.
     Change(SetChange),
     /// An old holder has consented.
     Consent { name: &'a dyn Display },
-    /// A new holder has taken and confirmed a share.
+    /// A new holder has received and confirmed a share.
     Share {
         set: SetKind,
         index: ShareIndex,
         name: &'a dyn Display,
     },
-    /// A share is written for a holder who need not confirm it.
+    /// A share was written for a holder whose confirmation is waived.
     Waiver {
         index: ShareIndex,
         name: &'a dyn Display,
-        /// How many old holders signed for that.
+        /// How many old holders signed the waiver.
         signers: usize,
     },
-    /// The authority has gone over.
+    /// The authority has switched to the new set.
     Commit,
-    /// An old seal key is gone.
+    /// An old seal key was destroyed.
     Destroy {
         /// Its label.
         key: &'a dyn Display,
-        /// The serial number of the HSM, where there are several.
+        /// The HSM's serial number, if there are several HSMs.
         hsm: Option<&'a dyn Display>,
     },
 }
@@ -60,17 +60,17 @@ impl TableStep<'_> {
         }
     }
 
-    /// The line that the screen shows when it is done.
+    /// The line that the screen shows after this step.
     #[must_use]
     pub fn line(&self, plan: &Plan) -> String {
         match self {
             Self::Proposal { set_id, epoch } => format!(
-                "the authority proposes set {set_id}, epoch {epoch}, as the plan {} says",
+                "the authority proposes set {set_id}, epoch {epoch}, following plan {}",
                 plan.hash
             ),
             Self::Change(change) => change.to_string(),
             Self::Consent { name } => {
-                format!("{name} has shown the old share and signed the new manifest")
+                format!("{name} presented the old share and signed the new manifest")
             }
             Self::Share { set, index, name } => {
                 let n = plan.set(*set).map_or(0, |set| set.threshold.n());
@@ -79,7 +79,7 @@ impl TableStep<'_> {
                     SetKind::Admin | SetKind::Domain => format!("{set} share"),
                 };
                 format!(
-                    "{what} {index} of {n} is written, read back and opened; {name} has confirmed it"
+                    "{what} {index} of {n} written, read back and opened; {name} confirmed it"
                 )
             }
             Self::Waiver {
@@ -87,19 +87,19 @@ impl TableStep<'_> {
                 name,
                 signers,
             } => format!(
-                "share {index} is written for {name}, who has not confirmed it; {signers} old holders signed for that"
+                "share {index} written for {name}, who has not confirmed it; {signers} old holders signed a waiver"
             ),
             Self::Commit => "everything is sealed under the new set".to_owned(),
             Self::Destroy { key, hsm } => {
                 let place = hsm.map_or("the HSM".to_owned(), |hsm| format!("HSM {hsm}"));
-                format!("seal key {key} is destroyed on {place}, and it is gone")
+                format!("seal key {key} destroyed on {place} and confirmed gone")
             }
         }
     }
 }
 
 impl<'a> TableStep<'a> {
-    /// Every step when everybody comes, in order, with blanks for what only the ceremony will know.
+    /// Every step if all holders attend, in order, with blanks for values known only during the ceremony.
     #[must_use]
     pub fn sequence(plan: &'a Plan, in_force: &'a Manifest) -> Vec<Self> {
         let old = in_force.unlock.threshold();

@@ -145,7 +145,7 @@ impl Room {
             .unwrap();
     }
 
-    /// What holder `number` of the new set finds in the sealed share of holder `sealed_to`.
+    /// The share that holder `number` of the new set gets by opening their sealed share.
     pub(crate) fn new_share(&self, number: u8) -> OpenedShare {
         let at = usize::from(number) - 1;
         let path = self.directory.path().join(format!("{number}.share"));
@@ -169,12 +169,12 @@ impl Room {
     }
 }
 
-/// A session that asks for a reshare.
+/// Opens a reshare session.
 pub(crate) fn open_session(dealt: &Dealt, opened: Instant) -> QuorumSession {
     open_session_for(dealt, opened, SessionPurpose::Reshare)
 }
 
-/// A session that asks for something.
+/// Opens a session for any purpose.
 pub(crate) fn open_session_for(
     dealt: &Dealt,
     opened: Instant,
@@ -222,7 +222,7 @@ pub(crate) fn propose(dealt: &Dealt, plan: &Plan, opened: Instant) -> Reshare {
 }
 
 impl Room {
-    /// What holders elsewhere get.
+    /// The request for remote holders.
     pub(crate) fn request(&self) -> ChangeRequest {
         ChangeRequest {
             session: self.reshare.session().document().clone(),
@@ -234,7 +234,7 @@ impl Room {
         }
     }
 
-    /// The transcript of it, finished, with every step that an authority notes.
+    /// Finishes the reshare and returns its transcript, with every step that an authority records.
     pub(crate) fn transcript(&mut self) -> (SignedReshareTranscript, Successor) {
         let successor = self.reshare.finish(self.opened).unwrap();
         let token = TranscriptToken {
@@ -297,7 +297,7 @@ impl Room {
     }
 }
 
-/// The node's signature over a transcript.
+/// Signs a transcript with the node key.
 pub(crate) fn sign(transcript: ReshareTranscript) -> SignedReshareTranscript {
     let signature = node_sign(&node_key(), &transcript.signed_bytes());
     SignedReshareTranscript {

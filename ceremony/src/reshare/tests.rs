@@ -74,7 +74,7 @@ fn a_waiver_needs_m_old_holders_and_m_new_ones_must_still_confirm() {
     for absent in [2, 3] {
         let waiver = room.waiver_of(1, absent);
         room.reshare.waive(&waiver).unwrap();
-        // The same holder twice is one holder.
+        // The same holder counts only once.
         room.reshare.waive(&waiver).unwrap();
         assert!(
             room.reshare
@@ -256,7 +256,7 @@ fn a_new_domain_set_needs_the_word_of_all_its_holders_and_its_shares_give_the_ke
             let share = crate::sharefile::open_text(sealed[at + 1].2, "share", key).unwrap();
             reviewed.confirm_domain(key, &share).unwrap()
         };
-        // The share of the one set is not that of the other.
+        // A share of one set does not pass for a share of the other.
         let unlock = crate::sharefile::open_text(sealed[0].2, "share", &room.new[0]).unwrap();
         let error = reviewed.confirm_domain(&people[0], &unlock).unwrap_err();
         assert!(error.to_string().ends_with("its set differs"), "{error}");
@@ -275,7 +275,7 @@ fn a_new_domain_set_needs_the_word_of_all_its_holders_and_its_shares_give_the_ke
     assert_eq!(domain.set.threshold().to_string(), "2 of 2");
     assert_eq!(successor.domain_confirmations, words);
 
-    // Without [domain] in the next plan it stays.
+    // If the next plan has no `[domain]`, the domain set stays.
     let mut next = Room::new((1, 1), (1, 1));
     let error = next.reshare.confirm_domain(&words[0]).unwrap_err();
     assert_eq!(error.to_string(), "this reshare deals no domain set");
@@ -300,7 +300,7 @@ fn message() -> impl Strategy<Value = Message> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(50))]
 
-    /// In whatever order messages come, it is finished exactly when the rule says so, by an independent count.
+    /// In any order of messages, the reshare finishes exactly when an independent count says it should.
     #[test]
     fn a_reshare_is_finished_exactly_when_everybody_needed_has_spoken(
         messages in proptest::collection::vec(message(), 0..16),
@@ -353,7 +353,7 @@ fn a_holder_in_force_approves_a_reshare_only_if_its_plan_says_so() {
         crate::plan::check(&(text + &approval)).unwrap()
     };
     let in_force = old.chain.current();
-    // She leaves, and would approve that she does.
+    // A departing holder would approve her own departure.
     let error = check_plan(&with(""), in_force).unwrap_err();
     let name = old.holders[2].public().name.to_string();
     assert_eq!(error, ExamineError::HolderApproves(name));

@@ -1,9 +1,11 @@
-//! The transcript of a reshare: what was done, when, with what and by whom, signed by the node key.
+//! The transcript of a reshare: what was done, when, with what and by whom. The node key signs it.
 //!
-//! Canonical JSON `{"signature":"128 hex digits","transcript":{...}}`; the signature is over the line
-//! `dta reshare transcript v1\n` and the canonical JSON of `transcript`. It is closed before anything is committed, so that the
-//! state directory and the log's entry `reshared` can carry it. The keys that it says are left behind are destroyed only
-//! afterwards; each such entry `seal-key-destroyed` is in the audit log.
+//! The format is canonical JSON: `{"signature":"128 hex digits","transcript":{...}}`. The signature covers the line
+//! `dta reshare transcript v1\n` and the canonical JSON of `transcript`.
+//!
+//! The transcript is closed before anything is committed, so that the state directory and the log entry `reshared` can
+//! include it. The old keys that it lists are destroyed only afterwards. The audit log records each with a
+//! `seal-key-destroyed` entry.
 
 use base::{Hex, json};
 use quorum::{
@@ -22,16 +24,15 @@ use crate::plan::Plan;
 use crate::session::SessionId;
 use crate::transcript::{Account, CeremonyKind, Signed, StepRecord, TranscriptToken};
 
-/// What the node key's signature on the transcript of a reshare is for.
+/// The domain separator for the node key's signature on a reshare transcript.
 pub const RESHARE_TRANSCRIPT: Purpose = Purpose::new("dta reshare transcript v1");
 
 /// An old holder who took part; the signature itself is in the manifest.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Consenting {
-    /// The holder's place in the old roster.
+    /// The holder's index in the old roster.
     pub index: ShareIndex,
-    /// The holder's name.
     pub name: Name,
     /// The key with which the holder signed the successor.
     pub sign_key: HolderKey,
@@ -47,7 +48,7 @@ impl From<&Holder> for Consenting {
     }
 }
 
-/// What was done in a reshare.
+/// The record of a reshare.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ReshareTranscript {
@@ -55,38 +56,38 @@ pub struct ReshareTranscript {
     pub ceremony: CeremonyKind,
     pub tool: String,
     pub authority: Name,
-    /// The hash of its genesis manifest.
+    /// The hash of the D-TA's genesis manifest.
     pub authority_id: AuthorityId,
-    /// The session that asked.
+    /// The reshare's session.
     pub session: SessionId,
     /// SHA-256 of the plan file.
     pub plan: Hex<32>,
-    /// The approvals that counted, as they were given; empty when the plan names no approvers.
+    /// The valid approvals, as received. Empty when the plan names no approvers.
     pub approvals: Vec<SignedApproval>,
-    /// The manifest that was in force.
+    /// The previous manifest.
     pub predecessor: ManifestHash,
-    /// The manifest that came of it.
+    /// The resulting manifest.
     pub manifest_hash: ManifestHash,
     /// The set that was dealt.
     pub set_id: SetId,
     pub epoch: Epoch,
-    /// How many shares open.
+    /// How many shares open the set.
     pub m: u8,
     pub n: u8,
-    /// What changed of each set that was dealt: M of N, who came and who went.
+    /// How each dealt set changed: M of N, who joined and who left.
     pub changes: Vec<SetChange>,
     /// The tokens, in the order of the manifest.
     pub tokens: Vec<TranscriptToken>,
-    /// The old holders who showed their shares and signed.
+    /// The old holders who presented their shares and signed.
     pub consented: Vec<Consenting>,
-    /// The new holders who confirmed, as they signed.
+    /// The new holders' signed confirmations.
     pub confirmations: Vec<Confirmation>,
-    /// The holders of a new domain set who confirmed: all of them; empty when the domain set stays.
+    /// The confirmations of all new domain holders. Empty when the domain set stays.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub domain_confirmations: Vec<SetConfirmation>,
-    /// What old holders signed so that somebody need not confirm.
+    /// The old holders' waivers for new holders who did not confirm.
     pub waivers: Vec<Waiver>,
-    /// The seal keys that are left behind and destroyed once this is committed.
+    /// The old seal keys, which are destroyed after the commit.
     pub left_behind: Vec<HsmKey>,
     /// Every step, in order.
     pub steps: Vec<StepRecord>,
@@ -94,14 +95,14 @@ pub struct ReshareTranscript {
     pub node: Name,
 }
 
-/// What a transcript is written from.
+/// The inputs for a transcript.
 #[derive(Clone, Copy, Debug)]
 pub struct ReshareRecord<'a> {
     pub plan: &'a Plan,
     pub approved: &'a Approved,
     /// What is about to be committed.
     pub successor: &'a Successor,
-    /// The session that asked.
+    /// The reshare's session.
     pub session: SessionId,
     /// The tokens, in the order of the manifest.
     pub tokens: &'a [TranscriptToken],
@@ -112,11 +113,11 @@ pub struct ReshareRecord<'a> {
     pub node: &'a Name,
 }
 
-/// The transcript of a reshare, signed.
+/// The signed transcript of a reshare.
 pub type SignedReshareTranscript = Signed<ReshareTranscript>;
 
 impl ReshareTranscript {
-    /// Writes down what is about to be committed.
+    /// Records the reshare that is about to be committed.
     #[must_use]
     pub fn write(record: ReshareRecord<'_>) -> Self {
         let ReshareRecord {

@@ -1,4 +1,4 @@
-//! The admin set at the terminal: one holder after another brings share and key.
+//! The admin set at the terminal: holders take turns to bring their share and key.
 
 use std::path::PathBuf;
 
@@ -18,11 +18,11 @@ use crate::paper::Page;
 use crate::pin::SharePin;
 use crate::transcript::StepRecord;
 
-/// A desk with people.
+/// A desk that prompts the admin holders at the terminal.
 #[derive(Debug)]
 pub struct AdminTerminal {
     next: NextHolder,
-    /// Who sits at the keyboard.
+    /// The holder now at the keyboard.
     there: Option<HolderName>,
     papers: OnPaper,
     _quiet: Quiet,
@@ -117,7 +117,7 @@ impl Desk for AdminTerminal {
     fn thank(&mut self, _: Seat<'_>, _: &[PathBuf]) {}
 }
 
-/// The key of a new holder, if that one is here.
+/// Asks for a new holder's key. `None` if the holder is absent.
 fn ask_for_key(seat: Seat<'_>) -> Result<Option<HolderSecrets>, DeskError> {
     console::say("");
     let name = &seat.holder.name;

@@ -1,4 +1,4 @@
-//! The desk of a ceremony that is run from the command line alone.
+//! The desk for a ceremony that takes all its input from the command line.
 
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
@@ -17,7 +17,7 @@ use crate::pin::SharePin;
 use crate::plan::{PlannedHolder, SetPlan};
 use crate::transcript::StepRecord;
 
-/// A desk without people: every key was opened before, reports are collected.
+/// A desk that never prompts. All keys are opened in advance, and reports are collected.
 pub struct KeysAtHand<C> {
     keys: Vec<HolderSecrets>,
     pins: Vec<PinAtHand>,
@@ -28,7 +28,7 @@ pub struct KeysAtHand<C> {
     report: fn(&StepRecord, u32),
 }
 
-/// The PIN over one copy of one holder's share.
+/// The PIN for one copy of one holder's share.
 #[derive(Debug)]
 pub struct PinAtHand {
     pub holder: HolderName,
@@ -64,7 +64,7 @@ impl<C: Fn() -> Timestamp> KeysAtHand<C> {
         Self { papers, ..self }
     }
 
-    /// The same with something that is told what became of each old share.
+    /// The same with a callback for the verdict on each old share.
     #[must_use]
     pub fn telling(self, judged: fn(&Judgement, &HolderName)) -> Self {
         Self { judged, ..self }
@@ -73,17 +73,17 @@ impl<C: Fn() -> Timestamp> KeysAtHand<C> {
     /// Adds an old share from a share file or a page, using whichever key opens it. `pin_file` holds its PIN, if any.
     ///
     /// # Errors
-    /// When no key opens it, or the PIN does not.
+    /// When no key opens the share, or the PIN is wrong.
     pub fn add_share(&mut self, path: &Path, pin_file: Option<&Path>) -> Result<(), AskError> {
         let brought = prompts::open_with_any(path, pin_file, &self.keys)?;
         self.shares.push_back(brought);
         Ok(())
     }
 
-    /// Whether the key of every holder of `set` is there.
+    /// Checks that the desk has the key of every holder of `set`.
     ///
     /// # Errors
-    /// [`DeskError::Absent`] names the first holder whose key is not.
+    /// [`DeskError::Absent`] names the first holder whose key is missing.
     pub fn suffices_for(&self, set: &SetPlan) -> Result<(), DeskError> {
         let is_here = |holder: &&PlannedHolder| {
             self.keys
@@ -108,7 +108,7 @@ impl<C: Fn() -> Timestamp> Desk for KeysAtHand<C> {
 
     fn call(&mut self, seat: Seat<'_>) -> Result<HolderSecrets, DeskError> {
         let wanted = &seat.holder.sign_key;
-        // Kept, for a person who holds shares of two sets.
+        // Keep the key: its owner may hold shares of two sets.
         let mut keys = self.keys.iter();
         keys.find(|key| key.public().sign_key == *wanted)
             .map(HolderSecrets::twin)

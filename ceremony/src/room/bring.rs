@@ -11,18 +11,18 @@ use crate::sharefile::OpenedShare;
 pub struct Asked<'a> {
     pub kind: SetKind,
     pub set: &'a SetDescription,
-    /// How many of its shares are there.
+    /// How many of the set's shares have been accepted.
     pub have: u8,
 }
 
-/// What a holder comes with.
+/// The key and share that a holder brings.
 #[derive(Debug)]
 pub struct Brought {
     pub key: HolderSecrets,
     pub share: OpenedShare,
 }
 
-/// What became of a share that was brought.
+/// The outcome of checking a holder's share.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Judgement {
     /// The set's own verdict.
@@ -44,18 +44,17 @@ impl Judgement {
         }
     }
 
-    /// True for a share that was taken.
     #[must_use]
     pub fn is_accepted(&self) -> bool {
         matches!(self, Self::Verdict(verdict) if verdict.is_accepted())
     }
 
-    /// What the holder may do about it.
+    /// What the holder can do about a refusal.
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
             Self::Verdict(verdict) => verdict.remedy(),
-            Self::Stranger(..) => Some("let a holder of the set that is asked for enter a share"),
+            Self::Stranger(..) => Some("ask a holder of the requested set to enter a share"),
         }
     }
 }
@@ -67,12 +66,12 @@ impl fmt::Display for Judgement {
             Self::Stranger(name, kind) => {
                 write!(
                     f,
-                    "the key of {name} belongs to no holder of this {kind} set"
+                    "the key of {name} does not belong to any holder of this {kind} set"
                 )
             }
         }
     }
 }
 
-/// The error that a refusal is printed as.
+/// Lets a refusal be printed as an error.
 impl std::error::Error for Judgement {}

@@ -24,24 +24,24 @@ use super::error::DeskError;
 use super::needed::Needed;
 
 const COLUMNS: usize = 80;
-/// A typed line is never longer, in bytes: what a terminal of Linux gives at once.
+/// The maximum length of a typed line in bytes, which is the most that a Linux terminal delivers at once.
 const LONGEST_LINE: usize = 4096;
-/// The code of a key that does nothing, on Linux.
+/// The code that disables a special key on Linux.
 const DISABLED: u8 = 0;
-/// What the end-of-file key types while it ends nothing.
+/// The byte that the end-of-file key sends while it is disabled.
 const CTRL_D: u8 = 4;
-/// What is scrolled past where the height of the screen is unknown.
+/// How many lines to scroll when the screen height is unknown.
 const LINES_OF_A_SCREEN: u16 = 60;
 
 /// Whether questions are forbidden (`--non-interactive`).
 static FORBIDDEN: AtomicBool = AtomicBool::new(false);
 
-/// From now on nothing is asked: what is missing is an error that names its flag.
+/// Turns off all prompts. Missing input becomes an error that names its flag.
 pub fn never_ask() {
     FORBIDDEN.store(true, Ordering::Relaxed);
 }
 
-/// Whether there is somebody to ask.
+/// Whether prompting is possible.
 #[must_use]
 pub fn can_ask() -> bool {
     !FORBIDDEN.load(Ordering::Relaxed) && io::stdin().is_terminal()
@@ -50,13 +50,13 @@ pub fn can_ask() -> bool {
 /// Whether screens go to standard error (`--json`).
 static ASIDE: AtomicBool = AtomicBool::new(false);
 
-/// From now on screens are shown on standard error: standard output is for the one result that a program reads.
+/// Sends screens to standard error from now on, which leaves standard output for the machine-readable result.
 pub fn stand_aside() {
     ASIDE.store(true, Ordering::Relaxed);
 }
 
 impl Needed {
-    /// Refuses where there is nobody to ask.
+    /// Fails if prompting is not possible.
     pub fn check(self) -> Result<(), DeskError> {
         if can_ask() {
             Ok(())
@@ -68,7 +68,7 @@ impl Needed {
     }
 }
 
-/// Asks, and reads a line that is shown as it is typed.
+/// Prompts and reads a line, with echo.
 ///
 /// # Errors
 /// [`DeskError`]: nobody is there, the person broke off, or the terminal is gone.
@@ -79,20 +79,20 @@ pub fn ask(prompt: &str, needed: Needed) -> Result<String, DeskError> {
     Ok(line.trim().to_owned())
 }
 
-/// As [`ask()`], where the answer may be a path: quotes, `~/` and `*` work as in a shell.
+/// Like [`ask()`], for an answer that may be a path. Quotes, `~/` and `*` work as in a shell.
 pub fn ask_path(prompt: &str, needed: Needed) -> Result<String, DeskError> {
     loop {
         match super::paths::resolve(&ask(prompt, needed)?, std::env::home_dir().as_deref()) {
             Ok(path) => return Ok(path),
             Err(several) => complain(
-                &format!("several files fit: {}", several.join(", ")),
+                &format!("several files match: {}", several.join(", ")),
                 Some("name one of them"),
             ),
         }
     }
 }
 
-/// Asks until the answer is yes or no. Enter alone is no.
+/// Asks until the answer is yes or no. An empty answer means no.
 pub fn ask_yes(question: &str) -> Result<bool, DeskError> {
     loop {
         match ask(&format!("{question} [y/N] "), Needed::CONSENT)?
@@ -106,23 +106,23 @@ pub fn ask_yes(question: &str) -> Result<bool, DeskError> {
     }
 }
 
-/// Whether a holder has finished, so that an end would undo the work of somebody else.
+/// Whether a holder has finished, so that aborting would undo somebody else's work.
 static OTHERS_HAVE_FINISHED: AtomicBool = AtomicBool::new(false);
 
-/// From now on the interrupt key alone ends nothing.
+/// From now on the interrupt key needs confirmation before it ends the ceremony.
 pub(super) fn guard_finished_work() {
     OTHERS_HAVE_FINISHED.store(true, Ordering::Relaxed);
 }
 
-/// Whether the ceremony is to end. Once a holder has finished, that takes a word.
+/// Whether to end the ceremony. Once a holder has finished, the operator must type `end`.
 pub(super) fn is_ended_on_purpose() -> Result<bool, DeskError> {
     if !OTHERS_HAVE_FINISHED.load(Ordering::Relaxed) {
         return Ok(true);
     }
     // No echo: a person who mistyped a passphrase may still be typing it.
     let _modes = Modes::set(Echo::Off);
-    note("\nThat would end the ceremony for everybody, and undo what others have finished.\n");
-    note("Press Enter to go on. To end it, the operator types end: ");
+    note("\nThat would end the ceremony for everybody and undo what others have done.\n");
+    note("Press Enter to continue. To stop, the operator types end: ");
     let answer = read_line().map(Zeroizing::new);
     note("\n");
     match answer {
@@ -139,11 +139,11 @@ pub(super) fn is_ended_on_purpose() -> Result<bool, DeskError> {
 pub fn ask_secret(prompt: &str, needed: Needed) -> Result<String, DeskError> {
     needed.check()?;
     let _modes = Modes::set(Echo::Off);
-    // What ended the line was not echoed either.
+    // The line ending was not echoed either.
     ask_until_text(prompt, "\n")
 }
 
-/// The same question again for as long as the answer is no text: a slip of a keyboard costs nobody a ceremony.
+/// Repeats the question until the answer is valid text, so that a stray key does not abort a ceremony.
 fn ask_until_text(prompt: &str, after: &str) -> Result<String, DeskError> {
     let prompt = broken(prompt);
     loop {
@@ -166,7 +166,6 @@ pub struct Quiet {
 }
 
 impl Quiet {
-    /// From now on.
     #[must_use]
     pub fn begin() -> Self {
         Self {
@@ -175,7 +174,7 @@ impl Quiet {
     }
 }
 
-/// A line on the screen. One that is gone is noticed at the next question.
+/// Prints a line. If the terminal is gone, the next prompt detects it.
 pub fn say(line: &str) {
     show(format!("{line}\n").as_bytes());
 }
@@ -190,7 +189,7 @@ fn show(bytes: &[u8]) {
     };
 }
 
-/// What was wrong with an answer, and what would be right; broken to 80 columns where a person reads it.
+/// Prints what was wrong with an answer and how to fix it, wrapped to 80 columns on a terminal.
 pub fn complain(error: &dyn std::fmt::Display, remedy: Option<&str>) {
     print_complaint("error: ", &error.to_string());
     if let Some(remedy) = remedy {
@@ -198,7 +197,7 @@ pub fn complain(error: &dyn std::fmt::Display, remedy: Option<&str>) {
     }
 }
 
-/// A line of an error on standard error: whole into a file or a pipe, broken to 80 columns on a terminal.
+/// Prints one line of an error to standard error. It is wrapped to 80 columns on a terminal, but not in a file or pipe.
 pub fn print_complaint(label: &str, text: &str) {
     if io::stderr().is_terminal() {
         for line in wrapped(label, text) {
@@ -209,7 +208,7 @@ pub fn print_complaint(label: &str, text: &str) {
     }
 }
 
-/// A question, broken to 80 columns; the answer is typed behind its last line.
+/// Wraps a question to 80 columns. The answer is typed after its last line.
 fn broken(question: &str) -> String {
     let text = question.trim_end();
     format!(
@@ -219,7 +218,7 @@ fn broken(question: &str) -> String {
     )
 }
 
-/// `text` behind `head`, broken to 80 columns; further lines begin below the text.
+/// Wraps `text` after `head` to 80 columns. Later lines are indented to align with the text.
 #[must_use]
 pub fn wrapped(head: &str, text: &str) -> Vec<String> {
     let indent = " ".repeat(head.chars().count());
@@ -240,7 +239,7 @@ pub fn wrapped(head: &str, text: &str) -> Vec<String> {
         .collect()
 }
 
-/// How many rows the screen has, where it is a terminal; 0 where that is not known.
+/// The number of rows if the screen is a terminal, or 0 if the terminal does not report it.
 fn rows() -> Option<u16> {
     let rows = |terminal: bool, size: Result<Winsize, Errno>| {
         terminal.then(|| size.map_or(0, |size| size.ws_row))
@@ -252,27 +251,27 @@ fn rows() -> Option<u16> {
     }
 }
 
-/// Text on standard error, where questions and complaints stand beside what a command prints.
+/// Prints to standard error, which keeps prompts and errors apart from a command's output.
 pub fn note(text: &str) {
     let mut out = io::stderr().lock();
     let _ = out.write_all(text.as_bytes()).and_then(|()| out.flush());
 }
 
-/// Whether the terminal understands no more than lines of plain text: a serial console, a teletype, an unknown one.
+/// Whether the terminal supports only plain text: a serial console, a teletype or an unknown type.
 #[must_use]
 pub fn is_plain() -> bool {
     let term = std::env::var("TERM").unwrap_or_default();
     matches!(term.as_str(), "" | "dumb" | "unknown") || term.starts_with("vt")
 }
 
-/// In the environment of a program that carries out a command of a rehearsal: its screens say so.
+/// Set for a command that runs as part of a rehearsal, so that its screens are marked as such.
 pub const REHEARSAL_VARIABLE: &str = "DTA_REHEARSAL";
 
 pub(crate) fn is_rehearsed() -> bool {
     std::env::var_os(REHEARSAL_VARIABLE).is_some()
 }
 
-/// Clears the screen and what can be scrolled back to, where there is a screen. A plain one is scrolled past.
+/// Clears the screen and the scrollback, if there is a terminal. A plain terminal is scrolled instead.
 pub fn clear() {
     let Some(rows) = rows() else {
         return;
@@ -284,7 +283,7 @@ pub fn clear() {
         show(b"\x1b[H\x1b[2J\x1b[3J");
     }
     if is_rehearsed() {
-        say("REHEARSAL: nothing of this is kept.");
+        say("REHEARSAL: nothing here is kept.");
     }
 }
 
@@ -325,7 +324,7 @@ impl Modes {
 
 impl Drop for Modes {
     fn drop(&mut self) {
-        // A terminal that is gone needs no modes.
+        // If the terminal is gone, there is nothing to restore.
         let _ = tcsetattr(io::stdin(), OptionalActions::Now, &self.before);
     }
 }
@@ -354,12 +353,12 @@ fn survive_hang_up() {
     static NOTED: AtomicBool = AtomicBool::new(false);
     if !NOTED.swap(true, Ordering::Relaxed) {
         let heard = Arc::new(AtomicBool::new(false));
-        // Where no handler can be had, the hang-up ends the process, as it always did.
+        // If the handler cannot be installed, a hang-up ends the process as usual.
         let _ = signal_hook::flag::register(signal_hook::consts::SIGHUP, heard);
     }
 }
 
-/// One line, byte for byte, so that nothing of the next one is held in a buffer.
+/// Reads one line a byte at a time, so that no part of the next line ends up in a buffer.
 fn read_line() -> Result<String, DeskError> {
     let interrupt = tcgetattr(io::stdin())
         .map(|modes| modes.special_codes[SpecialCodeIndex::VEOL])
@@ -370,7 +369,7 @@ fn read_line() -> Result<String, DeskError> {
         signals::wait_for_input()?;
         let mut byte = [0];
         match rustix::io::read(io::stdin(), &mut byte) {
-            // The end-of-file key, pressed before it was made to end nothing: the terminal is still there.
+            // The end-of-file key was pressed before we disabled it. The terminal is still open.
             Ok(0) if tcgetattr(io::stdin()).is_ok() => {}
             Ok(0) | Err(Errno::IO) => return Err(DeskError::HungUp),
             Ok(_) if byte[0] == CTRL_D => {}
@@ -382,6 +381,6 @@ fn read_line() -> Result<String, DeskError> {
         }
     }
     let text = std::str::from_utf8(&line).map_err(|_| DeskError::NotText)?;
-    // As long as its text, so that it becomes a secret without leaving a copy behind.
+    // Allocate the exact length, so that converting it to a secret leaves no copy behind.
     Ok(text.to_owned())
 }

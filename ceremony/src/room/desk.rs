@@ -13,21 +13,21 @@ use crate::pin::SharePin;
 use crate::plan::PlannedHolder;
 use crate::transcript::StepRecord;
 
-/// What a ceremony needs of the room it is held in.
+/// What a ceremony needs from the room where it is held.
 pub trait Desk {
     /// The machine's clock.
     fn now(&self) -> Timestamp;
 
-    /// A step is done; `total` is how many there will be.
+    /// Reports a completed step. `total` is the number of steps in the ceremony.
     fn report(&mut self, step: &StepRecord, total: u32);
 
     /// Calls this holder to open their key.
     ///
     /// # Errors
-    /// When the holder does not, and the ceremony cannot go on.
+    /// When the holder does not open it, which stops the ceremony.
     fn call(&mut self, seat: Seat<'_>) -> Result<HolderSecrets, DeskError>;
 
-    /// The same where the ceremony can go on without this holder; `None` if the holder is not here.
+    /// The same, for a holder whom the ceremony can do without. `None` if the holder is absent.
     fn call_if_here(&mut self, seat: Seat<'_>) -> Result<Option<HolderSecrets>, DeskError> {
         match self.call(seat) {
             Err(DeskError::Absent(_)) => Ok(None),
@@ -35,12 +35,12 @@ pub trait Desk {
         }
     }
 
-    /// The copies that have a PIN waiting, so that a ceremony can refuse those that it will not make.
+    /// The copies that were given a PIN in advance, so that a ceremony can reject PINs for copies it will not make.
     fn pins_given(&self) -> Vec<CopyName> {
         Vec::new()
     }
 
-    /// The same for copies that were ordered on paper.
+    /// The same for copies requested on paper.
     fn papers_ordered(&self) -> &[CopyName] {
         &[]
     }
@@ -48,7 +48,7 @@ pub trait Desk {
     /// The PIN that the holder chooses for copy number `copy`. `None` if this desk cannot ask.
     ///
     /// # Errors
-    /// When the holder does not decide, and the ceremony cannot go on.
+    /// When the holder does not answer, which stops the ceremony.
     fn pin(&mut self, _seat: Seat<'_>, _copy: u8) -> Result<Option<SharePin>, DeskError> {
         Ok(None)
     }
@@ -56,20 +56,20 @@ pub trait Desk {
     /// The medium that the holder chooses for copy number `copy`. A file if this desk cannot ask.
     ///
     /// # Errors
-    /// When the holder does not decide, and the ceremony cannot go on.
+    /// When the holder does not answer, which stops the ceremony.
     fn medium(&mut self, _seat: Seat<'_>, _copy: u8) -> Result<Medium, DeskError> {
         Ok(Medium::File)
     }
 
-    /// The page that the holder reads back from its print. Only a desk that answers [`Medium::Paper`] is asked.
+    /// The page as the holder reads it back from the printout. Called only if the desk chose [`Medium::Paper`].
     ///
     /// # Errors
-    /// When the holder does not, and the ceremony cannot go on.
+    /// When the holder does not read it back, which stops the ceremony.
     fn read_page(&mut self, seat: Seat<'_>, _printed: Printed<'_>) -> Result<Page, DeskError> {
         Err(DeskError::Absent(seat.holder.name.clone()))
     }
 
-    /// The holder's share is written into these files, read back and confirmed.
+    /// Called once the holder's share has been written to these files, read back and confirmed.
     fn thank(&mut self, seat: Seat<'_>, files: &[PathBuf]);
 
     /// The next holder of an existing set, with key and share. `None` when no more holders come.
@@ -80,7 +80,7 @@ pub trait Desk {
         Ok(None)
     }
 
-    /// What became of what this holder brought.
+    /// Reports the verdict on this holder's share.
     fn judged(&mut self, _judgement: &Judgement, _holder: &HolderName) {}
 }
 
@@ -124,7 +124,7 @@ pub struct Seat<'a> {
 }
 
 impl Seat<'_> {
-    /// Refuses any key but that of this holder.
+    /// Refuses any key except this holder's.
     pub(super) fn check(&self, key: &HolderSecrets) -> Result<(), DeskError> {
         if key.public().sign_key == self.holder.sign_key {
             return Ok(());
@@ -135,7 +135,7 @@ impl Seat<'_> {
         })
     }
 
-    /// A copy of the share that is given here.
+    /// Names one copy of this seat's share.
     #[must_use]
     pub fn copy(&self, number: u8) -> CopyName {
         CopyName {

@@ -1,4 +1,4 @@
-//! Why a person could not be asked, or did not have what was asked for.
+//! Why a prompt failed, or a person could not supply what was asked for.
 
 use std::path::PathBuf;
 
@@ -13,57 +13,57 @@ use crate::sharefile::ShareFileError;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum DeskError {
-    #[error("the key of {0} is not among those given")]
+    #[error("no key was passed for {0}")]
     Absent(HolderName),
-    #[error("the key of {holder} cannot be opened")]
+    #[error("cannot open the key of {holder}")]
     Key {
         holder: String,
         #[source]
         source: HolderSecretsError,
     },
-    #[error("the passphrase for the key of {holder} cannot be had")]
+    #[error("cannot get the passphrase for the key of {holder}")]
     Passphrase {
         holder: String,
         #[source]
         source: PassphraseError,
     },
-    #[error("copy {copy} of {holder} on paper is not read back")]
+    #[error("paper copy {copy} of {holder} was not read back")]
     Page {
         holder: String,
         copy: u8,
         #[source]
         source: Box<AskError>,
     },
-    #[error("{} did not come within {minutes} minutes", path.display())]
+    #[error("{} did not appear within {minutes} minutes", path.display())]
     NoScan { path: PathBuf, minutes: u64 },
-    #[error("this is a key of {have}, but not the key that the plan names for {want}")]
+    #[error("this key belongs to {have}; it is not the key that the plan lists for {want}")]
     OtherKey { have: HolderName, want: HolderName },
-    /// A good key of somebody who is not waited for.
+    /// A valid key, but the ceremony is not waiting for its holder.
     #[error("the key of {have} was opened, but {why}")]
     NotAwaited { have: HolderName, why: String },
-    #[error("{0:?} is nothing that a copy can be made of")]
+    #[error("{0:?} is not a valid medium for a copy")]
     NoMedium(String),
-    #[error("there is no terminal to ask for {} on", .0.what)]
+    #[error("cannot ask for {} without a terminal", .0.what)]
     NoTerminal(Needed),
-    #[error("{} is missing, and --non-interactive forbids to ask for it", .0.what)]
+    #[error("{} is missing, and --non-interactive turns prompts off", .0.what)]
     MayNotAsk(Needed),
-    /// The holder steps back, and is called again after the others.
+    /// The holder lets the others go first, and is called again afterwards.
     #[error("the holder is not ready")]
     Later,
-    #[error("broken off at the keyboard")]
+    #[error("interrupted at the keyboard")]
     BrokenOff,
     #[error("the terminal was closed")]
     HungUp,
-    #[error("ended by a signal")]
+    #[error("stopped by a signal")]
     Signalled,
-    #[error("what was typed is not UTF-8 text")]
+    #[error("the input is not UTF-8 text")]
     NotText,
-    #[error("the terminal cannot be read")]
+    #[error("cannot read from the terminal")]
     Terminal(#[from] std::io::Error),
 }
 
 impl DeskError {
-    /// Whether nobody can be asked any more, be it this holder or another one.
+    /// Whether prompting is now impossible for every holder, not just this one.
     #[must_use]
     pub fn leaves_nobody_to_ask(&self) -> bool {
         matches!(
@@ -81,20 +81,20 @@ impl DeskError {
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
             Self::Absent(_) => {
-                Some("pass --holder-key and --passphrase-file once for each holder of the plan")
+                Some("pass --holder-key and --passphrase-file once for each holder in the plan")
             }
             Self::Key { source, .. } => source.remedy(),
             Self::Passphrase { source, .. } => source.remedy(),
             Self::Page { source, .. } => source.remedy(),
             Self::NoScan { .. } => {
-                Some("print the page, scan it, and put what the scanner reads there")
+                Some("print the page, scan it, and save the scanner's output at that path")
             }
             Self::NoTerminal(needed) | Self::MayNotAsk(needed) => Some(needed.instead),
-            Self::OtherKey { .. } => Some("name the key file that belongs to the plan"),
-            Self::NotAwaited { .. } => Some("name the key file of a holder who is called"),
+            Self::OtherKey { .. } => Some("use the key file that matches the plan"),
+            Self::NotAwaited { .. } => Some("use the key file of a holder who is being called"),
             Self::NoMedium(_) => Some("type file or paper"),
             Self::Later | Self::BrokenOff | Self::HungUp | Self::Signalled => {
-                Some("run it again when everybody is ready")
+                Some("run this command again when everybody is ready")
             }
             Self::NotText => Some("set the terminal to UTF-8, or type ASCII"),
             Self::Terminal(_) => None,
@@ -102,7 +102,7 @@ impl DeskError {
     }
 }
 
-/// Why a share that the holder's key opened stays closed.
+/// Why a share could not be opened, although the holder's key was.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum AskError {
@@ -110,17 +110,17 @@ pub enum AskError {
     Share(#[from] ShareFileError),
     #[error(transparent)]
     Page(#[from] PaperError),
-    /// The PIN file, or a PIN that may not be chosen.
-    #[error("the PIN cannot be used")]
+    /// The PIN file is unusable, or the new PIN is not allowed.
+    #[error("cannot use the PIN")]
     Pin(#[source] PinError),
-    #[error("the two entries of the PIN differ")]
+    #[error("the two PIN entries differ")]
     Differ,
     #[error(transparent)]
     Desk(#[from] DeskError),
 }
 
 impl AskError {
-    /// As the error of a desk that asked `holder` to read a page back.
+    /// Converts this into the error for a page that `holder` failed to read back.
     pub(crate) fn of_page(self, holder: &HolderName, copy: u8) -> DeskError {
         match self {
             Self::Desk(error) => error,
@@ -143,13 +143,13 @@ impl AskError {
         }
     }
 
-    /// Whether nobody can be asked any more: it is not about this one holder.
+    /// Whether prompting is now impossible for every holder, not just this one.
     #[must_use]
     pub fn leaves_nobody_to_ask(&self) -> bool {
         matches!(self, Self::Desk(error) if error.leaves_nobody_to_ask())
     }
 
-    /// The verdict in one word where it is the share that is refused.
+    /// The one-word verdict, if the share itself was refused.
     #[must_use]
     pub fn verdict(&self) -> Option<&'static str> {
         match self {

@@ -13,27 +13,27 @@ use signal_hook::flag;
 use super::console::Held;
 use super::error::DeskError;
 
-/// Whether the order was given. By default nobody gives it.
+/// Whether a stop was requested. The default value never requests one.
 #[derive(Debug, Default)]
 pub struct Interrupt {
     given: Arc<AtomicBool>,
-    /// Between two questions, too, a first signal ends nothing by itself.
+    /// Keeps the first signal from ending the process between prompts, too.
     _held: Option<Held>,
 }
 
 impl Interrupt {
-    /// From now on the signals are noted, for the rest of the process.
+    /// Records the signals from now until the process exits.
     ///
     /// # Errors
     /// When the handlers cannot be installed.
     pub fn listen() -> io::Result<Self> {
         let given = Arc::new(AtomicBool::new(false));
         for signal in [SIGINT, SIGTERM, SIGQUIT] {
-            // Before the one that notes it: the first signal must not be taken for the second.
+            // Register this before the handler that sets the flag, or the first signal would count as the second.
             flag::register_conditional_default(signal, Arc::clone(&given))?;
             flag::register(signal, Arc::clone(&given))?;
         }
-        // A line that goes dead may say so more than once.
+        // A dropped line may send more than one hang-up.
         flag::register(SIGHUP, Arc::clone(&given))?;
         Ok(Self {
             given,
@@ -41,7 +41,7 @@ impl Interrupt {
         })
     }
 
-    /// Refuses to go on once the order was given.
+    /// Fails once a stop has been requested.
     pub fn check(&self) -> Result<(), DeskError> {
         match self.given.load(Ordering::Relaxed) {
             true => Err(DeskError::Signalled),

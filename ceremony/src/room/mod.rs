@@ -1,15 +1,15 @@
-//! The room in which a ceremony is held: people at a terminal, or their files at hand.
+//! The room where a ceremony is held: people at a terminal, or files passed on the command line.
 //!
-//! A ceremony sees only a [`Desk`]. Nothing here knows a ceremony.
+//! A ceremony sees only a [`Desk`]. Nothing here depends on a particular ceremony.
 //!
 //! | module | what |
 //! |---|---|
 //! | [`console`] | the terminal: lines of 80 columns, questions with and without echo |
-//! | [`screens`], [`prompts`] | steps and hashes shown; passphrases, PINs and pages asked for |
+//! | [`screens`], [`prompts`] | show steps and hashes; ask for passphrases, PINs and pages |
 //! | [`next_holder`] | the holders of a set, called one after another |
 //! | [`terminal`], [`AdminTerminal`], [`KeysAtHand`] | the desks |
 //! | [`practice`] | holders who rehearse |
-//! | [`interrupt`] | a signal that ends the work in good order |
+//! | [`interrupt`] | a clean stop on a signal |
 
 mod admin_terminal;
 mod at_hand;

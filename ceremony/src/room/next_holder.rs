@@ -11,10 +11,10 @@ use super::error::AskError;
 use super::needed::Needed;
 use super::{console, prompts, screens};
 
-/// Calls them to the keyboard.
+/// Calls holders to the keyboard.
 #[derive(Debug, Default)]
 pub struct NextHolder {
-    /// How many shares the last holder left behind.
+    /// How many shares had been accepted after the last holder's turn.
     have: u8,
 }
 
@@ -33,7 +33,7 @@ impl NextHolder {
         screens::print_wrapped("", &call(set, &asked.have, asked.set.threshold().m()));
         loop {
             let share = console::ask_path(
-                "Share file, or paper (Enter: nobody else comes): ",
+                "Share file, or paper (Enter: no more holders): ",
                 Needed::SHARE,
             )?;
             if share.is_empty() {
@@ -47,12 +47,12 @@ impl NextHolder {
     }
 }
 
-/// How the next holder is called, when `have` shares are there.
+/// The line that calls the next holder, once `have` shares are accepted.
 pub(crate) fn call(set: &str, have: &dyn Display, m: u8) -> String {
-    format!("{set}: {have} of {m} shares are there. The next holder, please.")
+    format!("{set}: {have} of {m} shares accepted. Next holder, please.")
 }
 
-/// `None` after a slip: this holder tries again, or another one comes.
+/// `None` after a mistake. The holder can then try again, or another can take over.
 fn open(share: &str) -> Result<Option<Brought>, DeskError> {
     let path = console::ask_path("Key file: ", Needed::KEY_FILE)?;
     let Some(key) = screens::open_named_key(path.as_ref())? else {

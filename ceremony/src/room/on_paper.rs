@@ -12,22 +12,22 @@ use super::{prompts, screens};
 use crate::hand_over::{Medium, Printed};
 use crate::paper::{self, Page, PaperError};
 
-/// How long a scan of a page is waited for.
+/// How long to wait for the scan of a page.
 const SCAN_TIME: Duration = Duration::from_secs(600);
 
-/// What the command line ordered on paper.
+/// The paper copies requested on the command line.
 #[derive(Clone, Debug, Default)]
 pub struct OnPaper {
     pub copies: Vec<CopyName>,
-    /// A copy without a scan is typed back.
+    /// A copy without a scan must be typed back in.
     pub scans: Vec<PaperAtHand>,
 }
 
-/// A copy that is made on paper, and where the scan of its print will be.
+/// A paper copy, and the path where its scan will appear.
 #[derive(Clone, Debug)]
 pub struct PaperAtHand {
     pub copy: CopyName,
-    /// The scan, which appears after the page was written; it is waited for.
+    /// The scan's path. The file appears after the page is written, so the desk waits for it.
     pub scan: PathBuf,
 }
 
@@ -40,7 +40,7 @@ impl OnPaper {
         }
     }
 
-    /// The copies that somebody has to type back.
+    /// The copies that somebody must type back in.
     pub fn unscanned(&self) -> impl Iterator<Item = &CopyName> {
         self.copies.iter().filter(|copy| self.scan(copy).is_none())
     }
@@ -64,10 +64,10 @@ impl OnPaper {
     }
 }
 
-/// Waits, 10 minutes at most, for the file of a scan: it comes when somebody has printed the page and fed it to a scanner.
+/// Waits up to 10 minutes for somebody to print and scan the page, which creates the file.
 ///
 /// # Errors
-/// [`DeskError::NoScan`] when it does not come, [`DeskError::BrokenOff`] by the interrupt key.
+/// [`DeskError::NoScan`] on timeout, [`DeskError::BrokenOff`] on the interrupt key.
 pub fn wait_for_scan(scan: &Path) -> Result<(), DeskError> {
     let begun = Instant::now();
     while !scan.exists() {
@@ -91,7 +91,7 @@ pub fn wait_for_scan(scan: &Path) -> Result<(), DeskError> {
 pub(super) fn read_back(page: &Page, may_step_back: bool) -> Result<Page, DeskError> {
     loop {
         let read =
-            match console::ask_path("File of a scan, or Enter to type the words: ", Needed::PAGE)?
+            match console::ask_path("Scan file, or Enter to type the words: ", Needed::PAGE)?
                 .as_str()
             {
                 "" => prompts::type_page(),

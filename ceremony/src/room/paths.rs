@@ -2,10 +2,10 @@
 
 use std::path::Path;
 
-/// More matches than this are not listed.
+/// The maximum number of matches to list.
 const MOST_MATCHES: usize = 8;
 
-/// The one path that `typed` means, whether it exists or not; or the several that fit its pattern.
+/// Resolves `typed` to one path, which need not exist. If its pattern matches several, returns them as the error.
 pub(super) fn resolve(typed: &str, home: Option<&Path>) -> Result<String, Vec<String>> {
     if Path::new(typed).exists() {
         return Ok(typed.to_owned());

@@ -18,7 +18,7 @@ use crate::paper::Page;
 use crate::pin::SharePin;
 use crate::sharefile::{OpenedShare, Unsealed};
 
-/// What opens every throw-away key.
+/// The passphrase of every throw-away key.
 pub const PASSPHRASE: &str = "rehearsal";
 
 /// The terminal at which holders rehearse.
@@ -32,7 +32,7 @@ pub struct Practice {
 pub(crate) enum KeyKind {
     /// The holder's own, which was opened at the beginning.
     Own,
-    /// One that is made for this rehearsal.
+    /// A key created for this rehearsal.
     ThrowAway,
 }
 
@@ -47,7 +47,7 @@ impl Practice {
         })
     }
 
-    /// The holder comes, names a key file and types its passphrase.
+    /// Asks the holder for a key file and its passphrase.
     pub(crate) fn call(&mut self, seat: Seat<'_>, key: KeyKind) -> Result<(), DeskError> {
         self.terminal.free_the_keyboard()?;
         say_that_it_is_a_rehearsal(key);
@@ -66,7 +66,7 @@ impl Practice {
     }
 
     pub(crate) fn pin(&mut self, seat: Seat<'_>, copy: u8) -> Result<Option<SharePin>, DeskError> {
-        note("take a throw-away PIN, not that of the day. The drill asks for it.");
+        note("use a throw-away PIN, not your real one. The drill asks for it.");
         self.terminal.pin(seat, copy)
     }
 
@@ -74,7 +74,7 @@ impl Practice {
         self.terminal.medium(seat, copy)
     }
 
-    /// As [`Desk::read_page`], from a print that says what it is.
+    /// Like [`Desk::read_page`], from a printout marked as a rehearsal.
     pub(crate) fn read_page(
         &mut self,
         seat: Seat<'_>,
@@ -90,7 +90,7 @@ impl Practice {
     /// As [`Desk::thank`].
     pub(crate) fn thank(&mut self, seat: Seat<'_>, files: &[PathBuf]) {
         self.terminal.thank(seat, files);
-        note("leave it here today. The drill opens it, and then it is gone.");
+        note("leave it here today. The drill opens it, and then it is deleted.");
     }
 
     /// The drill: the holder enters the share in `file` as after a restart. `None` when the holder gives up on its PIN, and
@@ -106,7 +106,7 @@ impl Practice {
         console::say("");
         let name = &seat.holder.name;
         let text = format!(
-            "Drill, as after a restart. It is the turn of {name}, with share {} of the {} set.",
+            "Drill, as after a restart. It is {name}'s turn, with share {} of the {} set.",
             seat.index, seat.set
         );
         screens::print_wrapped("", &text);
@@ -117,13 +117,13 @@ impl Practice {
         };
         let opened = screens::forgive(prompts::open_share(unsealed, None))?;
         if opened.is_none() {
-            note("on the day another holder takes this place, as now.");
+            note("in the real ceremony, too, another holder would take over.");
         }
         Ok(opened)
     }
 }
 
-/// The share that the holder names, opened as far as it goes without its PIN.
+/// Asks the holder for a share, and opens it except for any PIN layer.
 fn take_once(
     name: &HolderName,
     (key, kind): (&HolderSecrets, KeyKind),
@@ -136,35 +136,35 @@ fn take_once(
     match typed.as_str() {
         "" => prompts::unseal(file, key),
         prompts::ON_PAPER => prompts::unseal_answer(&typed, key),
-        // The name alone is enough: the file lies where the others do.
+        // The file name is enough, because all shares are in one directory.
         path => prompts::unseal(&file.with_file_name(path), key),
     }
 }
 
-/// Until it is the right one, for a slip here teaches nothing.
+/// Asks until the passphrase is right, because failing here would teach nothing.
 fn ask_for_passphrase(key_file: &str) -> Result<(), DeskError> {
     let prompt = format!("Passphrase for {key_file}: ");
     loop {
-        // It may be that of the holder's own key, typed out of habit.
+        // The holder may type their real passphrase out of habit.
         let typed = Zeroizing::new(console::ask_secret(&prompt, Needed::PASSPHRASE)?);
         if *typed == PASSPHRASE {
             return Ok(());
         }
         console::complain(
-            &"this does not open the throw-away key",
+            &"this passphrase does not open the throw-away key",
             Some("type the word rehearsal; your own passphrase is not needed today"),
         );
     }
 }
 
-/// Stands on top of every holder's screen.
+/// Prints the notice at the top of every holder's screen.
 fn say_that_it_is_a_rehearsal(key: KeyKind) {
     console::say("");
     note(match key {
-        KeyKind::Own => "nothing of this is kept. Your own key was opened at the beginning.",
+        KeyKind::Own => "nothing here is kept. Your own key was opened at the start.",
         KeyKind::ThrowAway => {
-            "nothing of this is kept, and nothing of yours is needed. A throw-away key takes the place of your own; its \
-             passphrase is the word rehearsal."
+            "nothing here is kept, and you need nothing of your own. A throw-away key replaces yours; its passphrase \
+             is the word rehearsal."
         }
     });
 }

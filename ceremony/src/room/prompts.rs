@@ -17,7 +17,7 @@ use crate::sharefile::{self, OpenedShare, ShareFileError, Unsealed};
 /// What a holder with a paper share types instead of a file name.
 pub const ON_PAPER: &str = "paper";
 
-/// The plugin of a hardware key talks over the terminal.
+/// Lets a hardware key's plugin prompt at the terminal.
 pub const PLUGIN_DIALOGUE: PluginDialogue = PluginDialogue {
     say: console::note,
     ask: |prompt| console::ask(prompt, Needed::PLUGIN).ok(),
@@ -49,7 +49,7 @@ pub fn open_share(unsealed: Unsealed, pin_file: Option<&Path>) -> Result<OpenedS
         if let Some(share) = forgive(closed.open(&pin.map_err(AskError::Pin)?))? {
             return Ok(share);
         }
-        console::note("Enter alone puts this copy aside.\n");
+        console::note("Press Enter to skip this copy.\n");
     }
 }
 
@@ -68,7 +68,7 @@ pub fn choose_pin(copy: u8, holder: &str) -> Result<Option<SharePin>, DeskError>
         }
         let chosen = SharePin::chosen(first, holder).map_err(AskError::Pin);
         let agreed = chosen.and_then(|pin| {
-            let again = console::ask_secret("The same again: ", Needed::NEW_PIN)?;
+            let again = console::ask_secret("Type it again: ", Needed::NEW_PIN)?;
             let again = SharePin::entered(again);
             match again.is_ok_and(|again| again.is_same_as(&pin)) {
                 true => Ok(pin),
@@ -104,15 +104,15 @@ pub fn unseal_answer(answer: &str, key: &HolderSecrets) -> Result<Unsealed, AskE
     }
 }
 
-/// [`unseal_answer`], and then the PIN is asked for if there is one.
+/// Like [`unseal_answer`], then asks for the PIN if there is one.
 pub fn open_answer(answer: &str, key: &HolderSecrets) -> Result<OpenedShare, AskError> {
     open_share(unseal_answer(answer, key)?, None)
 }
 
-/// As [`unseal`], with whichever of these keys opens it; its PIN, if it has one, is in `pin_file`.
+/// Like [`unseal`], with whichever of these keys opens the share. `pin_file` holds its PIN, if any.
 ///
 /// # Errors
-/// When none of the keys opens it, or the PIN does not.
+/// When no key opens the share, or the PIN is wrong.
 pub(crate) fn open_with_any(
     path: &Path,
     pin_file: Option<&Path>,
@@ -136,8 +136,8 @@ pub(crate) fn open_with_any(
     Err(refusal)
 }
 
-/// The page whose lines are typed in, on a terminal or on standard input. Where there is a terminal, a line that is refused
-/// is asked for again and those before it are kept.
+/// Reads a page line by line from the terminal or standard input. At a terminal, asks again for a refused line and
+/// keeps the earlier ones.
 ///
 /// # Errors
 /// [`AskError::Page`] names line and word; [`AskError::Desk`] when the input ends.
@@ -163,7 +163,7 @@ fn type_lines() -> Result<Page, AskError> {
     Ok(entry.finish()?)
 }
 
-/// Reads no further than the page goes: another one may follow.
+/// Stops reading at the end of the page, because another page may follow.
 fn read_lines() -> Result<Page, AskError> {
     let mut entry = Entry::default();
     while let Some(line) = entry.next_line() {

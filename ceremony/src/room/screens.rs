@@ -1,4 +1,5 @@
-//! Screens: numbered steps, passphrases asked for, hashes to be read out. Plain text, 80 columns, works over a serial line.
+//! Screens: numbered steps, passphrase prompts and hashes to read out. They are plain text in 80 columns, so they work
+//! over a serial line.
 //!
 //! Nothing secret is ever printed.
 
@@ -21,7 +22,7 @@ use crate::passphrase::{Passphrase, PassphraseError};
 use crate::transcript::StepRecord;
 use crate::words;
 
-/// What a holder types who wants somebody else to be called first.
+/// What a holder types to let somebody else go first.
 pub const LATER: &str = "later";
 
 /// The machine's clock, to the second.
@@ -32,7 +33,8 @@ pub fn wall_clock() -> Timestamp {
         .expect("a machine's clock does not run beyond the year 9999")
 }
 
-/// Opens a holder's key file, with the passphrase from a file or from the terminal, where it is asked for until it is right.
+/// Opens a holder's key file with a passphrase from a file or the terminal. At the terminal, asks until the passphrase
+/// is right.
 pub fn open_key(path: &Path, passphrase_file: Option<&Path>) -> Result<HolderSecrets, DeskError> {
     let holder = path.display().to_string();
     if let Some(file) = passphrase_file {
@@ -52,14 +54,15 @@ pub fn open_key(path: &Path, passphrase_file: Option<&Path>) -> Result<HolderSec
     }
 }
 
-/// Asks until the passphrase is right. `None` for Enter alone; `way_out` says after each slip what that does.
+/// Asks until the passphrase is right. Returns `None` for an empty answer. `way_out` is shown after each mistake to
+/// explain what an empty answer does.
 fn try_key(path: &Path, way_out: &str) -> Result<Option<HolderSecrets>, DeskError> {
     let refused = |source| DeskError::Key {
         holder: path.display().to_string(),
         source,
     };
     Needed::PASSPHRASE.check()?;
-    // A wrong path costs nobody a passphrase.
+    // Check the path first, so that nobody types a passphrase for nothing.
     HolderSecrets::look_at(path).map_err(refused)?;
     let _quiet = Quiet::begin();
     loop {
@@ -80,12 +83,14 @@ fn try_key(path: &Path, way_out: &str) -> Result<Option<HolderSecrets>, DeskErro
     }
 }
 
-/// Opens the key file that a holder has named. `None` after a slip, which is explained: the caller asks for a file again.
+/// Opens the key file that a holder named. After a mistake, explains it and returns `None`, so that the caller asks for
+/// a file again.
 pub fn open_named_key(path: &Path) -> Result<Option<HolderSecrets>, DeskError> {
-    Ok(forgive(try_key(path, ". Enter alone goes back"))?.flatten())
+    Ok(forgive(try_key(path, ". Press Enter to go back"))?.flatten())
 }
 
-/// Asks for a key file until one opens that `check` takes. `None` for [`LATER`], and for Enter where there is no `default`.
+/// Asks for a key file until one opens and passes `check`. `None` for [`LATER`], or for an empty answer when there is
+/// no `default`.
 pub fn ask_for_key(
     prompt: &str,
     default: Option<&str>,
@@ -106,14 +111,15 @@ pub fn ask_for_key(
     }
 }
 
-/// Says how a holder who is not ready lets somebody else go first.
+/// Tells a holder who is not ready how to let somebody else go first.
 pub fn offer_later() {
     console::say(&format!(
         "Not ready? Type {LATER} to call somebody else first."
     ));
 }
 
-/// Explains a slip and gives `None`, so that the caller asks again. It fails only when nobody can be asked any more.
+/// Explains a mistake and returns `None`, so that the caller asks again. Fails only when prompting is no longer
+/// possible.
 pub fn forgive<T>(outcome: Result<T, impl Into<AskError>>) -> Result<Option<T>, DeskError> {
     match outcome.map_err(Into::into) {
         Ok(answer) => Ok(Some(answer)),
@@ -127,34 +133,35 @@ pub fn forgive<T>(outcome: Result<T, impl Into<AskError>>) -> Result<Option<T>, 
     }
 }
 
-/// Asks for the SO PIN that a token has now. It is typed blind, so twice: a real HSM erases itself after a few wrong ones.
+/// Asks for a token's current SO PIN. It asks twice because the PIN is not echoed, and a real HSM erases itself after a
+/// few wrong PINs.
 pub fn ask_so_pin(token: &str) -> Result<Zeroizing<String>, DeskError> {
     ask_token_pin(
-        &format!("Present SO PIN of token {token}, offered once: "),
+        &format!("Current SO PIN of token {token}, tried once: "),
         Needed::SO_PIN,
     )
 }
 
-/// Asks for a PIN of a token until two entries agree.
+/// Asks for a token's PIN until two entries match.
 pub fn ask_token_pin(prompt: &str, needed: Needed) -> Result<Zeroizing<String>, DeskError> {
     let _quiet = Quiet::begin();
     let typed = |prompt| console::ask_secret(prompt, needed).map(Zeroizing::new);
     loop {
         let pin = typed(prompt)?;
         if !pin.is_empty()
-            && verify_slices_are_equal(pin.as_bytes(), typed("The same again: ")?.as_bytes())
+            && verify_slices_are_equal(pin.as_bytes(), typed("Type it again: ")?.as_bytes())
                 .is_ok()
         {
             return Ok(pin);
         }
         complain(
             &"the PIN is empty, or the two entries differ",
-            Some("enter it again; the token has seen neither"),
+            Some("enter it again; neither entry was sent to the token"),
         );
     }
 }
 
-/// Asks for a new passphrase, twice, until it is good and both entries agree.
+/// Asks twice for a new passphrase, until it is strong enough and both entries match.
 pub fn choose_passphrase(name: &HolderName) -> Result<Passphrase, DeskError> {
     let _quiet = Quiet::begin();
     loop {
@@ -164,7 +171,7 @@ pub fn choose_passphrase(name: &HolderName) -> Result<Passphrase, DeskError> {
         )?;
         let error = match Passphrase::chosen(first, name.as_str()) {
             Ok(first) => match Passphrase::entered(console::ask_secret(
-                "The same again: ",
+                "Type it again: ",
                 Needed::PASSPHRASE,
             )?) {
                 Ok(again) if again.is_same_as(&first) => return Ok(first),
@@ -176,7 +183,7 @@ pub fn choose_passphrase(name: &HolderName) -> Result<Passphrase, DeskError> {
     }
 }
 
-/// Prints what became of an old share that was brought: to standard error when it was not taken.
+/// Prints the verdict on an old share. A refusal goes to standard error.
 pub fn print_judgement(judgement: &Judgement) {
     if judgement.is_accepted() {
         print_wrapped("", &judgement.to_string());
@@ -198,7 +205,7 @@ pub fn print_judgement_of(judgement: &Judgement, holder: &HolderName) {
     }
 }
 
-/// Prints a step: its number, what was done, what came of it, broken to 80 columns.
+/// Prints a step's number and result, wrapped to 80 columns.
 pub fn print_step(step: &StepRecord, total: u32) {
     if console::is_rehearsed() {
         return print_rehearsed_step(step, total);
@@ -212,30 +219,30 @@ pub fn print_rehearsed_step(step: &StepRecord, total: u32) {
     print_wrapped(&head, &step.detail);
 }
 
-/// What a rehearsal shows where a holder will be asked for the key.
+/// Marks the point in a rehearsal where a holder would be asked for their key.
 pub fn print_rehearsed_turn(seat: Seat<'_>) {
     print_turn(seat);
-    console::say("REHEARSAL: on the day, the key file and its passphrase are asked for here.");
+    console::say("REHEARSAL: the real ceremony asks for the key file and its passphrase here.");
 }
 
-/// What a rehearsal shows where a page will be printed.
+/// Marks the point in a rehearsal where a page would be printed.
 pub fn print_rehearsed_page(_: &PageFiles) {
-    console::say("REHEARSAL: on the day, the page is printed here, and read back from the print.");
+    console::say("REHEARSAL: in the real ceremony, you print the page here and read it back.");
 }
 
 /// Shows the files of a page to print and read back.
 pub fn print_page(files: &PageFiles) {
-    console::say("Print one of these, then read it back from the print:");
+    console::say("Print one of these, then read the printout back:");
     for path in files.paths() {
         console::say(&format!("  {}", path.display()));
     }
 }
 
-/// Waits until a holder has gone, and clears what the next one should not see.
+/// Waits until a holder has left, then clears the screen for the next one.
 pub fn leave_the_keyboard() -> Result<(), DeskError> {
     console::guard_finished_work();
     let left = console::ask(
-        "Press Enter when you have left the keyboard. ",
+        "Press Enter, then leave the keyboard. ",
         Needed::KEY_FILE,
     );
     console::clear();
@@ -252,7 +259,7 @@ pub(crate) fn print_turn(seat: Seat<'_>) {
     print_wrapped(
         "",
         &format!(
-            "{set} {} of {}. It is the turn of {}.",
+            "{set} {} of {}. It is {}'s turn.",
             seat.index,
             seat.threshold.n(),
             seat.holder.name
@@ -260,14 +267,14 @@ pub(crate) fn print_turn(seat: Seat<'_>) {
     );
 }
 
-/// Prints `text` behind `head`, broken to 80 columns; further lines begin below the text.
+/// Prints `text` after `head`, wrapped to 80 columns. Later lines are indented to align with the text.
 pub fn print_wrapped(head: &str, text: &str) {
     for line in wrapped(head, text) {
         console::say(&line);
     }
 }
 
-/// Ends the screen of a ceremony with its two hashes, so that nothing scrolls them away.
+/// Prints a ceremony's two hashes last, so that they do not scroll away.
 pub fn read_out(hashes: [(&str, &[u8; 32]); 2]) {
     console::say("Read both out and write them down:");
     for (label, hash) in hashes {
@@ -275,10 +282,10 @@ pub fn read_out(hashes: [(&str, &[u8; 32]); 2]) {
     }
 }
 
-/// Prints a hash that is to be read out: `label`, 64 hex digits, and below them its 24 words on four lines.
+/// Prints a hash to be read out: `label`, 64 hex digits, then its 24 words on four lines.
 pub fn print_hash(label: &str, hash: &[u8; 32]) {
     if console::is_rehearsed() {
-        console::say("REHEARSAL: a hash to read out on the day; this one names nothing.");
+        console::say("REHEARSAL: on the day you read out a hash here; this one is a dummy.");
     }
     let head = format!("{label} ");
     console::say(&format!("{head}{}", hex::encode(hash)));

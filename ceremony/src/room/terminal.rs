@@ -21,15 +21,15 @@ use crate::paper::Page;
 use crate::pin::SharePin;
 use crate::transcript::StepRecord;
 
-/// What a holder does with the share.
-const TAKE_IT: &str = "Copy it onto your own medium, or take the print along. See with `dta holder inspect` that what you take \
-                       opens, and only then have it deleted here.";
+/// Tells a holder what to do with their share.
+const TAKE_IT: &str = "Copy it onto your own medium, or take the printout. Check with `dta holder inspect` that your \
+ copy opens. Only then have it deleted here.";
 
-/// The holders sit before it.
+/// A desk that prompts the holders at the terminal.
 #[derive(Debug)]
 pub struct Terminal {
     next: NextHolder,
-    /// Somebody has sat here.
+    /// Whether a holder has already had a turn.
     used: bool,
     _quiet: Quiet,
 }
@@ -48,7 +48,7 @@ impl Terminal {
         })
     }
 
-    /// Has the previous holder leave and clears the screen, before the next is called.
+    /// Asks the previous holder to leave and clears the screen, before the next is called.
     pub(crate) fn free_the_keyboard(&mut self) -> Result<(), DeskError> {
         if std::mem::replace(&mut self.used, true) {
             screens::leave_the_keyboard()?;

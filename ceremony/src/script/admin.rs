@@ -1,5 +1,5 @@
-//! The script of a use of the SO PIN, `dta ceremony admin reset-pin` or `renew`: its lines come from [`AdminStep`], which the
-//! commands show.
+//! The script for `dta ceremony admin reset-pin` and `renew`, which use the SO PIN. Its lines come from [`AdminStep`],
+//! as the commands' output does.
 
 use quorum::{Manifest, SetKind};
 
@@ -11,9 +11,9 @@ use crate::plan::{ApprovalPlan, Plan, SetPlan};
 /// What the SO PIN is used for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OfficerUse {
-    /// Another user PIN, and a new set for the same holders.
+    /// A new user PIN, and a new set for the same holders.
     ResetPin,
-    /// A new set, for the holders of the plan.
+    /// A new set for the holders in the plan.
     Renew,
 }
 
@@ -37,7 +37,8 @@ fn roles(what: OfficerUse, plan: &Plan, next: &SetPlan) -> Section {
     let (told, head) = match what {
         OfficerUse::ResetPin => (
             format!(
-                "Any {} of these {} admin holders must be here, with share and key; better all of them, since each gets a new share.",
+                "Any {} of these {} admin holders must attend, with share and key. Preferably all of them attend, \
+                 because each gets a new share.",
                 threshold.m(),
                 threshold.n()
             ),
@@ -45,8 +46,9 @@ fn roles(what: OfficerUse, plan: &Plan, next: &SetPlan) -> Section {
         ),
         OfficerUse::Renew => (
             format!(
-                "Enough holders of the admin set in force must be here, with share and key; dta ceremony admin status names them and \
-                 says how many. The new holders come with their keys, {} of these {} at least.",
+                "Enough holders of the current admin set must attend, with share and key; dta ceremony admin status \
+                 lists them and shows how many are needed. At least {} of these {} new holders must attend, with \
+                 their keys.",
                 threshold.m(),
                 threshold.n()
             ),
@@ -56,7 +58,7 @@ fn roles(what: OfficerUse, plan: &Plan, next: &SetPlan) -> Section {
     let mut around = Vec::new();
     if what == OfficerUse::Renew {
         around.push(to_do(
-            "of the admin set in force: ................................................................",
+            "current admin holders: ................................................................",
         ));
     }
     around.extend(people(head, next));
@@ -66,7 +68,7 @@ fn roles(what: OfficerUse, plan: &Plan, next: &SetPlan) -> Section {
 
 fn materials(what: OfficerUse, in_force: &Manifest) -> Section {
     let mut own = vec![to_do(
-        "the machine of the authority, with its hsm.toml; nobody else does anything on it",
+        "the authority's machine, with its hsm.toml; nobody else uses it meanwhile",
     )];
     own.extend(in_force.hsm_keys.iter().map(|key| {
         to_do(format!(
@@ -78,17 +80,17 @@ fn materials(what: OfficerUse, in_force: &Manifest) -> Section {
         to_do(
             "each admin holder: share file, key file, your passphrase, a medium for the new share",
         ),
-        to_do("pens, envelopes, this script for each witness"),
+        to_do("pens, envelopes, and a copy of this script for each witness"),
     ]);
     if what == OfficerUse::ResetPin {
         own.push(to_do(
-            "a place for the new user PIN, where only dta hsm reads it",
+            "a place for the new user PIN that only dta hsm can read",
         ));
     }
     parts::materials(own, None)
 }
 
-/// Who approves: the set that follows a reset has the same holders and no plan.
+/// The approvers, if any. A PIN reset needs none, because its new set has the same holders and no plan.
 fn approval_of(what: OfficerUse, plan: &Plan) -> Option<&ApprovalPlan> {
     match what {
         OfficerUse::ResetPin => None,
@@ -100,22 +102,23 @@ fn before(what: OfficerUse, plan: &Plan) -> Section {
     let mut entries = Vec::new();
     if what == OfficerUse::Renew {
         entries.push(to_do(
-            "the plan has the line follows = \"...\" with the id of the set in force, and its hash is the one on the first page",
+            "the plan has the line follows = \"...\" with the id of the current set, and the plan's hash matches the first page",
         ));
     }
     entries.extend(parts::approved(approval_of(what, plan)));
     entries.extend([
             to_do("the authority and every dta hsm on these tokens are stopped"),
             to_do(
-                "command: dta ceremony admin status --state-dir DIR --hsm-config hsm.toml - it names the set in force and its holders, and of each HSM: follows it",
+                "command: dta ceremony admin status --state-dir DIR --hsm-config hsm.toml - it lists the current set \
+                 and its holders, and shows for each HSM: follows it",
             ),
-            Entry::Line("set in force: number, M of N"),
+            Entry::Line("current set: number, M of N"),
             to_do(
-                "each holder reads their own signing key from their own paper; it is the one under Roles",
+                "each holder reads out their signing key from their own paper; it matches the one under Roles",
             ),
     ]);
     Section {
-        title: "Before the SO PIN is used",
+        title: "Before using the SO PIN",
         entries,
     }
 }
@@ -144,19 +147,19 @@ fn steps(what: OfficerUse, (plan, next): (&Plan, &SetPlan), in_force: &Manifest)
     entries.extend(numbered(sequence.iter().map(|step| {
         let keyboard = match step {
             AdminStep::Shares { .. } => Some(to_do(
-                "holders of the set in force come to the keyboard, one after another and alone, name share file and key file and \
-                 type the passphrase, until the screen goes on; names ....................",
+                "current holders come to the keyboard one at a time, and each enters their share file, key file and \
+                 passphrase, until the screen moves on; names ....................",
             )),
             AdminStep::Share { name, .. } => Some(to_do(format!(
-                "{name} chooses a PIN for the new share, or none; who has given no old share names the key file and types the \
-                 passphrase; who is not here: Enter"
+                "{name} chooses a PIN for the new share, or none; a holder who presented no old share enters their \
+                 key file and passphrase; if the holder is absent, press Enter"
             ))),
             _ => None,
         };
         (keyboard, step.line())
     })));
     Section {
-        title: "The SO PIN is used: each line as the screen shows it",
+        title: "Using the SO PIN: each line as the screen shows it",
         entries,
     }
 }
@@ -165,18 +168,19 @@ fn after(what: OfficerUse, next: &SetPlan) -> Section {
     let mut entries = vec![
         Entry::Line("new set: number, 8 digits"),
         to_do(
-            "command: dta ceremony admin status --state-dir DIR --hsm-config hsm.toml - it names the new set, and of each HSM: follows it",
+            "command: dta ceremony admin status --state-dir DIR --hsm-config hsm.toml - it lists the new set, and \
+             shows for each HSM: follows it",
         ),
     ];
     if what == OfficerUse::ResetPin {
         entries.push(to_do(
-            "the new user PIN is where pin_file of hsm.toml says, and nowhere else",
+            "the new user PIN is in the pin_file named in hsm.toml, and nowhere else",
         ));
     }
     entries.extend(taken("new ", [(SetKind::Admin, next)]));
     entries.extend([
-        to_do("the shares of the set before are destroyed"),
-        to_do("dta hsm and the authority are started; M unlock holders unlock it"),
+        to_do("the shares of the previous set are destroyed"),
+        to_do("dta hsm and the authority are started; M unlock holders unlock the authority"),
     ]);
     Section {
         title: "Afterwards",
@@ -187,33 +191,35 @@ fn after(what: OfficerUse, next: &SetPlan) -> Section {
 fn exceptions(what: OfficerUse) -> Section {
     let again = match what {
         OfficerUse::ResetPin => {
-            "the user PIN is the one before or the new one: run reset-pin again after it"
+            "the user PIN may be the old or the new one, so run reset-pin again afterwards"
         }
-        OfficerUse::Renew => "renew is done with that",
+        OfficerUse::Renew => "that completes the renewal",
     };
     parts::exceptions([
         (
             "A share is refused",
-            "The screen names why; what was accepted stays; the HSM saw nothing. Let the holder try another copy, or another come."
+            "The screen shows why. Accepted shares are kept, and nothing was sent to the HSM. Let the holder try \
+             another copy, or call another holder."
                 .to_owned(),
         ),
         (
             "The HSM refuses the SO PIN",
-            "Stop. One try is spent, and nothing else has changed: somebody set another PIN with the vendor's tool. Find out who. \
-             Nobody guesses: the HSM erases itself after a few wrong ones."
+            "Stop. One attempt is used up, and nothing else has changed. Somebody set a different PIN with the \
+             vendor's tool: find out who. Do not guess: the HSM erases itself after a few wrong PINs."
                 .to_owned(),
         ),
         (
-            "The command ends with an error, the power fails, or the process is killed",
+            "The command fails, the power fails, or the process is killed",
             format!(
-                "Keep the shares of both sets. Where dta ceremony admin status says not settled: dta ceremony admin finish with M \
-                 holders of the new set, and if it asks for them M of the old one; {again}. Otherwise begin section 4 again."
+                "Keep the shares of both sets. If dta ceremony admin status shows not settled, run dta ceremony \
+                 admin finish with M holders of the new set, and M of the old set if it asks for them; {again}. \
+                 Otherwise start section 4 again."
             ),
         ),
         (
             "A holder cannot confirm the new share",
-            "The share is written all the same, and those who gave theirs sign for that. Bring it to the holder, who runs: dta \
-             holder inspect"
+            "The share is written anyway, and the holders who presented theirs sign a waiver. Take it to the holder, \
+             who runs: dta holder inspect"
                 .to_owned(),
         ),
     ])

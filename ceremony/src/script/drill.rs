@@ -1,4 +1,4 @@
-//! The script of a drill, of the unlock set or of the domain set: its lines are those that the command shows.
+//! The script for a drill of the unlock set or the domain set. Its lines are the ones that the command shows.
 
 use quorum::{Manifest, SetDescription, SetKind};
 
@@ -24,8 +24,8 @@ pub(super) fn sections(kind: SetKind, set: &SetDescription, in_force: &Manifest)
 
 fn roles(kind: SetKind, set: &SetDescription) -> Section {
     let told = format!(
-        "Any {} of these {} holders must be here, with share and key. Others than last time are better: a drill proves the shares \
-         that are brought, and no others. Nothing goes live.",
+        "Any {} of these {} holders must attend, with share and key. Prefer different holders from last time, \
+         because a drill tests only the shares that are brought. Nothing goes live.",
         set.threshold().m(),
         set.threshold().n()
     );
@@ -41,13 +41,13 @@ fn materials(kind: SetKind) -> Section {
         SetKind::Domain => {
             "a machine that nobody else uses today, with dta; it needs no HSM and no network"
         }
-        _ => "the machine of the authority, which runs, sealed or unlocked, and reaches the HSM",
+        _ => "the authority's machine; the authority is running, sealed or unlocked, and can reach the HSM",
     };
     let own = vec![
         to_do(machine),
-        to_do("the latest backup, from where it is kept"),
+        to_do("the latest backup, fetched from storage"),
         to_do("each holder: share file or page, key file, your passphrase"),
-        to_do("pens, this script for each witness"),
+        to_do("pens, and a copy of this script for each witness"),
     ];
     parts::materials(own, None)
 }
@@ -55,13 +55,13 @@ fn materials(kind: SetKind) -> Section {
 fn before(kind: SetKind) -> Section {
     let mut entries = vec![
         to_do(
-            "command: dta backup inspect FILE - the set, or the authority id where the backup is older, is the one expected",
+            "command: dta backup inspect FILE - it shows the expected set or, for an older backup, the expected authority id",
         ),
-        Entry::Line("backup: when made, sha256"),
+        Entry::Line("backup: date, sha256"),
     ];
     if kind != SetKind::Domain {
         entries.push(to_do(
-            "nobody waits to unlock: an unlock session ends the drill",
+            "nobody is waiting to unlock; an unlock session would end the drill",
         ));
     }
     Section {
@@ -78,8 +78,9 @@ fn with_the_hsm(set: &SetDescription, in_force: &Manifest) -> Section {
     ];
     for number in 1..=m {
         entries.push(to_do(format!(
-            "holder {number} of the {m} that are needed comes to the keyboard alone: dta ceremony drill --share FILE \
-             --holder-key FILE; compares the authority id and the roster with their own paper; name ...................."
+            "holder {number} of {m} comes to the keyboard alone and runs: dta ceremony drill --share FILE \
+             --holder-key FILE; compares the authority id and the roster with their own paper; name \
+             ...................."
         )));
         entries.push(screen(format!("{} asks for: drill", in_force.authority)));
         entries.push(screen(judged((&BLANK, &BLANK, &"accepted"), (number, m))));
@@ -103,17 +104,17 @@ fn alone(set: &SetDescription) -> Section {
             m,
         )));
         entries.push(to_do(format!(
-            "domain holder {number} of the {m} that are needed comes to the keyboard alone, names share file and key file and \
-             types the passphrase; name ...................."
+            "domain holder {number} of {m} comes to the keyboard alone and enters their share file, key file and \
+             passphrase; name ...................."
         )));
         entries.push(screen(format!("share {BLANK} of {BLANK} is accepted")));
     }
     entries.extend([OPENED_ALONE, WIPED].map(screen));
     entries.push(to_do(
-        "the share files are removed from this machine; each holder takes their own medium along",
+        "the share files are removed from this machine; each holder takes their own medium away",
     ));
     entries.push(to_do(
-        "on the machine of the authority, command: dta ceremony drill --record report.json",
+        "on the authority's machine, command: dta ceremony drill --record report.json",
     ));
     entries.push(screen(RECORDED));
     Section {
@@ -126,12 +127,12 @@ fn after(kind: SetKind) -> Section {
     let mut entries = vec![
         Entry::Line("master keys, customers"),
         to_do(format!(
-            "command: dta status - the line drill says {kind}, this day, and when the next is due"
+            "command: dta status - the drill line shows {kind}, today's date, and when the next drill is due"
         )),
         to_do("each holder has their own share and key back, and nobody else's"),
     ];
     if kind == SetKind::Domain {
-        entries.push(to_do("a copy of report.json is with the minutes"));
+        entries.push(to_do("a copy of report.json is filed with the minutes"));
     }
     Section {
         title: "Afterwards",
@@ -142,25 +143,26 @@ fn after(kind: SetKind) -> Section {
 fn exceptions(kind: SetKind) -> Section {
     let missing = match kind {
         SetKind::Domain => {
-            "Without M good domain shares the loss of the HSM is the end of this D-TA: plan a reshare with a new [domain] now."
+            "Without M good domain shares, losing the HSM is the end of this D-TA. If fewer are left, plan a reshare \
+             with a new [domain] now."
         }
-        _ => "If fewer than M good shares are left, plan a reshare now, while it is unlocked.",
+        _ => "If fewer than M good shares are left, plan a reshare now, while the authority is unlocked.",
     };
     parts::exceptions([
         (
             "A share is refused",
             format!(
-                "The screen names why; what was accepted stays. Let the holder try another copy, or another holder come. {missing}"
+                "The screen shows why. Accepted shares are kept. Let the holder try another copy, or call another holder. {missing}"
             ),
         ),
         (
-            "The shares are accepted and the backup does not open",
-            "Write down what the screen says. Drill an earlier backup, and make a new one at once: this one is worth nothing."
+            "The shares are accepted but the backup does not open",
+            "This backup is unusable. Write down what the screen shows. Drill an earlier backup, and make a new one immediately."
                 .to_owned(),
         ),
         (
-            "The drill ends before M holders came",
-            "Its time is over, or somebody needs to unlock. What was entered is wiped. Begin section 4 again.".to_owned(),
+            "The drill ends before M holders have entered their shares",
+            "The drill has expired, or somebody needs to unlock. The shares entered so far are wiped. Start section 4 again.".to_owned(),
         ),
     ])
 }

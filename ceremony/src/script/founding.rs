@@ -1,5 +1,5 @@
-//! The script of a founding: the steps and the lines that the screen will show come from [`init::sequence`], the definition
-//! that the ceremony itself follows.
+//! The script for a founding. Its steps and screen lines come from [`init::sequence`], which the ceremony itself
+//! follows.
 
 use quorum::SetKind;
 
@@ -24,7 +24,7 @@ pub(super) fn sections(plan: &Plan) -> Vec<Section> {
 fn roles(plan: &Plan) -> Section {
     let threshold = plan.unlock.threshold;
     let told = format!(
-        "All {} holders must be here. Afterwards any {} of them open this D-TA together, with the HSM.",
+        "All {} holders must attend. Afterwards, any {} of them can open this D-TA together, with the HSM.",
         threshold.n(),
         threshold.m()
     );
@@ -43,10 +43,10 @@ fn roles(plan: &Plan) -> Section {
     parts::roles(told, around)
 }
 
-/// What M holders of a further set do together.
+/// Describes what M holders of the admin or domain set can do together.
 fn power_of(kind: SetKind, set: &SetPlan) -> String {
     format!(
-        "All {} holders of the {kind} set must be here too. Afterwards any {} of them together {}.",
+        "All {} holders of the {kind} set must attend too. Afterwards, any {} of them together {}.",
         set.threshold.n(),
         set.threshold.m(),
         kind.power()
@@ -60,15 +60,15 @@ fn materials(plan: &Plan) -> Section {
             "the HSM with token {}, serial {}",
             plan.token.label, plan.token.serial
         )),
-        to_do("the plan file, whose hash stands on the first page"),
+        to_do("the plan file, whose hash is on the first page"),
         to_do(
             "each holder: your own key file on your own medium, your passphrase, a medium for the share",
         ),
-        to_do("pens, envelopes, this script for each witness"),
+        to_do("pens, envelopes, and a copy of this script for each witness"),
     ];
     if plan.admin.is_some() {
         entries.push(to_do(
-            "the SO PIN that the HSM has now: it is offered once, and worth nothing after the last step",
+            "the HSM's current SO PIN; it is tried once, and is no longer valid after the last step",
         ));
     }
     parts::materials(entries, plan.approval.as_ref())
@@ -109,7 +109,7 @@ fn after(plan: &Plan) -> Section {
             "command: dta ceremony admin status --state-dir DIR --hsm-config hsm.toml - it says: follows it",
         ));
         entries.push(to_do(
-            "every note and file of the SO PIN that the HSM had before is destroyed",
+            "every note and file containing the HSM's old SO PIN is destroyed",
         ));
     }
     entries.extend(taken("", plan.sets()));
@@ -125,29 +125,30 @@ fn after(plan: &Plan) -> Section {
 fn exceptions(plan: &Plan) -> Section {
     let (failed, killed) = match plan.admin {
         None => (
-            "If state.db does not exist there is no D-TA. Begin section 4 again.",
-            "If state.db exists, the D-TA is whole: go on with section 5.",
+            "If state.db does not exist, there is no D-TA. Start section 4 again.",
+            "If state.db exists, the D-TA is complete: continue with section 5.",
         ),
         Some(_) => (
-            "If state.db does not exist there is no D-TA: begin section 4 again. If it exists, the SO PIN is not handed over: \
-             keep the present one; dta ceremony admin finish --so-pin-file FILE with the admin holders, then section 5.",
-            "If state.db exists, the D-TA is whole; the SO PIN may still be the present one, so keep that: \
-             dta ceremony admin finish --so-pin-file FILE with the admin holders, then section 5.",
+            "If state.db does not exist, there is no D-TA: start section 4 again. If it exists, the SO PIN has not \
+             been handed over, so keep the current one. Run dta ceremony admin finish --so-pin-file FILE with the \
+             admin holders, then continue with section 5.",
+            "If state.db exists, the D-TA is complete, but the SO PIN may be unchanged, so keep it. Run dta ceremony \
+             admin finish --so-pin-file FILE with the admin holders, then continue with section 5.",
         ),
     };
     let failed =
-        format!("Write it down. What was made is removed, and each thing is named. {failed}");
-    let killed = format!("{killed} Otherwise use new directories and begin section 4 again.");
+        format!("Write down the error. The command removes what it created and lists each item. {failed}");
+    let killed = format!("{killed} Otherwise use new directories and start section 4 again.");
     parts::exceptions([
         (
-            "A holder is not here, or a key file does not open",
-            "Stop before the command of section 4. All holders of the plan must be here; otherwise a new plan is needed.".to_owned(),
+            "A holder is absent, or a key file does not open",
+            "Stop before the command in section 4. All holders in the plan must attend; otherwise you need a new plan.".to_owned(),
         ),
-        ("The command ends with an error", failed),
+        ("The command fails", failed),
         ("The power fails, or the process is killed", killed),
         (
-            "A share does not read back",
-            "The command ends by itself. Use another disk for --out and begin section 4 again.".to_owned(),
+            "A share cannot be read back",
+            "The command stops by itself. Use another disk for --out and start section 4 again.".to_owned(),
         ),
     ])
 }

@@ -1,4 +1,5 @@
-//! The script of a change of HSMs with everybody at one terminal: its lines come from [`HsmTableStep`], which the command shows.
+//! The script for an HSM change with everybody at one terminal. Its lines come from [`HsmTableStep`], as the command's
+//! output does.
 
 use quorum::Manifest;
 
@@ -23,8 +24,8 @@ pub(super) fn sections(plan: &HsmPlan, in_force: &Manifest) -> Vec<Section> {
 fn roles(plan: &HsmPlan, in_force: &Manifest) -> Section {
     let threshold = in_force.unlock.threshold();
     let told = format!(
-        "Any {} of these {} holders must be here, with their keys; shares are not needed. They sign for one HSM {}, and for nothing \
-         else.",
+        "Any {} of these {} holders must attend, with their keys; shares are not needed. They agree that the D-TA \
+         has one HSM {}, and to nothing else.",
         threshold.m(),
         threshold.n(),
         match plan.change {
@@ -39,9 +40,9 @@ fn roles(plan: &HsmPlan, in_force: &Manifest) -> Section {
 
 fn materials(plan: &HsmPlan, in_force: &Manifest) -> Section {
     let mut own = vec![
-        to_do("the machine of the authority, which runs and is unlocked: dta status says so"),
+        to_do("the authority's machine; dta status shows that the authority is running and unlocked"),
         to_do(format!(
-            "the HSM that {}: token {}, serial {}, with a dta hsm process in front of it",
+            "the HSM that {}: token {}, serial {}, served by a dta hsm process",
             match plan.change {
                 PlannedChange::Add => "comes",
                 PlannedChange::Remove => "goes",
@@ -54,13 +55,13 @@ fn materials(plan: &HsmPlan, in_force: &Manifest) -> Section {
     let others = others.filter(|key| key.hsm.as_str() != plan.token.serial);
     own.extend(others.map(|key| {
         to_do(format!(
-            "already there: token {}, serial {}",
+            "existing HSM: token {}, serial {}",
             key.token_label, key.hsm
         ))
     }));
     own.extend([
         to_do("each holder: your own key file, your passphrase"),
-        to_do("the plan file, whose hash stands on the first page; pens, this script for each witness"),
+        to_do("the plan file, whose hash is on the first page; pens, and a copy of this script for each witness"),
     ]);
     parts::materials(own, plan.approval.as_ref())
 }
@@ -68,13 +69,13 @@ fn materials(plan: &HsmPlan, in_force: &Manifest) -> Section {
 fn before(plan: &HsmPlan) -> Section {
     let mut entries = vec![
         to_do(
-            "the vendor's tool shows the label and the serial number of the plan, on the HSM itself",
+            "the vendor's tool shows that the HSM itself has the label and serial number in the plan",
         ),
         to_do(format!(
             "command: dta hsm list - the HSM is {}",
             match plan.change {
-                PlannedChange::Add => "not among them",
-                PlannedChange::Remove => "among them, and is not the one in use",
+                PlannedChange::Add => "not listed",
+                PlannedChange::Remove => "listed, and is not the one in use",
             }
         )),
     ];
@@ -94,8 +95,8 @@ fn steps(plan: &HsmPlan, in_force: &Manifest) -> Section {
     ))];
     entries.extend((1..=m).map(|number| {
         to_do(format!(
-            "holder {number} of the {m} that are needed comes to the keyboard alone, names the key file and types the passphrase; \
-             name ...................."
+            "holder {number} of {m} comes to the keyboard alone and enters their key file and passphrase; name \
+             ...................."
         ))
     }));
     let sequence = HsmTableStep::sequence(m);
@@ -112,16 +113,17 @@ fn after(plan: &HsmPlan) -> Section {
     let mut entries = Vec::from(MANIFEST);
     entries.extend(TRANSCRIPT);
     entries.push(to_do(
-        "command: dta ceremony verify --transcript transcript-NUMBER.json --manifest FILE ... --plan plan.toml --vkey authority.vkey, with every manifest from the first on",
+        "command: dta ceremony verify --transcript transcript-NUMBER.json --manifest FILE ... --plan plan.toml \
+         --vkey authority.vkey, with every manifest from the first onwards",
     ));
     entries.extend(match plan.change {
         PlannedChange::Add => [
-            to_do("every customer has the line more_node_keys of dta customer show, before the new HSM is used"),
-            to_do("where there is an admin set it takes the HSM in: dta ceremony admin finish --so-pin-file FILE"),
+            to_do("before the new HSM is used, every customer has the more_node_keys line from dta customer show"),
+            to_do("if there is an admin set, it takes over the new HSM: dta ceremony admin finish --so-pin-file FILE"),
         ],
         PlannedChange::Remove => [
-            to_do("command: dta status - no line owed: the keys on the HSM that went are destroyed"),
-            to_do("its socket is in no authority.toml any more"),
+            to_do("command: dta status - it shows no owed line, so the keys on the removed HSM are destroyed"),
+            to_do("the removed HSM's socket is no longer in any authority.toml"),
         ],
     });
     entries.push(to_do(
@@ -136,27 +138,27 @@ fn after(plan: &HsmPlan) -> Section {
 fn exceptions(plan: &HsmPlan) -> Section {
     let own = match plan.change {
         PlannedChange::Add => (
-            "The token is refused: it has an anchor of another D-TA, or of a later manifest",
-            "Stop. Nothing on it was changed. It is not a fresh token, or this disk is an old copy: find out which.".to_owned(),
+            "The token is refused: it has an anchor from another D-TA or from a later manifest",
+            "Stop. Nothing on the token was changed. Either it is not a fresh token, or this disk is an old copy: find out which.".to_owned(),
         ),
         PlannedChange::Remove => (
             "The HSM cannot be reached",
-            "Without --hsm-socket it goes all the same, and its keys are not destroyed: dta status says owed. Find it and destroy \
-             it; if it was stolen, treat it as a backup of the HSM in wrong hands."
+            "Omit --hsm-socket to remove it anyway. Its keys are then not destroyed, and dta status shows owed. Find \
+             the HSM and destroy it. If it was stolen, treat it like a stolen backup of the HSM."
                 .to_owned(),
         ),
     };
     parts::exceptions([
         own,
         (
-            "The command ends with an error before everybody has signed",
-            "The HSMs are those of before. Write it down; begin section 4 again.".to_owned(),
+            "The command fails before everybody has signed",
+            "The list of HSMs is unchanged. Write down the error and start section 4 again.".to_owned(),
         ),
         (
             "The power fails, or the process is killed",
             format!(
-                "dta hsm list says which HSMs there are. If it is done, dta hsm {} --papers --out DIR writes the papers. Otherwise \
-                 unlock, and begin section 4 again.",
+                "dta hsm list shows the current HSMs. If the change is complete, dta hsm {} --papers --out DIR \
+                 writes the papers. Otherwise unlock, and start section 4 again.",
                 plan.change
             ),
         ),

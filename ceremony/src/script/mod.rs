@@ -26,29 +26,29 @@ use crate::recover::{self, RecoverError};
 use crate::reshare::{self, ExamineError};
 use crate::words;
 
-/// What the hash on the first page is of, where there is a plan.
+/// The label of the hash on the first page, when there is a plan.
 const PLAN: &str = "plan sha256";
 
-/// A script: the same for both ways of printing it.
+/// A script, which can be printed as text or HTML.
 #[derive(Clone, Debug)]
 pub struct Script {
     title: String,
-    /// What the hash on the first page is of.
+    /// The label of the hash on the first page.
     hash_of: &'static str,
     hash: String,
     hash_words: Vec<String>,
     sections: Vec<Section>,
 }
 
-/// Why there is no script.
+/// Why a script cannot be written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NoScript {
-    #[error("the plan is of another D-TA than the manifest")]
+    #[error("the plan and the manifest belong to different D-TAs")]
     OtherAuthority,
     #[error("this D-TA has no {0} set")]
     NoSet(SetKind),
     /// The plan does not name the holders of the next admin set.
-    #[error("the plan has no [admin] table, so it does not say who gets the new shares")]
+    #[error("the plan has no [admin] table to name the holders of the new shares")]
     NoAdminTable,
 }
 
@@ -56,10 +56,10 @@ impl NoScript {
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         Some(match self {
-            Self::OtherAuthority => "pass plan and manifest of the same D-TA",
-            Self::NoSet(_) => "see the manifest: a set is named at the founding or by a reshare",
+            Self::OtherAuthority => "pass a plan and a manifest of the same D-TA",
+            Self::NoSet(_) => "check the manifest; a set is created at the founding or by a reshare",
             Self::NoAdminTable => {
-                "pass a plan whose [admin] names them, such as that of the founding"
+                "pass a plan that lists them in [admin], such as the founding plan"
             }
         })
     }
@@ -102,8 +102,8 @@ impl Script {
     pub fn of_hsm_change(plan: &HsmPlan, in_force: &Manifest) -> Result<Self, HsmChangeError> {
         hsms::check_plan(plan, in_force)?;
         let title = match plan.change {
-            PlannedChange::Add => "Script for one HSM more",
-            PlannedChange::Remove => "Script for one HSM less",
+            PlannedChange::Add => "Script for adding an HSM",
+            PlannedChange::Remove => "Script for removing an HSM",
         };
         let sections = hsm_change::sections(plan, in_force);
         Ok(Self::about(
@@ -125,17 +125,17 @@ impl Script {
         }
         let next = plan.admin.as_ref().ok_or(NoScript::NoAdminTable)?;
         let title = match what {
-            OfficerUse::ResetPin => "Script for another user PIN",
-            OfficerUse::Renew => "Script for another admin set",
+            OfficerUse::ResetPin => "Script for a new user PIN",
+            OfficerUse::Renew => "Script for a new admin set",
         };
         let sections = admin::sections(what, (plan, next), in_force);
         Ok(Self::new(title, plan, sections))
     }
 
-    /// The script of a drill of the unlock or the domain set.
+    /// The script for a drill of the unlock set or the domain set.
     ///
     /// # Errors
-    /// [`NoScript::NoSet`] for a set that the D-TA does not have, or that holds no drills.
+    /// [`NoScript::NoSet`] for a set that the D-TA does not have, or that has no drill.
     pub fn of_drill(kind: SetKind, in_force: &Manifest) -> Result<Self, NoScript> {
         let set = match (kind, &in_force.domain) {
             (SetKind::Unlock, _) => &in_force.unlock,
@@ -150,7 +150,7 @@ impl Script {
         Ok(Self::without_plan(title, in_force, sections))
     }
 
-    /// The script of a restore of the D-TA whose backup has this manifest.
+    /// The script for restoring the D-TA whose backup has this manifest.
     #[must_use]
     pub fn of_restore(in_backup: &Manifest) -> Self {
         Self::without_plan("Restore script", in_backup, restore::sections(in_backup))

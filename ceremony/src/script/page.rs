@@ -1,4 +1,4 @@
-//! How a script is printed: plain text of 80 columns, or one self-contained HTML page that breaks well on paper.
+//! Prints a script as plain text in 80 columns, or as one self-contained HTML page with suitable page breaks.
 
 use std::fmt::Write as _;
 
@@ -17,7 +17,7 @@ pub(super) struct Section {
 pub(super) enum Entry {
     /// A sentence.
     Say(String),
-    /// Something to have, to do or to have happened, with a box for initials.
+    /// Something to bring, do or check, with a box for initials.
     Tick { head: String, text: String },
     /// What the screen will show, with a box for initials.
     Screen { head: String, text: String },
@@ -33,12 +33,12 @@ pub(super) fn tick(head: impl Into<String>, text: impl Into<String>) -> Entry {
     }
 }
 
-/// The same without anything before it.
+/// The same without a heading.
 pub(super) fn to_do(text: impl Into<String>) -> Entry {
     tick("", text)
 }
 
-/// Each thing that may go wrong with what to do about it, and a line to write on.
+/// Each possible problem with its remedy, and a line to write on.
 pub(super) fn exception_sheets(sheets: &[(&str, String)]) -> Section {
     let mut entries = Vec::new();
     for (what, text) in sheets {
@@ -77,7 +77,7 @@ impl Script {
         text
     }
 
-    /// One HTML page that needs nothing else.
+    /// One self-contained HTML page.
     #[must_use]
     pub fn to_html(&self) -> String {
         let mut body = format!(
@@ -163,7 +163,7 @@ impl Entry {
     }
 }
 
-/// Broken to `width` columns between words; a longer word is broken where the line ends.
+/// Wraps between words to `width` columns. A word longer than that is split at the end of the line.
 fn wrapped(text: &str, width: usize) -> Vec<String> {
     let mut lines = vec![String::new()];
     for word in text.split(' ') {
@@ -186,7 +186,7 @@ fn wrapped(text: &str, width: usize) -> Vec<String> {
     lines
 }
 
-/// Safe between tags and in quoted attributes.
+/// Escapes text for use between tags and in quoted attributes.
 fn escaped(text: &str) -> String {
     text.replace('&', "&amp;")
         .replace('<', "&lt;")

@@ -6,7 +6,7 @@ use super::page::{Entry, Section, exception_sheets, tick, to_do};
 use crate::init::Step;
 use crate::plan::{ApprovalPlan, Plan, SetPlan};
 
-/// Who types, and who watches.
+/// The operator and the witnesses.
 fn crew() -> [Entry; 3] {
     let named =
         |who: &str, does: &str| tick(who, format!("{does}: name ............................"));
@@ -40,7 +40,7 @@ pub(super) fn whoever_comes(head: &str, set: &SetDescription) -> Vec<Entry> {
     set.roster().iter().map(line).collect()
 }
 
-/// Who signed the plan.
+/// The plan's approvers.
 pub(super) fn approvers(approval: Option<&ApprovalPlan>) -> Vec<Entry> {
     let approvers = approval.iter().flat_map(|approval| &approval.approvers);
     (1..)
@@ -49,7 +49,7 @@ pub(super) fn approvers(approval: Option<&ApprovalPlan>) -> Vec<Entry> {
             tick(
                 format!("appr. {number}"),
                 format!(
-                    "{} (need not be here), signing key {}",
+                    "{} (need not attend), signing key {}",
                     approver.name, approver.sign_key
                 ),
             )
@@ -57,7 +57,7 @@ pub(super) fn approvers(approval: Option<&ApprovalPlan>) -> Vec<Entry> {
         .collect()
 }
 
-/// ` --approval FILE ...` where a plan names approvers.
+/// ` --approval FILE ...` if the plan names approvers.
 pub(super) fn approval_flags(approval: Option<&ApprovalPlan>) -> &'static str {
     match approval {
         Some(_) => " --approval FILE ...",
@@ -65,10 +65,10 @@ pub(super) fn approval_flags(approval: Option<&ApprovalPlan>) -> &'static str {
     }
 }
 
-/// Who is around the table: what they are told first, the crew, the people.
+/// The Roles section: the introduction, the crew and the other participants.
 pub(super) fn roles(told: String, people: impl IntoIterator<Item = Entry>) -> Section {
     let told = format!(
-        "{told} Everybody signs below and, beside each step, initials what they have seen."
+        "{told} Everybody signs below, and initials each step that they have witnessed."
     );
     let mut entries = vec![Entry::Say(told)];
     entries.extend(crew());
@@ -80,11 +80,11 @@ pub(super) fn roles(told: String, people: impl IntoIterator<Item = Entry>) -> Se
     }
 }
 
-/// What must lie on the table.
+/// The section that lists what to bring.
 pub(super) fn materials(own: Vec<Entry>, approval: Option<&ApprovalPlan>) -> Section {
     let mut entries = own;
     entries.extend(
-        approval.map(|approval| to_do(format!("{} approval files of the approvers", approval.m))),
+        approval.map(|approval| to_do(format!("{} approval files from the approvers", approval.m))),
     );
     Section {
         title: "Materials",
@@ -92,13 +92,13 @@ pub(super) fn materials(own: Vec<Entry>, approval: Option<&ApprovalPlan>) -> Sec
     }
 }
 
-/// What is read out and checked of a plan before anything is begun.
+/// The checks on a plan, and what is read out, before the ceremony starts.
 pub(super) fn before(approval: Option<&ApprovalPlan>, notices: Vec<String>) -> Vec<Entry> {
     let mut entries = vec![
         to_do("command: dta ceremony check plan.toml - it says: no mistakes"),
-        to_do("its 24 words are read out and are those of the first page"),
+        to_do("the plan's 24 words are read out and match the first page"),
         to_do(
-            "each holder reads their own signing key from their own paper; it is the one under Roles",
+            "each holder reads out their signing key from their own paper; it matches the one under Roles",
         ),
     ];
     entries.extend(approved(approval));
@@ -107,13 +107,14 @@ pub(super) fn before(approval: Option<&ApprovalPlan>, notices: Vec<String>) -> V
     entries
 }
 
-/// That the approvers have signed, where a plan names some.
+/// The check that the approvers have signed, if the plan names any.
 pub(super) fn approved(approval: Option<&ApprovalPlan>) -> Option<Entry> {
     let text = "each approver has heard the same 24 words and run: dta ceremony approve plan.toml --holder-key FILE";
     approval.map(|_| to_do(text))
 }
 
-/// The steps of a ceremony, each as the screen will show it: who comes to the keyboard before it, if anybody, and its line.
+/// The steps of a ceremony as the screen will show them. Each line is preceded by who comes to the keyboard, if
+/// anybody.
 pub(super) fn numbered(
     steps: impl ExactSizeIterator<Item = (Option<Entry>, String)>,
 ) -> Vec<Entry> {
@@ -129,7 +130,7 @@ pub(super) fn numbered(
     entries
 }
 
-/// A line of the screen that has no number.
+/// An unnumbered screen line.
 pub(super) fn screen(text: impl Into<String>) -> Entry {
     Entry::Screen {
         head: String::new(),
@@ -137,7 +138,7 @@ pub(super) fn screen(text: impl Into<String>) -> Entry {
     }
 }
 
-/// Where the first and the last words of a hash that is read out are written down.
+/// Lines for writing down the first and last words of a hash that is read out.
 pub(super) const AUTHORITY_ID: [Entry; 2] = [
     Entry::Line("authority id, first 6 words"),
     Entry::Line("authority id, last 6 words"),
@@ -151,7 +152,7 @@ pub(super) const TRANSCRIPT: [Entry; 2] = [
     Entry::Line("transcript, last 6 words"),
 ];
 
-/// Each holder has their share. `which` is a prefix for the word, such as `new `.
+/// The checks that each holder has taken their share. `which` is a prefix for the word "share", such as `new `.
 pub(super) fn taken<'a>(
     which: &str,
     sets: impl IntoIterator<Item = (SetKind, &'a SetPlan)>,
@@ -165,27 +166,27 @@ pub(super) fn taken<'a>(
         for (number, holder) in (1u8..).zip(&set.holders) {
             let name = &holder.name;
             entries.push(to_do(format!(
-                "{name} copies {which}{of}share {number} onto their own medium, or takes the print; of what is taken along, command: \
-                 dta holder inspect FILE --holder-key FILE - it says: share {number} of {}",
+                "{name} copies {which}{of}share {number} onto their own medium, or takes the printout; to check that \
+                 copy, command: dta holder inspect FILE --holder-key FILE - it says: share {number} of {}",
                 set.threshold.n()
             )));
             entries.push(to_do(format!(
-                "{name} has taken {which}{of}share {number}, and it is deleted on the machine"
+                "{name} has taken {which}{of}share {number}, and it is deleted from the machine"
             )));
         }
     }
     entries
 }
 
-/// The exception sheets: what may go wrong in this ceremony, between what may in each of them.
+/// The exception sheets: this ceremony's own problems, placed between those common to all ceremonies.
 pub(super) fn exceptions(own: impl IntoIterator<Item = (&'static str, String)>) -> Section {
     let differs = (
-        "A hash, word or key that is read out differs",
-        "Stop. Nobody goes on alone. Find out which file is another one; begin again with the right one.".to_owned(),
+        "A hash, word or key that is read out does not match",
+        "Stop. Nobody continues alone. Find out which file is wrong, and start again with the right one.".to_owned(),
     );
     let leaves = (
         "Somebody leaves the room",
-        "Pause after the step; write down who and when; go on when everybody is back.".to_owned(),
+        "Pause after the current step. Write down who left and when. Continue when everybody is back.".to_owned(),
     );
     let mut sheets = vec![differs];
     sheets.extend(own);
@@ -193,7 +194,7 @@ pub(super) fn exceptions(own: impl IntoIterator<Item = (&'static str, String)>) 
     exception_sheets(&sheets)
 }
 
-/// The screens of a founding or a recovery; before a share, who comes to the keyboard.
+/// The screens of a founding or a recovery. Each share is preceded by who comes to the keyboard.
 pub(super) fn screens(plan: &Plan, sequence: &[Step<'_>]) -> Vec<Entry> {
     numbered(sequence.iter().map(|step| {
         let holder = match step {
@@ -215,8 +216,9 @@ pub(super) fn to_the_keyboard(name: &str) -> Entry {
     tick(
         "",
         format!(
-            "{name} comes to the keyboard alone, plugs in their own medium, names the key file and types the passphrase; \
-             chooses for each copy a file or paper, and a PIN or none; a page is printed and read back from its print"
+            "{name} comes to the keyboard alone, plugs in their own medium, and enters their key file and \
+             passphrase; for each copy, chooses file or paper, and a PIN or none; a paper copy is printed and read \
+             back from the printout"
         ),
     )
 }

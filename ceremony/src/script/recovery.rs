@@ -1,4 +1,5 @@
-//! The script of a recovery: the steps and their lines come from [`init::recovery_sequence`], which the recovery follows.
+//! The script for a recovery. Its steps and lines come from [`init::recovery_sequence`], which the recovery itself
+//! follows.
 
 use quorum::{SetDescription, SetKind};
 
@@ -23,7 +24,7 @@ pub(super) fn sections(plan: &Plan, domain: &SetDescription) -> Vec<Section> {
 fn roles(plan: &Plan, domain: &SetDescription) -> Section {
     let (old, new) = (domain.threshold(), plan.unlock.threshold);
     let told = format!(
-        "Any {} of these {} domain holders must be here, with share and key, and all {} new unlock holders with their keys.",
+        "Any {} of these {} domain holders must attend, with share and key. All {} new unlock holders must attend, with their keys.",
         old.m(),
         old.n(),
         new.n()
@@ -42,10 +43,10 @@ fn materials(plan: &Plan) -> Section {
             plan.token.label, plan.token.serial
         )),
         to_do(
-            "the latest backup; its SHA-256 is the one of the log's entry backup-made, if the log is there",
+            "the latest backup; if the log survives, the backup's SHA-256 matches the log's backup-made entry",
         ),
         to_do(
-            "the customer.toml of the customers, one at least; without any, --without-pins is written beside this line",
+            "the customer.toml of at least one customer; if there is none, write --without-pins beside this line",
         ),
         to_do(
             "the last checkpoint that a witness or a customer has, and a copy of the lost log if there is one",
@@ -53,7 +54,7 @@ fn materials(plan: &Plan) -> Section {
         to_do("each domain holder: share file, key file, your passphrase"),
         to_do("each new holder: your own key file, your passphrase, a medium for the share"),
         to_do(
-            "the plan file, whose hash stands on the first page; pens, envelopes, this script for each witness",
+            "the plan file, whose hash is on the first page; pens, envelopes, and a copy of this script for each witness",
         ),
     ];
     parts::materials(own, plan.approval.as_ref())
@@ -61,7 +62,7 @@ fn materials(plan: &Plan) -> Section {
 
 fn before(plan: &Plan) -> Section {
     let mut entries = vec![to_do(
-        "command: dta backup inspect FILE --json - its manifest_hash is the one after succeeds in the plan",
+        "command: dta backup inspect FILE --json - its manifest_hash matches the value of succeeds in the plan",
     )];
     entries.extend(parts::before(plan.approval.as_ref(), plan.notices()));
     entries.push(to_do(
@@ -87,8 +88,8 @@ fn steps(plan: &Plan, domain: &SetDescription) -> Section {
     entries.extend(shown.by_ref().take(collected.unwrap_or(0)));
     for number in 1..=domain.threshold().m() {
         entries.push(to_do(format!(
-            "domain holder {number} of the {} that are needed comes to the keyboard alone, names share file and key file and \
-             types the passphrase; the screen says: accepted; name ....................",
+            "domain holder {number} of {} comes to the keyboard alone and enters their share file, key file and \
+             passphrase; the screen says: accepted; name ....................",
             domain.threshold().m()
         )));
     }
@@ -107,11 +108,11 @@ fn after(plan: &Plan) -> Section {
         to_do(
             "command: dta ceremony verify --transcript transcript.json --manifest manifest.json --plan plan.toml --vkey authority.vkey",
         ),
-        to_do("authority.toml names the new state_dir and another anchor_dir"),
+        to_do("authority.toml names the new state_dir and a different anchor_dir"),
         to_do(
-            "every customer is given the new authority.vkey, and compares it by another way than the network",
+            "every customer receives the new authority.vkey, and checks it over a channel other than the network",
         ),
-        to_do("if the old HSM turns up its keys are destroyed"),
+        to_do("if the old HSM turns up, its keys are destroyed"),
     ]);
     entries.extend(taken("", [(SetKind::Unlock, &plan.unlock)]));
     Section {
@@ -124,19 +125,22 @@ fn exceptions() -> Section {
     parts::exceptions([
         (
             "A domain share is refused",
-            "The screen names why; what was accepted stays. Let the holder try another copy, or another holder come.".to_owned(),
+            "The screen shows why. Accepted shares are kept. Let the holder try another copy, or call another holder.".to_owned(),
         ),
         (
-            "The backup does not have what a customer has pinned, or the log is another one",
-            "Stop. The backup may be made up or too old. Nothing was made. Take another one, and ask who held the node key.".to_owned(),
+            "The backup lacks what a customer has pinned, or the log does not match",
+            "Stop. The backup may be forged or too old. Nothing was created. Use another backup, and find out who \
+             had access to the node key.".to_owned(),
         ),
         (
-            "The command ends with an error",
-            "Write it down. What was made is removed, what is left is named with its place, and so is the command for going on. Begin section 4 again with it.".to_owned(),
+            "The command fails",
+            "Write down the error. The command removes what it created, lists anything left and where it is, and \
+             prints the command to run next. Start section 4 again with that command.".to_owned(),
         ),
         (
             "The power fails, or the process is killed",
-            "If state.db exists, the D-TA is recovered: go on with section 5. Otherwise begin section 4 again; the command names new directories.".to_owned(),
+            "If state.db exists, the D-TA is recovered: continue with section 5. Otherwise start section 4 again, \
+             with new directories in the command.".to_owned(),
         ),
     ])
 }

@@ -1,4 +1,4 @@
-//! The script of a restore: its lines come from [`RestoreStep`], which the command shows.
+//! The script for a restore. Its lines come from [`RestoreStep`], as the command's output does.
 
 use quorum::Manifest;
 
@@ -20,8 +20,8 @@ pub(super) fn sections(in_backup: &Manifest) -> Vec<Section> {
 fn roles(in_backup: &Manifest) -> Section {
     let threshold = in_backup.unlock.threshold();
     let told = format!(
-        "The HSM and the holders are there, the disk is lost. Nobody's share is needed to restore; any {} of the {} holders \
-         unlock afterwards, with share and key.",
+        "The disk is lost, but the HSM and the holders are still available. The restore needs no shares. Afterwards, \
+         any {} of the {} holders unlock, with share and key.",
         threshold.m(),
         threshold.n()
     );
@@ -36,14 +36,14 @@ fn materials(in_backup: &Manifest) -> Section {
         .collect();
     let own = vec![
         to_do(
-            "the machine of the authority with a new disk, with dta, hsm.toml and authority.toml",
+            "the authority's machine with a new disk, dta, hsm.toml and authority.toml",
         ),
         to_do(format!(
-            "the HSM that it works with: {}",
+            "the HSM that the authority uses: {}",
             tokens.join(", or ")
         )),
         to_do(
-            "the latest backup; its SHA-256 is the one of the log's entry backup-made, if the log is there",
+            "the latest backup; if the log survives, the backup's SHA-256 matches the log's backup-made entry",
         ),
         to_do("the audit log, if it survives: the directory with journal and checkpoint"),
         to_do("the anchor_dir, which is on another disk"),
@@ -58,9 +58,9 @@ fn before() -> Section {
         entries: vec![
             to_do("the authority is stopped, and so is every dta hsm on this token"),
             to_do(
-                "command: dta backup inspect FILE --json - its manifest_hash is the manifest of the first page",
+                "command: dta backup inspect FILE --json - its manifest_hash matches the hash on the first page",
             ),
-            to_do("there is no later backup: whoever keeps them has been asked"),
+            to_do("the people who keep the backups confirm that there is no later one"),
         ],
     }
 }
@@ -68,7 +68,8 @@ fn before() -> Section {
 fn steps(in_backup: &Manifest) -> Section {
     let sequence = RestoreStep::sequence(in_backup);
     let mut entries = vec![to_do(
-        "command: dta ceremony restore --backup FILE --state-dir DIR --hsm-config hsm.toml --audit DIR --anchor-dir DIR (without the log: --log-is-lost in place of --audit, and step 5 says that a new one is begun)",
+        "command: dta ceremony restore --backup FILE --state-dir DIR --hsm-config hsm.toml --audit DIR --anchor-dir \
+         DIR (if the log is lost, pass --log-is-lost instead of --audit; step 5 then reports a new log)",
     )];
     entries.extend(numbered(sequence.iter().map(|step| (None, step.line()))));
     Section {
@@ -83,15 +84,15 @@ fn after(in_backup: &Manifest) -> Section {
         title: "Afterwards",
         entries: vec![
             to_do(
-                "where the log is lost, two minutes have passed: spent nonces are forgotten with it",
+                "if the log is lost, two minutes have passed, because the record of spent nonces is lost with it",
             ),
             to_do("the authority is started"),
             to_do(format!(
-                "{m} holders have run, each alone: dta unlock --share FILE --holder-key FILE"
+                "{m} holders have each run, alone: dta unlock --share FILE --holder-key FILE"
             )),
             to_do("command: dta status - it says: unlocked"),
-            to_do("every change that the screen called lost is made again, revocations first"),
-            to_do("where the log is lost, the auditors are told"),
+            to_do("every change that the screen reported as lost is made again, revocations first"),
+            to_do("if the log is lost, the auditors are told"),
             to_do("command: dta backup --out FILE"),
         ],
     }
@@ -100,23 +101,24 @@ fn after(in_backup: &Manifest) -> Section {
 fn exceptions() -> Section {
     parts::exceptions([
         (
-            "The log knows changes that the backup does not",
-            "Refused, and each is named. Find a later backup. If there is none, whoever decides writes the names beside this \
-             line: begin section 4 again with --accept-older. Who was revoked meanwhile is not revoked any more until it is done again."
+            "The log records changes that are not in the backup",
+            "The command refuses and lists each change. Find a later backup. If there is none, the people who decide \
+             to go ahead write their names beside this line. Then start section 4 again with --accept-older. \
+             Revocations made since the backup are undone until you repeat them."
                 .to_owned(),
         ),
         (
-            "The token knows a later manifest",
-            "The backup is from before a reshare, and opens nothing any more. Find a later one.".to_owned(),
+            "The token records a later manifest",
+            "The backup predates a reshare and no longer opens. Find a later one.".to_owned(),
         ),
         (
-            "The log does not verify, or is not the one of the backup",
-            "Stop. Keep it as it is: somebody may have changed it. Ask the auditors before a new log is begun.".to_owned(),
+            "The log does not verify, or does not belong to the backup",
+            "Stop. Keep the log as it is: somebody may have tampered with it. Ask the auditors before you start a new log.".to_owned(),
         ),
         (
-            "The command ends with an error, the power fails, or the process is killed",
-            "If state.db does not exist, nothing is restored: remove the directory and begin section 4 again. If it exists it is \
-             whole: go on with section 5."
+            "The command fails, the power fails, or the process is killed",
+            "If state.db does not exist, nothing was restored: remove the directory and start section 4 again. If it \
+             exists, the restore is complete: continue with section 5."
                 .to_owned(),
         ),
     ])

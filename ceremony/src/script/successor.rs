@@ -1,4 +1,5 @@
-//! The script of a reshare with everybody at one terminal: its lines come from [`TableStep`], which the command shows.
+//! The script for a reshare with everybody at one terminal. Its lines come from [`TableStep`], as the command's output
+//! does.
 
 use quorum::{Manifest, SetKind};
 
@@ -23,14 +24,14 @@ pub(super) fn sections(plan: &Plan, in_force: &Manifest) -> Vec<Section> {
 fn roles(plan: &Plan, in_force: &Manifest) -> Section {
     let (old, new) = (in_force.unlock.threshold(), plan.unlock.threshold);
     let told = format!(
-        "Any {} of the {} holders in force must be here, with share and key, and all new holders with their keys. \
-         Afterwards any {} of the {} new holders open this D-TA together, with the HSM.",
+        "Any {} of the {} current holders must attend, with share and key. All new holders must attend, with their \
+         keys. Afterwards, any {} of the {} new holders can open this D-TA together, with the HSM.",
         old.m(),
         old.n(),
         new.m(),
         new.n()
     );
-    let mut around = whoever_comes("in force", &in_force.unlock);
+    let mut around = whoever_comes("current", &in_force.unlock);
     for (kind, set) in plan.sets() {
         let head = match kind {
             SetKind::Unlock => "new",
@@ -44,15 +45,15 @@ fn roles(plan: &Plan, in_force: &Manifest) -> Section {
 
 fn materials(plan: &Plan, in_force: &Manifest) -> Section {
     let own = vec![
-        to_do("the machine of the authority, which runs and is unlocked: dta status says so"),
+        to_do("the authority's machine; dta status shows that the authority is running and unlocked"),
         to_do(format!(
-            "HSMs that are reachable: {}",
+            "HSMs that must be reachable: {}",
             in_force.hsm_keys.len()
         )),
-        to_do("each holder in force: share file, key file, your passphrase"),
+        to_do("each current holder: share file, key file, your passphrase"),
         to_do("each new holder: your own key file, your passphrase, a medium for the share"),
         to_do(
-            "the plan file, whose hash stands on the first page; pens, envelopes, this script for each witness",
+            "the plan file, whose hash is on the first page; pens, envelopes, and a copy of this script for each witness",
         ),
     ];
     parts::materials(own, plan.approval.as_ref())
@@ -60,7 +61,7 @@ fn materials(plan: &Plan, in_force: &Manifest) -> Section {
 
 fn before(plan: &Plan) -> Section {
     let mut entries = vec![to_do(
-        "command: dta ceremony reshare --hash - it is the hash after succeeds in the plan",
+        "command: dta ceremony reshare --hash - it matches the value of succeeds in the plan",
     )];
     entries.extend(parts::before(plan.approval.as_ref(), plan.notices()));
     entries.push(to_do(
@@ -80,9 +81,9 @@ fn steps(plan: &Plan, in_force: &Manifest) -> Section {
     let need = in_force.unlock.threshold().m();
     for number in 1..=need {
         entries.push(to_do(format!(
-            "holder {number} of the {need} in force that are needed comes to the keyboard alone, reads what the plan changes, \
-             names key file and share file and types the passphrase, and chooses a PIN for their own new share, or none; \
-             name ...................."
+            "current holder {number} of {need} comes to the keyboard alone, reads what the plan changes, enters \
+             their key file, share file and passphrase, and chooses a PIN for their own new share, or none; name \
+             ...................."
         )));
     }
     for (_, set) in plan.sets() {
@@ -102,16 +103,16 @@ fn steps(plan: &Plan, in_force: &Manifest) -> Section {
     }
 }
 
-/// The turn of a new holder: one, and none for who had one as a holder in force.
+/// A new holder's turn. Somebody who already had a turn as a current holder skips it.
 fn new_holder(holder: &PlannedHolder, in_force: &Manifest) -> Entry {
     let name = &holder.name;
     let been_here = match in_force.unlock.holder_by_key(&holder.sign_key) {
-        Some(_) => ", if that is not done yet",
+        Some(_) => ", unless they already have",
         None => "",
     };
     to_do(format!(
-        "{name} comes to the keyboard alone{been_here}, names the key file and types the passphrase, and chooses a PIN for each \
-         copy of the new share, or none"
+        "{name} comes to the keyboard alone{been_here}, enters their key file and passphrase, and chooses a PIN for \
+         each copy of the new share, or none"
     ))
 }
 
@@ -119,12 +120,13 @@ fn after(plan: &Plan) -> Section {
     let mut entries = Vec::from(MANIFEST);
     entries.extend(TRANSCRIPT);
     entries.push(to_do(
-        "command: dta ceremony verify --transcript transcript-NUMBER.json --manifest FILE ... --plan plan.toml, with every manifest from the first on",
+        "command: dta ceremony verify --transcript transcript-NUMBER.json --manifest FILE ... --plan plan.toml, with \
+         every manifest from the first onwards",
     ));
     entries.extend(taken("new ", plan.sets()));
     entries.extend([
-        to_do("the old shares are destroyed, and every backup of the HSM from before"),
-        to_do("command: dta backup --out FILE - backups from before open nothing any more but with the domain set"),
+        to_do("the old shares and all earlier backups of the HSM are destroyed"),
+        to_do("command: dta backup --out FILE - earlier backups now open only with the domain set"),
     ]);
     Section {
         title: "Afterwards",
@@ -135,20 +137,23 @@ fn after(plan: &Plan) -> Section {
 fn exceptions() -> Section {
     parts::exceptions([
         (
-            "A new holder cannot come",
-            "Begin section 4 again with --waive NAME: the holders in force sign that the share need not be confirmed. A domain holder cannot be waived.".to_owned(),
+            "A new holder cannot attend",
+            "Start section 4 again with --waive NAME. The current holders then sign a waiver, so that the share need \
+             not be confirmed. A domain holder cannot be waived.".to_owned(),
         ),
         (
-            "The command ends with an error before everything is sealed under the new set",
-            "The old set is in force. Write it down; destroy the new shares; begin section 4 again.".to_owned(),
+            "The command fails before everything is sealed under the new set",
+            "The old set is still valid. Write down the error, destroy the new shares and start section 4 again.".to_owned(),
         ),
         (
             "The power fails, or the process is killed",
-            "dta status says the epoch. If it is the new one it is done: unlock with the new shares, and dta ceremony reshare --papers --out DIR writes the papers. Otherwise begin section 4 again.".to_owned(),
+            "dta status shows the epoch. If it is the new one, the reshare is complete: unlock with the new shares, \
+             then run dta ceremony reshare --papers --out DIR to write the papers. Otherwise start section 4 again.".to_owned(),
         ),
         (
             "The old seal key is not destroyed yet",
-            "It is done, but M old shares with an old backup and this HSM could still open the backup. Bring the HSM back; the log says seal-key-destroyed.".to_owned(),
+            "The reshare is complete, but M old shares and this HSM could still open an old backup. Reconnect the \
+             HSM; the log then records seal-key-destroyed.".to_owned(),
         ),
     ])
 }

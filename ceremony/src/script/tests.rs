@@ -46,7 +46,7 @@ fn plan_with(label: &str, further: [Option<(u8, &[&str])>; 2]) -> Plan {
     check(&text.unwrap()).unwrap()
 }
 
-/// What the script says that the screen will show.
+/// The screen lines that the script predicts.
 fn shown(script: &Script) -> Vec<String> {
     let entries = script.sections.iter().flat_map(|section| &section.entries);
     let screens = entries.filter_map(|entry| match entry {

@@ -20,34 +20,34 @@ use super::shown_log;
 use crate::holder::HolderSecrets;
 use crate::sharefile::OpenedShare;
 
-/// How far a holder's clock may be from the authority's before a session is refused for it.
+/// How far a holder's clock may differ from the authority's before the tool refuses a session.
 pub const CLOCK_TOLERANCE: Duration = Duration::from_secs(120);
 
-/// What somebody was asked, and what that person knows without a share.
+/// A request, and what its recipient knows without opening a share.
 #[derive(Clone, Copy, Debug)]
 pub struct Asked<'a> {
-    /// What the authority sent.
+    /// The session that the authority sent.
     pub session: &'a SignedSession,
     /// The manifests that the authority sent, verified.
     pub chain: &'a ManifestChain,
-    /// The purpose that this person came for.
+    /// The purpose that this person expects.
     pub purpose: SessionPurpose,
-    /// Now, by this person's clock.
+    /// The current time, by this person's clock.
     pub now: Timestamp,
     /// What this person has seen before.
     pub seen: &'a Seen,
 }
 
-/// What a holder was asked, and what the holder knows.
+/// A request, and what the holder knows.
 #[derive(Clone, Copy, Debug)]
 pub struct Question<'a> {
-    /// What the authority sent.
+    /// The session that the authority sent.
     pub session: &'a SignedSession,
     /// The manifests that the authority sent, verified.
     pub chain: &'a ManifestChain,
-    /// The purpose that this holder came for.
+    /// The purpose that this holder expects.
     pub purpose: SessionPurpose,
-    /// Now, by the holder's clock.
+    /// The current time, by the holder's clock.
     pub now: Timestamp,
     /// What this holder has seen before.
     pub seen: &'a Seen,
@@ -75,12 +75,13 @@ pub struct Answerable<'a> {
     slot: &'a Holder,
 }
 
-/// Who came and who went since this holder answered last, by name and by key: a new key under an old name is both.
+/// Who joined and who left since this holder last answered. A holder with the same name but a new key appears in both
+/// lists.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RosterChange {
-    /// Holders of the roster in force that were not in the earlier one.
+    /// Holders in the current roster who were not in the earlier one.
     pub new: Vec<Name>,
-    /// Holders of the earlier roster that are in force no more.
+    /// Holders in the earlier roster who are not in the current one.
     pub gone: Vec<Name>,
 }
 
@@ -117,7 +118,7 @@ pub fn examine(question: Question<'_>) -> Result<Answerable<'_>, AnswerError> {
         });
     }
     let recognised = recognise(asked)?;
-    // Said before anything of rosters: a domain holder need not be on this one.
+    // Check this before the roster, because a domain holder need not be on it.
     let (genesis, set_id) = (share.share().genesis, share.share().set_id);
     if let Some((kind, _)) = asked.chain.find_set(&set_id)
         && kind != SetKind::Unlock
@@ -151,7 +152,7 @@ pub fn examine(question: Question<'_>) -> Result<Answerable<'_>, AnswerError> {
 /// than was seen before.
 ///
 /// # Errors
-/// The first reason not to go on.
+/// The first reason to stop.
 pub fn recognise(asked: Asked<'_>) -> Result<Recognised<'_>, AnswerError> {
     let (chain, seen) = (asked.chain, asked.seen);
     check_document(&asked)?;
@@ -159,7 +160,8 @@ pub fn recognise(asked: Asked<'_>) -> Result<Recognised<'_>, AnswerError> {
     let (id, epoch) = (chain.authority_id(), chain.current().unlock.epoch());
     let compared = match seen.compare(id, epoch, chain.current().hash()) {
         Compared::Older(seen) => return Err(AnswerError::RolledBack { shown: epoch, seen }),
-        // Within an epoch manifests follow one another, too: an HSM was added. What was seen must then be one of the chain.
+        // An epoch can have several manifests, for example after an HSM was added. The manifest seen earlier must then
+        // be in the chain.
         Compared::Forked => match seen
             .manifest_of(id)
             .and_then(|hash| manifest_in(chain, hash))
@@ -259,7 +261,7 @@ impl<'a> Question<'a> {
 }
 
 impl<'a> Recognised<'a> {
-    /// What is asked, to be shown.
+    /// The request, for display.
     #[must_use]
     pub fn session(&self) -> &'a SessionDocument {
         &self.asked.session.session
@@ -271,13 +273,13 @@ impl<'a> Recognised<'a> {
         &self.asked.chain.current().authority
     }
 
-    /// Everybody in the roster in force, to be shown.
+    /// The current roster, for display.
     #[must_use]
     pub fn roster(&self) -> &'a [Holder] {
         self.asked.chain.current().unlock.roster()
     }
 
-    /// What should be noticed: a first meeting, or a manifest that is newer than the one seen last.
+    /// A notice for the holder if the authority is new to them, or its manifest is newer than the last one seen.
     #[must_use]
     pub fn notice(&self) -> Option<String> {
         let (epoch, hash) = (self.session().epoch, self.session().manifest_hash);
@@ -287,7 +289,7 @@ impl<'a> Recognised<'a> {
                 self.session().authority_id
             )),
             Compared::Newer => Some(format!(
-                "The manifest has changed since you answered last: now epoch {epoch}. Compare its hash: {hash}"
+                "The manifest has changed since you last answered: now epoch {epoch}. Compare its hash: {hash}"
             )),
             Compared::Same | Compared::Older(_) | Compared::Forked => None,
         }
@@ -299,14 +301,14 @@ impl<'a> Recognised<'a> {
         matches!(self.compared, Compared::First)
     }
 
-    /// How the roster differs from the one that was answered last; `None` at a first meeting.
+    /// How the roster has changed since the holder last answered. `None` the first time.
     #[must_use]
     pub fn roster_change(&self) -> Option<RosterChange> {
         self.before
             .map(|before| RosterChange::between(before.roster(), self.roster()))
     }
 
-    /// What the node says of its program and its configuration.
+    /// What the node reports about its program and configuration.
     #[must_use]
     pub fn self_report(&self) -> SelfReport {
         let session = self.session();
@@ -316,7 +318,7 @@ impl<'a> Recognised<'a> {
         }
     }
 
-    /// What the same node said when this holder answered it last, if that was something else.
+    /// What the same node reported when this holder last answered it, if that was different.
     #[must_use]
     pub fn earlier_report(&self) -> Option<SelfReport> {
         let session = self.session();
@@ -362,13 +364,13 @@ impl<'a> Recognised<'a> {
 }
 
 impl<'a> Answerable<'a> {
-    /// What can be said of it without the share.
+    /// What is known about the session without the share.
     #[must_use]
     pub fn recognised(&self) -> &Recognised<'a> {
         &self.recognised
     }
 
-    /// The holder's own place in the roster.
+    /// The holder's own entry in the roster.
     #[must_use]
     pub fn slot(&self) -> &Holder {
         self.slot

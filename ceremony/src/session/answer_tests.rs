@@ -10,7 +10,7 @@ use crate::testing::Dealt;
 #[test]
 fn a_session_with_a_changed_purpose_is_not_answered() {
     let room = Room::new(2, 3);
-    // Signed by the right node, for another purpose than the holder came for.
+    // Signed by the right node, but not for the purpose that the holder expects.
     let error = room
         .ask(
             1,
@@ -22,7 +22,7 @@ fn a_session_with_a_changed_purpose_is_not_answered() {
         error.to_string(),
         "the session asks for `reshare`, not for `unlock`"
     );
-    // Changed on the way.
+    // Changed in transit.
     let mut document = room.open_for(SessionPurpose::Reshare).document().clone();
     document.session.purpose = SessionPurpose::Unlock;
     let error = room.ask(1, &document, wall(1)).unwrap_err();
@@ -194,7 +194,7 @@ fn who_came_and_who_went_since_the_holder_answered_last_is_said_by_name() {
     let (dealt, _) = reshared(dealt);
     let room = Room::of(Dealt::new(2, 3));
     let names = |names: &[quorum::Name]| names.iter().map(ToString::to_string).collect::<Vec<_>>();
-    // The roster that is asked now, against one in which the third holder had another key.
+    // Compare the current roster with one in which the third holder had a different key.
     let mut before = genesis.current().unlock.roster().to_vec();
     before[2] = room.dealt.chain.current().unlock.roster()[2].clone();
     before.push(quorum::Holder {
@@ -206,7 +206,7 @@ fn who_came_and_who_went_since_the_holder_answered_last_is_said_by_name() {
     assert_eq!(names(&change.new), ["holder-3"]);
     assert_eq!(names(&change.gone), ["holder-3", "dora"]);
 
-    // Known from the chain itself: the manifest answered last is one of it.
+    // The manifest last answered is in the chain, so the earlier roster is known.
     let mut seen = Seen::default();
     let authority = genesis.authority_id();
     seen.remember(authority, Epoch::new(1), genesis.current().hash());
@@ -370,7 +370,7 @@ fn a_log_that_was_cut_since_the_holder_saw_it_is_not_answered() {
         };
         examine(question).map(|answerable| answerable.recognised().remember().log_of(authority))
     };
-    // The room shows three entries with this root.
+    // The test room's log has three entries with this root.
     let root = base::Hex([5; 32]);
     let shown = Checkpoint { size: 3, root };
     assert_eq!(
@@ -418,7 +418,7 @@ fn another_program_or_configuration_than_the_same_node_had_before_is_told_apart(
         let recognised = answerable.recognised();
         (recognised.earlier_report(), recognised.remember())
     };
-    // Nothing is known at a first meeting, and nothing is new at the next.
+    // There is no earlier report the first time, and no change the second time.
     let (before, seen) = recognised(&Seen::default());
     assert_eq!(before, None);
     assert_eq!(recognised(&seen).0, None);
@@ -434,7 +434,7 @@ fn another_program_or_configuration_than_the_same_node_had_before_is_told_apart(
     let (before, again) = recognised(&changed);
     assert_eq!(before, Some(other));
     assert_eq!(again, seen, "what is shown now is remembered");
-    // Another node of the D-TA may have another one.
+    // Another node of the D-TA may report different values.
     let mut elsewhere = seen.clone();
     elsewhere.remember_report(id, &"node-2".parse().unwrap(), other);
     assert_eq!(recognised(&elsewhere).0, None);

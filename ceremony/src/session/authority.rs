@@ -17,32 +17,32 @@ use super::document::{Checkpoint, SessionDocument, SessionHash, SessionPurpose, 
 use super::envelope::Envelope;
 use super::sealing::SessionKey;
 
-/// How long a session lives unless the operator says otherwise.
+/// A session's lifetime unless the operator sets one.
 pub const DEFAULT_LIFETIME: Duration = Duration::from_secs(600);
-/// No session lives longer.
+/// The maximum lifetime of a session.
 pub const LONGEST_LIFETIME: Duration = Duration::from_secs(24 * 3600);
 
-/// How many different answers of one holder a session judges: enough for every mistake, too few to fill a log.
+/// How many different answers a session checks for each holder. This allows for mistakes, but cannot fill the log.
 pub const MOST_ANSWERS: usize = 16;
 
-/// What a session is opened with.
+/// The inputs for a new session.
 #[derive(Clone, Debug)]
 pub struct Opening<'a> {
-    /// The manifests in force.
+    /// The current manifest chain.
     pub chain: &'a ManifestChain,
-    /// The node that asks, as named in the current manifest.
+    /// The node that opens the session, as named in the current manifest.
     pub node: &'a Name,
     /// What the shares will be used for.
     pub purpose: SessionPurpose,
     /// The latest checkpoint of the audit log.
     pub checkpoint: Option<Checkpoint>,
-    /// Its signed note.
+    /// The checkpoint's signed note.
     pub note: Option<String>,
     /// SHA-256 of the running program.
     pub binary: [u8; 32],
     /// SHA-256 of its configuration.
     pub config: [u8; 32],
-    /// Now, by the wall clock: shown to holders.
+    /// The current wall-clock time, shown to holders.
     pub created: Timestamp,
     /// Now, by the monotonic clock: decides when the session ends, so setting the wall clock does not prolong it.
     pub now: Instant,
@@ -56,32 +56,32 @@ pub struct Opening<'a> {
 pub enum OpenError<E: std::error::Error + 'static> {
     #[error("the node key did not sign the session")]
     Sign(#[source] E),
-    /// It signed, but not as the manifest says it would.
-    #[error("the signature of node {0} does not verify under the manifest in force")]
+    /// The node key signed, but the signature does not match the manifest.
+    #[error("the signature of node {0} does not verify against the current manifest")]
     NotThisNode(Name),
-    #[error("a session lives 1 second to 24 hours, not {0:?}")]
+    #[error("a session must last between 1 second and 24 hours, not {0:?}")]
     Lifetime(Duration),
     #[error("the system's random number generator failed")]
     NoRandomness,
 }
 
-/// Why an envelope was not even opened. Shares that were accepted before are as they were.
+/// Why an envelope was refused without a verdict on its share. Shares accepted earlier are unaffected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Refused {
-    /// The session is over; what it held is wiped.
-    #[error("the session has expired, and the shares it held are wiped")]
+    /// The session has expired, and its shares are wiped.
+    #[error("the session has expired, and its shares have been wiped")]
     Expired,
-    #[error("this answers another session than the open one")]
+    #[error("this answer is not for the open session")]
     OtherSession,
-    /// Index, name and signature are not those of one holder of the roster.
+    /// The index, name and signature do not all belong to one holder in the roster.
     #[error("not signed by a holder of this set")]
     Stranger,
-    /// A roster holder signed it, and HPKE does not open it.
-    #[error("the answer of {0} does not open with the key of this session")]
+    /// A holder in the roster signed it, but HPKE cannot decrypt it.
+    #[error("cannot decrypt the answer of {0} with this session's key")]
     DoesNotOpen(Name),
-    /// This roster holder has sent [`MOST_ANSWERS`] already.
-    #[error("{0} has sent {MOST_ANSWERS} answers to this session; no more are judged")]
+    /// This holder has already sent [`MOST_ANSWERS`] answers.
+    #[error("{0} has already sent {MOST_ANSWERS} answers to this session, which is the limit")]
     TooMany(Name),
 }
 
@@ -98,16 +98,16 @@ impl Refused {
         }
     }
 
-    /// What the holder may do about it.
+    /// What the holder can do about it.
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
             Self::Expired | Self::OtherSession => Some(
                 "answer the session that is open now: `dta unlock` here, or `dta answer` with a new request from the operator",
             ),
-            Self::Stranger => Some("use the holder key whose public half is in the manifest"),
+            Self::Stranger => Some("use the holder key whose public key is in the manifest"),
             Self::DoesNotOpen(_) => {
-                Some("run `dta unlock` again; the answer was damaged on its way")
+                Some("run `dta unlock` again; the answer was damaged in transit")
             }
             Self::TooMany(_) => {
                 Some("let another holder enter a share, or close the session and open another")
@@ -127,7 +127,7 @@ pub struct QuorumSession {
     pending: Option<Pending>,
 }
 
-/// A later end of a session, signed and not yet in force.
+/// A later deadline for a session, signed but not yet applied.
 #[derive(Debug)]
 pub struct Extension {
     document: SignedSession,
@@ -145,12 +145,13 @@ impl Extension {
 struct Pending {
     key: SessionKey,
     collector: Collector,
-    /// The answers that were judged, by the index of their signer. Only what a roster holder signed for this session gets here.
+    /// The answers checked so far, by signer index. Contains only answers that a holder in the roster signed for this
+    /// session.
     judged: BTreeMap<ShareIndex, BTreeSet<Hex<32>>>,
 }
 
 impl QuorumSession {
-    /// Opens a session. `sign` makes the node key's signature (64 bytes) over the bytes it is given.
+    /// Opens a session. `sign` returns the node key's signature (64 bytes) over its input.
     pub fn open<E: std::error::Error + 'static>(
         opening: Opening<'_>,
         sign: impl FnOnce(&[u8]) -> Result<Vec<u8>, E>,
@@ -175,7 +176,8 @@ impl QuorumSession {
         })
     }
 
-    /// Signs the document with a later end. Nothing changes before [`Self::extend`], so the caller can log it first.
+    /// Signs the document with a later deadline. Nothing changes before [`Self::extend`], so the caller can log it
+    /// first.
     pub fn extension<E: std::error::Error + 'static>(
         &self,
         by: Duration,
@@ -194,7 +196,7 @@ impl QuorumSession {
         })
     }
 
-    /// Moves the end. Accepted shares stay, and answers to the earlier document still count.
+    /// Moves the deadline. Accepted shares stay, and answers to the earlier document still count.
     pub fn extend(&mut self, extension: Extension) {
         self.earlier.push(self.hash);
         self.hash = extension.document.session.hash();
@@ -202,13 +204,13 @@ impl QuorumSession {
         self.deadline += extension.by;
     }
 
-    /// Whether this session has put that document before holders.
+    /// Whether this session has issued that document to holders.
     #[must_use]
     pub fn has_asked(&self, document: &SignedSession) -> bool {
         *document == self.document || self.earlier.contains(&document.session.hash())
     }
 
-    /// What is sent to holders.
+    /// The document sent to holders.
     #[must_use]
     pub fn document(&self) -> &SignedSession {
         &self.document
@@ -219,10 +221,10 @@ impl QuorumSession {
         self.hash
     }
 
-    /// Judges one envelope. A share is kept only under the verdict [`Verdict::Accepted`].
+    /// Checks one envelope. Keeps its share only if the verdict is [`Verdict::Accepted`].
     ///
     /// # Errors
-    /// [`Refused`], before anything was opened or changed; [`Refused::Expired`] wipes what is pending.
+    /// [`Refused`], before anything is opened or changed. [`Refused::Expired`] also wipes the pending shares.
     pub fn accept(&mut self, envelope: &Envelope, now: Instant) -> Result<Verdict, Refused> {
         self.expire(now);
         let pending = self.pending.as_mut().ok_or(Refused::Expired)?;
@@ -261,7 +263,7 @@ impl QuorumSession {
         self.pending.as_ref().is_some_and(judged)
     }
 
-    /// Wipes what is pending if the session is over at `now`; returns whether it is.
+    /// Wipes the pending shares if the session has expired at `now`. Returns whether it has.
     pub fn expire(&mut self, now: Instant) -> bool {
         if now >= self.deadline {
             self.pending = None;
@@ -275,14 +277,14 @@ impl QuorumSession {
         self.deadline
     }
 
-    /// The holders whose shares are there, in the order of their indexes.
+    /// The holders whose shares were accepted, in index order.
     pub fn accepted(&self) -> impl Iterator<Item = &Holder> {
         self.pending
             .iter()
             .flat_map(|pending| pending.collector.accepted())
     }
 
-    /// The holders whose shares are not there.
+    /// The holders whose shares are still missing.
     pub fn missing(&self) -> impl Iterator<Item = &Holder> {
         let there: Vec<_> = self.accepted().map(|holder| holder.index).collect();
         self.set
@@ -297,7 +299,7 @@ impl QuorumSession {
         self.set.threshold()
     }
 
-    /// Whether M shares are there.
+    /// Whether M shares have been accepted.
     #[must_use]
     pub fn is_complete(&self) -> bool {
         self.pending
@@ -305,10 +307,10 @@ impl QuorumSession {
             .is_some_and(|pending| pending.collector.is_complete())
     }
 
-    /// The unlock secret, once M shares are there. The session stays open if they are not.
+    /// Combines M shares into the unlock secret. With fewer, the session stays open.
     ///
     /// # Errors
-    /// [`CombineError::NotEnough`]; an expired session has none.
+    /// [`CombineError::NotEnough`]. An expired session has no shares.
     pub fn combine(&self) -> Result<QuorumSecret, CombineError> {
         match &self.pending {
             Some(pending) => pending.collector.combine(),

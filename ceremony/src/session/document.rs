@@ -1,7 +1,8 @@
-//! The document that opens an unlock session: what the authority asks its holders for, signed by its node key.
+//! The document that opens an unlock session: the authority's request to its holders, signed by its node key.
 //!
-//! Canonical JSON `{"session":{...},"signature":"128 hex digits"}`. The signature of the node key is over
-//! `"dta unlock session v1\n"` and the canonical JSON of `session`; the **session hash** is SHA-256 of the same bytes.
+//! The format is canonical JSON: `{"session":{...},"signature":"128 hex digits"}`. The node key's signature covers
+//! `"dta unlock session v1\n"` and the canonical JSON of `session`. The **session hash** is the SHA-256 of the same
+//! bytes.
 
 use std::fmt;
 use std::str::FromStr;
@@ -10,12 +11,12 @@ use base::{Hex, json};
 use quorum::{AuthorityId, Epoch, ManifestHash, Name, Purpose, SetId, Timestamp, Version1};
 use serde::{Deserialize, Serialize};
 
-/// What the node key's signature on a session is for.
+/// The domain separator for the node key's signature on a session.
 pub const SESSION: Purpose = Purpose::new("dta unlock session v1");
-/// A session is never longer, in bytes of JSON.
+/// The maximum size of a session, in bytes of JSON.
 pub const LONGEST_SESSION: usize = 16 * 1024;
 
-/// Names one session: 16 random bytes.
+/// A session's id: 16 random bytes.
 pub type SessionId = Hex<16>;
 
 /// SHA-256 of what the node key signed.
@@ -39,20 +40,20 @@ impl fmt::Display for SessionHash {
     }
 }
 
-/// What the shares of a session will be used for. A holder's tool answers only the purpose it was told.
+/// What a session's shares will be used for. A holder's tool answers only for the purpose that the holder expects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum SessionPurpose {
-    /// Open the customer keys and begin to issue.
+    /// Open the customer keys and start issuing.
     Unlock,
     /// Give the D-TA new holders: the shares re-seal everything under a new set.
     Reshare,
     /// Prove that the shares open a backup; nothing goes live and nothing changes.
     Drill,
-    /// One HSM more for the D-TA. No share is shown; M holders sign the manifest.
+    /// Add an HSM. M holders sign the manifest; nobody presents a share.
     HsmAdd,
-    /// One HSM less. No share is shown; M holders sign the manifest.
+    /// Remove an HSM. M holders sign the manifest; nobody presents a share.
     HsmRemove,
 }
 
@@ -65,15 +66,15 @@ impl SessionPurpose {
         Self::HsmRemove,
     ];
 
-    /// What a holder's answer brings about, in one sentence.
+    /// The effect of a holder's answer, in one sentence.
     #[must_use]
     pub fn meaning(self) -> &'static str {
         match self {
-            Self::Unlock => "The D-TA opens its keys and issues.",
+            Self::Unlock => "The D-TA opens its keys and starts issuing.",
             Self::Reshare => "The D-TA gets new shares, and perhaps new holders.",
             Self::Drill => "A backup is opened as a test, and nothing goes live.",
             Self::HsmAdd => "The D-TA gets one more HSM.",
-            Self::HsmRemove => "An HSM is taken out of the D-TA.",
+            Self::HsmRemove => "An HSM is removed from the D-TA.",
         }
     }
 
@@ -99,7 +100,7 @@ impl fmt::Display for SessionPurpose {
 /// An unknown purpose.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{0:?} is not a purpose of a session; there are `unlock`, `reshare`, `drill`, `hsm-add` and `hsm-remove`"
+    "{0:?} is not a session purpose; expected `unlock`, `reshare`, `drill`, `hsm-add` or `hsm-remove`"
 )]
 pub struct UnknownPurpose(String);
 
@@ -124,7 +125,7 @@ pub struct Checkpoint {
     pub root: Hex<32>,
 }
 
-/// What an authority asks for.
+/// An authority's request to its holders.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SessionDocument {
@@ -139,9 +140,9 @@ pub struct SessionDocument {
     pub epoch: Epoch,
     /// The current manifest.
     pub manifest_hash: ManifestHash,
-    /// The node that asks, as named in that manifest.
+    /// The node that opened the session, as named in that manifest.
     pub node: Name,
-    /// Shares are sealed to this X25519 key, which lives in memory only.
+    /// Shares are sealed to this X25519 key, whose private half exists only in memory.
     pub hpke_key: Hex<32>,
     /// The audit log, once it has a checkpoint.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -160,7 +161,7 @@ pub struct SessionDocument {
 }
 
 impl SessionDocument {
-    /// What the node key signs: the line of [`SESSION`] and the canonical JSON.
+    /// What the node key signs: the [`SESSION`] line and the canonical JSON.
     #[must_use]
     pub fn signed_bytes(&self) -> Vec<u8> {
         SESSION.frame(&json::canonical(self))
@@ -172,7 +173,7 @@ impl SessionDocument {
     }
 }
 
-/// A session document with the signature of the node key.
+/// A session document signed by the node key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SignedSession {
@@ -181,19 +182,19 @@ pub struct SignedSession {
     pub signature: Hex<64>,
 }
 
-/// Bytes that are no session document.
+/// Why the input is not a valid session document.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SessionError {
     /// More than [`LONGEST_SESSION`] bytes.
-    #[error("the session has {0} bytes; at most {LONGEST_SESSION} are read")]
+    #[error("the session is {0} bytes long; the limit is {LONGEST_SESSION}")]
     TooLong(usize),
     #[error("not an unlock session")]
     NotJson(#[from] serde_json::Error),
 }
 
 impl SignedSession {
-    /// Reads the JSON of a signed session. Its signature is checked where it is answered.
+    /// Parses the JSON of a signed session. The holder's tool checks the signature before it answers.
     pub fn parse(bytes: &[u8]) -> Result<Self, SessionError> {
         if bytes.len() > LONGEST_SESSION {
             return Err(SessionError::TooLong(bytes.len()));

@@ -18,9 +18,9 @@ use serde::{Deserialize, Serialize};
 
 use super::document::{SessionHash, SessionId};
 
-/// What a holder's signature on an envelope is for.
+/// The domain separator for a holder's signature on an envelope.
 pub const ENVELOPE: Purpose = Purpose::new("dta unlock envelope v1");
-/// An envelope is never longer, in bytes of JSON.
+/// The maximum size of an envelope, in bytes of JSON.
 pub const LONGEST_ENVELOPE: usize = 16 * 1024;
 
 /// One holder's answer to a session.
@@ -30,7 +30,7 @@ pub struct Envelope {
     pub v: Version1,
     /// The session that it answers.
     pub session: SessionId,
-    /// The slot of the roster that it is for.
+    /// The holder's slot in the roster.
     pub index: ShareIndex,
     /// The name in that slot.
     pub holder: Name,
@@ -42,19 +42,19 @@ pub struct Envelope {
     pub signature: HolderSignature,
 }
 
-/// Bytes that are no envelope.
+/// Why the input is not a valid envelope.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum EnvelopeError {
     /// More than [`LONGEST_ENVELOPE`] bytes.
-    #[error("the envelope has {0} bytes; at most {LONGEST_ENVELOPE} are read")]
+    #[error("the envelope is {0} bytes long; the limit is {LONGEST_ENVELOPE}")]
     TooLong(usize),
     #[error("not an unlock envelope")]
     NotJson(#[from] serde_json::Error),
 }
 
 impl Envelope {
-    /// Reads the JSON of an envelope. Its signature is for [`Envelope::is_signed_by`].
+    /// Parses the JSON of an envelope. Check its signature with [`Envelope::is_signed_by`].
     pub fn parse(bytes: &[u8]) -> Result<Self, EnvelopeError> {
         if bytes.len() > LONGEST_ENVELOPE {
             return Err(EnvelopeError::TooLong(bytes.len()));
@@ -78,7 +78,7 @@ impl Envelope {
         .concat()
     }
 
-    /// SHA-256 over the whole envelope: tells one answer from another.
+    /// SHA-256 of the whole envelope, which identifies an answer.
     pub(super) fn digest(&self) -> Hex<32> {
         base::sha256(&json::canonical(self))
     }

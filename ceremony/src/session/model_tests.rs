@@ -23,9 +23,10 @@ enum Action {
     Give(usize),
     /// A holder sends something other than their own share.
     Err(usize, Mistake),
-    /// Somebody without a holder's key, or in the wrong holder's name.
+    /// Somebody answers without a holder's key, or in the wrong holder's name.
     Intrude(usize, Intrusion),
-    /// Time goes by, beyond the session's end. Everything else happens early, even afterwards: clocks may be set back.
+    /// Time passes the session's deadline. All other actions use an early time, even after this one, because clocks can
+    /// be set back.
     Expire,
 }
 
@@ -39,17 +40,17 @@ enum Mistake {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Intrusion {
-    /// Signed by a key that is nowhere in the roster, around a valid share.
+    /// A valid share, signed with a key that is not in the roster.
     UnknownKey,
     /// A colleague signs in this holder's name.
     ColleaguesKey,
-    /// This holder's good answer to another session.
+    /// This holder's valid answer to another session.
     Replay,
-    /// This holder's good answer, put into another slot.
+    /// This holder's valid answer, moved to another slot.
     Moved,
 }
 
-/// Who did the last thing.
+/// Who took the last action.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Who {
     Nobody,
@@ -59,7 +60,7 @@ enum Who {
     Time,
 }
 
-/// What a session shows: slots that are taken (a bit each), whether it is over, whether it opens the D-TA.
+/// What a session exposes: the filled slots (one bit each), whether it has expired, and whether it opens the D-TA.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 struct Shown {
     slots: u16,
@@ -194,7 +195,7 @@ impl Unlock {
     }
 }
 
-/// What M shares of this D-TA open, found without a session.
+/// The key that M shares of this D-TA open, computed without a session.
 fn k_quorum(room: &Room) -> Zeroizing<[u8; 32]> {
     let chain: &ManifestChain = &room.dealt.chain;
     let mut collector = Collector::new(chain);
@@ -228,7 +229,7 @@ impl Model for Unlock {
             actions.push(Action::Give(holder));
             actions.extend([Damaged, Foreign, Unopenable].map(|what| Action::Err(holder, what)));
             actions.extend([UnknownKey, Replay].map(|how| Action::Intrude(holder, how)));
-            // These take two.
+            // These actions need two holders.
             if self.n > 1 {
                 actions.push(Action::Err(holder, Colleagues));
                 actions.extend([ColleaguesKey, Moved].map(|how| Action::Intrude(holder, how)));
@@ -329,7 +330,7 @@ fn a_holder_may_err_often_but_not_without_end() {
         let wrong = model.mistaken(1, Mistake::Damaged, &session);
         let verdict = session.accept(&wrong, model.room.later(1)).unwrap();
         assert_eq!(verdict.as_str(), "damaged");
-        // Sent again on the way, it costs its holder nothing.
+        // A replayed answer does not count against its holder.
         assert!(session.has_judged(&wrong));
         assert!(session.accept(&wrong, model.room.later(1)).is_ok());
     }
@@ -338,7 +339,7 @@ fn a_holder_may_err_often_but_not_without_end() {
         refused.unwrap_err().to_string(),
         "holder-1 has sent 16 answers to this session; no more are judged"
     );
-    // Nobody else is held back, and strangers count for nobody.
+    // Other holders are not blocked, and strangers' answers count against nobody.
     for _ in 0..=MOST_ANSWERS {
         let forged = model.intruding(2, Intrusion::UnknownKey, &session);
         assert!(!session.has_judged(&forged));

@@ -81,7 +81,7 @@ impl Entry {
         }
     }
 
-    /// What the holder's own tool makes of the session.
+    /// The answer that the holder's own tool gives to the session.
     fn answer(&self, holder: usize, way: Way) -> Envelope {
         let request = SessionRequest {
             session: self.session.document().clone(),
@@ -132,7 +132,7 @@ impl Entry {
     }
 }
 
-/// Counts of everyday runs and of long ones.
+/// Chooses between the counts for normal and long test runs.
 fn long<T>(everyday: T, long: T) -> T {
     if std::env::var_os("DTA_TEST_LONG").is_some() {
         long

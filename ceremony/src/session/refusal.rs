@@ -1,4 +1,4 @@
-//! Why a holder's tool does not answer a session, and what the holder may do about it.
+//! Why a holder's tool refuses to answer a session, and what the holder can do about it.
 
 use quorum::{AuthorityId, Epoch, ManifestHash, Timestamp, Verdict};
 
@@ -9,43 +9,43 @@ use super::shown_log::LogCut;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum AnswerError {
-    /// The share belongs to another D-TA: a foreign share, or a made-up D-TA.
-    #[error("this share is for authority {share}, but authority {asked} is asking")]
+    /// The share belongs to a different D-TA: either the share is the wrong one, or the D-TA is fake.
+    #[error("this share is for authority {share}, but the request comes from authority {asked}")]
     OtherAuthority {
         share: AuthorityId,
         /// The genesis of the chain that was shown.
         asked: AuthorityId,
     },
-    #[error("the session names another {0} than the manifest that came with it")]
+    #[error("the session's {0} does not match the manifest that came with it")]
     NotOfThisManifest(&'static str),
     /// Not signed by a node of the current manifest.
     #[error("the session is not signed by a node of this authority")]
     NotSigned,
-    /// Signed for something else than the holder came for.
+    /// The session's purpose is not the one that the holder expects.
     #[error("the session asks for `{asked}`, not for `{wanted}`")]
     Purpose {
         asked: SessionPurpose,
         wanted: SessionPurpose,
     },
     #[error(
-        "the session ended at {expires} by the authority's clock; this machine's clock says {now}"
+        "the session ended at {expires} by the authority's clock; this machine's clock shows {now}"
     )]
     Expired { expires: Timestamp, now: Timestamp },
-    #[error("the session was opened at {created} by the authority's clock; this machine's clock says {now}, {} s earlier", created.unix_seconds() - now.unix_seconds())]
+    #[error("the session was opened at {created} by the authority's clock; this machine's clock shows {now}, {} s earlier", created.unix_seconds() - now.unix_seconds())]
     FromTheFuture { created: Timestamp, now: Timestamp },
     /// The manifest is older than one that this holder has seen.
     #[error(
-        "the authority shows epoch {shown}, but this holder has seen epoch {seen}: an old state was put back"
+        "the authority shows epoch {shown}, but this holder has seen epoch {seen}: its state was rolled back"
     )]
     RolledBack {
         shown: Epoch,
         /// The epoch seen before.
         seen: Epoch,
     },
-    #[error("the authority shows another manifest of epoch {0} than this holder has seen")]
+    #[error("the authority's manifest for epoch {0} differs from the one this holder has seen")]
     Forked(Epoch),
-    /// The chain of manifests does not lead over the one that this holder has seen.
-    #[error("the authority's manifests do not lead over {0}, which this holder has seen")]
+    /// The manifest chain does not include the manifest that this holder has seen.
+    #[error("the authority's manifest chain does not include {0}, which this holder has seen")]
     Strayed(ManifestHash),
     /// The audit log is not the one that this holder was shown.
     #[error(transparent)]
@@ -54,18 +54,18 @@ pub enum AnswerError {
     NotOnRoster { name: String, epoch: Epoch },
     #[error("{0}")]
     Share(Verdict),
-    /// The system has no random numbers, or the session's key is not a good one.
-    #[error("the share cannot be sealed to the session's key")]
+    /// The random number generator failed, or the session's key is invalid.
+    #[error("cannot seal the share to the session's key")]
     CannotSeal,
 }
 
 impl AnswerError {
-    /// What the holder may do about it.
+    /// What the holder can do about it.
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
             Self::OtherAuthority { .. } => Some(
-                "use the share for this authority; if this is the right one, do not answer and call the others",
+                "use your share for this authority; if you did, do not answer, and call the other holders",
             ),
             Self::NotOfThisManifest(_) | Self::NotSigned | Self::Purpose { .. } => {
                 Some("do not answer; tell the operator and the other holders")
@@ -75,10 +75,10 @@ impl AnswerError {
             }
             Self::Log(_) => Some(LogCut::REMEDY),
             Self::Expired { .. } => Some(
-                "ask the operator for a new request; if the session has not ended, set this machine's clock right",
+                "ask the operator for a new request; if the session has not ended, correct this machine's clock",
             ),
             Self::FromTheFuture { .. } => {
-                Some("set this machine's clock right, then run `dta unlock` again")
+                Some("correct this machine's clock, then run `dta unlock` again")
             }
             Self::NotOnRoster { .. } => Some("use the holder key that belongs to this share"),
             Self::Share(verdict) => verdict.remedy(),
@@ -86,7 +86,7 @@ impl AnswerError {
         }
     }
 
-    /// The verdict in one word where the share itself is refused.
+    /// The one-word verdict, if the share itself was refused.
     #[must_use]
     pub fn verdict(&self) -> Option<&'static str> {
         match self {

@@ -1,7 +1,7 @@
-//! A session as it travels to holders who cannot reach the authority: the signed session with its manifest chain.
+//! The request for holders who cannot reach the authority: the signed session with its manifest chain.
 //!
-//! Canonical JSON `{"v":1,"session":SIGNED SESSION,"chain":[SIGNED MANIFEST, ...]}`, genesis first, in [`Armoured::Request`].
-//! The chain is verified while it is read; whether the holder should answer is for [`super::examine`].
+//! The format is canonical JSON in [`Armoured::Request`]: `{"v":1,"session":SIGNED SESSION,"chain":[SIGNED MANIFEST,
+//! ...]}`, genesis first. Parsing verifies the chain. [`super::examine`] decides whether the holder should answer.
 
 use base::json;
 use quorum::{ChainError, ManifestChain, SignedManifest, Version1};
@@ -11,11 +11,11 @@ use super::document::SignedSession;
 use super::envelope::{Envelope, EnvelopeError};
 use crate::armour::{ArmourError, Armoured};
 
-/// What an authority asks, with what proves that it may.
+/// An authority's request, with proof that it is authorised.
 #[derive(Clone, Debug)]
 pub struct SessionRequest {
     pub session: SignedSession,
-    /// The manifests, verified from genesis on.
+    /// The manifest chain, verified from genesis.
     pub chain: ManifestChain,
 }
 
@@ -35,7 +35,7 @@ pub enum RequestError {
     Armour(#[from] ArmourError),
     #[error("not a session request")]
     NotJson(#[from] serde_json::Error),
-    #[error("the request's manifest chain does not hold")]
+    #[error("the request's manifest chain does not verify")]
     Chain(#[from] ChainError),
 }
 
@@ -44,7 +44,7 @@ impl RequestError {
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
             Self::Armour(error) => error.remedy(),
-            Self::NotJson(_) => Some("use the version of dta that the authority runs"),
+            Self::NotJson(_) => Some("use the same version of dta as the authority"),
             Self::Chain(_) => {
                 Some("do not answer; this authority cannot prove who its holders are")
             }
@@ -53,7 +53,7 @@ impl RequestError {
 }
 
 impl SessionRequest {
-    /// The request as text to carry over any channel.
+    /// The request as text that can be sent over any channel.
     #[must_use]
     pub fn to_armour(&self) -> String {
         let fields = RequestFields {
@@ -64,7 +64,7 @@ impl SessionRequest {
         Armoured::Request.write(&json::canonical(&fields))
     }
 
-    /// Reads a request out of a text and verifies its chain of manifests.
+    /// Extracts a request from a text and verifies its manifest chain.
     pub fn from_armour(text: &[u8]) -> Result<Self, RequestError> {
         let document = Armoured::Request.read(text)?;
         let fields: RequestFields = serde_json::from_slice(&document)?;
@@ -90,19 +90,19 @@ impl AnswerTextError {
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
             Self::Armour(error) => error.remedy(),
-            Self::Envelope(_) => Some("use the version of dta that the authority runs"),
+            Self::Envelope(_) => Some("use the same version of dta as the authority"),
         }
     }
 }
 
 impl Envelope {
-    /// The answer as text to carry over any channel.
+    /// The answer as text that can be sent over any channel.
     #[must_use]
     pub fn to_armour(&self) -> String {
         Armoured::Answer.write(&json::canonical(self))
     }
 
-    /// Reads an answer out of a text.
+    /// Extracts an answer from a text.
     pub fn from_armour(text: &[u8]) -> Result<Self, AnswerTextError> {
         Ok(Self::parse(&Armoured::Answer.read(text)?)?)
     }

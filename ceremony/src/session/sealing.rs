@@ -1,7 +1,7 @@
-//! A share on its way into a session, sealed by [`base::hpke`].
+//! Seals a share to a session with [`base::hpke`].
 //!
-//! `info` is the line `dta unlock share v1` without a line end and the 32 bytes of the session hash; `aad` is the share
-//! index as one byte. So a sealed share opens in its own session and slot and nowhere else.
+//! `info` is `dta unlock share v1`, without a line ending, followed by the 32 bytes of the session hash. `aad` is the
+//! share index as one byte. So a sealed share opens only in its own session and slot.
 
 use base::Hex;
 use base::hpke::{self, PrivateKey};
@@ -12,16 +12,16 @@ use super::document::SessionHash;
 
 const INFO_PREFIX: &[u8] = b"dta unlock share v1";
 
-/// The authority's key of one session; zeroised on drop, never printed, never stored.
+/// The authority's key for one session. It is zeroised on drop, and never printed or stored.
 pub(super) struct SessionKey(PrivateKey);
 
-/// What HPKE made of a share: the encapsulated key and the ciphertext with its 16-byte tag.
+/// A share sealed with HPKE: the encapsulated key, and the ciphertext with its 16-byte tag.
 pub(super) struct SealedShare {
     pub(super) enc: Hex<32>,
     pub(super) ciphertext: Vec<u8>,
 }
 
-/// The system has no random numbers, or the session's key is a point that X25519 refuses.
+/// The random number generator failed, or the session's key is a point that X25519 rejects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct CannotSeal;
 

@@ -1,8 +1,12 @@
-//! What a holder's tool remembers of the authorities it has answered: `NAME.holder.seen`.
+//! What a holder's tool remembers about the authorities it has answered: `NAME.holder.seen`.
 //!
-//! Canonical JSON `{"v":1,"authorities":{"AUTHORITY ID":{"epoch":1,"manifest":"HASH","log":{"size":40,"root":"HASH"},
-//! "note":"SIGNED NOTE","nodes":{"NODE":{"binary":"HASH","config":"HASH"}}}}}`, `log` and `note` once one was shown. It holds no secret; its loss means that an
-//! older manifest, a shorter log or another program would not be noticed by this holder until the newer one was seen again.
+//! The format is canonical JSON: `{"v":1,"authorities":{"AUTHORITY
+//! ID":{"epoch":1,"manifest":"HASH","log":{"size":40,"root":"HASH"}, "note":"SIGNED
+//! NOTE","nodes":{"NODE":{"binary":"HASH","config":"HASH"}}}}}`. `log` and `note` appear once the authority has shown
+//! them.
+//!
+//! The file contains no secret. If it is lost, this holder cannot detect an older manifest, a shorter log or a changed
+//! program until they have seen the newer state again.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -17,7 +21,7 @@ use crate::files::{self, FileError, Privacy};
 
 const LONGEST_FILE: u64 = 1024 * 1024;
 
-/// The newest manifest seen of each authority.
+/// The newest manifest seen from each authority.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Seen {
@@ -49,13 +53,13 @@ pub struct SelfReport {
     pub config: Hex<32>,
 }
 
-/// Why the memory of an authority cannot be used.
+/// Why the `.seen` file cannot be used.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SeenError {
-    #[error("the file that remembers the epochs seen cannot be used")]
+    #[error("cannot use the file that records the epochs you have seen")]
     File(#[from] FileError),
-    #[error("the file that remembers the epochs seen is damaged")]
+    #[error("the file that records the epochs you have seen is damaged")]
     Damaged(#[from] serde_json::Error),
 }
 
@@ -64,7 +68,7 @@ impl SeenError {
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
             Self::File(_) => Some(
-                "name a file that you may write with --seen, or a directory with XDG_STATE_HOME",
+                "pass a writable file with --seen, or set XDG_STATE_HOME to a writable directory",
             ),
             Self::Damaged(_) => {
                 Some("compare the epoch on screen with a colleague's, then remove NAME.holder.seen")
@@ -73,17 +77,18 @@ impl SeenError {
     }
 }
 
-/// Where one holder's memory is kept.
+/// The location of one holder's `.seen` file.
 #[derive(Clone, Debug)]
 pub struct SeenFile {
     beside_key: PathBuf,
-    /// Where it goes if it cannot be written beside the key, or if the holder says so.
+    /// The location to use if the file cannot be written beside the key, or if the holder names one.
     elsewhere: Option<PathBuf>,
     is_named: bool,
 }
 
 impl SeenFile {
-    /// `named` is the file of `--seen`. Without it, a key on a write-protected medium has its memory in the user's state directory.
+    /// `named` is the file passed with `--seen`. Without it, a key on a write-protected medium keeps its record in the
+    /// user's state directory.
     #[must_use]
     pub fn of(key_file: &Path, named: Option<&Path>) -> Self {
         let beside_key = key_file.with_added_extension("seen");
@@ -95,7 +100,8 @@ impl SeenFile {
         }
     }
 
-    /// What both places remember. Of one authority the higher epoch counts, and then the file that was written last.
+    /// Merges the records from both locations. For each authority the higher epoch wins, then the more recently written
+    /// file.
     pub fn load(&self) -> Result<Seen, SeenError> {
         let mut paths = vec![&self.beside_key];
         paths.extend(
@@ -140,14 +146,14 @@ pub(super) enum Compared {
     Same,
     /// A later epoch.
     Newer,
-    /// An earlier epoch than the one given here, which was seen.
+    /// An earlier epoch than this one, which the holder has seen.
     Older(Epoch),
-    /// Another manifest of the same epoch.
+    /// A different manifest of the same epoch.
     Forked,
 }
 
 impl Seen {
-    /// Reads the memory at `path`; a file that is not there remembers nothing.
+    /// Reads the record at `path`. A missing file counts as empty.
     pub fn load(path: &Path) -> Result<Self, SeenError> {
         match files::read(path, LONGEST_FILE) {
             Ok(bytes) => Ok(serde_json::from_slice(&bytes)?),
@@ -158,13 +164,13 @@ impl Seen {
         }
     }
 
-    /// Puts the memory at `path`, in one step.
+    /// Writes the record to `path` atomically.
     pub fn save(&self, path: &Path) -> Result<(), SeenError> {
         files::replace(path, &json::canonical(self), Privacy::Secret)?;
         Ok(())
     }
 
-    /// The highest epoch seen of this authority.
+    /// The highest epoch seen from this authority.
     #[must_use]
     pub fn epoch_of(&self, authority: AuthorityId) -> Option<Epoch> {
         self.authorities
@@ -172,7 +178,7 @@ impl Seen {
             .map(|seen| seen.epoch)
     }
 
-    /// The newest manifest seen of this authority.
+    /// The newest manifest seen from this authority.
     #[must_use]
     pub fn manifest_of(&self, authority: AuthorityId) -> Option<ManifestHash> {
         self.authorities
@@ -195,7 +201,7 @@ impl Seen {
         }
     }
 
-    /// Remembers a manifest: the one answered to, or the one that a reshare brought.
+    /// Records a manifest: the one that the holder answered, or the result of a reshare.
     pub fn remember(&mut self, authority: AuthorityId, epoch: Epoch, manifest: ManifestHash) {
         let entry = self.authorities.entry(authority.to_string());
         let seen = entry.or_insert_with(|| SeenManifest {
@@ -208,14 +214,14 @@ impl Seen {
         (seen.epoch, seen.manifest) = (epoch, manifest);
     }
 
-    /// What a node of this authority said of itself last.
+    /// The latest self-report from one of this authority's nodes.
     #[must_use]
     pub fn report_of(&self, authority: AuthorityId, node: &Name) -> Option<SelfReport> {
         let seen = self.authorities.get(&authority.to_string())?;
         seen.nodes.get(node.as_str()).copied()
     }
 
-    /// Remembers what a node says of itself, of an authority of which a manifest is remembered.
+    /// Records a node's self-report, if a manifest of its authority is already recorded.
     pub(super) fn remember_report(
         &mut self,
         authority: AuthorityId,
@@ -227,13 +233,13 @@ impl Seen {
         }
     }
 
-    /// The audit log of this authority as it was shown last.
+    /// This authority's audit log as last shown.
     #[must_use]
     pub fn log_of(&self, authority: AuthorityId) -> Option<Checkpoint> {
         self.authorities.get(&authority.to_string())?.log
     }
 
-    /// The signed note of that log. `None` when there was none, or one that no node of the authority had signed.
+    /// That log's signed note. `None` if there was no note, or if no node of the authority signed it.
     #[must_use]
     pub fn note_of(&self, authority: AuthorityId) -> Option<&str> {
         self.authorities
@@ -242,7 +248,7 @@ impl Seen {
             .as_deref()
     }
 
-    /// Remembers the audit log of an authority of which a manifest is remembered, with its signed note.
+    /// Records an authority's audit log and its signed note, if a manifest of that authority is already recorded.
     pub(super) fn remember_log(
         &mut self,
         authority: AuthorityId,
@@ -254,7 +260,7 @@ impl Seen {
         }
     }
 
-    /// Forgets the audit log of an authority, and nothing else of it: what was remembered.
+    /// Forgets an authority's audit log and keeps the rest of its record. Returns the forgotten checkpoint.
     pub fn forget_log(&mut self, authority: AuthorityId) -> Option<Checkpoint> {
         let seen = self.authorities.get_mut(&authority.to_string())?;
         seen.note = None;
@@ -316,7 +322,7 @@ mod tests {
             },
         );
         seen.remember_report(AuthorityId::from_bytes([1; 32]), &node, report);
-        // A later manifest is remembered beside what was known.
+        // Recording a later manifest keeps what was already known.
         seen.remember(
             AuthorityId::from_bytes([1; 32]),
             Epoch::new(7),

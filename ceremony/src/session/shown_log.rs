@@ -14,8 +14,8 @@ use crate::logbook::verifier_of_all;
 #[non_exhaustive]
 pub enum LogCut {
     #[error(
-        "the authority shows an audit log of {shown} entries, but this holder was shown {seen}: it was cut, or an old state \
-         was put back"
+        "the authority shows an audit log of {shown} entries, but this holder has seen {seen}: the log was truncated \
+         or rolled back"
     )]
     Shorter {
         /// How many entries there are now.
@@ -23,8 +23,8 @@ pub enum LogCut {
         seen: u64,
     },
     #[error(
-        "the authority shows an audit log of {size} entries with root {shown}, but this holder was shown root {seen}: it was \
-         changed"
+        "the authority shows an audit log of {size} entries with root {shown}, but this holder has seen root {seen}: \
+         the log was changed"
     )]
     Differs {
         /// How many entries both have.
@@ -37,8 +37,8 @@ pub enum LogCut {
 }
 
 impl LogCut {
-    pub(super) const REMEDY: &str = "do not answer and call the other holders; only if the operators have announced that a \
-                                     lost log was begun anew: `dta holder forget-log`";
+    pub(super) const REMEDY: &str = "do not answer, and call the other holders; run `dta holder forget-log` only if \
+     the operators have announced that they replaced a lost log";
 }
 
 pub(super) fn compare(seen: Option<Checkpoint>, shown: Option<Checkpoint>) -> Result<(), LogCut> {
@@ -59,7 +59,8 @@ pub(super) fn compare(seen: Option<Checkpoint>, shown: Option<Checkpoint>) -> Re
     }
 }
 
-/// The signed note that came with a session, if it is evidence: of the log that the session names, signed by one of its nodes.
+/// The session's signed note, if it is valid evidence: it must match the session's log and be signed by one of the
+/// authority's nodes.
 pub(super) fn signed_note(session: &SessionDocument, chain: &ManifestChain) -> Option<String> {
     let (shown, note) = (session.checkpoint?, session.note.as_deref()?);
     let mut nodes = chain.current().node_keys.iter();

@@ -1,4 +1,4 @@
-//! What the tests of sessions share: a D-TA with its holders, and whatever they could send.
+//! Shared fixtures for session tests: a D-TA, its holders, and the messages they could send.
 #![allow(clippy::unwrap_used)]
 
 use std::convert::Infallible;
@@ -157,7 +157,7 @@ impl Room {
         )
     }
 
-    /// The envelope with another signature: that of holder `signer` of this room.
+    /// Re-signs the envelope as holder `signer` of this room.
     pub(super) fn resign(
         &self,
         signer: usize,
@@ -178,7 +178,7 @@ impl Room {
 }
 
 impl Envelope {
-    /// Whatever bytes for a share, sealed to a session and signed by this holder.
+    /// Seals arbitrary bytes to a session as a share, and signs them as this holder.
     pub(crate) fn forge(
         document: &SessionDocument,
         index: ShareIndex,

@@ -219,7 +219,7 @@ fn an_expired_session_wipes_what_it_held() {
         Err(Refused::Expired)
     );
     assert_eq!(session.accepted().count(), 0);
-    // Time that seems to run back does not revive it.
+    // Setting the clock back does not revive the session.
     assert_eq!(
         session.accept(&second, room.later(1)),
         Err(Refused::Expired)

@@ -13,7 +13,7 @@ use crate::logbook::verifier_key;
 use crate::plan::{Approvable, Plan, SetPlan};
 use crate::transcript::{Account, Attendance, Signed, StepRecord, Transcript};
 
-/// The manifest that came of it says what the transcript says, of one token and one node.
+/// Checks that the resulting manifest matches the transcript, with one token and one node.
 pub(super) fn check_manifest(
     transcript: &Transcript,
     chain: &ManifestChain,
@@ -58,7 +58,7 @@ pub(super) fn check_machine(manifest: &Manifest) -> Result<(), Misfit> {
     same("number of nodes", &1, the, &manifest.node_keys.len())
 }
 
-/// The plan says what the transcript says, and names the way of sealing that the manifest has.
+/// Checks that the plan matches the transcript and names the manifest's sealing method.
 pub(super) fn check_plan(
     transcript: &Transcript,
     plan: &Plan,
@@ -82,7 +82,7 @@ pub(super) fn check_plan(
         &plan.token.serial,
     )?;
     for key in &manifest.hsm_keys {
-        same("way of sealing", &key.seal.way(), the, &plan.token.seal)?;
+        same("sealing method", &key.seal.way(), the, &plan.token.seal)?;
     }
     let planned: Vec<_> = plan.suites.iter().map(ToString::to_string).collect();
     same(
@@ -93,7 +93,7 @@ pub(super) fn check_plan(
     )
 }
 
-/// `authority.vkey`, where there is one, has the node key.
+/// Checks that `authority.vkey`, if supplied, contains the node key.
 pub(super) fn check_verifier(
     verifier: Option<&VerifierKey>,
     authority: AuthorityId,
@@ -109,7 +109,7 @@ pub(super) fn check_verifier(
     }
 }
 
-/// What is proven of a transcript of one machine: who signed it.
+/// States who signed the transcript of a single-machine ceremony.
 pub(super) fn signed_by(node: &NodeKey) -> String {
     format!(
         "the transcript is signed by the manifest's node key {}",
@@ -120,7 +120,7 @@ pub(super) fn signed_by(node: &NodeKey) -> String {
 /// States which ceremony the transcript is proven to record.
 pub(super) fn of_this_plan(transcript: &Transcript) -> String {
     format!(
-        "it is of this plan, {} of {}, on token {}, serial {}, firmware {}",
+        "it matches this plan, {} of {}, on token {}, serial {}, firmware {}",
         transcript.m,
         transcript.n,
         transcript.token.label,
@@ -129,7 +129,7 @@ pub(super) fn of_this_plan(transcript: &Transcript) -> String {
     )
 }
 
-/// Manifest, plan and attendance name the same people with the same keys in one set.
+/// Checks that manifest, plan and attendance list the same people and keys for one set.
 pub(super) fn check_roster(
     set: &SetDescription,
     planned: &SetPlan,
@@ -169,14 +169,14 @@ pub(super) fn check_roster(
     )
 }
 
-/// A change of the manifest: the one that ended, the one that followed, and who signed that.
+/// A change of manifest: the old one, the new one, and who signed it.
 pub(super) struct Change<'a> {
     pub(super) before: &'a Manifest,
     pub(super) after: &'a Manifest,
     pub(super) signatures: &'a [ManifestSignature],
 }
 
-/// The change that the manifest with this hash came of.
+/// Finds the change that produced the manifest with this hash.
 pub(super) fn find_change<'c>(
     made: &ManifestHash,
     chain: &'c ManifestChain,
@@ -195,7 +195,7 @@ pub(super) fn find_change<'c>(
         })
 }
 
-/// The node of a manifest that has signed a transcript.
+/// Finds the manifest's node that signed a transcript.
 pub(super) fn signed_by_node<'c, T: Account>(
     signed: &Signed<T>,
     manifest: &'c Manifest,

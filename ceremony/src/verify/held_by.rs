@@ -6,7 +6,7 @@ use quorum::{ManifestChain, ManifestHash, NodeKey, SetId};
 use crate::reshare::ReshareTranscript;
 use crate::transcript::{Account, BadTranscript, CeremonyKind, Signed, SignedTranscript};
 
-/// By which plan a ceremony was held, and by which hash the audit log names its transcript.
+/// The plan that a ceremony followed, and the hash that identifies its transcript in the audit log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HeldBy {
     /// SHA-256 of the plan file.
@@ -20,7 +20,7 @@ pub struct HeldBy {
 }
 
 impl HeldBy {
-    /// Reads it out of the transcript of a founding, a recovery or a reshare. `chain` has the node keys.
+    /// Extracts this from the transcript of a founding, a recovery or a reshare. `chain` supplies the node keys.
     pub fn of_transcript(bytes: &[u8], chain: &ManifestChain) -> Result<Self, BadTranscript> {
         let nodes = |hash: ManifestHash| {
             let manifests = chain.manifests().iter().map(|signed| &signed.manifest);

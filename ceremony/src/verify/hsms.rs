@@ -14,18 +14,18 @@ use crate::hsms::{HsmChange, HsmStep, HsmTranscript, SignedHsmTranscript, change
 use crate::plan::{HsmPlan, PlannedChange};
 use crate::transcript::clock_note;
 
-/// What is compared.
+/// The documents to compare.
 #[derive(Clone, Copy, Debug)]
 pub struct HsmPapers<'a> {
     pub transcript: &'a SignedHsmTranscript,
-    /// The manifests from genesis to the one that came of it, or further.
+    /// The manifests from genesis up to at least the resulting one.
     pub chain: &'a ManifestChain,
     pub plan: &'a HsmPlan,
-    /// `authority.vkey`, where there is one.
+    /// `authority.vkey`, if supplied.
     pub verifier: Option<&'a VerifierKey>,
 }
 
-/// Checks the papers of a change of HSMs.
+/// Verifies the documents of an HSM change.
 ///
 /// # Errors
 /// [`Misfit`]: the first thing that does not fit.
@@ -104,9 +104,9 @@ fn check_plan(
         None => Ok(()),
         Some(field) => Err(Misfit::Field {
             field,
-            transcript: format!("that of the manifest {}", transcript.manifest_hash),
+            transcript: format!("the one in manifest {}", transcript.manifest_hash),
             paper: the,
-            other: "another one".to_owned(),
+            other: "a different one".to_owned(),
         }),
     }
 }
@@ -126,13 +126,13 @@ fn proven(
     let key = change.key();
     let mut proven = vec![
         format!(
-            "{} manifests of {} lead from genesis on, and this one is signed by {}",
+            "{} manifests of {} form a chain from genesis, and this one is signed by {}",
             papers.chain.manifests().len(),
             transcript.authority,
             names.collect::<Vec<_>>().join(", ")
         ),
         format!(
-            "the transcript is signed by the node key {} of the manifest before it",
+            "the transcript is signed by node key {} of the previous manifest",
             node.node
         ),
         format!(
@@ -143,31 +143,31 @@ fn proven(
             change.node().node
         ),
         format!(
-            "it is of this plan, which succeeds manifest {}",
+            "it matches this plan, which succeeds manifest {}",
             transcript.predecessor
         ),
         approvals,
     ];
     proven.push(match &transcript.token {
         Some(token) => format!(
-            "it was token {}, serial {}, firmware {}",
+            "the HSM was token {}, serial {}, firmware {}",
             token.label, token.serial, token.firmware
         ),
-        None => "the HSM was not reached".to_owned(),
+        None => "the HSM was unreachable".to_owned(),
     });
     if change.planned() == PlannedChange::Remove {
         proven.push(format!(
-            "seal key {} is owed; the audit log says `seal-key-destroyed` when it is gone",
+            "seal key {} is due to be destroyed; the audit log records `seal-key-destroyed` when it is gone",
             key.key_label
         ));
     }
     proven.push(format!(
-        "it has every step of such a change, {} in all, by {}",
+        "it records every step of such a change, {} in all, run by {}",
         transcript.steps.len(),
         transcript.tool
     ));
     if papers.verifier.is_some() {
-        proven.push("authority.vkey has the node key of the manifest".to_owned());
+        proven.push("authority.vkey contains the manifest's node key".to_owned());
     }
     proven.extend(clock_note(&transcript.steps));
     proven

@@ -5,25 +5,25 @@ use quorum::{ChainError, SetKind};
 use crate::approval::NotApproved;
 use crate::hsms::HsmChangeError;
 
-/// The first thing that does not fit.
+/// The first mismatch.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Misfit {
     #[error("the manifest does not verify")]
     Manifest(#[from] ChainError),
-    #[error("the transcript is of a rehearsal: no D-TA came of it")]
+    #[error("the transcript records a rehearsal, which created no D-TA")]
     Rehearsal,
     /// The transcript or the manifest is not from a recovery.
-    #[error("transcript or manifest are not those of a recovery")]
+    #[error("the transcript or the manifest is not from a recovery")]
     NotARecovery,
-    #[error("the transcript is signed by node {0}, which the manifest does not name")]
+    #[error("the transcript is signed by node {0}, which is not listed in the manifest")]
     Node(String),
     /// The transcript was changed after it was signed, or is somebody else's.
     #[error(
-        "the node key's signature on the transcript does not verify: it was changed after it was signed"
+        "the node key's signature on the transcript does not verify: the transcript was changed after signing"
     )]
     Signature,
-    /// A field says something else than the manifest or the plan.
+    /// A field of the transcript differs from the manifest or the plan.
     #[error("{field}: the transcript says {transcript}, {paper} says {other}")]
     Field {
         field: &'static str,
@@ -34,37 +34,36 @@ pub enum Misfit {
     },
     #[error("holder {index}: the manifest names {manifest}, the plan names {plan}")]
     Holder {
-        /// The holder's place, from 1.
+        /// The holder's index, from 1.
         index: usize,
         /// Name, key and recipient in the manifest.
         manifest: String,
         /// Name, key and recipient in the plan.
         plan: String,
     },
-    /// Somebody in a further set has not signed.
-    #[error("the transcript does not have a good confirmation of every holder of the {0} set")]
+    /// A holder of a set has not signed a confirmation.
+    #[error("the transcript lacks a valid confirmation from at least one holder of the {0} set")]
     Confirmation(SetKind),
-    #[error("the approvals in the transcript are not enough")]
+    #[error("the transcript has too few valid approvals")]
     Approvals(#[from] NotApproved),
-    /// The manifest that came of it changes more than one HSM.
+    /// The resulting manifest changes more than one HSM.
     #[error(transparent)]
     HsmChange(#[from] HsmChangeError),
     #[error("step {number}: the transcript has {found}, a ceremony for this plan has {expected}")]
     Step {
-        /// Which, from 1.
+        /// The step's number, from 1.
         number: usize,
         found: String,
-        /// What should be.
         expected: String,
     },
-    /// A transcript of another ceremony than the one that is looked for.
+    /// The transcript records a different kind of ceremony from the expected one.
     #[error(
-        "the transcript is of a later ceremony than the founding; the manifests up to the one it made are needed"
+        "the transcript records a ceremony after the founding; pass every manifest up to the one it created"
     )]
     OtherCeremony,
-    /// None of the manifests given is the one that came of the ceremony.
+    /// The manifest that the ceremony produced is not among those supplied.
     #[error(
-        "none of the {given} manifests given is {wanted}, which the transcript says came of it"
+        "the transcript names {wanted} as its result, but that is not among the {given} manifests passed"
     )]
     NoSuchManifest {
         given: usize,
@@ -90,14 +89,14 @@ pub enum Misfit {
         /// How many are needed.
         need: u8,
     },
-    #[error("only {have} new holders have confirmed their shares; it takes {need} in any case")]
+    #[error("only {have} new holders have confirmed their shares; at least {need} must, even with waivers")]
     TooFewConfirmed {
-        /// How many did.
+        /// How many confirmed.
         have: usize,
         /// How many are needed.
         need: u8,
     },
-    #[error("authority.vkey is not the node key of the manifest, or belongs to another D-TA")]
+    #[error("authority.vkey does not match the manifest's node key, or belongs to another D-TA")]
     Verifier,
 }
 
@@ -105,12 +104,12 @@ impl Misfit {
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
-            Self::Rehearsal => Some("pass the transcript.json of the ceremony itself"),
+            Self::Rehearsal => Some("pass the transcript.json of the real ceremony"),
             Self::Field { field: "plan", .. } => {
                 Some("pass the plan file that was used, byte for byte")
             }
             _ => Some(
-                "pass the files of one ceremony; if they are, do not trust this D-TA and call its holders",
+                "pass files from the same ceremony; if you did, do not trust this D-TA, and call its holders",
             ),
         }
     }

@@ -1,4 +1,4 @@
-//! Whether the transcript of a recovery, the chain of manifests and the plan belong together.
+//! Checks that a recovery's transcript, manifest chain and plan belong together.
 
 use audit::VerifierKey;
 use quorum::{Manifest, ManifestChain, SetDescription, SetKind, SignedManifest};
@@ -13,7 +13,7 @@ use crate::logbook::verifier_key;
 use crate::plan::Plan;
 use crate::transcript::{CeremonyKind, RecoveryRecord, SignedTranscript, Transcript, clock_note};
 
-/// What is compared.
+/// The documents to compare.
 #[derive(Clone, Copy, Debug)]
 pub struct RecoveryPapers<'a> {
     /// `transcript.json`.
@@ -21,11 +21,11 @@ pub struct RecoveryPapers<'a> {
     /// The manifests from genesis to the recovery, or beyond.
     pub chain: &'a ManifestChain,
     pub plan: &'a Plan,
-    /// `authority.vkey`, where there is one.
+    /// `authority.vkey`, if supplied.
     pub verifier: Option<&'a VerifierKey>,
 }
 
-/// Checks the papers of a recovery.
+/// Verifies the documents of a recovery.
 ///
 /// # Errors
 /// [`Misfit`]: the first thing that does not fit.
@@ -78,30 +78,30 @@ pub fn verify_recovery(papers: RecoveryPapers<'_>) -> Result<Proven, Misfit> {
             authorised.join(", ")
         ),
         format!(
-            "each holder of the new unlock set has signed that their share opened: {}",
+            "each holder of the new unlock set has confirmed that their share opens: {}",
             names(&transcript.present)
         ),
         signed_by(node),
         of_this_plan(transcript),
         format!(
-            "it says that every master key of the backup {} was opened and is under its commitment, {} in all",
+            "it records that every master key in backup {} was opened and matches its commitment, {} in all",
             record.backup, record.master_keys
         ),
         approvals,
         format!(
-            "it has every step of a recovery for this plan, {} in all, by {}",
+            "it records every step of a recovery for this plan, {} in all, run by {}",
             transcript.steps.len(),
             transcript.tool
         ),
     ];
     if papers.verifier.is_some() {
-        proven.push("authority.vkey is the node key of the manifest".to_owned());
+        proven.push("authority.vkey matches the manifest's node key".to_owned());
     }
     proven.extend(clock_note(&transcript.steps));
     Ok(Proven(proven))
 }
 
-/// The manifest that the transcript is of, and the one before it.
+/// Finds the transcript's manifest and its predecessor.
 fn find<'c>(
     chain: &'c ManifestChain,
     transcript: &Transcript,

@@ -15,18 +15,18 @@ use crate::reshare::{
 };
 use crate::transcript::{CeremonyKind, clock_note};
 
-/// What is compared.
+/// The documents to compare.
 #[derive(Clone, Copy, Debug)]
 pub struct ResharePapers<'a> {
     pub transcript: &'a SignedReshareTranscript,
-    /// The manifests from genesis to the one that came of it, or further.
+    /// The manifests from genesis up to at least the resulting one.
     pub chain: &'a ManifestChain,
     pub plan: &'a Plan,
-    /// `authority.vkey`, where there is one.
+    /// `authority.vkey`, if supplied.
     pub verifier: Option<&'a VerifierKey>,
 }
 
-/// Checks the papers of a reshare.
+/// Verifies the documents of a reshare.
 ///
 /// # Errors
 /// [`Misfit`]: the first thing that does not fit.
@@ -56,18 +56,18 @@ fn proven(papers: &ResharePapers<'_>, node: &NodeKey, approvals: String) -> Vec<
     let names = transcript.consented.iter().map(|old| old.name.as_str());
     let mut proven = vec![
         format!(
-            "{} manifests of {} lead from genesis to epoch {}, signed by {}",
+            "{} manifests of {} form a chain from genesis to epoch {}, signed by {}",
             papers.chain.manifests().len(),
             transcript.authority,
             transcript.epoch,
             names.collect::<Vec<_>>().join(", ")
         ),
         format!(
-            "the transcript is signed by the node key {} of the manifest before it",
+            "the transcript is signed by node key {} of the previous manifest",
             node.node
         ),
         format!(
-            "it is of this plan, {} of {}, which succeeds manifest {}",
+            "it matches this plan, {} of {}, which succeeds manifest {}",
             transcript.m, transcript.n, transcript.predecessor
         ),
         approvals,
@@ -87,7 +87,7 @@ fn proven(papers: &ResharePapers<'_>, node: &NodeKey, approvals: String) -> Vec<
     proven
 }
 
-/// Which new holders have not confirmed, and which of the `old` holders signed for that.
+/// Lists the new holders who have not confirmed, and the `old` holders who signed their waivers.
 fn waivers<'a>(
     transcript: &'a ReshareTranscript,
     waived: &'a [&Holder],
@@ -98,36 +98,36 @@ fn waivers<'a>(
         let signers = signers.filter(|waiver| waiver.index == absent.index);
         let names = signers.filter_map(|waiver| Some(old.holder(waiver.signer)?.name.as_str()));
         format!(
-            "{} has not, and the old holders {} signed for that",
+            "{} has not confirmed; the old holders {} signed a waiver",
             absent.name,
             names.collect::<Vec<_>>().join(", ")
         )
     })
 }
 
-/// On what it was held, what it left behind, by which steps.
+/// Lists the tokens that the reshare used, the keys it superseded, and its steps.
 fn circumstances(papers: &ResharePapers<'_>) -> Vec<String> {
     let transcript = &papers.transcript.transcript;
     let mut proven = Vec::new();
     for token in &transcript.tokens {
         proven.push(format!(
-            "it was on token {}, serial {}, firmware {}",
+            "the reshare used token {}, serial {}, firmware {}",
             token.label, token.serial, token.firmware
         ));
     }
     for key in &transcript.left_behind {
         proven.push(format!(
-            "seal key {} on HSM {} is superseded; the audit log says `seal-key-destroyed` when it is gone",
+            "seal key {} on HSM {} is superseded; the audit log records `seal-key-destroyed` when it is gone",
             key.key_label, key.hsm
         ));
     }
     proven.push(format!(
-        "it has every step of a reshare for this plan, {} in all, by {}",
+        "it records every step of a reshare for this plan, {} in all, run by {}",
         transcript.steps.len(),
         transcript.tool
     ));
     if papers.verifier.is_some() {
-        proven.push("authority.vkey is the node key of the manifest".to_owned());
+        proven.push("authority.vkey matches the manifest's node key".to_owned());
     }
     proven.extend(clock_note(&transcript.steps));
     proven
@@ -218,9 +218,9 @@ fn check_plan(
         None => Ok(()),
         Some(what) => Err(Misfit::Field {
             field: what,
-            transcript: format!("that of the manifest {}", change.after.hash()),
+            transcript: format!("the one in manifest {}", change.after.hash()),
             paper: the,
-            other: "another one".to_owned(),
+            other: "a different one".to_owned(),
         }),
     }
 }
@@ -241,7 +241,7 @@ fn check_consents(transcript: &ReshareTranscript, change: &Change<'_>) -> Result
     )
 }
 
-/// Every confirmation and waiver is signed for this manifest; returns who did not confirm.
+/// Checks that every confirmation and waiver is signed for this manifest. Returns the holders who did not confirm.
 fn check_confirmations<'c>(
     transcript: &ReshareTranscript,
     change: &Change<'c>,
@@ -294,7 +294,7 @@ fn check_confirmations<'c>(
     Ok(absent)
 }
 
-/// Every holder of a new domain set confirmed; nobody of one that stayed.
+/// Checks that every holder of a new domain set confirmed. An unchanged domain set must have no confirmations.
 fn check_domain(transcript: &ReshareTranscript, change: &Change<'_>) -> Result<(), Misfit> {
     let mut new = dealt(change.after, change.before).into_iter();
     let new = new.find(|(kind, _)| *kind == SetKind::Domain);
@@ -318,7 +318,7 @@ fn check_domain(transcript: &ReshareTranscript, change: &Change<'_>) -> Result<(
     }
 }
 
-/// What was prepared, then each holder's word in any order, then that the new set opens.
+/// Checks the order of the steps: the preparation, the holders' answers in any order, then opening the new set.
 fn check_steps(transcript: &ReshareTranscript, plan: &Plan) -> Result<(), Misfit> {
     let prepared = ReshareStep::prepared(plan, transcript.tokens.len());
     let mut words: Vec<&str> = Vec::new();

@@ -4,7 +4,7 @@ use super::*;
 use crate::logbook::verifier_key;
 use crate::reshare::testroom::{Room, sign};
 
-/// Everybody spoke but one new holder, whom all old ones waived.
+/// Everybody answered except one new holder, whom all the old holders waived.
 fn room() -> Room {
     let mut room = Room::new((2, 3), (2, 3));
     for number in [1, 3] {

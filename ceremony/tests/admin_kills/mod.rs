@@ -37,7 +37,7 @@ fn a_renewal_killed_at_any_moment_is_not_done_or_can_be_finished() {
     write_keys(&room);
     let mut newest = "dta".to_owned();
     let (mut unhurt, mut finished, mut nothing) = (0, 0, 0);
-    // The first one runs to its end, to know how long it takes.
+    // The first run is not killed, to measure how long a renewal takes.
     let mut longest = Duration::from_secs(60);
     for round in 0..=rounds {
         let before = room.in_force();
@@ -76,14 +76,14 @@ fn a_renewal_killed_at_any_moment_is_not_done_or_can_be_finished() {
         "killed before {nothing}, finished {finished}, done {unhurt}, within {longest:?}"
     ));
     assert_eq!(nothing + finished + unhurt, rounds + 1);
-    // The first round is done; kills that all came on one side of the change would have tried nothing.
+    // The first round completes. The test proves nothing if all kills land on the same side of the change.
     assert!(
         nothing > 0 && finished + unhurt > 1,
         "seen both before and after the change"
     );
 }
 
-/// Not a test of its own: what the parent kills.
+/// Not a real test: the child process that the parent kills.
 #[test]
 fn renewal() {
     let Some(directory) = std::env::var_os(DIRECTORY).map(PathBuf::from) else {
@@ -108,7 +108,7 @@ fn renewal() {
     let log = directory.join("dta-state").join(AUDIT_DIR);
     let mut desk = KeysAtHand::new(keys, wall_clock, |_, _| {});
     for share in share_files(&directory.join(from)) {
-        // That of somebody who is not here opens with no key.
+        // No key opens an absent holder's share.
         let _ = desk.add_share(&share, None);
     }
     let order = Order {
@@ -159,13 +159,13 @@ impl Renewal {
         }
     }
 
-    /// Kills it, unless it is done before, and waits until the officer is gone as well.
+    /// Kills the child unless it finishes first, then waits for the officer's process to exit too.
     fn kill_after(mut self, delay: Duration) {
         let until = Instant::now() + delay;
         while Instant::now() < until && self.child.try_wait().unwrap().is_none() {
             std::thread::sleep(Duration::from_micros(200));
         }
-        // What has ended by itself cannot be killed.
+        // Killing fails if the child has already exited.
         let _ = self.child.kill();
         self.child.wait().unwrap();
         while test_kill_process(self.officer).is_ok() && !is_zombie(self.officer) {
@@ -174,7 +174,7 @@ impl Renewal {
     }
 }
 
-/// Nobody here waits for an orphan.
+/// Nothing here reaps an orphan, so it may remain a zombie.
 fn is_zombie(process: Pid) -> bool {
     let path = format!("/proc/{}/stat", process.as_raw_nonzero());
     let facts = std::fs::read_to_string(Path::new(&path)).unwrap_or_default();

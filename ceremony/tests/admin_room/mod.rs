@@ -36,7 +36,7 @@ thread_local! {
 
 pub struct Room {
     pub machine: Machine,
-    /// Where the shares of the set in force are.
+    /// The directory with the current set's shares.
     newest: String,
 }
 
@@ -72,7 +72,7 @@ impl Room {
         init::run(init, &mut desk)
     }
 
-    /// A rehearsal on this very token, with the holders' own keys; its state and its shares stay, as of a founding.
+    /// Rehearses on this token with the holders' own keys. Keeps the state and shares, as a founding would.
     pub fn rehearse(&self) -> Result<(), InitError> {
         let (hsm, pin) = (RefCell::new(self.admin_hsm()), self.machine.hsm.so_pin());
         let rehearsal = Rehearsal {
@@ -134,7 +134,7 @@ impl Room {
         chain.number()
     }
 
-    /// The file of somebody's share of the set whose shares are in this directory.
+    /// The path of this holder's share file in this directory.
     pub fn share_of(&self, name: &str, dir: &str) -> PathBuf {
         let key = self.machine.key(name);
         let mut files = share_files(&self.path(dir));
@@ -142,7 +142,7 @@ impl Room {
         files.pop().unwrap()
     }
 
-    /// The SO PIN of the set in force, as its holders would put it together.
+    /// The current set's SO PIN, combined from its holders' shares.
     pub fn so_pin(&self) -> Pin {
         self.so_pin_of(None, &self.newest)
     }
@@ -173,17 +173,17 @@ impl Room {
         Pin::from(Zeroizing::new(pin.as_str().to_owned()))
     }
 
-    /// The directory of the newest shares is another one now.
+    /// Sets the directory of the newest shares.
     pub fn newest_is(&mut self, dir: &str) {
         dir.clone_into(&mut self.newest);
     }
 
-    /// What was said of the shares at the last use in this thread.
+    /// The verdicts on the shares in this thread's last operation.
     pub fn judged(&self) -> Vec<String> {
         JUDGED.with_borrow(Clone::clone)
     }
 
-    /// The steps of the last use in this thread.
+    /// The steps of this thread's last operation.
     pub fn reported(&self) -> Vec<String> {
         REPORTED.with_borrow(Clone::clone)
     }
@@ -274,7 +274,7 @@ impl Room {
         self.perform((AdminUse::Renew, Some(&plan)), &people, &shares, out)
     }
 
-    /// An HSM that is new to the D-TA follows the newest set.
+    /// Brings an HSM that is new to the D-TA under the newest set.
     pub fn take_in(
         &self,
         hsm: &SoftHsm,
@@ -418,13 +418,14 @@ impl Room {
         desk
     }
 
-    /// The disk says that the HSM follows this set.
+    /// Makes the disk record that the HSM follows this set.
     pub fn forget_on_disk(&self, number: u32) {
         let serial = self.machine.hsm.client().token_info().unwrap().serial;
         self.state().note_admin_number(&serial, number).unwrap();
     }
 
-    /// As a crash before `C_SetPIN` leaves it: the newest record is everywhere, the PIN and the note are of set `number`.
+    /// Simulates a crash before `C_SetPIN`: the newest record is stored everywhere, but the PIN and the note belong to
+    /// set `number`.
     pub fn put_back(&self, number: u32, dir: &str) {
         let from = self.so_pin();
         let to = self.so_pin_of(Some(number), dir);
@@ -450,7 +451,7 @@ impl Room {
         self.forget_on_disk(number);
     }
 
-    /// A renewal on a disk that refuses the record: from the first step on.
+    /// A renewal on a disk that refuses the record from the first step onwards.
     pub fn renew_on_a_failing_disk(&self, out: &str) -> Result<AdminReport, AdminError> {
         REFUSING.set(Some(self.path("dta-state/state.db")));
         let people = ["ann", "bea"];
@@ -458,12 +459,12 @@ impl Room {
         self.perform((AdminUse::Renew, None), &people, &shares, out)
     }
 
-    /// As if the disk had never learnt of this HSM: no set has this number.
+    /// Simulates a disk with no record of this HSM, by storing a number that no set has.
     pub fn forget_hsms_on_disk(&self) {
         self.forget_on_disk(99);
     }
 
-    /// Somebody who reaches the token has written over every note and record on it.
+    /// Simulates an attacker who overwrites every note and record on the token.
     pub fn spoil_notes(&self) {
         let authority = self.state().chain().authority_id();
         let newest = self.state().admin_chain().unwrap().unwrap().number();
@@ -492,7 +493,7 @@ impl Room {
     }
 }
 
-/// From now on `state.db` takes no admin record.
+/// Makes `state.db` refuse admin records from now on.
 fn refuse_records(database: &Path) {
     let db = rusqlite::Connection::open(database).unwrap();
     let refuse =

@@ -23,7 +23,8 @@ use state::{NewCustomer, Policy, SealContext, SealingKey, StateDir, open_k_hsm};
 
 use crate::machine::{Machine, holder, same_key, token_of};
 
-/// The D-TA of anna, bert and cleo with the domain holders fred, anna and gina, as it was; and what there is to go on with.
+/// The lost D-TA of anna, bert and cleo, with the domain holders fred, anna and gina, and everything needed to recover
+/// it.
 pub struct Lost {
     pub machine: Machine,
     pub report: Report,
@@ -32,7 +33,7 @@ pub struct Lost {
     pub commitments: Vec<(String, [u8; 48])>,
     /// The new token.
     pub spare: SoftHsm,
-    /// Nina and otto, who unlock from now on.
+    /// The new unlock holders, nina and otto.
     pub new_holders: Vec<HolderSecrets>,
     pub plan: Plan,
 }
@@ -94,7 +95,7 @@ impl Lost {
         self.desk_that_reports(shares, |_, _| {})
     }
 
-    /// The same with something to be done after each step.
+    /// The same with a callback after each step.
     pub fn desk_that_reports(
         &self,
         shares: impl IntoIterator<Item = PathBuf>,
@@ -218,7 +219,7 @@ pub fn sealing_key(
     SealingKey::derive(&k_hsm, &k_quorum, context).unwrap()
 }
 
-/// Every master secret that is served opens; their commitments.
+/// Checks that every master secret in service opens, and returns their commitments.
 pub fn commitments(state: &StateDir, key: &SealingKey) -> Vec<(String, [u8; 48])> {
     let registry = state.unlock(key).unwrap();
     let named = |master: &state::MasterKey| {

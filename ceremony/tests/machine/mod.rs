@@ -41,7 +41,7 @@ impl Machine {
         }
     }
 
-    /// The same with an admin set and a domain set, `m` of the numbers of `names` each; a name may be that of another set.
+    /// The same with an admin set and a domain set, each `m` of its `names`. A name may also appear in another set.
     pub fn with_sets(
         (m, unlock): (u8, &[&str]),
         (admin_m, admin): (u8, &[&str]),
@@ -143,7 +143,7 @@ impl Machine {
         init::run(init, desk)
     }
 
-    /// Whether nothing of a failed run is left: no files, no seal key that it told of.
+    /// Asserts that a failed run left nothing behind: no files, and none of the seal keys it reported.
     pub fn assert_clean(&self, failure: &InitFailure, name: &str) {
         assert!(
             !self.path(&format!("{name}-state")).exists(),
@@ -168,7 +168,7 @@ pub fn holder(name: &str) -> HolderSecrets {
     HolderSecrets::generate(&name.parse().unwrap()).unwrap()
 }
 
-/// A key cannot be cloned; written and opened again it is another value of the same key.
+/// A key cannot be cloned, so this writes it out and opens it again.
 pub fn same_key(key: &HolderSecrets) -> HolderSecrets {
     let dir = tempfile::tempdir().unwrap();
     let passphrase = ceremony::Passphrase::entered("a passphrase for tests".into()).unwrap();
@@ -203,7 +203,7 @@ pub fn plan_text(m: u8, holders: &[HolderSecrets], token: &TokenChoice) -> Strin
     .unwrap()
 }
 
-/// A desk at which something happens when a certain holder is called.
+/// A desk that runs a callback when a given holder is called.
 pub struct Eventful<F> {
     pub keys: KeysAtHand<fn() -> Timestamp>,
     pub at: u8,

@@ -27,7 +27,7 @@ use crate::lost::{Lost, plan_for};
 
 const DIRECTORY: &str = "DTA_RECOVER_TEST_DIRECTORY";
 const PASSPHRASE: &str = "a passphrase for tests";
-/// A token with thousands of keys of killed recoveries becomes slow.
+/// A token becomes slow once killed recoveries have left thousands of keys on it.
 const ROUNDS_PER_TOKEN: u32 = 60;
 
 #[test]
@@ -58,7 +58,7 @@ fn a_recovery_killed_at_any_moment_is_not_done_or_done() {
         };
         kills.fell(done);
     }
-    // Whatever the killed ones left, a later one is in nobody's way.
+    // The leftovers of the killed recoveries do not block a later one.
     lost.plan = plan_for(&lost.backup, &lost.new_holders, &lost.spare, |text| text);
     lost.recover("last").unwrap();
     assert_eq!(lost.opened("last"), lost.commitments);
@@ -95,7 +95,7 @@ fn a_disk_full_at_any_write_of_a_recovery_leaves_no_d_ta_and_nothing_half_done()
         let (name, ran, _) = full(at);
         let said = String::from_utf8_lossy(&ran.stderr);
         if ran.status.success() {
-            // What no longer counts may be lost: SQLite checkpoints its journal when it closes.
+            // A write that no longer matters may fail: SQLite checkpoints its journal when it closes.
             assert_eq!(lost.opened(&name), lost.commitments, "write {at}");
             continue;
         }
@@ -108,7 +108,7 @@ fn a_disk_full_at_any_write_of_a_recovery_leaves_no_d_ta_and_nothing_half_done()
     assert_eq!(lost.opened("last"), lost.commitments);
 }
 
-/// The library under which writes fail.
+/// The preloaded library that makes writes fail.
 fn shim() -> PathBuf {
     let library = Path::new(env!("CARGO_TARGET_TMPDIR")).join("full-disk-of-a-recovery.so");
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/faults/full_disk.c");
@@ -122,7 +122,7 @@ fn shim() -> PathBuf {
     library
 }
 
-/// Not a test of its own: what the parent kills.
+/// Not a real test: the child process that the parent kills.
 #[test]
 fn recovery() {
     let Some(directory) = std::env::var_os(DIRECTORY).map(PathBuf::from) else {
@@ -158,7 +158,7 @@ fn recovery() {
     recover::run(order, &mut desk).unwrap();
 }
 
-/// What a child reads: keys, shares, plan, backup, the way to the token.
+/// Writes a child's inputs: keys, shares, plan, backup and the path to the token.
 fn write_for_children(lost: &Lost) {
     let write = |name: &str, bytes: &[u8]| std::fs::write(lost.path(name), bytes).unwrap();
     let keys = lost.path("keys");

@@ -1,4 +1,5 @@
-//! What a recovery knows of the log that was lost: the backup's checkpoint, a witness's, a copy of the log.
+//! What a recovery can learn about the lost log: from the backup's checkpoint, a witness's checkpoint, or a copy of the
+//! log.
 
 use std::fs;
 use std::path::Path;
@@ -15,7 +16,8 @@ fn verifier(lost: &Lost) -> VerifierKey {
     text.trim().parse().unwrap()
 }
 
-/// Appends so many entries to the log in `directory`, signed by the D-TA's own node; the checkpoint over them.
+/// Appends this many entries to the log in `directory`, signed by the D-TA's own node. Returns the checkpoint over
+/// them.
 fn grow(lost: &Lost, log: &Log, entries: u64, name: &str) -> String {
     for _ in 0..entries {
         let event = Event::SessionClosed {
@@ -37,13 +39,13 @@ fn recover(
     copy: Option<&Path>,
 ) -> Result<Recovered, RecoverFailure> {
     lost.recover_with(name, &mut lost.desk(&[0, 1]), |order| {
-        // What is given outlives the order in every test.
+        // Leak the inputs, so that they outlive the order in every test.
         order.checkpoint = note.map(|note| &*Box::leak(note.to_owned().into_boxed_str()));
         order.log = copy.map(|copy| &*Box::leak(copy.to_owned().into_boxed_path()));
     })
 }
 
-/// What the step that compares says in the transcript.
+/// The transcript's line for the comparison step.
 fn compared(recovered: &Recovered) -> String {
     let bytes = fs::read(&recovered.transcript).unwrap();
     let signed = ceremony::transcript::SignedTranscript::parse(&bytes).unwrap();
@@ -52,7 +54,7 @@ fn compared(recovered: &Recovered) -> String {
     step.detail
 }
 
-/// A lost D-TA whose log went on after the backup: a checkpoint that a witness has, and the last one.
+/// A lost D-TA whose log grew after the backup, with a witness's checkpoint and the last one.
 fn gone_on() -> (Lost, String, String) {
     let lost = Lost::new();
     let directory = lost.path("a-state/audit");
@@ -66,7 +68,7 @@ fn gone_on() -> (Lost, String, String) {
 fn a_later_checkpoint_counts_but_nothing_shows_that_it_is_of_the_same_log() {
     let (lost, witnessed, _) = gone_on();
     let recovered = recover(&lost, "b", Some(&witnessed), None).unwrap();
-    // Two of the founding and two after the backup.
+    // Two entries from the founding and two after the backup.
     assert_eq!(recovered.before.size, 4);
     assert_eq!(
         compared(&recovered),
@@ -136,7 +138,7 @@ fn the_script_of_a_recovery_numbers_its_steps_as_the_screen_does_and_names_the_d
     let recovered = lost.recover("b").unwrap();
     let bytes = fs::read(&recovered.transcript).unwrap();
     let signed = ceremony::transcript::SignedTranscript::parse(&bytes).unwrap();
-    // The transcript's own closing, the files and the commit follow what is recorded.
+    // Three steps follow the recorded ones: closing the transcript, writing the files, and the commit.
     let total = signed.transcript.steps.len() + 3;
     for step in &signed.transcript.steps {
         assert!(

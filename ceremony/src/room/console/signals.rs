@@ -13,17 +13,17 @@ use signal_hook::{flag, low_level};
 
 use crate::room::error::DeskError;
 
-/// How many of [`Held`] there are.
+/// The number of live [`Held`] guards.
 static HOLDERS: AtomicUsize = AtomicUsize::new(0);
-/// Nothing where no handler can be had: the signals then end the process, as ever.
+/// `None` if the handlers cannot be installed. The signals then end the process as usual.
 static SIGNALS: OnceLock<Option<Signals>> = OnceLock::new();
 
 struct Signals {
-    /// One came while they were held. It stays so: every further question ends as well.
+    /// A signal arrived while held. The flag stays set, so every later prompt ends too.
     heard: Arc<AtomicBool>,
-    /// Nobody holds them.
+    /// No guard is holding the signals.
     free: Arc<AtomicBool>,
-    /// Can be read from once one came.
+    /// Becomes readable when a signal arrives.
     woken: UnixStream,
 }
 
@@ -47,12 +47,11 @@ fn signals() -> Option<&'static Signals> {
     SIGNALS.get_or_init(|| Signals::register().ok()).as_ref()
 }
 
-/// For as long as it lives the signals end questions, not the process.
+/// While this guard lives, signals end the prompt instead of the process.
 #[derive(Debug)]
 pub(crate) struct Held(());
 
 impl Held {
-    /// From now on.
     pub(crate) fn begin() -> Self {
         HOLDERS.fetch_add(1, Ordering::SeqCst);
         if let Some(signals) = signals() {
@@ -72,7 +71,7 @@ impl Drop for Held {
     }
 }
 
-/// Waits until there is something to read on standard input, or nobody will write there any more.
+/// Waits until standard input is readable or closed.
 pub(super) fn wait_for_input() -> Result<(), DeskError> {
     let Some(signals) = signals() else {
         return Ok(());
