@@ -1,4 +1,4 @@
-//! Tells the program which commit it is built from. Outside a checkout, `DTA_COMMIT` names it.
+//! Embeds the commit that the program is built from. Outside a checkout, set `DTA_COMMIT`.
 
 use std::path::Path;
 use std::process::Command;
@@ -13,7 +13,7 @@ fn main() {
 }
 
 fn checked_out() -> Option<String> {
-    // Otherwise git would answer for a repository further up.
+    // Otherwise git would report the commit of a repository in a parent directory.
     Path::new(".git").exists().then_some(())?;
     for name in ["HEAD", "logs/HEAD"] {
         let path = git(&["rev-parse", "--git-path", name])?;

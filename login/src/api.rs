@@ -1,4 +1,4 @@
-//! What a device and the verifier say to each other: JSON, by POST to `/api/NAME`. `docs/formats.md` lists the calls.
+//! The messages between a device and the verifier: JSON, by POST to `/api/NAME`. `docs/formats.md` lists the calls.
 
 use base::{Hash, Hex};
 use mpin::Identity;
@@ -7,13 +7,13 @@ use serde::{Deserialize, Serialize};
 use crate::Secret;
 use crate::devices::Device;
 
-/// How a device names itself. Neither part is stored or logged.
+/// How a device identifies itself. Neither part is stored or logged.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct DeviceName {
-    /// The user's id, then 16 random bytes. So no edit of `login.db` gives the device to another user.
+    /// The user's id, then 16 random bytes, so editing `login.db` cannot move the device to another user.
     pub mpin_id: Hex<32>,
-    /// P-256, uncompressed. Of MIRACL's client, a point of G2.
+    /// An uncompressed P-256 point, or a point of G2 for MIRACL's client.
     #[serde(with = "hex::serde")]
     pub public_key: Vec<u8>,
 }
@@ -42,7 +42,7 @@ pub struct Code {
     pub code: Secret,
 }
 
-/// Whom an invitation is for.
+/// The user that an invitation is for.
 #[derive(Serialize, Deserialize)]
 pub struct Invited {
     pub user: String,
@@ -61,11 +61,11 @@ pub struct Enrol {
     pub recipient: Hex<32>,
 }
 
-/// What a PIN is typed for.
+/// Why the user types the PIN.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(tag = "to", rename_all = "kebab-case", deny_unknown_fields)]
 pub enum Purpose {
-    /// `request` is what `/authorize` gave the page.
+    /// `request` is the value that `/authorize` passed to the page.
     SignIn {
         request: Option<String>,
     },
@@ -99,7 +99,7 @@ pub struct Begun {
 pub struct Finish {
     pub login: String,
     pub v: Hex<48>,
-    /// By the device's key, over [`signed_text`]: `r || s`.
+    /// The device key's signature over [`signed_text`]: `r || s`.
     pub signature: Hex<64>,
 }
 
@@ -113,7 +113,7 @@ pub fn signed_text(
     format!("dta login v1\n{login}\n{identity}\n{u}\n{y}\n{v}")
 }
 
-/// The PIN was right.
+/// The reply to a correct PIN.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Accepted {
     pub name: String,
@@ -121,13 +121,13 @@ pub struct Accepted {
     pub wrong: u32,
     /// The user's devices that were enrolled since then.
     pub new_devices: Vec<Device>,
-    /// After a login for an application: what `/api/onward` takes.
+    /// After a login for an application: the value to pass to `/api/onward`.
     pub onward: Option<String>,
-    /// After an enrolment: where the site that invited wants the browser.
+    /// After an enrolment: the redirect URL that the inviting site asked for.
     pub redirect: Option<Secret>,
     /// The code or password that was asked for.
     pub code: Option<Secret>,
-    /// The address that enrols a device by that code.
+    /// The URL that enrols a device with that code.
     pub url: Option<Secret>,
 }
 
@@ -142,7 +142,7 @@ pub struct Asked {
 #[derive(Serialize)]
 pub struct Account {
     pub name: String,
-    /// The device that this session began on.
+    /// The device that started this session.
     pub device: String,
     pub devices: Vec<Device>,
 }

@@ -13,11 +13,11 @@ use crate::{Error, Login, Refusal, Result, Seconds};
 #[serde(rename_all = "lowercase")]
 pub enum State {
     Active,
-    /// After too many wrong PINs, for good.
+    /// Locked permanently after too many wrong PINs.
     Locked,
-    /// Replaced or given up. Only `login.db` knows.
+    /// Replaced or given up. Only `login.db` records this.
     Removed,
-    /// Lost. The D-TAs know too, so an older `login.db` does not bring it back.
+    /// Lost. The D-TAs record this too, so restoring an older `login.db` does not bring the device back.
     Revoked,
 }
 
@@ -85,12 +85,12 @@ pub struct Counts {
     pub devices: u32,
     pub locked: u32,
     pub owed: u32,
-    /// Until when every device has its permits. `None` if none needs any.
+    /// The time until which every device has permits. `None` if no device needs any.
     pub covered_until: Option<Seconds>,
 }
 
 impl Login<'_> {
-    /// Every device that the user with this id ever finished enrolling, the oldest first.
+    /// Every device that this user ever finished enrolling, oldest first.
     pub fn devices(&self, user: &str) -> Result<Vec<Device>> {
         self.rows(
             "SELECT * FROM device WHERE user = ? AND last_login IS NOT NULL ORDER BY rowid",
@@ -107,7 +107,7 @@ impl Login<'_> {
         )
     }
 
-    /// Ends a device, and the codes that it made. One that is `lost` is owed to the D-TAs.
+    /// Ends a device and the codes it created. If it is `lost`, a revocation is queued for the D-TAs.
     pub fn end(&self, device: &Device, lost: bool) -> Result<()> {
         let (identity, state) = (
             &device.identity,
@@ -131,7 +131,7 @@ impl Login<'_> {
         })
     }
 
-    /// Takes over what a D-TA has revoked.
+    /// Applies a D-TA's revocations locally.
     pub fn heed_revocations(&self, identities: &[String]) -> Result<()> {
         self.atomically(|| {
             identities.iter().try_for_each(|identity| {
@@ -148,13 +148,13 @@ impl Login<'_> {
         )
     }
 
-    /// Every D-TA has confirmed this revocation.
+    /// Records that every D-TA has confirmed this revocation.
     pub fn settle(&self, identity: &str) -> Result<()> {
         self.run("UPDATE device SET owed = 0 WHERE identity = ?", [identity])
     }
 
-    /// After a break-in at the portal: revokes each device that was enrolled or used in that time, and those that it added since.
-    /// Every session and invitation that the portal may have seen ends too.
+    /// Cleans up after a break-in at the portal. Revokes each device that was enrolled or used in that period, and any
+    /// devices it has added since. Also ends every session and invitation that the portal may have seen.
     pub fn clean(&self, from: Seconds, to: Seconds) -> Result<Vec<(User, Device)>> {
         let sql = "WITH RECURSIVE seen (id) AS (
                        SELECT identity FROM device WHERE enrolled_at BETWEEN ?1 AND ?2 OR last_login BETWEEN ?1 AND ?2
@@ -195,7 +195,7 @@ impl Login<'_> {
         })
     }
 
-    /// The device that names itself so, if it may log in.
+    /// The device with this name, if it may log in.
     pub(crate) fn recognise(&self, master: &Master, name: &DeviceName) -> Result<(User, Device)> {
         self.usable(master, &name.identity().to_string(), &name.user())
     }

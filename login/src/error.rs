@@ -8,10 +8,10 @@ pub type Result<T> = std::result::Result<T, Error>;
 pub enum Error {
     #[error(transparent)]
     Refused(#[from] Refusal),
-    /// An error code of OAuth 2.0, and its description.
+    /// An OAuth 2.0 error code and its description.
     #[error("{0}: {1}")]
     OAuth(&'static str, &'static str),
-    /// What is wrong with an operator's or a site's order.
+    /// A mistake in an operator's or a site's request.
     #[error("{0}")]
     Mistake(String),
     #[error("login.db: {0}")]
@@ -21,7 +21,7 @@ pub enum Error {
 }
 
 impl Error {
-    /// As much of it as a stranger is told.
+    /// The part of the error that an unauthenticated caller may see.
     pub fn refusal(&self) -> Refusal {
         match self {
             Self::Refused(refusal) => *refusal,
@@ -31,7 +31,7 @@ impl Error {
     }
 }
 
-/// What a device is told: `{"error":CODE}`. The page has a text `error.CODE` for each.
+/// The error that a device receives: `{"error":CODE}`. The page has a text `error.CODE` for each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[serde(tag = "error", rename_all = "kebab-case")]
 pub enum Refusal {
@@ -51,11 +51,11 @@ pub enum Refusal {
     Disabled,
     #[error("this user has too many devices")]
     TooManyDevices,
-    #[error("the device's key did not sign this")]
+    #[error("the device's signature is not valid")]
     BadSignature,
     #[error("the login took too long")]
     Expired,
-    #[error("the application's request has expired, or began in another browser")]
+    #[error("the application's request has expired, or was started in another browser")]
     StaleRequest,
     #[error("the application expects another user")]
     OtherUser,
@@ -67,7 +67,7 @@ pub enum Refusal {
     UnknownRedirect,
     #[error("there is nothing at this address")]
     NotFound,
-    #[error("too many requests came from this address")]
+    #[error("too many requests from this address")]
     TooMany,
     #[error("the login service or a D-TA is not available")]
     Unavailable,

@@ -55,7 +55,7 @@ impl IdTokenKey {
     /// A new key, as PKCS#8 in PEM.
     ///
     /// # Panics
-    /// If the system has no random numbers.
+    /// If the system's random number generator fails.
     pub fn generate(algorithm: Algorithm) -> Zeroizing<String> {
         let body = match algorithm {
             Algorithm::Rs256 => KeyPair::generate(KeySize::Rsa2048)
@@ -102,7 +102,7 @@ impl IdTokenKeys {
                 jsonwebtoken::encode(&header, claims, &key.private).ok()
             });
         signed.ok_or_else(|| {
-            Error::Broken("no key of `id_token_keys` signs for this application".to_owned())
+            Error::Broken("no key in `id_token_keys` can sign for this application".to_owned())
         })
     }
 

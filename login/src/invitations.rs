@@ -14,20 +14,20 @@ use crate::{DAY, Error, HOUR, Login, MINUTE, Refusal, Result, Seconds, Secret};
 pub const LONGEST_LIFE: Seconds = 30 * DAY;
 /// The lifetime of a typed code.
 pub(crate) const SHORT_LIFE: Seconds = 5 * MINUTE;
-/// How often one invitation fetches shares.
+/// How many times one invitation can fetch shares.
 const MOST_ATTEMPTS: u32 = 5;
 const MOST_DEVICES: usize = 50;
-/// The least time between two mails that strangers can have sent to one user.
+/// The minimum time between two mails to one user that unauthenticated callers can trigger.
 const MAIL_PAUSE: Seconds = 10 * MINUTE;
 const BY_MAIL: &str = "mail";
 
-/// What a code is good for.
+/// What a code can be used for.
 #[derive(Clone, Copy)]
 pub(crate) enum Use {
     Enrol,
     /// A password for RADIUS.
     Password,
-    /// The steps of [`crate::stock`]. None of them enrols a device of the page.
+    /// The steps of [`crate::stock`]. None of them enrols a PIN page device.
     QuickCode,
     Activation,
     FirstLogin,
@@ -52,7 +52,7 @@ pub struct Invitation {
     pub expires: Seconds,
 }
 
-/// What a site asks for, once it has verified a person.
+/// A site's request for an invitation, after it has verified the person.
 pub struct Verified<'a> {
     pub name: &'a str,
     pub label: Option<&'a str>,
@@ -60,7 +60,7 @@ pub struct Verified<'a> {
     pub expires: Option<Seconds>,
 }
 
-/// A code that is good now.
+/// A code that is currently valid.
 pub(crate) struct Open {
     hash: String,
     pub(crate) user: User,
@@ -69,12 +69,12 @@ pub(crate) struct Open {
 }
 
 impl Login<'_> {
-    /// By an operator. It takes the place of the user's earlier one.
+    /// An operator's invitation. It replaces the user's previous one.
     pub fn invite(&self, user: User, life: Seconds) -> Result<Invitation> {
         self.invite_by(user, "operator", life)
     }
 
-    /// Invites everybody who never had a device, and has no invitation.
+    /// Invites every user who has never had a device and has no invitation.
     pub fn invite_newcomers(&self, life: Seconds) -> Result<Vec<Invitation>> {
         let sql = "SELECT id FROM user WHERE disabled_at IS NULL
                    AND NOT EXISTS (SELECT 1 FROM device WHERE user = id AND last_login IS NOT NULL)
@@ -87,7 +87,7 @@ impl Login<'_> {
         })
     }
 
-    /// By a site. A user that it names for the first time is added.
+    /// A site's invitation. Adds the user if the name is new.
     pub fn invite_verified(&self, app: &App, order: &Verified<'_>) -> Result<Invitation> {
         if !app.may_enrol {
             return Err(Error::OAuth(
@@ -100,7 +100,7 @@ impl Login<'_> {
             .is_some_and(|wanted| app.addresses().all(|known| known != wanted))
         {
             return Err(Error::Mistake(
-                "redirectURI is none of the application's addresses".to_owned(),
+                "redirectURI is not registered for this application".to_owned(),
             ));
         }
         let by = format!("app:{}", app.id);
@@ -133,7 +133,8 @@ impl Login<'_> {
         })
     }
 
-    /// For somebody who types a name or a mail address on the page. The page is not told whether one was made.
+    /// Invites someone who types a name or mail address on the page. The page does not learn whether an invitation was
+    /// created.
     pub fn invite_by_mail(&self, typed: &str) -> Result<Option<Invitation>> {
         let Some(user) = self
             .meant_by(typed)?
@@ -174,7 +175,7 @@ impl Login<'_> {
         )
     }
 
-    /// Whether `password` is the user's one-time password. It is used up.
+    /// Checks the user's one-time password, and uses it up.
     pub fn redeem_password(&self, app: &App, name: &str, password: &Secret) -> Result<()> {
         if !app.radius {
             return Err(Error::OAuth(
@@ -240,7 +241,7 @@ impl Login<'_> {
         })
     }
 
-    /// Stores `code` in the place of the one that its maker gave this user before.
+    /// Stores `code`, replacing any code that its creator gave this user before.
     pub(crate) fn keep_code(
         &self,
         code: &Secret,
@@ -298,7 +299,7 @@ impl Login<'_> {
         })
     }
 
-    /// The same, if it belongs to the user of this name.
+    /// An open code, if it belongs to the named user.
     pub(crate) fn open_code_of(&self, name: &str, code: &Secret, purpose: Use) -> Result<Open> {
         let open = self.open_code(code, purpose)?;
         match self.meant_by(name)? {
@@ -334,7 +335,7 @@ impl Login<'_> {
 
     /// The code follows the `#`, so no browser sends it.
     pub(crate) fn address_of(&self, code: &Secret, user: &User) -> Secret {
-        // MIRACL's client reads the user from the address too, after a question mark.
+        // MIRACL's client also reads the user from the URL, after a question mark.
         let named = self.settings.stock.as_ref().map(|_| {
             format!(
                 "?user_id={}&",

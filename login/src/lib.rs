@@ -4,12 +4,12 @@
 //!
 //! | module | what it decides |
 //! |---|---|
-//! | [`users`], [`roster`] | who there is |
+//! | [`users`], [`roster`] | who the users are |
 //! | [`invitations`] | who may enrol a device |
-//! | [`devices`], `permits` | which devices count |
+//! | [`devices`], `permits` | which devices are valid |
 //! | `pin` | whether the PIN is right, and how many tries are left |
-//! | `sessions` | who a browser is |
-//! | [`oidc`] | what applications learn of that |
+//! | `sessions` | who is logged in at a browser |
+//! | [`oidc`] | what applications learn about the user |
 //! | [`stock`] | the same for MIRACL's browser client |
 #![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]

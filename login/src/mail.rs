@@ -1,4 +1,4 @@
-//! The two mails, in the words of `page/words`.
+//! The two kinds of mail. Their texts come from `page/words`.
 
 use std::collections::HashMap;
 
@@ -64,7 +64,7 @@ impl Mail {
         )
     }
 
-    /// What `sendmail -t` reads.
+    /// The input for `sendmail -t`.
     pub fn message(&self, from: &str) -> Secret {
         let Self { to, subject, body } = self;
         Secret(format!(
@@ -96,7 +96,7 @@ impl Mail {
     }
 }
 
-/// In one pass, so that braces in a value stay text.
+/// Substitutes in one pass, so braces in a value are not expanded.
 fn fill(template: &str, values: &[(&str, &str)]) -> String {
     let value = |name| {
         values
@@ -111,7 +111,7 @@ fn fill(template: &str, values: &[(&str, &str)]) -> String {
         .collect()
 }
 
-/// RFC 2047, in words short enough for a line.
+/// Encodes by RFC 2047, in words short enough to fit a line.
 fn header_text(text: &str) -> String {
     if text.is_ascii() {
         return text.to_owned();

@@ -6,7 +6,7 @@ use mpin::server::PermitPolicy;
 use crate::api::DeviceName;
 use crate::{DAY, Login, Result, Seconds};
 
-/// A D-TA gives permits for no more days ahead.
+/// A D-TA issues permits at most this many days ahead.
 const MOST_DAYS: u32 = 31;
 const IN_USE: &str = "FROM device JOIN user ON id = user WHERE master = ?1 AND state = 'active' \
                  AND disabled_at IS NULL AND last_login IS NOT NULL";
@@ -33,7 +33,7 @@ impl Login<'_> {
         )
     }
 
-    /// A device that has ended meanwhile gets none.
+    /// Skips devices that are no longer active.
     pub fn keep_permits(&self, day: u32, permits: &[(String, [u8; 48])]) -> Result<()> {
         let sql = "INSERT OR REPLACE INTO permit SELECT identity, ?, ? FROM device WHERE identity = ? AND state = 'active'";
         self.atomically(|| {

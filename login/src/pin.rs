@@ -1,7 +1,7 @@
 //! A login: challenge, answer, and the count of wrong PINs.
 //!
-//! The order matters. The device's signature is checked first, so only its holder can spend a try. Then the try is written down as a
-//! wrong one. Only then is the pairing computed, so that no crash and no race gives a guess for free.
+//! The order matters. The device's signature is checked first, so only the device's holder can spend a try. Then the
+//! try is recorded as wrong. Only then is the pairing computed, so neither a crash nor a race gives a free guess.
 
 use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED, UnparsedPublicKey};
 use base::{Hash, Hex};
@@ -17,13 +17,13 @@ use crate::users::User;
 use crate::{Browser, DAY, HOUR, Login, Refusal, Result, Seconds, Secret};
 
 const MOST_IN_A_ROW: u32 = 3;
-/// Against somebody who tries twice a day, between the owner's logins.
+/// Stops an attacker who guesses twice a day, between the owner's logins.
 const MOST_LATELY: u32 = 10;
 pub(crate) const LATELY: Seconds = 30 * DAY;
-/// From the challenge to its answer.
+/// The time allowed to answer a challenge.
 pub(crate) const ANSWER_WITHIN: Seconds = 30;
 
-/// A login under way. The device carries it, as its login id.
+/// A login in progress. The device carries it as its login id.
 #[derive(Serialize, Deserialize)]
 struct Pending {
     identity: Hash,
@@ -37,7 +37,7 @@ struct Pending {
     expires: Seconds,
 }
 
-/// What a right PIN has brought about.
+/// The result of a correct PIN.
 #[derive(Debug, Default)]
 pub struct Finished {
     pub accepted: Accepted,
@@ -45,7 +45,7 @@ pub struct Finished {
     pub session: Option<Secret>,
     /// Announces a new device.
     pub mail: Option<Mail>,
-    /// A device came or went, which concerns the D-TAs.
+    /// A device was added or removed, so the D-TAs need an update.
     pub devices_changed: bool,
 }
 
@@ -98,7 +98,7 @@ impl Login<'_> {
         })
     }
 
-    /// Spends a try on `pairing`. If the PIN is right, the try is given back in one transaction with `reward`.
+    /// Spends a try on `pairing`. If the PIN is right, refunds the try in the same transaction as `reward`.
     pub(crate) fn try_pin(
         &self,
         user: &User,
@@ -147,7 +147,7 @@ impl Login<'_> {
 
     pub(crate) fn answer_once(&self, challenge: Hash, expires: Seconds) -> Result<()> {
         let mut answered = self.store.answered.borrow_mut();
-        // Kept longer than they are good, in case the clock is set back.
+        // Keep entries beyond their expiry, in case the clock is set back.
         while answered
             .first()
             .is_some_and(|(expired, _)| expired + HOUR < self.now)
@@ -161,7 +161,7 @@ impl Login<'_> {
         }
     }
 
-    /// Everything up to the pairing. `None` for bad points, or without a permit where one is required.
+    /// Prepares the pairing. `None` if a point is invalid or a required permit is missing.
     fn pairing(
         &self,
         pending: &Pending,
@@ -176,7 +176,7 @@ impl Login<'_> {
             Some(day) => Claim::with_permit(Suite::Ro, identity, Day::new(day)),
             None => Claim::without_permit(Suite::Ro, identity),
         };
-        // The day was today's at the beginning. Midnight may have passed since.
+        // Use the day on which the login began: midnight may have passed since.
         let day = Day::new(pending.day.unwrap_or(self.today()));
         let verifier = &self.settings.master.verifier;
         let opened = verifier
@@ -185,7 +185,7 @@ impl Login<'_> {
         Some(move || verifier.finish(opened, &v))
     }
 
-    /// Notes the login and collects the news. A first login ends the enrolment.
+    /// Records the login and collects the news. A first login completes the enrolment.
     fn welcome(&self, user: &User, device: &Device) -> Result<Finished> {
         let identity = &device.identity;
         let mut finished = Finished::default();
@@ -226,7 +226,7 @@ impl Login<'_> {
         Ok(finished)
     }
 
-    /// Whatever could refuse a right PIN is found before a try is spent.
+    /// Runs every check that could refuse a correct PIN, before a try is spent.
     fn check_purpose(&self, purpose: &Purpose, user: &User, browser: &Browser) -> Result<()> {
         match purpose {
             Purpose::SignIn {

@@ -82,16 +82,16 @@ pub fn parse(text: &str) -> Result<Vec<Person>, Vec<String>> {
                 .skip(titles.len())
                 .any(|cell| !cell.is_empty()) =>
             {
-                "it has more cells than the first line; put a list of groups in quotes".to_owned()
+                "this line has more cells than the first line; put a list of groups in quotes".to_owned()
             }
             (Err(mistake), _) => mistake,
             (_, Some(&(_, at))) if people.get(at) == Some(&person) => continue,
             (_, Some((first, _))) => format!(
-                "{} stands in line {first} too, with other values",
+                "{} also appears on line {first}, with different values",
                 person.name
             ),
             _ if people.len() == MOST_PEOPLE => {
-                return Err(vec![format!("a list has at most {MOST_PEOPLE} people")]);
+                return Err(vec![format!("a list can have at most {MOST_PEOPLE} people")]);
             }
             _ => {
                 seen.insert(folded(&person.name), (line, people.len()));
@@ -108,7 +108,7 @@ pub fn parse(text: &str) -> Result<Vec<Person>, Vec<String>> {
         mistakes.push("a quotation mark is not closed".to_owned());
     }
     if people.is_empty() && mistakes.is_empty() {
-        mistakes.push("the list names nobody".to_owned());
+        mistakes.push("the list contains no users".to_owned());
     }
     if mistakes.is_empty() {
         Ok(people)

@@ -16,19 +16,19 @@ use crate::Seconds;
 const ALPHABET: &[u8; 32] = b"0123456789ABCDEFGHJKMNPQRSTVWXYZ";
 
 /// # Panics
-/// If the system has no random numbers.
+/// If the system's random number generator fails.
 pub fn random<const N: usize>() -> Hex<N> {
     let mut bytes = [0; N];
     aws_lc_rs::rand::fill(&mut bytes).expect("the system has random numbers");
     Hex(bytes)
 }
 
-/// Text that opens something. It is wiped on drop, and `Debug` does not show it.
+/// Text that grants access. It is wiped on drop, and `Debug` does not show it.
 #[derive(Clone, Serialize, Deserialize, ZeroizeOnDrop)]
 pub struct Secret(pub String);
 
 impl Secret {
-    /// 215 bits, for programs and addresses.
+    /// 215 bits, for programs and URLs.
     pub fn long() -> Self {
         Self::of_length::<43>()
     }
@@ -48,7 +48,7 @@ impl Secret {
         )
     }
 
-    /// The code that somebody meant, in whatever case and grouping it was typed.
+    /// Normalises the case and grouping of a typed code.
     pub(crate) fn as_meant(&self) -> Self {
         let meant = |typed: char| match typed.to_ascii_uppercase() {
             'O' => '0',
@@ -96,7 +96,8 @@ impl Key {
         self.tag(parts).as_bytes().ct_eq(tag.as_bytes()).into()
     }
 
-    /// `value` as text that its bearer can read and cannot change. So a stranger's request takes no memory here.
+    /// Packs `value` as text that its bearer can read but not change, so an unauthenticated request takes no memory
+    /// here.
     pub(crate) fn pack(&self, kind: &str, value: &impl Serialize, expires: Seconds) -> String {
         let body = BASE64.encode(serde_json::json!([expires, value]).to_string());
         format!("{body}.{}", self.tag(&[kind, &body]))

@@ -10,14 +10,15 @@ use crate::{Error, Login, Result, Seconds, Secret, random};
 /// A browser's cookies.
 #[derive(Clone, Debug, Default)]
 pub struct Browser {
-    /// Random values that tie a request to the browser that made it. Two tabs that come at the same moment get one each.
+    /// Random values that tie a request to the browser that made it. Two tabs that arrive at the same time get one
+    /// each.
     pub marks: Vec<Secret>,
     pub session: Option<Secret>,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Session {
-    /// The `sid`. It stays when the same user logs in again; the cookie does not.
+    /// The `sid`. Unlike the cookie, it stays the same when the same user logs in again.
     pub(crate) id: String,
     pub(crate) user: String,
     pub(crate) device: String,
@@ -74,7 +75,7 @@ impl Login<'_> {
         Ok(self.user_of(&session)?.map(|user| (user, session)))
     }
 
-    /// `None` once the device or the user is out.
+    /// `None` once the device or the user may no longer log in.
     pub(crate) fn user_of(&self, session: &Session) -> Result<Option<User>> {
         match self.usable(&self.settings.master, &session.device, &session.user) {
             Err(Error::Refused(_)) => Ok(None),

@@ -1,4 +1,4 @@
-//! What the operator has decided: addresses, keys, times, and the applications.
+//! The operator's settings: addresses, keys, time limits and applications.
 
 use std::fmt;
 use std::str::FromStr;
@@ -24,7 +24,7 @@ pub struct Settings {
     pub key: Key,
     pub id_tokens: IdTokenKeys,
     pub master: Master,
-    /// The master key of MIRACL's client, if that is served.
+    /// The master key for MIRACL's client, if that client is enabled.
     pub stock: Option<Master>,
     pub apps: Vec<App>,
     pub pin_digits: u32,
@@ -40,9 +40,9 @@ impl Settings {
     }
 }
 
-/// One master key of each D-TA, as far as a server has them.
+/// A server's view of one master key from each D-TA.
 pub struct Master {
-    /// Devices are stored with it, so that after a change of keys they are told so, and spend no tries.
+    /// Stored with each device. After a key change, old devices get a clear refusal and spend no tries.
     pub id: String,
     /// The names of the D-TAs.
     pub dtas: Vec<String>,
@@ -51,7 +51,7 @@ pub struct Master {
 }
 
 impl Master {
-    /// `None` if `share` is not of these D-TAs: with it every PIN would be wrong.
+    /// `None` if `share` does not come from these D-TAs. With such a share, every PIN would be wrong.
     pub fn new(
         share: ServerShare,
         pins: Vec<(String, Commitment)>,
@@ -83,7 +83,7 @@ impl Origin {
         self.0.starts_with("https:")
     }
 
-    /// As the header `Host` has it.
+    /// In the form used by the `Host` header.
     pub fn authority(&self) -> &str {
         self.0.rsplit('/').next().unwrap_or_default()
     }
@@ -131,7 +131,7 @@ impl fmt::Display for Origin {
     }
 }
 
-/// Whether nobody on the network can read what goes there.
+/// Whether traffic to this URL is safe from eavesdropping on the network.
 pub fn is_safe(url: &Url) -> bool {
     match (url.scheme(), url.host()) {
         ("https", _) => true,
@@ -164,13 +164,13 @@ pub struct App {
 }
 
 impl App {
-    /// Says what is wrong with the first of `apps` that has a mistake.
+    /// Reports the first mistake in `apps`.
     pub fn check_all(apps: &[Self]) -> Result<(), String> {
         for (at, app) in apps.iter().enumerate() {
             let twice = apps[..at]
                 .iter()
                 .any(|other| other.id == app.id)
-                .then(|| "it exists already".to_owned());
+                .then(|| "this id is already in use".to_owned());
             if let Some(mistake) = twice.or_else(|| app.mistake()) {
                 return Err(format!("application {:?}: {mistake}", app.id));
             }
@@ -180,14 +180,14 @@ impl App {
 
     fn mistake(&self) -> Option<String> {
         let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
-        // A native application has a scheme of its own, with a dot in it (RFC 8252).
+        // A native application has its own scheme, which contains a dot (RFC 8252).
         let is_address = |text: &str| {
             text.bytes()
                 .all(|byte| byte.is_ascii_graphic() && !b"#*".contains(&byte))
                 && Url::parse(text).is_ok_and(|url| is_safe(&url) || url.scheme().contains('.'))
         };
         if !(1..=64).contains(&self.id.len()) || !self.id.bytes().all(is_plain) {
-            return Some("its id must be 1 to 64 of a-z A-Z 0-9 . _ -".to_owned());
+            return Some("its id must be 1 to 64 characters from a-z A-Z 0-9 . _ -".to_owned());
         }
         if self.public == self.secret_sha256.is_some() {
             return Some("it needs either `secret_sha256` or `public = true`".to_owned());
@@ -197,7 +197,7 @@ impl App {
         }
         if let Some(bad) = self.addresses().find(|text| !is_address(text)) {
             return Some(format!(
-                "{bad:?} must be a whole https address (http only on localhost), without # or *"
+                "{bad:?} must be a full https URL (http only on localhost), without # or *"
             ));
         }
         let unknown = self
@@ -206,12 +206,12 @@ impl App {
             .flatten()
             .find(|scope| !SCOPES.contains(&scope.as_str()))?;
         Some(format!(
-            "there is no scope {unknown:?}, only {}",
+            "unknown scope {unknown:?}; the scopes are {}",
             SCOPES.join(", ")
         ))
     }
 
-    /// Every address that it has registered.
+    /// All of the application's registered URLs.
     pub fn addresses(&self) -> impl Iterator<Item = &String> {
         self.redirect.iter().chain(&self.logout_redirect)
     }

@@ -25,7 +25,7 @@ const MOST_PENDING: usize = 10_000;
 
 pub(crate) struct Pending {
     device: DeviceName,
-    /// Whether it is for a code that enrols another device.
+    /// Whether this login requests a code to enrol another device.
     for_code: bool,
     /// `None` on BN254CX.
     login: Option<PendingLogin>,
@@ -35,7 +35,7 @@ pub(crate) struct Pending {
 
 pub struct Registration {
     pub mpin_id: Hex<32>,
-    /// What the client fetches its shares with. `None` on BN254CX.
+    /// The client uses this to fetch its shares. `None` on BN254CX.
     pub voucher: Option<String>,
 }
 
@@ -46,7 +46,7 @@ pub enum Authenticated {
 }
 
 impl Login<'_> {
-    /// Gives an activation token for an invitation or a quick code.
+    /// Exchanges an invitation or a quick code for an activation token.
     pub fn stock_confirm(&self, name: &str, code: &Secret) -> Result<Secret> {
         let open = self
             .open_code_of(name, code, Use::Enrol)
@@ -104,7 +104,7 @@ impl Login<'_> {
         }
     }
 
-    /// Returns `y`, as long as the client's curve wants it.
+    /// Returns `y`, in the length that the client's curve requires.
     pub fn stock_pass1(&self, device: DeviceName, u: &[u8], for_code: bool) -> Result<Vec<u8>> {
         let (login, y) = if device.public_key.len() == FIRST_KEY_BYTES {
             self.open_code(&as_code(&device), Use::FirstLogin)?;
@@ -172,7 +172,7 @@ impl Login<'_> {
             |_| Ok(()),
         )?;
         let (id, expires) = (random::<32>(), self.now + MINUTE);
-        // Applications see the signed token, so it must not be what buys a code.
+        // Applications see the signed token, so it must not be exchangeable for a code.
         let token = match pending.for_code {
             true => self.store.fleeting.pack(
                 "quick code",
@@ -190,7 +190,7 @@ impl Login<'_> {
         Ok(Authenticated::Token(Secret(token), finished.mail))
     }
 
-    /// A code for another device, and for how long it is good.
+    /// A code for another device, and how long it is valid.
     pub fn stock_quick_code(&self, token: &Secret) -> Result<(Secret, Seconds)> {
         let (id, expires, identity, user): (Hash, Seconds, String, String) = self
             .store
@@ -229,7 +229,7 @@ impl Login<'_> {
     }
 }
 
-/// On BN254CX nothing can be verified, so knowing the name is all there is.
+/// Nothing can be verified on BN254CX, so the device name itself serves as the code.
 fn as_code(device: &DeviceName) -> Secret {
     Secret(device.identity().to_string())
 }

@@ -1,4 +1,4 @@
-//! `login.db`, what is kept in memory beside it, and the record of events.
+//! `login.db`, the in-memory state that goes with it, and the event log.
 
 use std::cell::RefCell;
 use std::collections::{BTreeSet, HashMap};
@@ -23,7 +23,7 @@ pub struct Store {
     db: Connection,
     path: PathBuf,
     inode: u64,
-    /// Vouches for logins under way. A restart ends them, as it forgets `answered`.
+    /// Authenticates logins in progress. A restart invalidates them, because it also forgets `answered`.
     pub(crate) fleeting: Key,
     /// The challenges that were answered, by their expiry.
     pub(crate) answered: RefCell<BTreeSet<(Seconds, Hash)>>,
@@ -50,7 +50,7 @@ pub struct Event {
 }
 
 impl Store {
-    /// Opens `login.db` in `directory`, or makes it. One process at a time has it.
+    /// Opens or creates `login.db` in `directory`. Only one process can have it open at a time.
     pub fn open(directory: &Path) -> Result<Self> {
         let path = directory.join("login.db");
         let broken =
@@ -79,12 +79,12 @@ impl Store {
             (APPLICATION, VERSION, _) => {}
             (APPLICATION, later, _) => {
                 return Err(broken(&format!(
-                    "it has version {later}, and this program knows {VERSION}"
+                    "the database has version {later}, but this program supports {VERSION}"
                 )));
             }
-            _ => return Err(broken(&"it is another program's database")),
+            _ => return Err(broken(&"the database belongs to another program")),
         }
-        // No write-ahead log: one that a killed process left would be replayed over a backup that is put in the file's place.
+        // No write-ahead log: SQLite would replay a killed process's log over a restored backup.
         db.execute_batch(
             "PRAGMA journal_mode = TRUNCATE; PRAGMA synchronous = FULL; PRAGMA \
                  foreign_keys = ON; PRAGMA trusted_schema = OFF",
@@ -102,7 +102,7 @@ impl Store {
     }
 
     /// # Errors
-    /// If the file was moved, replaced or emptied: tries that were written to it would be forgotten.
+    /// If the file was moved, replaced or emptied, because tries written to it would be lost.
     pub fn at<'a>(
         &'a self,
         settings: &'a Settings,
@@ -125,13 +125,13 @@ impl Store {
 }
 
 impl Login<'_> {
-    /// The whole database. Between two requests the file is complete.
+    /// A copy of the whole database. The file is consistent between requests.
     pub fn backup(&self) -> Result<Vec<u8>> {
         fs::read(&self.store.path)
             .map_err(|error| Error::Broken(format!("cannot read login.db: {error}")))
     }
 
-    /// Writes to the disk, and changes nothing.
+    /// Checks that the disk is writable, without changing any data.
     pub fn try_writing(&self) -> Result<()> {
         Ok(self.store.db.pragma_update(None, "user_version", VERSION)?)
     }
@@ -159,7 +159,7 @@ impl Login<'_> {
         })
     }
 
-    /// The last `most` events, of everybody or of the user with this id; the oldest first.
+    /// The last `most` events, for all users or for this one, oldest first.
     pub fn events(&self, user: Option<&str>, most: u32) -> Result<Vec<Event>> {
         let sql = "SELECT at, what, name, device, client, address FROM event JOIN user ON id = user
                    WHERE ?1 IS NULL OR id = ?1 ORDER BY event.rowid DESC LIMIT ?2";
@@ -195,7 +195,7 @@ impl Login<'_> {
         )
     }
 
-    /// All of `work` is on the disk when this returns, or none of it. Inside another such call it is part of that one.
+    /// When this returns, either all of `work` is on disk or none of it. A nested call joins the outer transaction.
     pub fn atomically<T>(&self, work: impl FnOnce() -> Result<T>) -> Result<T> {
         if !self.store.db.is_autocommit() {
             return work();
@@ -206,7 +206,7 @@ impl Login<'_> {
         Ok(done)
     }
 
-    /// What `work` would return. Nothing of it is kept.
+    /// Returns the result of `work`, and rolls back its changes.
     pub fn on_trial<T>(&self, work: impl FnOnce() -> Result<T>) -> Result<T> {
         let _rolled_back = self.store.db.unchecked_transaction()?;
         work()

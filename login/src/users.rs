@@ -1,4 +1,4 @@
-//! Users. Only an operator, or a site that verifies people itself, says who they are.
+//! Users. Only an operator, or a site that verifies people itself, can define them.
 
 use std::collections::HashSet;
 
@@ -30,12 +30,12 @@ impl Person {
             .find(|text| !is_name(text))
         {
             return Err(format!(
-                "{:?} is no name: expected 1 to {LONGEST_TEXT} bytes of visible text",
+                "{:?} is not a valid name: expected 1 to {LONGEST_TEXT} bytes of visible text",
                 shortened(bad)
             ));
         }
         if groups.len() > MOST_GROUPS {
-            return Err(format!("a user has at most {MOST_GROUPS} groups"));
+            return Err(format!("a user can have at most {MOST_GROUPS} groups"));
         }
         if let Some(bad) = self
             .email
@@ -44,7 +44,7 @@ impl Person {
             .find(|text| !is_address(text))
         {
             return Err(format!(
-                "{:?} is no mail address such as ann@example.com",
+                "{:?} is not a mail address such as ann@example.com",
                 shortened(bad)
             ));
         }
@@ -55,7 +55,7 @@ impl Person {
             .find(|language| mail::words(language).is_none())
         {
             Some(bad) => Err(format!(
-                "there is no language {:?}, only {}",
+                "unknown language {:?}; the languages are {}",
                 shortened(bad),
                 mail::LANGUAGES.map(|(name, _)| name).join(", ")
             )),
@@ -86,7 +86,7 @@ impl User {
         })
     }
 
-    /// Whether somebody who types `text` means this user.
+    /// Whether the typed `text` refers to this user.
     pub(crate) fn answers_to(&self, text: &str) -> bool {
         self.email
             .iter()
@@ -95,13 +95,13 @@ impl User {
     }
 }
 
-/// Whom an import has changed, by name.
+/// The names of the users that an import changed.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Changes {
     pub added: Vec<String>,
     pub changed: Vec<String>,
     pub disabled: Vec<String>,
-    /// In the list, and disabled before: a list does not overrule an operator.
+    /// Listed, but already disabled. An import does not overrule an operator.
     pub still_disabled: Vec<String>,
 }
 
@@ -121,17 +121,17 @@ impl Login<'_> {
     pub fn named(&self, name: &str) -> Result<User> {
         self.find_user(name)?.ok_or_else(|| {
             Error::Mistake(format!(
-                "there is no user {name:?}; `dta user list` shows who there is"
+                "there is no user {name:?}; see `dta user list`"
             ))
         })
     }
 
     pub(crate) fn user(&self, id: &str) -> Result<User> {
         self.row("SELECT * FROM user WHERE id = ?", [id], User::read)?
-            .ok_or_else(|| Error::Broken("login.db names a user that it does not have".to_owned()))
+            .ok_or_else(|| Error::Broken("login.db refers to a user that does not exist".to_owned()))
     }
 
-    /// By name; or by mail address, if only one user has it.
+    /// Finds a user by name, or by mail address if only one user has it.
     pub(crate) fn meant_by(&self, text: &str) -> Result<Option<User>> {
         let mut by_mail = self.rows(
             "SELECT * FROM user WHERE email = ? LIMIT 2",
@@ -143,7 +143,7 @@ impl Login<'_> {
             .or(by_mail.pop().filter(|_| by_mail.is_empty())))
     }
 
-    /// Adds the user of this name, or changes it.
+    /// Adds or updates the user with this name.
     pub fn save(&self, person: &Person) -> Result<User> {
         person.check().map_err(Error::Mistake)?;
         let sql = "INSERT INTO user VALUES (?1, ?2, ?3, nullif(?4, ''), coalesce(?5, '[]'), nullif(?6, ''), NULL)
@@ -180,7 +180,7 @@ impl Login<'_> {
         })
     }
 
-    /// Sessions and invitations end. The devices stay, and count again if the user is enabled.
+    /// Ends the user's sessions and invitations. The devices stay, and work again if the user is enabled.
     pub fn disable(&self, user: &User) -> Result<()> {
         self.atomically(|| {
             self.run(
@@ -206,7 +206,7 @@ impl Login<'_> {
         })
     }
 
-    /// Makes `people` the users, and disables all others. Without `force` it refuses a list that looks cut off.
+    /// Adds or updates `people`, and disables all other users. Without `force`, refuses a list that looks truncated.
     pub fn import(&self, people: &[Person], force: bool) -> Result<Changes> {
         let listed: HashSet<_> = people.iter().map(|person| folded(&person.name)).collect();
         let (stay, gone): (Vec<_>, Vec<_>) = self
@@ -216,7 +216,7 @@ impl Login<'_> {
             .partition(|user| listed.contains(&folded(&user.name)));
         if !force && gone.len() > stay.len().max(10) {
             return Err(Error::Mistake(format!(
-                "this list would disable {} of {} users; if that is meant, say --force",
+                "this list would disable {} of {} users; if you intend that, pass --force",
                 gone.len(),
                 gone.len() + stay.len()
             )));
@@ -240,12 +240,12 @@ impl Login<'_> {
     }
 }
 
-/// Names that differ only in case, or in how an accent is encoded, are one name.
+/// Names that differ only in case, or in how an accent is encoded, count as the same name.
 pub(crate) fn folded(name: &str) -> String {
     name.trim().to_lowercase().nfc().collect()
 }
 
-/// At most 64 characters, none of which moves a terminal's cursor or turns a line around.
+/// At most 64 characters, without any that move a terminal's cursor or reverse the text direction.
 pub(crate) fn shortened(text: &str) -> String {
     text.trim()
         .chars()
@@ -264,7 +264,7 @@ fn is_name(text: &str) -> bool {
     (1..=LONGEST_TEXT).contains(&text.len()) && text.trim() == text && text.chars().all(is_visible)
 }
 
-/// One address, with nothing that a mail header or `sendmail` would read as more.
+/// A single address, with no characters that are special to a mail header or `sendmail`.
 pub(crate) fn is_address(text: &str) -> bool {
     let is_part = |part: &str| {
         part.starts_with(|c: char| c.is_alphanumeric() || c == '_')

@@ -1,4 +1,5 @@
-//! `dta device enroll`: a fresh salted identity, the client shares of all D-TAs, a PIN, a token.
+//! `dta device enroll`: creates a salted identity, fetches the client shares from all D-TAs, and derives a token from a
+//! PIN.
 
 use std::path::PathBuf;
 
@@ -18,10 +19,10 @@ pub(crate) struct EnrollArgs {
     /// The customer's configuration: its D-TAs and pins.
     #[arg(long, value_name = "FILE", required_unless_present = "invitation")]
     config: Option<PathBuf>,
-    /// The user's name. A fresh salt is added, and the D-TAs are sent a hash of both only.
+    /// The user's name. A fresh salt is added, and the D-TAs receive only a hash of both.
     #[arg(long, value_name = "NAME", required_unless_present = "invitation")]
     id: Option<String>,
-    /// Enrol at a login service instead: a file with the address of an invitation.
+    /// Enrol at a login service instead, using the invitation URL in this file.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["config", "id"])]
     invitation: Option<PathBuf>,
     /// The certificate of that service's private CA.
@@ -37,7 +38,7 @@ pub(crate) struct EnrollArgs {
     pin_file: Option<PathBuf>,
 }
 
-/// Enrols a device. Nothing is asked of a D-TA before the file name and the PIN are good.
+/// Enrols a device. Checks the file name and the PIN before it contacts any D-TA.
 pub(super) fn run(args: EnrollArgs) -> CliResult {
     refuse_existing(&args.device)?;
     if let Some(invitation) = &args.invitation {
@@ -64,6 +65,6 @@ pub(super) fn run(args: EnrollArgs) -> CliResult {
     DeviceFile::new(mpin_id, suite, token).write(&args.device)?;
     println!("enrolled {id} in {}", args.device.display());
     println!("identity {identity}, suite {suite}");
-    println!("The file holds the token only; without the PIN it does not log in.");
+    println!("The file holds only the token; logging in also needs the PIN.");
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! What the test device asks of all configured D-TAs, verified and combined.
+//! Fetches shares for the test device from all configured D-TAs, then verifies and combines them.
 
 use std::path::Path;
 
@@ -46,7 +46,7 @@ impl<'a> Dtas<'a> {
         let permit = issued.share.into_iter().next();
         permit
             .map(|permit| permit.permit)
-            .ok_or_else(|| CliError::new(Exit::Failed, "the D-TAs gave no permit"))
+            .ok_or_else(|| CliError::new(Exit::Failed, "the D-TAs returned no permit"))
     }
 }
 

@@ -1,8 +1,7 @@
-//! The device file (the token and whose it is, never a PIN or a share) and the server-share file.
+//! The device file (the token and its owner, never a PIN or a share) and the server-share file.
 //!
-//! A device file is one JSON object:
-//! `{"mpin_id":hex,"suite":"RO","token":hex of 48 bytes,"version":1}`. It is written with mode 0600 and
-//! never over another file.
+//! A device file is one JSON object: `{"mpin_id":hex,"suite":"RO","token":hex of 48 bytes,"version":1}`. It is written
+//! with mode 0600 and never overwrites another file.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -132,7 +131,7 @@ fn unhex(path: &Path, field: &'static str, text: &str) -> Result<Zeroizing<Vec<u
         })
 }
 
-/// Why a file was not read or written.
+/// Why a file could not be read or written.
 #[derive(Debug, Error)]
 pub(super) enum FileError {
     #[error("cannot read {}", path.display())]
@@ -144,18 +143,18 @@ pub(super) enum FileError {
     },
     #[error("{} is a device file of version {found}, expected {VERSION}", path.display())]
     Version { path: PathBuf, found: u8 },
-    #[error("{} names no suite", path.display())]
+    #[error("{} does not name a known suite", path.display())]
     Suite { path: PathBuf, source: UnknownSuite },
     #[error("the {field} in {} is not hexadecimal", path.display())]
     Hex { path: PathBuf, field: &'static str },
-    #[error("{} holds no point of the right group", path.display())]
+    #[error("{} does not contain a valid point of the expected group", path.display())]
     Point { path: PathBuf, source: DecodeError },
 }
 
 impl From<FileError> for CliError {
     fn from(error: FileError) -> Self {
         CliError::new(Exit::Failed, error).with_remedy(Some(
-            "check the file's name; `dta device enroll` makes a device file",
+            "check the file name; `dta device enroll` creates a device file",
         ))
     }
 }

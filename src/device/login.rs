@@ -19,10 +19,10 @@ use crate::term::{CliError, CliResult, Exit};
 /// `dta device login`
 #[derive(Debug, clap::Args)]
 pub(crate) struct LoginArgs {
-    /// The device file that `dta device enroll` made.
+    /// The device file that `dta device enroll` created.
     #[arg(long, value_name = "FILE")]
     device: PathBuf,
-    /// The test M-Pin server. A device of a login service needs none.
+    /// The test M-Pin server. Not needed for a device enrolled at a login service.
     #[arg(long, value_name = "ADDRESS", requires = "permit")]
     server: Option<SocketAddr>,
     /// Log in to this application, as a browser does, and print its page.
@@ -41,7 +41,7 @@ pub(crate) struct LoginArgs {
     pin_file: Option<PathBuf>,
 }
 
-/// Logs in and says how it ended.
+/// Logs in and prints the result.
 pub(super) fn run(args: LoginArgs) -> CliResult {
     let Some(server) = args.server else {
         return super::service::log_in(&args.device, args.at, args.pin_file.as_deref());
@@ -78,7 +78,7 @@ pub(super) fn run(args: LoginArgs) -> CliResult {
     }
 }
 
-/// Speaks the device's part of the protocol.
+/// Runs the device's side of the protocol.
 pub(super) fn log_in(
     server: SocketAddr,
     device: &Device,
@@ -121,7 +121,7 @@ fn challenge(text: &str) -> Result<Challenge, SessionError> {
     Ok(Challenge::from_be_bytes(&bytes)?)
 }
 
-/// Why a login came to no result.
+/// Why a login could not be completed.
 #[derive(Debug, Error)]
 pub(super) enum SessionError {
     #[error("cannot reach the M-Pin server at {server}")]
@@ -136,11 +136,11 @@ pub(super) enum SessionError {
         reason: String,
         remedy: Option<String>,
     },
-    #[error("the M-Pin server said something that this protocol does not know here")]
+    #[error("the M-Pin server sent an unexpected message")]
     Unexpected,
-    #[error("the M-Pin server's challenge is no scalar")]
+    #[error("the M-Pin server's challenge is not a valid scalar")]
     Challenge(#[from] ScalarError),
-    #[error("the device gives no answer")]
+    #[error("the device cannot answer the challenge")]
     Device(#[from] DeviceError),
 }
 
@@ -148,7 +148,7 @@ impl From<SessionError> for CliError {
     fn from(error: SessionError) -> Self {
         let (exit, remedy) = match &error {
             SessionError::Connect { .. } => {
-                let server = "dta device server --server-share FILE, and its address here";
+                let server = "dta device server --server-share FILE, then pass its address to --server";
                 (Exit::Failed, Some(server.to_owned()))
             }
             SessionError::Refused { remedy, .. } => (Exit::Refused, remedy.clone()),

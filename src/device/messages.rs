@@ -1,4 +1,4 @@
-//! What the test device and the test M-Pin server say to each other: one JSON object per line.
+//! The messages between the test device and the test M-Pin server: one JSON object per line.
 //!
 //! ```text
 //! device  {"version":1,"mpin_id":"...","day":20777,"u":"..."}     day only under a permit
@@ -7,8 +7,8 @@
 //! server  {"reply":"accepted"}  or  {"reply":"bad-pin"}
 //! ```
 //!
-//! Instead of any of its lines the server may say `{"reply":"refused","reason":"..."}`, with a
-//! `remedy` where there is one. Points are 48 bytes of compressed G1 in hexadecimal, `y` is 32 bytes, big endian. No line is longer than
+//! The server may replace any of its lines with `{"reply":"refused","reason":"..."}`, plus a `remedy` if there is one.
+//! Points are 48 bytes of compressed G1 in hexadecimal. `y` is 32 bytes, big endian. No line is longer than
 //! [`MAX_LINE`] bytes.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
@@ -19,14 +19,14 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-/// The one version of this protocol.
+/// The only version of this protocol.
 pub(super) const VERSION: u8 = 1;
-/// The longest line.
+/// The maximum line length, in bytes.
 const MAX_LINE: u64 = 4096;
 /// How long either side waits for the other. The user has typed the PIN before the first line.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// The device's first line: who, on which day, and `U`.
+/// The device's first line: who logs in, the day, and `U`.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Hello {
@@ -44,7 +44,7 @@ pub(super) struct Answer {
     pub(super) v: String,
 }
 
-/// Every line of the server.
+/// Any line that the server sends.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(tag = "reply", rename_all = "kebab-case", deny_unknown_fields)]
 pub(super) enum Reply {
@@ -69,7 +69,7 @@ pub(super) enum LineError {
     Closed,
     #[error("a line is longer than {MAX_LINE} bytes")]
     TooLong,
-    #[error("a line is not what this protocol says")]
+    #[error("a line does not follow the protocol")]
     Json(#[from] serde_json::Error),
 }
 

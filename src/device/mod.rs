@@ -1,9 +1,8 @@
 //! A test device and a test M-Pin server, so that a person can log in by hand.
 //!
-//! **Test tools.** A real device keeps its token in the phone's key store and asks for the PIN in its
-//! own interface; a real M-Pin server counts wrong PINs and locks out, and speaks over TLS. These two
-//! do neither: they show that what the D-TAs issue opens a login, and what is missing when it does
-//! not.
+//! **Test tools.** A real device keeps its token in the phone's key store and asks for the PIN in its own interface. A
+//! real M-Pin server counts wrong PINs, locks devices out, and uses TLS. These tools do none of that. They show that a
+//! login works with what the D-TAs issue, or what is missing if it fails.
 #![allow(clippy::print_stdout, clippy::print_stderr)]
 
 mod enroll;
@@ -19,8 +18,8 @@ mod tests;
 
 use crate::term::CliResult;
 
-const TEST_TOOL: &str = "This is a test tool: the token lies in a plain file, and the test server has no lock-out and no TLS. \
-                         Do not build a product on it.";
+const TEST_TOOL: &str = "This is a test tool: the token is stored in a plain file, and the test server has no \
+ lock-out and no TLS. Do not build a product on it.";
 
 /// `dta device ...`
 #[derive(Debug, clap::Subcommand)]
@@ -54,7 +53,7 @@ pub(crate) fn run(command: DeviceCommand) -> CliResult {
     }
 }
 
-/// An `mpin_id` for a person to read: its text, or hexadecimal when it is none.
+/// Formats an `mpin_id` for display: as text if possible, otherwise in hexadecimal.
 fn show_mpin_id(mpin_id: &[u8]) -> String {
     match std::str::from_utf8(mpin_id) {
         Ok(text) if !text.chars().any(char::is_control) => text.to_owned(),

@@ -16,7 +16,7 @@ pub(super) fn read(file: Option<&Path>) -> CliResult<Pin> {
     }
 }
 
-/// Asks twice, or reads the first line of the file. A service may want a certain number of `digits`.
+/// Asks twice, or reads the first line of the file. A service may require a certain number of `digits`.
 pub(super) fn choose(file: Option<&Path>, digits: Option<usize>) -> CliResult<Pin> {
     let wanted = digits.map_or("4 to 8".to_owned(), |digits| digits.to_string());
     let first = file.map_or_else(
@@ -27,11 +27,11 @@ pub(super) fn choose(file: Option<&Path>, digits: Option<usize>) -> CliResult<Pi
     if digits.is_some_and(|digits| digits != first.len()) {
         return Err(CliError::new(
             Exit::Failed,
-            format!("a PIN of this service has {wanted} digits"),
+            format!("this service requires a PIN of {wanted} digits"),
         ));
     }
-    if file.is_none() && *first != *prompt("The same PIN again: ")? {
-        return Err(CliError::new(Exit::Failed, "the two PINs differ"));
+    if file.is_none() && *first != *prompt("Repeat the PIN: ")? {
+        return Err(CliError::new(Exit::Failed, "the two PINs do not match"));
     }
     Ok(pin)
 }
@@ -53,7 +53,7 @@ fn from_file(path: &Path) -> CliResult<Zeroizing<String>> {
 fn prompt(label: &str) -> CliResult<Zeroizing<String>> {
     if !std::io::stdin().is_terminal() {
         return Err(
-            CliError::new(Exit::Usage, "there is no terminal to ask for the PIN on")
+            CliError::new(Exit::Usage, "cannot ask for the PIN without a terminal")
                 .with_remedy(Some("--pin-file FILE")),
         );
     }

@@ -16,10 +16,10 @@ use crate::term::{CliError, CliResult, Exit};
 /// `dta device server`
 #[derive(Debug, clap::Args)]
 pub(crate) struct ServerArgs {
-    /// The combined server share, as `dta request server-share` gives it: 192 hexadecimal digits.
+    /// The combined server share from `dta request server-share`: 192 hexadecimal digits.
     #[arg(long, value_name = "FILE")]
     server_share: PathBuf,
-    /// Where to listen: loopback only; port 0 takes a free one and prints it.
+    /// The loopback address to listen on. Port 0 picks a free port and prints it.
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:0")]
     listen: SocketAddr,
     /// The suite of the customer's key: RO, NU or MILAGRO.
@@ -62,13 +62,12 @@ pub(super) fn run(args: ServerArgs) -> CliResult {
     Ok(())
 }
 
-/// One line on standard output. Whoever started the server may have stopped reading, which is no
-/// reason to stop serving.
+/// Prints one line on standard output. The server keeps running even if nobody reads its output any more.
 fn say(line: std::fmt::Arguments<'_>) {
     let _ = writeln!(std::io::stdout(), "{line}");
 }
 
-/// A verifier and what it needs to know of its customer key.
+/// A verifier and the details it needs about its customer key.
 pub(super) struct TestServer {
     verifier: Verifier,
     suite: Suite,
@@ -82,12 +81,12 @@ impl TestServer {
         }
     }
 
-    /// One login: who, and how it ended.
+    /// Serves one login, and returns who tried and the result.
     pub(super) fn serve(&self, stream: TcpStream) -> Result<(String, Login), Refusal> {
         let mut lines = Lines::new(stream).map_err(LineError::from)?;
         let outcome = self.log_in(&mut lines);
         if let Err(refusal) = &outcome {
-            // The device may be gone already; the refusal is reported by the caller either way.
+            // The device may have disconnected. The caller reports the refusal either way.
             let _ = lines.send(&Reply::Refused {
                 reason: refusal.in_full(),
                 remedy: refusal.remedy().map(str::to_owned),
@@ -131,16 +130,16 @@ fn point(field: &'static str, text: &str) -> Result<LoginPoint, Refusal> {
     LoginPoint::from_compressed(&bytes).map_err(|source| Refusal::Point { field, source })
 }
 
-/// Why a login was refused before its PIN was looked at.
+/// Why a login was refused before its PIN was checked.
 #[derive(Debug, Error)]
 pub(super) enum Refusal {
-    #[error("no login was spoken")]
+    #[error("no valid login message was received")]
     Line(#[from] LineError),
-    #[error("version {0} of the login protocol is unknown here, expected {VERSION}")]
+    #[error("login protocol version {0} is not supported, expected {VERSION}")]
     Version(u8),
     #[error("{0} is not hexadecimal")]
     Hex(&'static str),
-    #[error("{field} is no point to log in with")]
+    #[error("{field} is not a valid point for a login")]
     Point {
         field: &'static str,
         source: DecodeError,

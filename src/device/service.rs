@@ -1,4 +1,4 @@
-//! A device of the login service: what the PIN page does, from a terminal.
+//! A device for the login service. It does from a terminal what the PIN page does in a browser.
 
 use std::path::{Path, PathBuf};
 
@@ -62,7 +62,7 @@ pub(super) fn enrol(
     let pin = pin::choose(pin_file, Some(invited.pin_digits as usize))?;
     let key = EcdsaKeyPair::generate(&P256).map_err(failed)?;
     let device = DeviceName::new(&invited.user, key.public_key().as_ref().to_vec())
-        .ok_or_else(|| failed("the portal names no user"))?;
+        .ok_or_else(|| failed("the portal did not name a user"))?;
     let recipient = PrivateKey::derive(&Zeroizing::new(login::random().0));
     let label = invited
         .label
@@ -107,13 +107,13 @@ pub(super) fn enrol(
     Ok(())
 }
 
-/// With `application` it goes there as a browser does, and prints the page on which it ends.
+/// With `application`, visits that URL like a browser and prints the final page.
 pub(super) fn log_in(file: &Path, application: Option<Url>, pin_file: Option<&Path>) -> CliResult {
     let stored: Stored =
         serde_json::from_str(&files::read_text(file, LONGEST_FILE)?).map_err(|_| {
             CliError::new(
                 Exit::Usage,
-                format!("{} is no device of a login service", file.display()),
+                format!("{} is not a device file for a login service", file.display()),
             )
             .with_remedy(Some(
                 "a device that was enrolled with --config needs --server",
@@ -153,7 +153,7 @@ pub(super) fn log_in(file: &Path, application: Option<Url>, pin_file: Option<&Pa
         true => Ok(()),
         false => Err(CliError::new(
             Exit::Refused,
-            format!("the application answers {}", page.status()),
+            format!("the application answered {}", page.status()),
         )),
     }
 }
@@ -212,7 +212,7 @@ impl Portal {
             CliError::new(
                 Exit::Refused,
                 format!(
-                    "the application did not lead to the PIN page, but to {} ({})",
+                    "the application led to {} ({}) instead of the PIN page",
                     &end[..url::Position::AfterPath],
                     page.status()
                 ),
@@ -234,7 +234,7 @@ impl Portal {
         let Ok(refusal) = serde_json::from_slice(reply.body()) else {
             return serde_json::from_slice(reply.body()).map_err(|_| {
                 failed(format!(
-                    "{} does not answer as a portal does ({})",
+                    "{} did not answer like a portal ({})",
                     self.origin,
                     reply.status()
                 ))
@@ -259,9 +259,9 @@ fn read_invitation(file: &Path) -> CliResult<(Origin, Secret)> {
     if file.to_string_lossy().contains("code=") {
         return Err(CliError::new(
             Exit::Usage,
-            "an invitation is a secret, and everybody on this machine can read arguments",
+            "an invitation is a secret, and every user on this machine can read command arguments",
         )
-        .with_remedy(Some("put the address into a file, and name that")));
+        .with_remedy(Some("put the URL in a file, and pass the file name")));
     }
     let text = files::read_text(file, LONGEST_FILE)?;
     let found = text
@@ -277,7 +277,7 @@ fn read_invitation(file: &Path) -> CliResult<(Origin, Secret)> {
         CliError::new(
             Exit::Refused,
             format!(
-                "{} holds no address such as https://login.example/#code=...",
+                "{} does not contain a URL such as https://login.example/#code=...",
                 file.display()
             ),
         )

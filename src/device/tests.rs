@@ -1,4 +1,4 @@
-//! The test device against the test server across a real socket, and their files.
+//! Tests the test device against the test server over a real socket, and their files.
 #![allow(clippy::unwrap_used)]
 
 use std::io::Write as _;
@@ -37,7 +37,7 @@ fn token(issuers: &[MasterSecret; 2], pin: &Pin) -> Token {
 
 type Served = Result<(String, Login), Refusal>;
 
-/// Serves one connection and gives back the server's own view of it.
+/// Serves one connection and returns the result as the server saw it.
 fn serve_once(
     issuers: &[MasterSecret; 2],
     policy: PermitPolicy,

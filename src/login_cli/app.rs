@@ -1,4 +1,4 @@
-//! `dta app`: edits the `[[app]]` tables of `verifier.toml`, and has the verifier read it again.
+//! `dta app`: edits the `[[app]]` tables of `verifier.toml`, and makes the verifier reload it.
 
 use std::fs::File;
 use std::io::Write;
@@ -38,25 +38,25 @@ enum Command {
     /// List the applications.
     #[command(after_help = "Example: dta app list")]
     List,
-    /// Give an application a new secret. The old one ends at once.
+    /// Give an application a new secret. The old one stops working at once.
     #[command(after_help = "Example: dta app new-secret grafana")]
     NewSecret {
-        /// Its client id.
+        /// The application's client id.
         id: String,
     },
     /// Remove an application.
     #[command(after_help = "Example: dta app remove grafana")]
     Remove {
-        /// Its client id.
+        /// The application's client id.
         id: String,
     },
-    /// Make a key for `id_token_keys`.
+    /// Create a key for `id_token_keys`.
     #[command(after_help = "Example: dta app new-key --out id-token.pem")]
     NewKey {
-        /// The new file.
+        /// The file to create.
         #[arg(long, value_name = "FILE")]
         out: PathBuf,
-        /// A P-256 key, for ES256, in place of an RSA key.
+        /// Create a P-256 key, for ES256, instead of an RSA key.
         #[arg(long)]
         es256: bool,
     },
@@ -65,27 +65,27 @@ enum Command {
 
 #[derive(Debug, clap::Args)]
 struct AddArgs {
-    /// Its client id.
+    /// The application's client id.
     id: String,
-    /// Where people return after a login, letter for letter; repeat for each.
+    /// The exact URL that users return to after a login; repeat for several.
     #[arg(long, value_name = "URL", required_unless_present_any = ["may_enrol", "radius"])]
     redirect: Vec<String>,
-    /// Where people return after a logout; repeat for each.
+    /// The URL that users return to after a logout; repeat for several.
     #[arg(long, value_name = "URL")]
     logout_redirect: Vec<String>,
-    /// What it may learn: profile, email or groups; repeat for each [default: all].
+    /// What the application may read: profile, email or groups; repeat for several [default: all].
     #[arg(long = "scope", value_name = "SCOPE")]
     scopes: Option<Vec<String>>,
-    /// It runs in a browser or on a phone: no secret, and PKCE is required.
+    /// The application runs in a browser or on a phone: it has no secret, and must use PKCE.
     #[arg(long)]
     public: bool,
-    /// Sign its ID tokens with ES256 in place of RS256.
+    /// Sign its ID tokens with ES256 instead of RS256.
     #[arg(long)]
     es256: bool,
-    /// It may invite a device for any user, and so can become anybody.
+    /// Let the application invite a device for any user. It can then impersonate anyone.
     #[arg(long)]
     may_enrol: bool,
-    /// It is a RADIUS server that checks one-time passwords.
+    /// The application is a RADIUS server that checks one-time passwords.
     #[arg(long)]
     radius: bool,
 }
@@ -197,7 +197,7 @@ fn flags(app: &App) -> impl Iterator<Item = &'static str> {
     .filter_map(|(key, is_set)| is_set.then_some(key))
 }
 
-/// Changes the file in one step. Its comments, owner and mode stay, and two commands at once do not undo each other.
+/// Changes the file atomically, keeping its comments, owner and mode. Two concurrent commands do not undo each other.
 fn edit(
     common: &Common,
     change: impl FnOnce(&mut Config, &mut ArrayOfTables) -> CliResult,
@@ -213,7 +213,7 @@ fn edit(
         str::parse::<DocumentMut>,
     )
     .map_err(failed)?;
-    // Comments at the end belong to what is there, and must not slip into a new table.
+    // Trailing comments belong to the existing content, and must not move into a new table.
     let end = document.trailing().as_str().unwrap_or_default().to_owned();
     let tables = document
         .entry("app")
@@ -251,7 +251,7 @@ fn announce(common: &Common, config: &Config, id: &str, secret: Option<&Secret>)
             println!("issuer         {}\nclient id      {id}", config.issuer);
             if let Some(secret) = secret {
                 println!("client secret  {}", secret.0);
-                eprintln!("The secret is shown only now.");
+                eprintln!("The secret is shown only once.");
             }
         },
     )?;
@@ -261,7 +261,7 @@ fn announce(common: &Common, config: &Config, id: &str, secret: Option<&Secret>)
 fn reload(config: &Config) -> CliResult {
     match UnixStream::connect(&config.operator_socket) {
         Err(error) if error.kind() != std::io::ErrorKind::PermissionDenied => {
-            eprintln!("note: the verifier does not run; it reads this when it starts");
+            eprintln!("note: the verifier is not running; it reads this when it starts");
             Ok(())
         }
         _ => ask(config, &Order::Reload),

@@ -22,7 +22,7 @@ use crate::request::wait;
 use crate::service::http::{Reply, cookies, reply, see_other, serve_one, with};
 use crate::term::{CliResult, failed};
 
-/// Run a small application on this machine, to try the login with.
+/// Run a small application on this machine to try out the login.
 ///
 /// Register it first, with --public, and with its address as --redirect and as --logout-redirect.
 #[derive(Debug, clap::Args)]
@@ -31,10 +31,10 @@ pub(super) struct ExampleArgs {
     /// The login service.
     #[arg(long, value_name = "URL")]
     issuer: Origin,
-    /// Its client id.
+    /// The application's client id.
     #[arg(long, default_value = "example")]
     id: String,
-    /// Its port on localhost.
+    /// The port to listen on, on localhost.
     #[arg(long, default_value_t = 8_000)]
     port: u16,
     /// The certificate of a private CA.
@@ -105,7 +105,7 @@ impl Example {
                     .welcome(&query, verifier)
                     .await
                     .map(|page| with(page, SET_COOKIE, &format!("{name}=; Max-Age=0"))),
-                // This browser did not begin that login, or has finished it.
+                // This browser did not start that login, or has already finished it.
                 None => Ok(see_other("/")),
             },
         };
@@ -146,7 +146,7 @@ impl Example {
     async fn welcome(&self, query: &Form, verifier: &str) -> CliResult<Reply> {
         let code = query
             .get("code")
-            .ok_or_else(|| failed(query.get("error").unwrap_or("no code came")))?;
+            .ok_or_else(|| failed(query.get("error").unwrap_or("no code was received")))?;
         let form = form_urlencoded::Serializer::new(String::new())
             .extend_pairs([
                 ("grant_type", "authorization_code"),
@@ -221,7 +221,7 @@ impl Example {
         self.discovery[name]
             .as_str()
             .and_then(|text| text.parse().ok())
-            .ok_or_else(|| failed(format!("the issuer names no {name}")))
+            .ok_or_else(|| failed(format!("the issuer does not publish a valid {name}")))
     }
 }
 

@@ -1,4 +1,4 @@
-//! Finds the verifier, and gives it an order.
+//! Finds the verifier and sends it a command.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -36,8 +36,8 @@ impl Common {
             .or_else(|| std::env::var_os("DTA_LOGIN_CONFIG").map(PathBuf::from))
             .or_else(only_one)
             .ok_or_else(|| {
-                CliError::new(Exit::Usage, "/etc/dta has no login service, or several")
-                    .with_remedy(Some("name its verifier.toml with --config"))
+                CliError::new(Exit::Usage, "/etc/dta has no login service, or more than one")
+                    .with_remedy(Some("pass the service's verifier.toml with --config"))
             })
     }
 
@@ -45,7 +45,7 @@ impl Common {
         Ok(Config::read(&self.path()?)?)
     }
 
-    /// Gives the order, and prints its result.
+    /// Sends the command and prints its result.
     pub(super) fn order<T: Serialize + DeserializeOwned>(
         &self,
         order: &Order,
@@ -73,7 +73,7 @@ pub(super) fn ask_for_bytes(config: &Config, order: &Order) -> CliResult<Bytes> 
     let request = Request::post("/")
         .body(serde_json::to_vec(order).map_err(failed)?.into())
         .map_err(failed)?;
-    // An import takes as long as its mails do.
+    // An import has to wait for all its mails to be sent.
     let patience = match order {
         Order::Import { .. } => Duration::MAX,
         _ => Duration::from_secs(90),

@@ -1,4 +1,4 @@
-//! The verifier's answers, for people.
+//! Prints the verifier's answers for people to read.
 
 use std::io::IsTerminal;
 
@@ -50,13 +50,13 @@ pub(super) fn owner(Owner { user, devices }: &Owner) {
             moment(device.last_login.unwrap_or_default())
         );
         if device.owed {
-            println!("          a D-TA has not confirmed the revocation; it is asked every minute");
+            println!("          a D-TA has not confirmed the revocation; retrying every minute");
         }
         if device.is_active()
             && sponsor.is_some_and(|other| other.state == login::devices::State::Revoked)
         {
             println!(
-                "          a revoked device added it: revoke it too, unless its owner knows it"
+                "          added by a revoked device: revoke it unless its owner knows it"
             );
         }
     }
@@ -84,18 +84,18 @@ pub(super) fn cleaned(owners: &[Owner], dry_run: bool) {
     );
 }
 
-/// Only the address goes to standard output.
+/// Only the URL goes to standard output.
 pub(super) fn invitation(outcome: &Outcome, qr: bool) {
     for one in &outcome.invitations {
         let (name, until) = (&one.name, moment(one.expires));
         let Some(url) = &one.url else {
             eprintln!(
-                "The invitation went to {}. It is good until {until}.",
+                "The invitation was sent to {}. It is valid until {until}.",
                 one.email.as_ref().unwrap_or(name)
             );
             continue;
         };
-        eprintln!("Give this to {name} alone. It enrols one device, until {until}.");
+        eprintln!("Give this only to {name}. It enrols one device, until {until}.");
         println!("{}", url.0);
         if let (true, Ok(code)) = (qr, QrCode::new(&url.0)) {
             // Black on white, whatever the terminal's own colours are.
@@ -112,7 +112,7 @@ pub(super) fn invitation(outcome: &Outcome, qr: bool) {
     }
 }
 
-/// The invitations that no mail has carried go to standard output, as CSV.
+/// Prints the invitations that were not mailed to standard output, as CSV.
 pub(super) fn import(
     Outcome {
         changes,
@@ -139,7 +139,7 @@ pub(super) fn import(
         eprintln!("disabled: {name}");
     }
     for name in &changes.still_disabled {
-        eprintln!("listed, and disabled until `dta user enable`: {name}");
+        eprintln!("listed, but disabled until `dta user enable`: {name}");
     }
     eprintln!(
         "{} added, {} changed, {} disabled; {} invited, {} of them by mail",
@@ -207,7 +207,7 @@ fn short(identity: &str) -> &str {
     identity.get(..12).unwrap_or(identity)
 }
 
-/// Text that a spreadsheet does not take for a formula.
+/// Escapes text so that a spreadsheet does not treat it as a formula.
 fn cell(text: &str) -> String {
     let guard = if text.starts_with(['=', '+', '-', '@']) {
         "'"

@@ -21,7 +21,7 @@ use crate::verifier::operator::{Delivery, Order, Outcome};
 
 const LONGEST_LIST: u64 = 32 << 20;
 
-/// Invite the users of the login service, and revoke their devices.
+/// Invite users to the login service, and revoke their devices.
 #[derive(Debug, clap::Args)]
 pub(crate) struct UserCommand {
     #[command(flatten)]
@@ -32,7 +32,7 @@ pub(crate) struct UserCommand {
 
 #[derive(Debug, clap::Subcommand)]
 enum Command {
-    /// Add a user, and invite the first device.
+    /// Add a user, and invite their first device.
     #[command(after_help = "Example: dta user add alice --email alice@example.com --group staff")]
     Add {
         #[command(flatten)]
@@ -40,7 +40,7 @@ enum Command {
         #[command(flatten)]
         how: InviteArgs,
     },
-    /// Invite one more device, as after a forgotten PIN. An earlier invitation ends.
+    /// Invite another device, for example after a forgotten PIN. Replaces any earlier invitation.
     #[command(after_help = "Example: dta user invite alice --qr")]
     Invite {
         /// The user's name.
@@ -48,7 +48,7 @@ enum Command {
         #[command(flatten)]
         how: InviteArgs,
     },
-    /// Make a list the users: invite who is new, and disable who is not in it.
+    /// Import a list of users: invite new users, and disable those who are not listed.
     ///
     /// The first line names the columns: name, email, groups, language. Invitations that are not mailed are printed as CSV.
     #[command(after_help = "Example: dta user import users.csv > invitations.csv")]
@@ -57,26 +57,26 @@ enum Command {
         file: PathBuf,
         #[command(flatten)]
         how: DeliveryArgs,
-        /// Go on even if most users would be disabled.
+        /// Continue even if most users would be disabled.
         #[arg(long)]
         force: bool,
-        /// Only say what it would do.
+        /// Show what would happen, without changing anything.
         #[arg(long)]
         dry_run: bool,
     },
     /// List all users.
     #[command(after_help = "Example: dta user list")]
     List,
-    /// Show a user and all devices.
+    /// Show a user and all their devices.
     #[command(after_help = "Example: dta user show alice")]
     Show {
         /// The user's name.
         name: String,
     },
-    /// Change mail address, groups or language. An empty value clears one.
+    /// Change a user's mail address, groups or language. An empty value clears the field.
     #[command(after_help = "Example: dta user set alice --group staff --group admins")]
     Set(PersonArgs),
-    /// Keep a user out, and end the sessions.
+    /// Block a user from logging in, and end their sessions.
     #[command(after_help = "Example: dta user disable alice")]
     Disable {
         /// The user's name.
@@ -88,58 +88,58 @@ enum Command {
         /// The user's name.
         name: String,
     },
-    /// Revoke lost devices, here and at every D-TA, for good.
+    /// Revoke lost devices permanently, here and at every D-TA.
     #[command(after_help = "Example: dta user revoke alice 3fa9c2d1")]
     Revoke {
         /// The user's name.
         name: String,
-        /// Their ids or names, as `dta user show` has them.
+        /// The devices' ids or names, as shown by `dta user show`.
         #[arg(required_unless_present = "all")]
         devices: Vec<String>,
-        /// Every device of this user.
+        /// Revoke all of this user's devices.
         #[arg(long, conflicts_with = "devices")]
         all: bool,
-        /// They are not lost: end them here, and use no revocation at the D-TAs.
+        /// The devices are not lost: remove them here, without using up revocations at the D-TAs.
         #[arg(long)]
         replaced: bool,
     },
-    /// After a break-in at a portal: revoke every device that was enrolled or used in that time.
+    /// After a break-in at a portal, revoke every device that was enrolled or used during it.
     ///
-    /// Sessions and invitations from before its end are ended too.
+    /// Also ends the sessions and invitations created before the break-in ended.
     #[command(
         after_help = "Example: dta user clean --from 2030-01-30T22:00:00Z --to 2030-01-31T06:00:00Z --dry-run"
     )]
     Clean {
-        /// When it began.
+        /// When the break-in began.
         #[arg(long, value_name = "TIME", value_parser = time)]
         from: Seconds,
-        /// When it ended.
+        /// When the break-in ended.
         #[arg(long, value_name = "TIME", value_parser = time)]
         to: Seconds,
-        /// Only say what it would do.
+        /// Show what would happen, without changing anything.
         #[arg(long)]
         dry_run: bool,
     },
     /// Show the latest logins, wrong PINs and changes.
     #[command(after_help = "Example: dta user events alice")]
     Events {
-        /// Only this user's.
+        /// Show only this user's events.
         name: Option<String>,
-        /// How many.
+        /// How many events to show.
         #[arg(long, default_value_t = 100)]
         last: u32,
     },
-    /// Say whether people can log in, and until when without the D-TAs.
+    /// Show whether users can log in, and how long they still could without the D-TAs.
     #[command(after_help = "Example: dta user status")]
     Status,
     /// Write a copy of login.db while the verifier runs.
     #[command(after_help = "Example: dta user backup --out login-backup.db")]
     Backup {
-        /// The new file.
+        /// The file to create.
         #[arg(long, value_name = "FILE")]
         out: PathBuf,
     },
-    /// Compare the PIN page that a portal serves with the one of this release.
+    /// Check that a portal serves the PIN page of this release.
     #[command(after_help = "Example: dta user check-page https://login.example")]
     CheckPage {
         /// The page's address.
@@ -154,23 +154,23 @@ enum Command {
 struct PersonArgs {
     /// The name that applications see.
     name: String,
-    /// An address that you vouch for: applications are told that it is verified.
+    /// A mail address that you vouch for: applications see it as verified.
     #[arg(long, value_name = "ADDRESS")]
     email: Option<String>,
-    /// A group; repeat for each.
+    /// A group; repeat for several.
     #[arg(long = "group", value_name = "GROUP")]
     groups: Option<Vec<String>>,
-    /// The language of mails: en or de.
+    /// The language for mails: en or de.
     #[arg(long)]
     language: Option<String>,
 }
 
 #[derive(Debug, clap::Args)]
 struct DeliveryArgs {
-    /// For how long an invitation is good.
+    /// How many hours an invitation is valid.
     #[arg(long, default_value_t = 72, value_parser = clap::value_parser!(i64).range(1..=720))]
     hours: i64,
-    /// Print the address, and send no mail.
+    /// Print the invitation URL instead of mailing it.
     #[arg(long)]
     no_mail: bool,
 }
@@ -179,7 +179,7 @@ struct DeliveryArgs {
 struct InviteArgs {
     #[command(flatten)]
     delivery: DeliveryArgs,
-    /// Print the address and its QR code, and send no mail.
+    /// Print the invitation URL and its QR code instead of mailing it.
     #[arg(long)]
     qr: bool,
 }
@@ -276,7 +276,7 @@ pub(crate) fn run_user(UserCommand { common, command }: UserCommand) -> CliResul
         Command::Status => match common.order(&Order::Status, report::status)?.health.issuing {
             true => Ok(()),
             false => {
-                Err(failed("nobody can log in").with_remedy(Some("`dta doctor` says what to do")))
+                Err(failed("nobody can log in").with_remedy(Some("run `dta doctor` to see what to do")))
             }
         },
         Command::Backup { out } => {
@@ -307,7 +307,7 @@ fn all_mailed(outcome: &Outcome) -> CliResult {
     match outcome.invitations.iter().any(|one| one.mail_failed) {
         true => Err(
             failed("`mail_command` failed, so invitations were printed instead").with_remedy(Some(
-                "hand them out yourself; the verifier's log says why it failed",
+                "hand them out yourself; the verifier's log shows why the command failed",
             )),
         ),
         false => Ok(()),
@@ -320,7 +320,7 @@ fn read_list(file: &Path) -> CliResult<Vec<Person>> {
             eprintln!("{}: {mistake}", file.display());
         }
         CliError::new(Exit::Refused, "nothing was imported")
-            .with_remedy(Some("correct the list, and run this again"))
+            .with_remedy(Some("correct the list, then run this command again"))
     })
 }
 
@@ -340,7 +340,7 @@ fn check_page(common: &Common, origin: &Origin, mut agent: Agent) -> CliResult {
     let same = FILES.len() - differing.len();
     common.print(&json!({ "same": same, "differing": differing }), |_| {
         println!(
-            "{same} of {} files and their policy are those of this release",
+            "{same} of {} files and their policy match this release",
             FILES.len()
         )
     })?;

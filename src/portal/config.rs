@@ -28,7 +28,7 @@ pub(crate) struct Config {
     pub(super) max_connections_per_address: UpTo<1_000_000>,
 }
 
-/// The reverse proxies in front, and the header in which they name their caller.
+/// The reverse proxies in front of the portal, and the header in which they pass the caller's address.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Behind {
@@ -37,7 +37,7 @@ pub(super) struct Behind {
 }
 
 impl Config {
-    /// Paths count from the file's directory.
+    /// Paths are relative to the file's directory.
     pub(crate) fn read(path: &Path) -> Result<Self, ConfigError> {
         let mut config: Self = load(path)?;
         for file in config
@@ -49,8 +49,8 @@ impl Config {
             *file = path.with_file_name("").join(&*file);
         }
         let message = match (&config.tls_cert, &config.tls_key) {
-            _ if config.serves.is_empty() => "`serves` names nobody",
-            (Some(_), None) | (None, Some(_)) => "`tls_cert` and `tls_key` go together",
+            _ if config.serves.is_empty() => "`serves` is empty",
+            (Some(_), None) | (None, Some(_)) => "`tls_cert` and `tls_key` must be set together",
             (None, None) if !config.listen.ip().is_loopback() => {
                 "without `tls_cert`, `listen` must be a loopback address"
             }

@@ -22,7 +22,7 @@ pub(crate) struct File {
     pub(super) tag: String,
 }
 
-/// By path.
+/// Indexed by path.
 pub(crate) static FILES: LazyLock<BTreeMap<String, File>> = LazyLock::new(|| {
     let mut files = BTreeMap::new();
     let mut add = |path: &str, media_type, content: Bytes| {
@@ -83,7 +83,7 @@ static TEMPLATE: LazyLock<String> = LazyLock::new(|| {
         .replace("{noscript}", &without_script.concat())
 });
 
-/// The page. With the code of a refusal it shows that, and nothing else.
+/// The page. Given a refusal code, it shows only that refusal.
 pub(super) fn page(refusal: &str) -> String {
     TEMPLATE.replace("{error}", refusal)
 }

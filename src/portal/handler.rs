@@ -101,7 +101,7 @@ impl Portal {
                 None,
             ));
         }
-        // Until the verifier has named the host, the page can still say that it is away.
+        // Until the verifier has reported the host name, skip the check so that the page can still report the outage.
         if let Some(site) = self.site().await
             && !is_for(head, site.origin(audience).authority())
         {
@@ -145,7 +145,7 @@ impl Portal {
             .ok()
             .and_then(Result::ok)
             .ok_or(Refusal::Malformed)?;
-        // A stop waits for it from here on.
+        // From here on, a shutdown waits for this request.
         visitor.activity.prove();
         let request = forwarded(head, body, caller).ok_or(Refusal::Malformed)?;
         let asking = async {
@@ -191,7 +191,8 @@ fn forwarded(head: &Parts, body: Bytes, caller: IpAddr) -> Option<Request<Bytes>
     request.body(body).ok()
 }
 
-/// Only the library may be kept, since the page checks its hash. A false script under the true tag would be kept for ever.
+/// Only the library may be cached, since the page checks its hash. A forged script under the real ETag would stay
+/// cached for ever.
 fn file_reply(file: &File, head: &Parts) -> Reply {
     let whole =
         reply(200, file.media_type, Vec::new(), None).map(|_| Full::new(file.content.clone()));

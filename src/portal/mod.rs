@@ -67,13 +67,13 @@ async fn serve(
     ));
     let listeners = inherited.or_bind(Some(listen)).await.map_err(|error| {
         failed(format!("cannot listen on {listen}: {error}")).with_remedy(Some(
-            "check that `listen` is free and that this user may bind it",
+            "check that the `listen` address is free and that this user may bind it",
         ))
     })?;
     for address in listeners.addresses() {
         if portal.terms().tls.is_none() && !address.ip().is_loopback() {
             return Err(failed(format!(
-                "the socket unit listens on {address}, and there is no `tls_cert`"
+                "the socket unit listens on {address}, but `tls_cert` is not set"
             )));
         }
         tracing::info!(%address, "listening");
@@ -88,7 +88,7 @@ async fn serve(
     Ok(())
 }
 
-/// Follows the verifier, and reads the configuration again at each SIGHUP.
+/// Polls the verifier, and reloads the configuration on SIGHUP.
 async fn keep_up(portal: Arc<Portal>, mut hangups: watch::Receiver<()>) {
     let mut was_there = true;
     loop {
@@ -97,7 +97,7 @@ async fn keep_up(portal: Arc<Portal>, mut hangups: watch::Receiver<()>) {
             (true, false) => {
                 tracing::warn!("no verifier answers on `verifier_socket`; nobody can log in")
             }
-            (false, true) => tracing::info!("the verifier answers"),
+            (false, true) => tracing::info!("the verifier is answering"),
             _ => {}
         }
         was_there = is_there;

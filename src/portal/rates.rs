@@ -1,4 +1,4 @@
-//! How many requests each address has made in this minute.
+//! Counts each address's requests in the current minute.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -6,9 +6,9 @@ use std::net::IpAddr;
 use crate::service::login_link::Audience;
 use crate::service::party::Network;
 
-/// Further ones share one count, so that a flood of addresses takes no more memory.
+/// Any further networks share one count, so a flood of addresses takes no more memory.
 const MOST_NETWORKS: usize = 100_000;
-/// An application's server asks for all its users.
+/// An application's server sends requests for all its users.
 const APPLICATION_FACTOR: u32 = 10;
 
 #[derive(Default)]

@@ -1,4 +1,4 @@
-//! What a running portal knows: its settings, and what the verifier last said.
+//! The state of a running portal: its settings, and the verifier's latest report.
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -24,7 +24,7 @@ use crate::service::party::Party;
 use crate::service::tls::PublicServer;
 use crate::term::CliResult;
 
-/// Requests whose bodies are in memory, and how many of them are at the verifier. Addresses take turns.
+/// Limits on requests with bodies in memory, and on how many of them are at the verifier. Addresses take turns.
 const IN_WORK: Limits = Limits {
     places: 2_048,
     places_each: 128,
@@ -62,7 +62,7 @@ impl Settings {
 impl Portal {
     pub(super) fn new(path: PathBuf) -> CliResult<Self> {
         let config = Config::read(&path)?;
-        // A reverse proxy brings everybody's connections.
+        // Behind a reverse proxy, all connections come from the same address.
         let each = if config.behind.is_some() {
             config.max_connections
         } else {
@@ -107,17 +107,17 @@ impl Portal {
         match read {
             Ok(settings) => {
                 *lock(&self.settings) = settings;
-                tracing::info!("configuration and certificate are read");
+                tracing::info!("reloaded the configuration and certificate");
             }
             Err(error) => tracing::error!(
                 error = causes(error.source()),
                 remedy = error.remedy(),
-                "the old configuration stays in use"
+                "keeping the old configuration"
             ),
         }
     }
 
-    /// What the verifier last said. If it never has, it is asked now.
+    /// The verifier's latest report. If there is none yet, asks the verifier now.
     pub(super) async fn site(&self) -> Option<Arc<Site>> {
         let known = lock(&self.site).clone();
         if known.is_some() {
@@ -139,7 +139,7 @@ impl Portal {
                 .ok()?;
         let site: Arc<Site> = Arc::new(serde_json::from_slice(reply.body()).ok()?);
         let before = lock(&self.site).replace(Arc::clone(&site));
-        // Only now is it known which name the certificate must have.
+        // Only now do we know which name the certificate must have.
         if before.is_none_or(|old| (&old.issuer, &old.page) != (&site.issuer, &site.page)) {
             self.reload();
         }

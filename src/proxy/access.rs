@@ -10,12 +10,13 @@ use hyper::header::HeaderValue;
 
 use crate::service::routes::Call;
 
-/// So many requests a second are logged at the level `info`, and as many refusals. The rest is `debug`: a flood fills no disk.
+/// How many requests a second are logged at level `info`. Refusals have a separate budget of the same size. The rest go
+/// to `debug`, so a flood cannot fill the disk.
 const LINES_A_SECOND: u32 = 10;
 
 #[derive(Debug, Default)]
 pub(super) struct AccessLog {
-    /// An id is a keyed hash of a count, so it does not tell how busy the D-TA is.
+    /// An id is a keyed hash of a counter, so it does not reveal how busy the D-TA is.
     key: RandomState,
     requests: AtomicU64,
     answers: Budget,
@@ -45,7 +46,7 @@ impl AccessLog {
     }
 }
 
-/// A second, and the lines that were written in it.
+/// The current second, and the number of lines written in it.
 #[derive(Debug, Default)]
 struct Budget(Mutex<(u64, u32)>);
 

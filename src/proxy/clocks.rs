@@ -9,12 +9,12 @@ use std::time::{Duration, Instant};
 
 use base::sync::lock;
 
-/// How long a request counts.
+/// How long a request contributes to the estimate.
 const REMEMBERED: Duration = Duration::from_secs(600);
 /// Enough for a majority.
 const MOST_CUSTOMERS: usize = 1_000;
 
-/// Each customer's last `created`, and when it came.
+/// Each customer's last `created`, and when it arrived.
 #[derive(Debug, Default)]
 pub(super) struct Clocks(Mutex<HashMap<String, (u64, Instant)>>);
 
@@ -26,7 +26,8 @@ impl Clocks {
         }
     }
 
-    /// How many seconds `now` is at least ahead (negative: behind) by more than half of the customers. None with fewer than two.
+    /// `now` is ahead of more than half of the customers by at least this many seconds (negative: behind). `None` with
+    /// fewer than two customers.
     pub(super) fn difference(&self, now: u64) -> Option<i64> {
         let mut seen = lock(&self.0);
         seen.retain(|_, (_, came)| came.elapsed() < REMEMBERED);
@@ -45,7 +46,7 @@ impl Clocks {
 mod tests {
     use super::*;
 
-    /// In whole hours, so that the time which the test takes does not count.
+    /// In whole hours, so the test's running time does not matter.
     fn difference(ahead_of_each: &[i64]) -> Option<i64> {
         let (clocks, now) = (Clocks::default(), 1_795_200_000_u64);
         for (customer, hours) in ahead_of_each.iter().enumerate() {

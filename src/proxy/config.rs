@@ -1,4 +1,4 @@
-//! The proxy's configuration, `proxy.toml`. It names no secret but the files of TLS keys.
+//! The proxy's configuration, `proxy.toml`. The only secrets it refers to are TLS key files.
 
 use std::path::PathBuf;
 
@@ -6,11 +6,11 @@ use serde::Deserialize;
 
 use crate::service::config::{HostPort, Loopback, OTHER_FILES, PublicAuthority, UpTo};
 
-/// `proxy.toml`; `docs/samples/proxy.toml` says what each key is for.
+/// `proxy.toml`. `docs/samples/proxy.toml` explains each key.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Config {
-    /// Address and port to listen on; port 0 takes a free one, which the log names.
+    /// Address and port to listen on. Port 0 picks a free port and logs it.
     pub(crate) listen: std::net::SocketAddr,
     /// `host[:port]` as customers sign it in `@authority`.
     pub(crate) public_authority: PublicAuthority,
@@ -18,32 +18,32 @@ pub(crate) struct Config {
     pub(crate) tls_cert: PathBuf,
     /// The private key of the leaf, PEM (PKCS#8, SEC1 or PKCS#1).
     pub(crate) tls_key: PathBuf,
-    /// The authority's Unix socket (`proxy_socket` in its own configuration); or else `authority_address`.
+    /// The authority's Unix socket (`proxy_socket` in its own configuration). Set either this or `authority_address`.
     pub(crate) authority_socket: Option<PathBuf>,
     /// Where the authority listens on another host (`proxy_listen` in its own configuration).
     pub(crate) authority_address: Option<HostPort>,
-    /// The CA of the link, PEM; and this proxy's certificate of it with its private key.
+    /// The link's CA (PEM), followed by this proxy's certificate from that CA and its private key.
     pub(crate) authority_ca: Option<PathBuf>,
     pub(crate) authority_cert: Option<PathBuf>,
     pub(crate) authority_key: Option<PathBuf>,
     /// Where `/health` and `/metrics` are served.
     pub(crate) monitor_listen: Option<Loopback>,
-    /// The most TLS connections open at once.
+    /// The maximum number of open TLS connections.
     #[serde(default = "max_connections")]
     pub(crate) max_connections: UpTo<1_000_000>,
-    /// The most of one address (IPv6: of one /64).
+    /// The maximum per address (IPv6: per /64).
     #[serde(default = "max_connections_per_address")]
     pub(crate) max_connections_per_address: UpTo<1_000_000>,
-    /// The memory that requests in work may take, in MiB.
+    /// The memory that requests in progress may use, in MiB.
     #[serde(default = "request_memory_mib")]
     pub(crate) request_memory_mib: UpTo<65_536>,
-    /// The time for a TLS handshake, and then for the first request.
+    /// The time limit for a TLS handshake, and again for the first request.
     #[serde(default = "handshake_seconds")]
     pub(crate) handshake_seconds: UpTo<3_600>,
-    /// The time for the head of one HTTP/1.1 request, idle time before it included.
+    /// The time limit for the head of one HTTP/1.1 request, including idle time before it.
     #[serde(default = "header_seconds")]
     pub(crate) header_seconds: UpTo<3_600>,
-    /// The time for the body of one request.
+    /// The time limit for the body of one request.
     #[serde(default = "body_seconds")]
     pub(crate) body_seconds: UpTo<3_600>,
     /// How long an idle connection stays open.

@@ -23,15 +23,15 @@ const REQUEST_FIELDS: &str = "authorization, content-type";
 /// Reply headers that a page may read: all it needs to verify the reply.
 const REPLY_FIELDS: &str = "content-digest, dta-checkpoint, dta-ticket-digest, ratelimit, ratelimit-policy, \
                             retry-after, signature, signature-input, x-request-id";
-/// For how long a browser remembers a preflight, in seconds.
+/// How long a browser caches a preflight, in seconds.
 const MAX_AGE: &str = "600";
 
-/// Whether this is a preflight: a browser's question whether a page may send what it has at hand.
+/// Whether this is a preflight, in which a browser asks whether a page may send a request.
 pub(super) fn is_preflight(method: &Method, headers: &HeaderMap) -> bool {
     *method == Method::OPTIONS && headers.contains_key(ACCESS_CONTROL_REQUEST_METHOD)
 }
 
-/// The origin that a request comes from, if a customer has registered it and the path is one for pages.
+/// The request's origin, if a customer has registered it and pages may use the path.
 pub(super) fn origin(
     path: &str,
     headers: &HeaderMap,
@@ -50,7 +50,7 @@ pub(super) fn origin(
 /// Answers a preflight.
 ///
 /// # Errors
-/// `not-permitted` for an origin that no customer has registered, or for what no page may send.
+/// `not-permitted` if no customer has registered the origin, or pages may not send such a request.
 pub(super) fn preflight(
     path: &str,
     headers: &HeaderMap,
@@ -67,7 +67,7 @@ pub(super) fn preflight(
     let asked = headers.get_all(ACCESS_CONTROL_REQUEST_HEADERS).iter();
     if !asked.into_iter().all(only_known) {
         return Err(denied(
-            "a page may send authorization and content-type only",
+            "a page may send only the authorization and content-type headers",
         ));
     }
     let mut reply = Response::new(Full::default());
@@ -85,7 +85,7 @@ pub(super) fn preflight(
     Ok(reply)
 }
 
-/// Lets pages of this origin read the reply.
+/// Lets pages from this origin read the reply.
 pub(super) fn allow<B>(reply: &mut Response<B>, origin: HeaderValue) {
     let fields = reply.headers_mut();
     fields.insert(ACCESS_CONTROL_ALLOW_ORIGIN, origin);

@@ -17,7 +17,7 @@ use wire::{Problem, ProblemType, problem_page};
 use crate::service::http::Reply;
 use crate::service::openapi::{OPENAPI, OPENAPI_PATH};
 
-/// How long a copy is good without asking again, in seconds.
+/// How long a cached copy stays fresh, in seconds.
 const MAX_AGE: &str = "public, max-age=300";
 
 /// A document before it is sent.
@@ -37,7 +37,7 @@ pub(super) fn find(
 ) -> Option<Result<Reply, Problem>> {
     let document = at(path, fields)?;
     if method != Method::GET && method != Method::HEAD {
-        let detail = format!("{path} takes GET and HEAD only");
+        let detail = format!("{path} accepts only GET and HEAD");
         let problem = Problem::new(ProblemType::MethodNotAllowed, detail);
         return Some(Err(problem.with("allow", "GET, HEAD".into())));
     }
@@ -109,13 +109,13 @@ fn accepts_html(fields: &HeaderMap) -> bool {
     })
 }
 
-/// Whether the caller holds this very document already (RFC 9110, section 13.1.2).
+/// Whether the caller already has this exact document (RFC 9110, section 13.1.2).
 fn is_held(tag: &str, fields: &HeaderMap) -> bool {
     listed(fields, &IF_NONE_MATCH)
         .any(|held| held == "*" || held.strip_prefix("W/").unwrap_or(held) == tag)
 }
 
-/// The members of a field that is a list.
+/// The members of a list-valued field.
 fn listed<'a>(fields: &'a HeaderMap, name: &HeaderName) -> impl Iterator<Item = &'a str> {
     let values = fields
         .get_all(name)

@@ -43,10 +43,10 @@ use crate::service::party::Party;
 use crate::service::refusals::RefusalCounter;
 use crate::service::routes::{Call, Claim};
 
-/// Time that a refused request's body gets to arrive and be thrown away.
+/// How long to spend reading and discarding a refused request's body.
 const DISCARD_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How long a request waits to be with the authority.
+/// How long a request waits for its turn to be forwarded.
 const TURN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Fields that belong to one connection (RFC 9110 section 7.6.1), and those that HTTP/2 sets itself.
@@ -62,35 +62,35 @@ const HOP_BY_HOP: [HeaderName; 9] = [
     CONTENT_LENGTH,
 ];
 
-/// What a request takes up besides its body, in KiB: its head, and a reply that repeats most of it.
+/// A request's memory besides its body, in KiB: its head, and a reply that repeats most of it.
 const HEAD_KIB: u32 = 2 * MAX_HEADER_BYTES / 1024;
 
-/// The part of the memory for requests that strangers share: a fourth.
+/// Unauthenticated senders share a quarter of the request memory.
 const STRANGERS_PART: u32 = 4;
 
-/// Requests of strangers with the authority at once, over all addresses.
+/// Limit on unauthenticated requests in flight to the authority, across all addresses.
 const STRANGERS_FORWARDED: usize = 16;
 
 /// Limit on signed requests in flight to the authority, across all customers. It equals one batch of the authority's
 /// log, so further requests wait here, in a queue per customer.
 const FORWARDED: usize = 256;
 
-/// Every 401 has one (RFC 9110, section 15.5.2), and Java's client fails without.
+/// Every 401 needs a challenge (RFC 9110, section 15.5.2), and Java's client fails without one.
 const CHALLENGES: HeaderValue =
     HeaderValue::from_static("Signature realm=\"dta\", DTA-Ticket realm=\"dta\"");
 
-/// What every request needs.
+/// The state shared by all requests.
 #[derive(Debug)]
 pub(super) struct Proxy {
     pub(super) public_authority: String,
     pub(super) views: watch::Receiver<Arc<View>>,
     pub(super) tallies: Arc<Tallies>,
     pub(super) memory: Memory,
-    /// The time for the body of one request to arrive.
+    /// The time limit for the body of one request.
     pub(super) body_time: Duration,
 }
 
-/// What is counted over all connections, for the audit log and for the metrics.
+/// Counters across all connections, for the audit log and the metrics.
 #[derive(Debug, Default)]
 pub(super) struct Tallies {
     pub(super) refusals: RefusalCounter,
@@ -99,7 +99,7 @@ pub(super) struct Tallies {
     access: AccessLog,
 }
 
-/// The memory for requests in work, in KiB, and the turns to be with the authority.
+/// The memory for requests in progress, in KiB, and the turns for forwarding them.
 #[derive(Clone, Debug)]
 pub(super) struct Memory {
     strangers: Arc<Fair<Party>>,
@@ -107,7 +107,7 @@ pub(super) struct Memory {
 }
 
 impl Memory {
-    /// Divides that many MiB.
+    /// Splits `mib` between the budgets.
     pub(super) fn of_mib(mib: u32) -> Self {
         let kib = mib.saturating_mul(1024);
         let fair = |places, turns| {
@@ -153,7 +153,7 @@ impl Host for Proxy {
 }
 
 impl Proxy {
-    /// A document, a preflight or a call.
+    /// Dispatches to a document, a preflight or a call.
     async fn route(
         &self,
         request: Request<Incoming>,
@@ -199,7 +199,7 @@ impl Proxy {
         reply
     }
 
-    /// `place` is a stranger's at first, and the customer's once the signature or the ticket holds.
+    /// `place` starts in the strangers' budget, and moves to the customer's once the signature or ticket is verified.
     async fn answer(
         &self,
         request: Request<Incoming>,
@@ -233,7 +233,7 @@ impl Proxy {
         link.clone().send(forwarded(head, body)).await
     }
 
-    /// Decides about a request by its head, `body_kib` included: whether it may go on, and whose it is.
+    /// Decides from a request's head and `body_kib` whether it may continue, and who sent it.
     async fn admit(
         &self,
         call: Call,
@@ -262,7 +262,7 @@ impl Proxy {
                 admit_from(registry, signed, visitor.from)?;
                 Party::Customer(registry.owner(&signed.keyid()))
             }
-            // From everywhere: it is the device of a user that calls.
+            // Any address is allowed, because the caller is a user's device.
             Admitted::Ticket { keyid } => Party::Tickets(registry.owner(keyid)),
             Admitted::Stranger => return Ok(verified),
         };
@@ -336,11 +336,11 @@ enum Admitted {
     Signature(Box<VerifiedHead>),
     /// A ticket, signed by this key.
     Ticket { keyid: String },
-    /// None: the request is for public information.
+    /// No credential: the request is for public information.
     Stranger,
 }
 
-/// RFC 9112, section 3.2. Which host it names does not matter: signatures cover `public_authority`.
+/// RFC 9112, section 3.2. The host's value does not matter, because signatures cover `public_authority`.
 fn check_host<B>(request: &Request<B>) -> Result<(), Problem> {
     match (
         request.headers().get_all(HOST).iter().count(),
@@ -398,7 +398,7 @@ fn usable(view: &View) -> Result<(&Link, &Registry), Problem> {
     }
 }
 
-/// The request as it came: method, path, query, every end-to-end field in order, body.
+/// The request as received: method, path, query, every end-to-end field in order, and body.
 fn forwarded(head: Parts, body: Bytes) -> Request<Bytes> {
     let target = head
         .uri
@@ -406,7 +406,8 @@ fn forwarded(head: Parts, body: Bytes) -> Request<Bytes> {
         .map_or("/", |target| target.as_str());
     let mut request = Request::new(body);
     *request.uri_mut() = internal_uri(target);
-    // A probe gets the head of a GET, from an authority of any version. A signature covers the method.
+    // Forward an unsigned HEAD as GET, so probes work with any authority version. A signature covers the method, so
+    // signed requests keep theirs.
     let is_probe = head.method == Method::HEAD && !is_signed(&head);
     *request.method_mut() = if is_probe { Method::GET } else { head.method };
     *request.headers_mut() = head.headers;

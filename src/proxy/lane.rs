@@ -1,4 +1,4 @@
-//! The proxy's end of the [lane](crate::service::lane): it gives each reply to the request that waits for it.
+//! The proxy's end of the [lane](crate::service::lane). It routes each reply to the waiting request.
 
 use std::collections::HashMap;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! What the proxy tells Prometheus and a load balancer. Whether the D-TA issues is the authority's answer.
+//! The proxy's reports to Prometheus and a load balancer. The authority itself reports whether the D-TA is issuing.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,7 +17,7 @@ use crate::service::http::read_body;
 use crate::service::link::{HEALTH_PATH, Health};
 use crate::service::monitor::{Monitored, Scrape};
 
-/// An authority that takes longer is as good as away.
+/// An authority that takes longer counts as unreachable.
 const PATIENCE: Duration = Duration::from_secs(2);
 
 pub(super) struct Metrics {
@@ -59,7 +59,7 @@ async fn ask(view: &View) -> Option<Health> {
     if reply.status() == StatusCode::SERVICE_UNAVAILABLE {
         return serde_json::from_slice(&read_body(reply.into_body(), 1_024).await.ok()?).ok();
     }
-    // It issues, or it is of an earlier release and does not know the question.
+    // The authority is issuing, or is an older release without this endpoint.
     Some(Health::unless(
         matches!(view, View::Sealed(_)).then(|| ProblemType::Sealed.name()),
     ))

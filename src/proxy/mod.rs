@@ -1,8 +1,8 @@
 //! The process `dta proxy`: the public HTTPS side of a D-TA.
 //!
-//! It terminates TLS 1.3, checks shape, signature and time of each request, and forwards what passes, whole, to
-//! the authority, whose signed replies it hands back untouched. It holds no secret but its TLS key, decides
-//! nothing that the authority does not decide again, and logs neither bodies nor shares.
+//! It terminates TLS 1.3 and checks each request's shape, signature and time. It forwards valid requests whole to the
+//! authority, and returns the signed replies unchanged. Its only secret is its TLS key, and the authority checks its
+//! decisions again. It logs neither bodies nor shares.
 
 mod access;
 mod clocks;
@@ -42,14 +42,14 @@ use crate::term::{CliError, CliResult, Exit};
 pub(crate) use self::config::Config;
 pub(crate) use self::settings::certificates;
 
-/// How often finished minutes of refusals are looked for.
+/// How often to check for completed minutes of refusal counts.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
-/// How often the authority is told what time the customers have.
+/// How often to report the customers' time to the authority.
 const CLOCK_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a new proxy keeps callers waiting for an authority that is there and slow.
+/// How long a new proxy keeps callers waiting for an authority that is reachable but slow.
 const FIRST_VIEW: Duration = Duration::from_secs(10);
-/// How long the end waits for the authority to take the last counters.
+/// How long a shutdown waits for the authority to accept the last counters.
 const LAST_REPORT: Duration = Duration::from_secs(2);
 
 /// `dta proxy`
@@ -92,7 +92,7 @@ enum ServeError {
 impl From<ServeError> for CliError {
     fn from(error: ServeError) -> Self {
         Self::new(Exit::Failed, error).with_remedy(Some(
-            "check that `listen` is free and that this user may bind it",
+            "check that the `listen` address is free and that this user may bind it",
         ))
     }
 }
@@ -117,7 +117,7 @@ async fn serve(reloader: Reloader, mut inherited: Inherited) -> CliResult {
     for address in listeners.addresses() {
         tracing::info!(%address, "listening");
         if ![0, address.port()].contains(&listen.port()) {
-            tracing::warn!(%listen, "the socket unit names another port than `listen`; the unit counts");
+            tracing::warn!(%listen, "the socket unit's port differs from `listen`; using the unit's port");
         }
     }
     let mut views = upstream::connect(reloader.targets.subscribe());
@@ -132,7 +132,7 @@ async fn serve(reloader: Reloader, mut inherited: Inherited) -> CliResult {
     tokio::spawn(reloader.run());
     tokio::spawn(report_refusals(Arc::clone(&tallies), views.clone()));
     tokio::spawn(report_clocks(Arc::clone(&tallies), views.clone()));
-    // Callers wait in the backlog until the registry is here, or the authority is known to be away.
+    // Callers wait in the backlog until the registry arrives or the authority proves unreachable.
     tokio::select! {
         _ = tokio::time::timeout(FIRST_VIEW, views.changed()) => process::notify_ready(),
         () = shutdown.requested() => {}
@@ -160,7 +160,7 @@ async fn serve(reloader: Reloader, mut inherited: Inherited) -> CliResult {
     Ok(())
 }
 
-/// Reads the configuration again at each SIGHUP.
+/// Reloads the configuration on SIGHUP.
 struct Reloader {
     path: PathBuf,
     hangups: watch::Receiver<()>,
@@ -179,19 +179,19 @@ impl Reloader {
                     self.targets.send_replace(Arc::clone(&new.target));
                     self.settings
                         .send_modify(|old| *old = Arc::new(new.after(old)));
-                    tracing::info!("SIGHUP received: configuration and certificate are read again");
+                    tracing::info!("SIGHUP received: reloaded the configuration and certificate");
                 }
                 Err(error) => tracing::error!(
                     error = causes(error.source()),
                     remedy = error.remedy(),
-                    "SIGHUP received: the old configuration stays in use"
+                    "SIGHUP received: keeping the old configuration"
                 ),
             }
         }
     }
 }
 
-/// Hands every finished minute to the authority, for its audit log.
+/// Sends each completed minute of refusal counts to the authority, for its audit log.
 async fn report_refusals(tallies: Arc<Tallies>, views: watch::Receiver<Arc<View>>) {
     loop {
         tokio::time::sleep(REPORT_INTERVAL).await;
@@ -203,7 +203,7 @@ async fn report_refusals(tallies: Arc<Tallies>, views: watch::Receiver<Arc<View>
     }
 }
 
-/// Tells the authority what time the customers have, and the log when this clock leaves theirs or comes back.
+/// Reports the customers' time to the authority. Logs when the local clock drifts from theirs or agrees again.
 async fn report_clocks(tallies: Arc<Tallies>, views: watch::Receiver<Arc<View>>) {
     let mut is_off = false;
     loop {
@@ -218,7 +218,7 @@ async fn report_clocks(tallies: Arc<Tallies>, views: watch::Receiver<Arc<View>>)
             tracing::error!("the clock is {}", clock_warning(ahead));
         } else if is_off && ahead.unsigned_abs() <= SKEW_SECONDS / 2 {
             is_off = false;
-            tracing::info!("the clock agrees with those of the customers again");
+            tracing::info!("the clock agrees with the customers' clocks again");
         }
         let proxy = now.cast_signed();
         tell(
@@ -233,7 +233,7 @@ async fn report_clocks(tallies: Arc<Tallies>, views: watch::Receiver<Arc<View>>)
     }
 }
 
-/// Whether the authority took the report.
+/// Returns whether the authority accepted the report.
 async fn tell(
     views: &watch::Receiver<Arc<View>>,
     path: &str,

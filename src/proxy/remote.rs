@@ -1,4 +1,5 @@
-//! The authority on another host: TCP, TLS 1.3, and a certificate of the link's own CA on both sides.
+//! Connects to an authority on another host by TCP and TLS 1.3. Both sides present a certificate from the link's own
+//! CA.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -17,7 +18,7 @@ use crate::service::config::HostPort;
 use crate::service::tls::{self, Identity, PeerError, Pem, TlsError};
 use crate::term::{CliError, Exit};
 
-/// Time until the other side has accepted us.
+/// How long to wait for the other side to accept us.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// An authority on another host.
@@ -31,7 +32,7 @@ impl Remote {
     /// Reads the files that the configuration names.
     ///
     /// # Errors
-    /// When it does not name them all, or they cannot be used.
+    /// If a file is not configured or cannot be used.
     pub(super) fn configured(config: &Config, address: &HostPort) -> Result<Self, WayError> {
         let ca = required("authority_ca", &config.authority_ca)?;
         let chain = required("authority_cert", &config.authority_cert)?;
@@ -46,7 +47,7 @@ impl Remote {
         })
     }
 
-    /// Connects, and returns once the other side has shown who it is and accepted who we are.
+    /// Connects, and returns once both sides have authenticated each other.
     pub(super) async fn connect(&self) -> Result<BufReader<TlsStream<TcpStream>>, RemoteError> {
         let connect = tokio::time::timeout(TIMEOUT, self.try_connect());
         connect.await.map_err(|_| RemoteError::Timeout)?
@@ -92,7 +93,7 @@ fn required<'a>(key: &'static str, path: &'a Option<PathBuf>) -> Result<Pem<'a>,
 pub(super) enum RemoteError {
     #[error("cannot connect to the authority")]
     Connect(#[source] std::io::Error),
-    #[error("the authority and this proxy do not accept each other: {0}")]
+    #[error("authentication between the authority and this proxy failed: {0}")]
     Peer(PeerError),
     #[error("the authority closed the connection at once")]
     Closed,
@@ -100,16 +101,16 @@ pub(super) enum RemoteError {
     Timeout,
 }
 
-/// Why the configuration names no way to the authority.
+/// Why the configuration gives no usable route to the authority.
 #[derive(Debug, Error)]
 pub(crate) enum WayError {
     #[error("`authority_socket` and `authority_address` are both set")]
     Both,
     #[error("neither `authority_socket` nor `authority_address` is set")]
     None,
-    #[error("`authority_address` is set and `{0}` is not")]
+    #[error("`authority_address` is set but `{0}` is not")]
     Missing(&'static str),
-    #[error("{0:?} in `authority_address` is no name that a certificate could be for")]
+    #[error("{0:?} in `authority_address` is not a valid name for a certificate")]
     Name(String),
     #[error(transparent)]
     Tls(#[from] TlsError),
@@ -120,13 +121,13 @@ impl From<WayError> for CliError {
         let remedy = match error {
             WayError::Tls(error) => return error.into(),
             WayError::Both | WayError::None => {
-                "name the socket of an authority on this host, or the address of one on another"
+                "set either the socket of an authority on this host, or the address of one on another host"
             }
             WayError::Missing(_) => {
-                "on the way to another host both sides show a certificate: set `authority_ca`, \
-                 `authority_cert` and `authority_key`"
+                "a link to another host needs certificates on both sides: set `authority_ca`, `authority_cert` and \
+                 `authority_key`"
             }
-            WayError::Name(_) => "name the host as its certificate does",
+            WayError::Name(_) => "use the host name from the authority's certificate",
         };
         Self::new(Exit::Usage, error).with_remedy(Some(remedy))
     }

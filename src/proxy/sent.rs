@@ -24,7 +24,7 @@ pub(super) struct Sent {
     /// What is left of a piece that was too large.
     rest: Bytes,
     activity: Arc<Activity>,
-    /// Free when the last piece has been taken.
+    /// Released when the last piece has been taken.
     _place: Option<Place<Party>>,
 }
 

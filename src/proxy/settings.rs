@@ -73,7 +73,7 @@ impl Settings {
     }
 }
 
-/// Reads every file that the configuration names, as a start does.
+/// Reads every file that the configuration names, as at start-up.
 pub(crate) fn certificates(config: &Config) -> CliResult<Vec<Certificate>> {
     let settings = Settings::new(config.clone())?;
     let mut all = settings.tls.certificates();

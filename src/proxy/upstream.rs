@@ -32,10 +32,10 @@ use crate::service::link::{REGISTRY_PATH, SEEN_PATH, SeenReport, Snapshot};
 
 /// How long the authority may take to answer one request.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(15);
-/// The pause between two attempts to connect: at first, and at the most.
+/// The initial and the maximum pause between connection attempts.
 const RETRY: Duration = Duration::from_millis(50);
 const RETRY_REMOTE: Duration = Duration::from_secs(1);
-/// A connection on which the other side no longer answers pings is given up after this.
+/// Drop the connection when pings go unanswered for this long.
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
 /// Flow-control windows in bytes, per reply and in total. The total is large enough that a stalled reader does not
 /// block others.
@@ -46,7 +46,7 @@ const SHORT_REPLY: u64 = 16 * 1024;
 /// The longest line of the snapshot stream, in bytes: 100,000 keys.
 const MAX_SNAPSHOT: usize = 32 * 1024 * 1024;
 
-/// What the proxy knows of its authority at this moment.
+/// The proxy's current view of its authority.
 #[derive(Debug)]
 pub(crate) enum View {
     /// No connection, or no snapshot on it yet.
@@ -63,7 +63,7 @@ pub(crate) struct Registry {
     /// The id that requests must name in `dta-authority`, 64 hex digits.
     pub(crate) authority_id: String,
     keys: HashMap<String, VerifyingKey>,
-    /// By key id: the customer's name.
+    /// Customer names by key id.
     customers: HashMap<String, String>,
     /// Allowed source addresses by key id, for customers whose policy restricts them.
     ranges: HashMap<String, Vec<IpRange>>,
@@ -76,7 +76,7 @@ impl Registry {
         self.keys.get(keyid)
     }
 
-    /// Whose key this is: the customer's name, or what else tells its owner from others.
+    /// The key's owner: the customer's name, or failing that, another value that identifies the owner.
     pub(crate) fn owner(&self, keyid: &str) -> String {
         let name = self.customers.get(keyid);
         name.map_or_else(|| keyid.to_owned(), Clone::clone)
@@ -87,14 +87,14 @@ impl Registry {
         &self.origins
     }
 
-    /// Whether requests signed with the key of this id may come from this address.
+    /// Whether requests signed with this key may come from this address.
     pub(crate) fn admits(&self, keyid: &str, address: IpAddr) -> bool {
         let ranges = self.ranges.get(keyid);
         ranges.is_none_or(|ranges| ranges.iter().any(|range| range.contains(address)))
     }
 }
 
-/// A handle on the connection; requests sent through its copies travel side by side.
+/// A handle on the connection. Requests sent through its clones run concurrently.
 #[derive(Clone, Debug)]
 pub(crate) struct Link {
     streams: SendRequest<Full<Bytes>>,
@@ -102,7 +102,7 @@ pub(crate) struct Link {
 }
 
 impl Link {
-    /// Sends one of the proxy's own reports. Says whether the authority took it.
+    /// Sends one of the proxy's own reports. Returns whether the authority accepted it.
     pub(super) async fn tell(self, path: &str, report: impl serde::Serialize) -> bool {
         let body = serde_json::to_vec(&report).expect("a report is plain JSON");
         self.send(post(path, body.into()))
@@ -171,19 +171,19 @@ fn post(path: &str, body: Bytes) -> Request<Bytes> {
     request
 }
 
-/// The problem of a proxy without its authority.
+/// The problem to return when the proxy cannot reach its authority.
 pub(crate) fn unavailable(detail: &str) -> Problem {
     Problem::new(ProblemType::AuthorityUnavailable, detail).with_retry_after(1)
 }
 
-/// Where the authority is, and what it should be called.
+/// Where the authority is, and the name it is expected to have.
 #[derive(Debug)]
 pub(crate) struct Target {
     pub(crate) way: Way,
     pub(crate) public_authority: String,
 }
 
-/// The way to the authority.
+/// How to reach the authority.
 #[derive(Debug)]
 pub(crate) enum Way {
     /// On this host: its Unix socket.
@@ -193,10 +193,10 @@ pub(crate) enum Way {
 }
 
 impl Way {
-    /// The one that the configuration names.
+    /// The route that the configuration selects.
     ///
     /// # Errors
-    /// When it names both or none, or files that cannot be used.
+    /// If it sets both routes or neither, or names files that cannot be used.
     pub(crate) fn configured(config: &Config) -> Result<Self, WayError> {
         match (&config.authority_socket, &config.authority_address) {
             (Some(_), Some(_)) => Err(WayError::Both),
@@ -223,8 +223,7 @@ impl std::fmt::Display for Way {
     }
 }
 
-/// Keeps a connection to the authority for as long as the runtime lives; the receiver always holds the
-/// present view.
+/// Keeps a connection to the authority for as long as the runtime lives. The receiver always holds the current view.
 pub(crate) fn connect(mut targets: watch::Receiver<Arc<Target>>) -> watch::Receiver<Arc<View>> {
     let (views, receiver) = watch::channel(Arc::new(View::Unreachable));
     tokio::spawn(async move {
@@ -268,7 +267,7 @@ enum LinkError {
     Ended,
     #[error("the connection to the authority broke: the lane ended")]
     LaneEnded,
-    #[error("the configuration names another way to it now")]
+    #[error("the configured route to the authority has changed")]
     Moved,
     #[error("the authority sent a snapshot longer than {MAX_SNAPSHOT} bytes")]
     TooLong,
@@ -276,7 +275,7 @@ enum LinkError {
     Unreadable(String),
 }
 
-/// Connects once and publishes every snapshot until the connection ends, always with a reason.
+/// Connects once and publishes every snapshot. Returns the reason why the connection ended.
 async fn follow(target: &Target, views: &watch::Sender<Arc<View>>) -> LinkError {
     match try_follow(target, views).await {
         Ok(()) => LinkError::Ended,
@@ -369,7 +368,7 @@ fn read_snapshot(snapshot: Snapshot, link: Link, own: &str) -> Result<View, Link
         tracing::error!(
             own,
             theirs,
-            "`public_authority` differs from the authority's: nothing will fit"
+            "`public_authority` differs from the authority's, so no signature will verify"
         );
     }
     let Some(rows) = snapshot.keys else {

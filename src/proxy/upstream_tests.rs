@@ -1,4 +1,4 @@
-//! The link against an authority that goes away in the middle of a reply.
+//! Tests the link against an authority that disconnects in the middle of a reply.
 #![allow(clippy::unwrap_used)]
 
 use std::convert::Infallible;
@@ -13,7 +13,7 @@ use tokio::sync::Notify;
 
 use super::*;
 
-/// Both halves of a reply; or the first one only, and an end of the connection when `cut` says so.
+/// Serves both halves of a reply, or only the first and then disconnects when `cut` fires.
 async fn asked(
     length: usize,
     cut: Option<Arc<Notify>>,
@@ -63,7 +63,7 @@ async fn a_short_reply_that_breaks_off_is_a_refusal_and_not_an_answer_without_an
     let cut = Arc::new(Notify::new());
     let later = Arc::clone(&cut);
     tokio::spawn(async move {
-        // Time for the head to arrive. Should it not have, the refusal is the same.
+        // Give the head time to arrive. If it has not, the refusal is the same.
         tokio::time::sleep(Duration::from_millis(100)).await;
         later.notify_one();
     });

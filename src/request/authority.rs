@@ -1,4 +1,4 @@
-//! `dta request key`: a check-up of each D-TA, and of what `customer.toml` says about it.
+//! `dta request key`: checks each D-TA against its entry in `customer.toml`.
 
 use base::error::causes;
 use base::time::unix_seconds;
@@ -21,7 +21,7 @@ pub(crate) struct KeyArgs {
     json: bool,
 }
 
-/// Reports on every D-TA, and ends with the first finding.
+/// Reports on every D-TA, then fails with the first problem found, if any.
 pub(super) fn run(args: &KeyArgs) -> CliResult {
     let config = Config::load(&args.target.config).map_err(failure::config)?;
     let called: Vec<_> = config
@@ -88,7 +88,7 @@ struct KeyReport {
     pin: Pin,
 }
 
-/// How a key stands to `customer.toml`.
+/// How a key compares with its pin in `customer.toml`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 enum Pin {
@@ -105,7 +105,7 @@ impl Report {
             .map_err(failure::client)?
             .remove(0);
         let customer: CustomerInfo = info.customer.ok_or_else(|| {
-            let error = format!("D-TA {dta} says nothing about this customer");
+            let error = format!("D-TA {dta} returned no information about this customer");
             CliError::new(Exit::Refused, error)
         })?;
         let pinned = client.pinned(&dta).map_err(failure::client)?;
@@ -142,14 +142,14 @@ impl Report {
         let Self { dta, customer, .. } = self;
         let (error, remedy) = if self.keys.iter().any(|key| key.pin == Pin::Differs) {
             (
-                format!("D-TA {dta} holds another key than the pinned one"),
-                "compare the commitment with the operators, by another way than this one"
+                format!("D-TA {dta} holds a key that differs from the pinned one"),
+                "confirm the commitment with the operators over a separate channel"
                     .to_owned(),
             )
         } else if let Some(other) = configured.filter(|name| name != customer) {
             (
                 format!(
-                    "D-TA {dta} calls you {customer}, not {other}: it would refuse your tickets and key orders"
+                    "D-TA {dta} knows you as {customer}, not {other}: it would refuse your tickets and key orders"
                 ),
                 format!("write customer = \"{customer}\" into its [[dta]] table"),
             )

@@ -1,4 +1,4 @@
-//! What a failed request means for the exit code.
+//! Maps a failed request to an exit code.
 
 use client::config::ConfigError;
 use client::{ClientError, DtaError, LogError};
@@ -16,7 +16,7 @@ pub(crate) fn config(error: ConfigError) -> CliError {
 pub(crate) fn client(error: ClientError) -> CliError {
     let remedy = error.remedy();
     match (exit(&error), &error) {
-        // That a locked D-TA does not sign is no cause worth a line.
+        // A locked D-TA cannot sign its reply, so leave that cause out.
         (Exit::Sealed, ClientError::Dta { source, .. })
             if matches!(**source, DtaError::Unverified { .. }) =>
         {

@@ -15,7 +15,7 @@ pub(crate) struct NewIdentityArgs {
     /// Print one JSON object.
     #[arg(long)]
     json: bool,
-    /// Write the mpin_id in hexadecimal to this new file (mode 0600) as well.
+    /// Also write the mpin_id in hexadecimal to this new file (mode 0600).
     #[arg(long, value_name = "FILE")]
     out: Option<std::path::PathBuf>,
 }
@@ -35,7 +35,7 @@ pub(super) fn run(args: &NewIdentityArgs) -> CliResult {
     Ok(())
 }
 
-/// For whom: by identity, or by the `mpin_id` that it is the hash of.
+/// The user, given as an identity or as the `mpin_id` that hashes to it.
 #[derive(Debug, clap::Args)]
 #[group(required = true, multiple = false)]
 pub(super) struct Who {
@@ -52,7 +52,7 @@ impl Who {
         match (&self.identity, &self.mpin_id_hex) {
             (Some(identity), _) => Ok(*identity),
             (None, Some(text)) => from_mpin_id(text),
-            (None, None) => Err(CliError::new(Exit::Usage, "no identity is named")),
+            (None, None) => Err(CliError::new(Exit::Usage, "no identity was given")),
         }
     }
 }

@@ -10,7 +10,7 @@ use crate::term::{CliError, CliResult, Exit, print_json};
 /// `dta request new-key`
 #[derive(Debug, clap::Args)]
 pub(crate) struct NewKeyArgs {
-    /// The private key, PKCS#8 PEM; the public half goes beside it, with the ending `.pub`.
+    /// The file for the private key (PKCS#8 PEM). The public key goes beside it, with the extension `.pub`.
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
     /// The algorithm: ed25519 or ecdsa-p256-sha256.
@@ -38,7 +38,7 @@ pub(super) fn run(args: &NewKeyArgs) -> CliResult {
     write_new(&args.out, private.as_bytes(), Access::Private)?;
     let public = key.verifying_key().to_pem();
     write_new(&public_path, public.as_bytes(), Access::Public).inspect_err(|_| {
-        // Half a pair is of no use; the private key was made a moment ago and is known to nobody.
+        // Half a key pair is useless. The private key was just created, so nobody depends on it.
         let _ = std::fs::remove_file(&args.out);
     })?;
     let keyid = key.verifying_key().keyid();

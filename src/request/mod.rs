@@ -1,4 +1,4 @@
-//! `dta request`: asks D-TAs for shares and permits as a customer does.
+//! `dta request`: requests shares and permits from D-TAs, as a customer.
 //!
 //! The crate `client` does the work. This module parses the command line and prints. A share is printed only on
 //! request. `--out` writes it to a new file that only its owner can read, and prints nothing secret.
@@ -27,10 +27,10 @@ use crate::term::{CliError, CliResult, Exit};
 /// `dta request ...`
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum RequestCommand {
-    /// Make a customer's signing key: NAME.key (private, mode 0600) and NAME.pub (public).
+    /// Create a customer's signing key: NAME.key (private, mode 0600) and NAME.pub (public).
     #[command(after_help = "Example: dta request new-key --out acme.key")]
     NewKey(key_pair::NewKeyArgs),
-    /// Make a salted mpin_id for a new device, and its identity.
+    /// Create a salted mpin_id and its identity for a new device.
     #[command(after_help = "Example: dta request new-identity --id alice@example.com")]
     NewIdentity(identity::NewIdentityArgs),
     /// Fetch a client share: from all D-TAs, verified and combined, or from one.
@@ -39,7 +39,7 @@ pub(crate) enum RequestCommand {
         --identity 5f1c...e2 --out alice.client-share"
     )]
     ClientShare(shares::ClientShareArgs),
-    /// Fetch the server share of this customer.
+    /// Fetch this customer's server share.
     #[command(
         after_help = "Example: dta request server-share --config customer.toml \
         --out acme.server-share"
@@ -52,7 +52,7 @@ pub(crate) enum RequestCommand {
         dta request time-permit --from-file ids.txt --days 2 --out permits.ndjson --replace"
     )]
     TimePermit(shares::TimePermitArgs),
-    /// Have no more permits issued for a device, from a day on that each D-TA names.
+    /// Stop issuing permits for a device. Each D-TA reports the day on which this takes effect.
     #[command(
         after_help = "Example: dta request revoke --config customer.toml --identity 5f1c...e2"
     )]
@@ -60,21 +60,21 @@ pub(crate) enum RequestCommand {
     /// List the revoked identities.
     #[command(after_help = "Example: dta request revocations --config customer.toml")]
     Revocations(revoke::RevocationsArgs),
-    /// Lift a revocation, with a key that has the role lift.
+    /// Lift a revocation. The signing key must have the role lift.
     #[command(after_help = "Example: dta request lift --config customer.toml --identity 5f1c...e2")]
     Lift(revoke::LiftArgs),
-    /// Make the key pair of a device, to which what its tickets give is sealed.
+    /// Create a device's key pair. Replies to the device's tickets are sealed to it.
     #[command(after_help = "Example: dta request new-device-key --out alice.hpke")]
     NewDeviceKey(ticket::NewDeviceKeyArgs),
-    /// Make tickets, one for each D-TA, with which a device fetches its share by itself.
+    /// Create one ticket for each D-TA, so that a device can fetch its own share.
     ///
     /// The signing key must have the role ticket. Nothing is sent.
     #[command(after_help = "Example: dta request ticket --config customer.toml \
         --identity 5f1c...e2 --recipient 9d01...4b --out alice.tickets")]
     Ticket(ticket::TicketArgs),
-    /// Sign an order that a further key be registered for this customer, one for each D-TA. Nothing is sent.
+    /// Sign one order for each D-TA to register another key for this customer. Nothing is sent.
     ///
-    /// The key of customer.toml signs, and gives no role that it has not itself.
+    /// The key in customer.toml signs the order, and can grant only roles that it has itself.
     #[command(
         after_help = "Example: dta request sign-key --config customer.toml --key next.pub --role permit"
     )]
@@ -101,13 +101,13 @@ pub(crate) fn run(command: RequestCommand) -> CliResult {
     }
 }
 
-/// Whom to ask.
+/// Which D-TAs to ask.
 #[derive(Debug, clap::Args)]
 struct Target {
-    /// The customer's configuration: its signing key, and what it pins of each D-TA.
+    /// The customer's configuration: its signing key and its pins for each D-TA.
     #[arg(long, value_name = "FILE", default_value = "customer.toml")]
     config: PathBuf,
-    /// Ask this D-TA alone: what it gives is only a part.
+    /// Ask only this D-TA. The result is only its part, not the combined share.
     #[arg(long, value_name = "NAME")]
     dta: Option<String>,
 }
@@ -123,13 +123,13 @@ impl Target {
     }
 }
 
-/// Under which master keys.
+/// Which master keys to use.
 #[derive(Debug, Default, clap::Args)]
 pub(crate) struct KeyChoice {
-    /// The version of the master key, e.g. k2; by default the only one there is.
+    /// The master key's version, e.g. k2. Not needed if there is only one.
     #[arg(long, value_name = "VERSION")]
     key: Option<KeyVersion>,
-    /// The keys that the table [together.NAME] of the configuration names, when they are not of one version.
+    /// Use the keys listed in the configuration's [together.NAME] table, when their versions differ.
     #[arg(long, value_name = "NAME", conflicts_with = "key")]
     together: Option<String>,
 }
@@ -146,10 +146,10 @@ impl KeyChoice {
 /// How to show what was issued.
 #[derive(Debug, clap::Args)]
 struct Form {
-    /// How points are written: compressed, uncompressed, milagro or miracl.
+    /// The encoding of points: compressed, uncompressed, milagro or miracl.
     #[arg(long, default_value = "compressed")]
     encoding: Encoding,
-    /// Print nothing but hexadecimal digits, one share a line.
+    /// Print only hexadecimal digits, one share per line.
     #[arg(long, conflicts_with = "json")]
     raw: bool,
     /// Print one JSON object.

@@ -6,17 +6,17 @@ use super::Form;
 use crate::cli::new_file::{Access, refuse_existing, write_new};
 use crate::term::CliResult;
 
-/// One result in the three forms that it can be shown in.
+/// One result in its three output formats.
 pub(super) struct Shown {
     /// Lines of `name  value` for a person.
     pub(super) human: Zeroizing<String>,
-    /// Hexadecimal digits, one share a line.
+    /// Hexadecimal digits, one share per line.
     pub(super) raw: Zeroizing<String>,
     /// One JSON object on one line.
     pub(super) json: Zeroizing<String>,
 }
 
-/// Refuses a file that exists, before anything is asked of a D-TA.
+/// Refuses an existing output file before any D-TA is contacted.
 pub(super) fn check(form: &Form) -> CliResult {
     match &form.out {
         Some(path) => refuse_existing(path),
@@ -24,7 +24,7 @@ pub(super) fn check(form: &Form) -> CliResult {
     }
 }
 
-/// Shows a result as asked for.
+/// Shows a result in the requested format.
 pub(super) fn show(form: &Form, shown: &Shown) -> CliResult {
     let bare = if form.json { &shown.json } else { &shown.raw };
     if let Some(path) = &form.out {

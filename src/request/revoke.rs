@@ -13,10 +13,10 @@ use crate::term::{CliResult, print_json};
 pub(crate) struct RevokeArgs {
     #[command(flatten)]
     target: Target,
-    /// Whose device: SHA-256 of the mpin_id, 64 hexadecimal digits.
+    /// The device's identity: SHA-256 of the mpin_id, 64 hexadecimal digits.
     #[arg(long, value_name = "HEX")]
     identity: IdentityHex,
-    /// No permits for this day (UTC) and later ones; by default from today on.
+    /// The first day (UTC) without permits; by default today.
     #[arg(long, value_name = "YYYY-MM-DD")]
     from: Option<PermitDate>,
     /// Print one JSON object.
@@ -29,7 +29,7 @@ pub(crate) struct RevokeArgs {
 pub(crate) struct LiftArgs {
     #[command(flatten)]
     target: Target,
-    /// Whose device: SHA-256 of the mpin_id, 64 hexadecimal digits.
+    /// The device's identity: SHA-256 of the mpin_id, 64 hexadecimal digits.
     #[arg(long, value_name = "HEX")]
     identity: IdentityHex,
     /// Print one JSON object.
@@ -60,7 +60,7 @@ pub(super) fn lift(args: &LiftArgs) -> CliResult {
     let client = args.target.client()?;
     let call = client.lift(&args.identity, args.target.source());
     let mut answers = wait(call)?.map_err(failure::client)?;
-    // Where it is lifted at one and was not revoked at another, it is revoked nowhere, as was asked.
+    // If one D-TA lifted it and another never had it, the identity is now revoked nowhere, as requested.
     if answers.iter().any(|(_, answer)| answer.is_ok()) {
         answers.retain(|(dta, answer)| {
             let absent = answer.as_ref().is_err_and(is_not_revoked);
@@ -112,7 +112,7 @@ pub(super) fn revocations(args: &RevocationsArgs) -> CliResult {
     error.map_or(Ok(()), |error| Err(failure::client(error)))
 }
 
-/// What each D-TA did, and then the first failure: those that answered have done it all the same.
+/// Prints each D-TA's result, then returns the first failure. The D-TAs that answered have still made the change.
 fn report(
     answers: Vec<Answered<RevocationInfo>>,
     json: bool,

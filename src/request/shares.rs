@@ -44,21 +44,21 @@ pub(crate) struct ServerShareArgs {
 pub(crate) struct TimePermitArgs {
     #[command(flatten)]
     target: Target,
-    /// Whose permits: SHA-256 of the mpin_id, 64 hexadecimal digits; may be repeated.
+    /// The identity that needs permits: SHA-256 of the mpin_id, 64 hexadecimal digits; may be repeated.
     #[arg(long, value_name = "HEX", required_unless_present = "from_file")]
     identity: Vec<IdentityHex>,
-    /// Whose permits: a file of identities, one a line or a column of a CSV table. The permits are written to --out as they come;
-    /// the same command goes on where it was interrupted.
+    /// A file of identities, one per line or in a CSV column. Permits are written to --out as they arrive. After an
+    /// interruption, run the same command to resume.
     #[arg(long, value_name = "FILE", requires = "out",
           conflicts_with_all = ["identity", "ticket", "raw"])]
     from_file: Option<std::path::PathBuf>,
-    /// For a nightly job: replace the permits in --out once the new ones are whole.
+    /// For a nightly job: replace the permits in --out once the new ones are complete.
     #[arg(long, requires = "from_file")]
     replace: bool,
     /// The first day, in UTC; by default today.
     #[arg(long, value_name = "YYYY-MM-DD")]
     from: Option<PermitDate>,
-    /// How many days from then on.
+    /// The number of days, including the first.
     #[arg(long, value_name = "NUMBER", default_value_t = 1,
           value_parser = clap::value_parser!(u8).range(1..=i64::from(MAX_DAYS)))]
     days: u8,
@@ -99,7 +99,7 @@ pub(super) fn time_permit(args: &TimePermitArgs) -> CliResult {
         from: args
             .from
             .or(today)
-            .ok_or_else(|| CliError::new(Exit::Failed, "the clock stands beyond the year 9999"))?,
+            .ok_or_else(|| CliError::new(Exit::Failed, "the clock is set beyond the year 9999"))?,
         days: args.days,
     };
     if let (Some(list), Some(out)) = (&args.from_file, &args.form.out) {
@@ -122,7 +122,7 @@ pub(super) fn time_permit(args: &TimePermitArgs) -> CliResult {
             wait(client.redeem_time_permits(&tickets, identity, days, which, source))?
         }
         (Some(_), _) => {
-            let error = "--ticket: a ticket is for one identity";
+            let error = "--ticket: a ticket covers only one identity";
             return Err(CliError::new(Exit::Usage, error));
         }
         (None, identities) => wait(client.time_permits(identities, days, which, source))?,
@@ -136,7 +136,7 @@ fn check_identities(identities: &[IdentityHex]) -> CliResult {
     sorted.sort_unstable();
     sorted.dedup();
     if sorted.len() != identities.len() {
-        return Err(CliError::new(Exit::Usage, "--identity: one is named twice"));
+        return Err(CliError::new(Exit::Usage, "--identity: an identity appears twice"));
     }
     if identities.len() > MAX_IDENTITIES {
         let error = format!("--identity: at most {MAX_IDENTITIES} at once");
@@ -145,7 +145,7 @@ fn check_identities(identities: &[IdentityHex]) -> CliResult {
     Ok(())
 }
 
-/// The JSON of one share, and what surrounds it.
+/// The JSON for one share and its metadata.
 #[derive(Serialize)]
 struct ShareJson<'a> {
     share: &'a str,
@@ -169,7 +169,7 @@ struct PermitJson<'a> {
     share: &'a str,
 }
 
-/// With which master keys.
+/// The master keys that were used.
 #[derive(Serialize)]
 struct MadeJson {
     suite: wire::api::Suite,
@@ -224,7 +224,7 @@ fn permits(issued: &Issued<Vec<Permit>>, form: &Form) -> CliResult<Shown> {
         .map(|permit| hex_of(&permit.permit.encode(form.encoding)))
         .collect();
     let each = || issued.share.iter().zip(&shares);
-    // Reserved at once: a string that grows leaves copies behind.
+    // Reserve space up front, because a growing string leaves copies behind.
     let length = shares.iter().map(|share| share.len() + 96).sum::<usize>() + 512;
     let mut human = Zeroizing::new(String::with_capacity(length));
     let mut raw = Zeroizing::new(String::with_capacity(length));

@@ -18,7 +18,7 @@ pub(crate) struct SignKeyArgs {
     target: Target,
     #[command(flatten)]
     wanted: Wanted,
-    /// This customer's name at the D-TAs; by default what customer.toml says.
+    /// This customer's name at the D-TAs; by default the name in customer.toml.
     #[arg(long, value_name = "NAME")]
     customer: Option<String>,
     /// Write one file for each D-TA into this directory.
@@ -32,8 +32,8 @@ pub(crate) struct SignKeyArgs {
 pub(super) fn run(args: &SignKeyArgs) -> CliResult {
     let config = Config::load(&args.target.config).map_err(failure::config)?;
     let signer = config.key.as_ref().ok_or_else(|| {
-        let error = "customer.toml names no signing key";
-        CliError::new(Exit::Usage, error).with_remedy(Some("name one in `key_file`"))
+        let error = "customer.toml has no signing key";
+        CliError::new(Exit::Usage, error).with_remedy(Some("set `key_file` to the signing key's file"))
     })?;
     let key = args.wanted.key()?;
     let wanted = args.target.dta.as_deref();
@@ -44,8 +44,8 @@ pub(super) fn run(args: &SignKeyArgs) -> CliResult {
         }
         let customer = args.customer.as_ref().or(dta.customer.as_ref());
         let customer = customer.ok_or_else(|| {
-            let error = format!("customer.toml does not say what {} calls you", dta.name);
-            CliError::new(Exit::Usage, error).with_remedy(Some("name it with --customer"))
+            let error = format!("customer.toml does not give your customer name at {}", dta.name);
+            CliError::new(Exit::Usage, error).with_remedy(Some("pass the name with --customer"))
         })?;
         let order = args.wanted.order(&key, dta.authority, customer)?;
         let signed = SignedKeyOrder::sign(order, signer).map_err(|error| {
@@ -60,7 +60,7 @@ pub(super) fn run(args: &SignKeyArgs) -> CliResult {
         orders.push((dta.name.clone(), args.out.join(file), signed));
     }
     if orders.is_empty() {
-        let error = format!("customer.toml names no D-TA {}", wanted.unwrap_or_default());
+        let error = format!("customer.toml has no D-TA named {}", wanted.unwrap_or_default());
         return Err(CliError::new(Exit::Usage, error).with_remedy(Some("check --dta")));
     }
     for (_, path, _) in &orders {
@@ -87,7 +87,7 @@ pub(super) fn run(args: &SignKeyArgs) -> CliResult {
     Ok(())
 }
 
-/// A D-TA's name as a part of a file's.
+/// A D-TA's name, made safe for use in a file name.
 fn plain(name: &str) -> String {
     let fits = |c: char| c.is_ascii_alphanumeric() || c == '.' || c == '_';
     name.chars()

@@ -65,7 +65,7 @@ fn a_new_key_overwrites_neither_half() {
 fn an_output_file_that_exists_is_refused_before_anything_is_asked() {
     let directory = TempDir::new().unwrap();
     std::fs::write(directory.path().join("share"), "mine").unwrap();
-    // No customer.toml stands there either, but that is not looked at first.
+    // There is no customer.toml either, but that is checked later.
     let error = run_in(
         &directory,
         "request server-share --config DIR/customer.toml --out DIR/share",

@@ -17,7 +17,7 @@ use crate::term::{CliError, CliResult, Exit, print_json};
 /// `dta request new-device-key`
 #[derive(Debug, clap::Args)]
 pub(crate) struct NewDeviceKeyArgs {
-    /// The private key, 64 hexadecimal digits in a new file (mode 0600).
+    /// The new file (mode 0600) for the private key, as 64 hexadecimal digits.
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
     /// Print one JSON object.
@@ -52,17 +52,17 @@ pub(crate) struct TicketArgs {
     /// What the device may fetch: client-share or time-permit.
     #[arg(long = "for", value_name = "OPERATION", default_value = "client-share")]
     operation: TicketOperation,
-    /// For how many days from today on (UTC) the permits may be; one by default. Only with --for time-permit.
+    /// How many days of permits to allow, starting today (UTC); one by default. Only with --for time-permit.
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u8).range(1..=i64::from(MAX_DAYS)))]
     days: Option<u8>,
-    /// The device's public key, as `dta request new-device-key` prints it: nobody else can read the reply.
+    /// The device's public key, as printed by `dta request new-device-key`. Only that device can read the reply.
     #[arg(long, value_name = "HEX")]
     recipient: RecipientHex,
-    /// For how many seconds.
+    /// How many seconds the tickets are valid.
     #[arg(long, value_name = "NUMBER", default_value_t = LIFE_SECONDS,
           value_parser = clap::value_parser!(u64).range(1..=LIFE_SECONDS))]
     seconds: u64,
-    /// Write the tickets to this new file (mode 0600), one a line.
+    /// Write the tickets to this new file (mode 0600), one per line.
     #[arg(long, value_name = "FILE", conflicts_with = "json")]
     out: Option<PathBuf>,
     /// Print one JSON object.
@@ -108,8 +108,8 @@ fn grant(args: &TicketArgs) -> CliResult<Grant> {
     match (args.operation, args.days) {
         (TicketOperation::ClientShare, None) => Ok(Grant::ClientShare),
         (TicketOperation::ClientShare, Some(_)) => {
-            let error = "--days: a client share is for no day";
-            let remedy = "leave it out, or say --for time-permit";
+            let error = "--days does not apply to a client share";
+            let remedy = "leave it out, or pass --for time-permit";
             Err(CliError::new(Exit::Usage, error).with_remedy(Some(remedy)))
         }
         (TicketOperation::TimePermit, days) => {
@@ -117,20 +117,20 @@ fn grant(args: &TicketArgs) -> CliResult<Grant> {
             let more = u32::from(days.unwrap_or(1)) - 1;
             let last = today.and_then(|today| today.plus_days(more));
             let last = last.ok_or_else(|| {
-                CliError::new(Exit::Failed, "the clock stands beyond the year 9999")
+                CliError::new(Exit::Failed, "the clock is set beyond the year 9999")
             })?;
             Ok(Grant::TimePermit { last })
         }
     }
 }
 
-/// By tickets in place of a customer's signature.
+/// Options for using tickets instead of a customer's signature.
 #[derive(Debug, clap::Args)]
 pub(super) struct ByTicket {
-    /// Redeem these tickets, one a line, in place of signing: for a device, which has no signing key.
+    /// Redeem the tickets in this file, one per line, instead of signing. For devices, which have no signing key.
     #[arg(long, value_name = "FILE", requires = "device_key")]
     ticket: Option<PathBuf>,
-    /// The device's private key, of `dta request new-device-key`.
+    /// The device's private key, from `dta request new-device-key`.
     #[arg(long, value_name = "FILE", requires = "ticket")]
     device_key: Option<PathBuf>,
 }

@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 
 use base::sync::lock;
 
-/// At a stop: the time for a new connection to bring its first request, and for a stranger to take a reply.
+/// At shutdown, how long a new connection has to send its first request, and an unauthenticated peer to read a reply.
 pub(crate) const GRACE: Duration = Duration::from_secs(2);
-/// At a stop: the time for bytes that are on their way.
+/// At shutdown, how long to wait for bytes still in transit.
 const LINGER: Duration = Duration::from_millis(300);
 const LOOK_AGAIN: Duration = Duration::from_millis(10);
 
@@ -17,14 +17,14 @@ pub(crate) struct Activity(Mutex<Doing>);
 
 #[derive(Debug)]
 struct Doing {
-    /// Requests in work.
+    /// Requests in progress.
     requests: usize,
-    /// Replies whose last piece has not left.
+    /// Replies that are not fully sent.
     replies: usize,
     spoken: bool,
-    /// Whether a signature or a ticket has held on it.
+    /// Whether a signature or a ticket has been verified on this connection.
     is_proven: bool,
-    /// When it opened, or when the last piece of an answer left.
+    /// When the connection opened, or last sent a piece of a reply.
     since: Instant,
 }
 
@@ -39,7 +39,7 @@ impl Activity {
         }))
     }
 
-    /// Resolves once there has been no request for `opening`, or none since the last one for `idle`.
+    /// Resolves if no first request arrives within `opening`, or no further one within `idle`.
     pub(crate) async fn ends(&self, opening: Duration, idle: Duration) {
         loop {
             let (limit, quiet) = {
@@ -50,19 +50,19 @@ impl Activity {
             };
             match limit.checked_sub(quiet) {
                 None | Some(Duration::ZERO) => return,
-                // The limit may be another by then.
+                // The other limit may apply by then.
                 Some(left) => tokio::time::sleep(left.min(opening).min(idle)).await,
             }
         }
     }
 
-    /// At a stop: resolves once the first request is here, or has had its time.
+    /// At shutdown, resolves once the first request has arrived or its time is up.
     pub(crate) async fn has_spoken(&self) {
         self.until(|doing| doing.spoken || doing.since.elapsed() >= GRACE)
             .await;
     }
 
-    /// At a stop: resolves once nothing is left that is worth waiting for.
+    /// At shutdown, resolves once nothing is left to wait for.
     pub(crate) async fn is_drained(&self) {
         let begun = Instant::now();
         tokio::time::sleep(LINGER).await;
@@ -91,13 +91,13 @@ impl Activity {
         lock(&self.0).replies -= 1;
     }
 
-    /// Something of an answer leaves.
+    /// Records that part of a reply was sent.
     pub(crate) fn goes_on(&self) {
         lock(&self.0).since = Instant::now();
     }
 }
 
-/// One request in work, until it is dropped.
+/// Counts one request as in progress until dropped.
 #[derive(Debug)]
 pub(crate) struct Work(Arc<Activity>);
 

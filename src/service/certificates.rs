@@ -27,7 +27,7 @@ pub(crate) struct Certificate {
     pub(crate) key: &'static str,
     begins: i64,
     ends: i64,
-    /// The host that it should name, and does not.
+    /// The expected host name, if the certificate does not cover it.
     lacks: Option<String>,
 }
 
@@ -69,7 +69,7 @@ impl Certificate {
         self.seconds_left() / DAY
     }
 
-    /// Why peers refuse it.
+    /// Why peers would refuse the certificate.
     pub(crate) fn fault(&self) -> Option<String> {
         if self.seconds_left() < 0 {
             Some("has expired".to_owned())
@@ -78,11 +78,11 @@ impl Certificate {
         } else {
             self.lacks
                 .as_ref()
-                .map(|host| format!("is not for the name {host}"))
+                .map(|host| format!("is not valid for the name {host}"))
         }
     }
 
-    /// Its fault, or that it ends soon. The words change once a day.
+    /// The certificate's fault, or a warning that it expires soon. The text changes once a day.
     pub(crate) fn concern(&self) -> Option<String> {
         self.fault().or_else(|| match self.days_left() {
             0 => Some("expires within a day".to_owned()),
@@ -92,7 +92,8 @@ impl Certificate {
     }
 }
 
-/// A TLS configuration that follows its files. While they cannot be used, as when certificate and key do not match, the old one stays.
+/// A TLS configuration that reloads when its files change. If they are unusable, for example because certificate and
+/// key do not match, it keeps the old configuration.
 pub(crate) struct Renewed<T> {
     files: Vec<(&'static str, PathBuf)>,
     host: Option<String>,
@@ -103,12 +104,12 @@ pub(crate) struct Renewed<T> {
 struct Loaded<T> {
     made: T,
     certificates: Vec<Certificate>,
-    /// Whether the files have changed since, and cannot be used.
+    /// Whether the files have changed and the new ones are unusable.
     is_stale: bool,
 }
 
 impl<T: Clone + Send + 'static> Renewed<T> {
-    /// `make` gets the `files` in their order. The first certificate should name `host`.
+    /// `make` receives the `files` in order. The first certificate should cover `host`.
     pub(crate) fn read(
         files: &[Pem<'_>],
         host: Option<&str>,
@@ -125,7 +126,7 @@ impl<T: Clone + Send + 'static> Renewed<T> {
             make,
         });
         let watched = Arc::downgrade(&this);
-        // A thread of its own, as the files may lie on a disk that hangs.
+        // Use a separate thread, because the files may be on a disk that hangs.
         std::thread::spawn(move || {
             let mut said = Vec::new();
             while let Some(this) = watched.upgrade() {
@@ -152,13 +153,13 @@ impl<T: Clone + Send + 'static> Renewed<T> {
             let file = [("file", one.key)];
             scrape.labelled(
                 "dta_certificate_left_seconds",
-                "Time until the certificate in use ends.",
+                "Time until the current certificate expires.",
                 &file,
                 one.seconds_left() as f64,
             );
             scrape.labelled(
                 "dta_certificate_valid",
-                "Whether it is in time and has the right name.",
+                "Whether the certificate is currently valid and has the right name.",
                 &file,
                 one.fault().is_none(),
             );
@@ -180,16 +181,16 @@ impl<T: Clone + Send + 'static> Renewed<T> {
             Ok(made) => {
                 *lock(&self.current) = Loaded::of(made, &files, self.host.as_deref());
                 *stamps = now;
-                tracing::info!(file, "the new certificate is in use");
+                tracing::info!(file, "loaded the new certificate");
             }
             Err(error) => {
                 lock(&self.current).is_stale = true;
-                // Tried again at each look, also if the old files come back.
+                // Retry at every check, even if the old files come back.
                 stamps.clear();
                 tracing::warn!(
                     file,
                     error = causes(&error),
-                    "the old certificate stays in use"
+                    "keeping the old certificate"
                 );
             }
         }
@@ -200,7 +201,7 @@ impl<T: Clone + Send + 'static> Renewed<T> {
             |one: &Certificate| Some(format!("the certificate `{}` {}", one.key, one.concern()?));
         let concerns: Vec<_> = self.certificates().iter().filter_map(concern).collect();
         for concern in concerns.iter().filter(|concern| !said.contains(concern)) {
-            tracing::warn!("{concern}; a new one in its place is taken without a restart");
+            tracing::warn!("{concern}; replace the file (no restart is needed)");
         }
         *said = concerns;
     }
@@ -228,7 +229,7 @@ pub(crate) fn measure_reload(scrape: &mut Scrape, file: &str, has_failed: bool) 
     );
 }
 
-/// Inode, length and change time, behind any symbolic link.
+/// Inode, length and change time, following symbolic links.
 type Stamp = Option<(u64, u64, i64, i64)>;
 
 fn stamp(path: &Path) -> Stamp {

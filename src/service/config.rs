@@ -14,7 +14,7 @@ use thiserror::Error;
 
 use crate::term::{CliError, Exit};
 
-/// Open files beside the public connections: listeners, the link, scrapes, certificates.
+/// Open files other than public connections: listeners, the link, scrapes, certificates.
 pub(crate) const OTHER_FILES: u64 = 64;
 
 /// Reads and parses `path` as the configuration of a role.
@@ -26,8 +26,8 @@ pub(crate) fn load<T: DeserializeOwned>(path: &Path) -> Result<T, ConfigError> {
     base::text::parse(&text, |text| parse(text, path))
 }
 
-/// `host[:port]` as customers write it in their URL and sign it in `@authority`: lower case, and no port
-/// if it is 443. Spelled otherwise it would fit no signature.
+/// `host[:port]` as customers write it in their URL and sign it in `@authority`: lower case, and no port if it is 443.
+/// Any other spelling would match no signature.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "String")]
 pub(crate) struct PublicAuthority(String);
@@ -76,7 +76,7 @@ impl TryFrom<String> for HostPort {
         let endpoint =
             client::Endpoint::parse(&format!("https://{text}")).map_err(|_| refused())?;
         let client::Endpoint { host, port, .. } = endpoint;
-        // A port is the last thing in an address, also in one with brackets.
+        // The port must come last, even in an address with brackets.
         if !text.ends_with(&format!(":{port}")) {
             return Err(refused());
         }
@@ -94,7 +94,7 @@ impl std::fmt::Display for HostPort {
     }
 }
 
-/// An address that only this machine reaches.
+/// An address that only this machine can reach.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "SocketAddr")]
 pub(crate) struct Loopback(SocketAddr);
@@ -112,20 +112,20 @@ impl TryFrom<SocketAddr> for Loopback {
         match address.ip().is_loopback() {
             true => Ok(Self(address)),
             false => Err(format!(
-                "expected a loopback address such as 127.0.0.1:{}, since nothing guards it",
+                "expected a loopback address such as 127.0.0.1:{}, because this port has no access control",
                 address.port()
             )),
         }
     }
 }
 
-/// A number from 1 to a most that the type names.
+/// A number from 1 to `MOST`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "u32")]
 pub(crate) struct UpTo<const MOST: u32>(u32);
 
 impl<const MOST: u32> UpTo<MOST> {
-    /// A default; compared with the most when it is compiled.
+    /// A default value, checked against the maximum at compile time.
     pub(crate) const fn new(number: u32) -> Self {
         assert!(number >= 1 && number <= MOST, "a default within its range");
         Self(number)
@@ -140,7 +140,7 @@ impl<const MOST: u32> UpTo<MOST> {
         self.0
     }
 
-    /// The same as seconds.
+    /// The number as a duration in seconds.
     pub(crate) fn seconds(self) -> Duration {
         Duration::from_secs(self.0.into())
     }
@@ -182,7 +182,7 @@ impl ConfigError {
     pub(crate) fn remedy(&self) -> String {
         match self {
             Self::Read { .. } => {
-                "name the file with --config, and check that this user may read it".to_owned()
+                "pass the file with --config, and check that this user may read it".to_owned()
             }
             Self::UnknownKey {
                 nearest: Some(nearest),
@@ -241,10 +241,10 @@ fn unknown_within(message: &str) -> Option<(String, Vec<&str>)> {
     (!known.is_empty()).then(|| (key.to_owned(), known))
 }
 
-/// The names of the fields of `T`, as its derived `Deserialize` announces them.
+/// The field names of `T`, as reported by its derived `Deserialize`.
 fn field_names<T: DeserializeOwned>() -> &'static [&'static str] {
     let mut names: &'static [&'static str] = &[];
-    // The value is refused on purpose: only the announcement is wanted.
+    // Deserialising fails on purpose: we only want the field names.
     let _ = T::deserialize(FieldNames(&mut names));
     names
 }
@@ -274,7 +274,7 @@ impl<'de> Deserializer<'de> for FieldNames<'_> {
     }
 }
 
-/// The known name that a mistyped one most likely meant, if any is near enough.
+/// The known name closest to a mistyped one, if any is close enough.
 fn nearest<'a>(typed: &str, known: &[&'a str]) -> Option<&'a str> {
     let near = known
         .iter()

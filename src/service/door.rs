@@ -36,23 +36,23 @@ use super::process::{Shutdown, check_file_limit, cores, file_limit};
 use super::seldom::Seldom;
 use super::tls::{Identity, Pem, PublicServer, TlsError};
 
-/// Time that requests in flight get when the process is told to stop.
+/// How long requests in flight may take to finish at shutdown.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(20);
-/// Header fields of one request.
+/// The maximum number of header fields in one request.
 const MAX_HEADERS: usize = 64;
-/// HTTP/2 streams at once on one connection.
+/// The maximum number of concurrent HTTP/2 streams on one connection.
 const MAX_STREAMS: u32 = 100;
-/// HTTP/2 bytes of bodies that a connection may send before somebody reads them.
+/// How many body bytes an HTTP/2 connection may send before we read them.
 const WINDOW: u32 = 64 * 1024;
-/// HTTP/2 streams that a peer opened and reset before anybody looked at them; one more ends the connection.
+/// Limit on HTTP/2 streams that a peer opens and resets before we accept them. One more ends the connection.
 const MAX_RESETS_UNSEEN: usize = 20;
 /// Limit on HTTP/2 streams reset through the peer's fault. One more ends the connection.
 const MAX_RESETS_EARNED: usize = 100;
 
-/// Bytes of the head of one request.
+/// The maximum size of a request head, in bytes.
 pub(crate) const MAX_HEADER_BYTES: u32 = 16 * 1024;
 
-/// Who answers the requests of a connection.
+/// The handler for a connection's requests.
 pub(crate) trait Host: Send + Sync + 'static {
     type Body: Body<Data = Bytes, Error: Into<Box<dyn std::error::Error + Send + Sync>>>
         + Send
@@ -65,7 +65,7 @@ pub(crate) trait Host: Send + Sync + 'static {
     ) -> impl Future<Output = Response<Self::Body>> + Send;
 }
 
-/// Who sends the requests of one connection.
+/// The peer of one connection.
 #[derive(Debug)]
 pub(crate) struct Visitor {
     pub(crate) from: IpAddr,
@@ -74,12 +74,12 @@ pub(crate) struct Visitor {
     pub(crate) activity: Arc<Activity>,
 }
 
-/// The limits that a connection begins with, and keeps.
+/// A connection's limits, fixed when it opens.
 pub(crate) struct Terms {
     pub(crate) connections: Arc<Fair<Party>>,
     /// `None`: plain HTTP/1.1.
     pub(crate) tls: Option<Arc<PublicServer>>,
-    /// For the handshake, and then for the first request.
+    /// The time limit for the handshake, and again for the first request.
     pub(crate) opening: Duration,
     pub(crate) header: Duration,
     pub(crate) idle: Duration,
@@ -88,7 +88,7 @@ pub(crate) struct Terms {
 /// Places for `all` connections, of which one address may have `each`.
 pub(crate) fn places(all: u32, each: u32) -> Arc<Fair<Party>> {
     check_file_limit(u64::from(all) + OTHER_FILES);
-    // Strangers must not take the files that the way to the private process needs.
+    // Public connections must not use up the file descriptors needed to reach the private process.
     let possible = file_limit()
         .saturating_sub(OTHER_FILES)
         .max(file_limit() / 2);
@@ -99,7 +99,7 @@ pub(crate) fn places(all: u32, each: u32) -> Arc<Fair<Party>> {
     })
 }
 
-/// `tls_cert` and `tls_key`, followed as they are renewed.
+/// Loads `tls_cert` and `tls_key`, and reloads them when they are renewed.
 pub(crate) fn certificate(
     chain: &Path,
     key: &Path,
@@ -128,7 +128,7 @@ pub(crate) async fn serve<H: Host>(
         let (terms, host) = current();
         let Ok(place) = terms.connections.enter(Party::Network(peer.ip().into()), 1) else {
             if let Some(count) = refused.count() {
-                tracing::warn!(%peer, count, "connections are refused: there are too many");
+                tracing::warn!(%peer, count, "refused connections: too many are open");
             }
             continue;
         };
@@ -144,11 +144,11 @@ pub(crate) async fn serve<H: Host>(
     drop(listeners);
     let drained = async { while open.join_next().await.is_some() {} };
     if tokio::time::timeout(DRAIN_TIMEOUT, drained).await.is_err() {
-        tracing::warn!("some requests did not finish in time and are cut off");
+        tracing::warn!("cut off requests that did not finish in time");
     }
 }
 
-/// How a protocol is spoken; chosen by ALPN, never by guessing.
+/// The HTTP settings for a protocol. ALPN selects the protocol; it is never guessed.
 fn speaking(protocol: Option<&[u8]>, terms: &Terms) -> auto::Builder<TokioExecutor> {
     if protocol != Some(b"h2") {
         let mut http1 = auto::Builder::new(TokioExecutor::new()).http1_only();
@@ -242,11 +242,11 @@ impl<H: Host> Connection<H> {
             biased;
             result = eagerly(&mut connection) => {
                 if let Err(error) = result {
-                    tracing::debug!(error, "a connection ended badly");
+                    tracing::debug!(error, "a connection ended with an error");
                 }
             }
             () = activity.ends(self.terms.opening, self.terms.idle) => {
-                tracing::debug!("a connection on which nothing goes on is closed");
+                tracing::debug!("closed an idle connection");
             }
             () = stopping => {
                 connection.as_mut().graceful_shutdown();

@@ -69,7 +69,7 @@ mod tests {
         }
     }
 
-    /// Polls once. Says whether the future is done, and counts the task's wake-ups.
+    /// Polls once. Returns whether the future is done, and counts the task's wake-ups.
     fn poll(future: std::pin::Pin<&mut impl Future>, count: &Arc<Count>) -> bool {
         let waker = Waker::from(Arc::clone(count));
         future.poll(&mut Context::from_waker(&waker)).is_ready()

@@ -27,26 +27,26 @@ pub(crate) struct Fair<P> {
     /// Whether a turn takes up a core.
     cores: bool,
     book: Mutex<Book<P>>,
-    /// First come, first served, with at most one of each party in the line.
+    /// First come, first served, with at most one waiter per party.
     turns: Arc<Semaphore>,
     /// How many have a turn or wait in the common queue.
     active: AtomicUsize,
 }
 
-/// How much there is.
+/// The available capacity.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {
-    /// Units of place, over all parties.
+    /// Units of place across all parties.
     pub(crate) places: u32,
-    /// Units that one party may hold at the most.
+    /// The most units that one party may hold.
     pub(crate) places_each: u32,
-    /// Turns at once.
+    /// Concurrent turns.
     pub(crate) turns: usize,
 }
 
-/// There is no place: for anybody, or for a party that has its part.
+/// No place is free, or this party already holds its fair share.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-#[error("too many requests are in work")]
+#[error("too many requests are in progress")]
 pub(crate) struct NoPlace;
 
 #[derive(Debug)]
@@ -61,7 +61,7 @@ struct Book<P> {
 struct Party {
     held: u32,
     pace: Pace,
-    /// One permit, for the head of its line.
+    /// One permit, for the head of the party's queue.
     line: Arc<Semaphore>,
 }
 
@@ -71,7 +71,7 @@ impl<P: Clone + Eq + Hash> Fair<P> {
         Self::with(limits, false)
     }
 
-    /// The same for turns that take up a core each: a party pauses between them while others are here ([`Pace`]).
+    /// Like `new`, for turns that each use a core. A party pauses between turns while others are active ([`Pace`]).
     pub(crate) fn of_cores(limits: Limits) -> Arc<Self> {
         Self::with(limits, true)
     }
@@ -90,7 +90,7 @@ impl<P: Clone + Eq + Hash> Fair<P> {
         })
     }
 
-    /// Takes a place of `size` units, at once or not at all.
+    /// Takes a place of `size` units without waiting, or fails.
     pub(crate) fn enter(self: &Arc<Self>, party: P, size: u32) -> Result<Place<P>, NoPlace> {
         let mut book = self.book();
         let held = book.parties.get(&party).map_or(0, |party| party.held);
@@ -122,18 +122,18 @@ impl<P: Clone + Eq + Hash> Fair<P> {
         })))
     }
 
-    /// Whether anybody besides the caller has a turn, or is about to get one. A party that pauses does not count.
+    /// Whether anyone besides the caller has a turn or is about to get one. A paused party does not count.
     pub(crate) fn has_others(&self) -> bool {
         self.active.load(Ordering::Relaxed) > 1
     }
 
-    /// It is whole at every moment, whatever panicked meanwhile.
+    /// The book stays consistent, so a poisoned lock is safe to use.
     fn book(&self) -> MutexGuard<'_, Book<P>> {
         self.book.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// A place, free again when it and its turns are dropped.
+/// A place, released when it and its turns are dropped.
 #[derive(Debug)]
 pub(crate) struct Place<P: Clone + Eq + Hash>(Arc<Taken<P>>);
 
@@ -174,7 +174,7 @@ struct Taken<P: Clone + Eq + Hash> {
 }
 
 impl<P: Clone + Eq + Hash> Place<P> {
-    /// Who holds it.
+    /// The party that holds this place.
     pub(crate) fn party(&self) -> &P {
         &self.0.party
     }
@@ -203,14 +203,14 @@ impl<P: Clone + Eq + Hash> Place<P> {
     }
 }
 
-/// The time that this thread has computed, and not the time that others kept it waiting for a core.
+/// This thread's CPU time, which excludes time spent waiting for a core.
 fn computed() -> Duration {
     let time = clock_gettime(ClockId::ThreadCPUTime);
     Duration::try_from(time).unwrap_or_default()
 }
 
 impl<P: Clone + Eq + Hash> Taken<P> {
-    /// Until when its party leaves the cores to others.
+    /// The time until which this party leaves the cores to others.
     fn pause(&self) -> Option<Instant> {
         let book = self.fair.book();
         book.parties.get(&self.party)?.pace.pause(Instant::now())

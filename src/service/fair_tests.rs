@@ -1,4 +1,4 @@
-//! Who gets a place, and in which order turns come.
+//! Tests who gets a place, and the order of turns.
 #![allow(clippy::unwrap_used)]
 
 use futures_util::FutureExt;
@@ -15,7 +15,7 @@ fn fair(places: u32, turns: usize) -> Arc<Fair<&'static str>> {
     })
 }
 
-/// As many places of one unit as it can get.
+/// Takes as many one-unit places as `party` can get.
 fn all(fair: &Arc<Fair<&'static str>>, party: &'static str) -> Vec<Place<&'static str>> {
     std::iter::from_fn(|| fair.enter(party, 1).ok()).collect()
 }

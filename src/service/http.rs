@@ -22,10 +22,10 @@ use wire::{Problem, ProblemType};
 /// A reply whose body is in memory.
 pub(crate) type Reply = Response<Full<Bytes>>;
 
-/// Parts of a body, as they come.
+/// Parts of a body, as they arrive.
 pub(crate) type Frames = Pin<Box<dyn Stream<Item = Result<Frame<Bytes>, Infallible>> + Send>>;
 
-/// A body in memory, or one that comes in parts.
+/// A body in memory, or a streamed one.
 pub(crate) type ReplyBody = Either<Full<Bytes>, StreamBody<Frames>>;
 
 /// How many bytes of an oversized body are read and discarded. Otherwise a caller that writes its whole request before
@@ -35,8 +35,8 @@ const MOST_DISCARDED: usize = 1 << 20;
 /// Reads a whole body of at most `limit` bytes.
 ///
 /// # Errors
-/// `too-large` for a longer one, of which up to [`MOST_DISCARDED`] bytes are read and thrown away;
-/// `malformed` for one that breaks off.
+/// `too-large` for a longer body, after discarding up to [`MOST_DISCARDED`] bytes of it. `malformed` for a truncated
+/// body.
 pub(crate) async fn read_body<B>(mut body: B, limit: usize) -> Result<Bytes, Problem>
 where
     B: Body<Data = Bytes> + Unpin,
@@ -45,7 +45,7 @@ where
     let mut length = 0_usize;
     let mut kept = Vec::new();
     while let Some(frame) = body.frame().await {
-        let cut = |_| Problem::new(ProblemType::Malformed, "the body ended before its end");
+        let cut = |_| Problem::new(ProblemType::Malformed, "the body was cut short");
         let Ok(data) = frame.map_err(cut)?.into_data() else {
             continue;
         };
@@ -63,8 +63,7 @@ where
     Ok(kept.into())
 }
 
-/// Reads what a caller sends anyway and throws it away, up to [`MOST_DISCARDED`] bytes, so that it sees the
-/// refusal.
+/// Reads and discards up to [`MOST_DISCARDED`] bytes of the body, so that the caller sees the refusal.
 pub(crate) async fn discard_body<B>(mut body: B)
 where
     B: Body<Data = Bytes> + Unpin,
@@ -93,10 +92,10 @@ pub(crate) fn request_parts(head: &Parts) -> RequestParts<'_> {
     }
 }
 
-/// Names one request in its reply, and in the log lines of proxy and authority.
+/// Identifies a request in its reply, and in the logs of proxy and authority.
 pub(crate) const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 
-/// Puts the id on every line that is logged inside, at whatever level.
+/// Adds the id to every line logged inside the span, at any level.
 pub(crate) fn request_span(id: &HeaderValue) -> tracing::Span {
     tracing::error_span!("request", id = id.to_str().unwrap_or_default())
 }
@@ -161,7 +160,7 @@ pub(crate) fn see_other(address: &str) -> Reply {
     )
 }
 
-/// Adds a header field. A value that no field can hold is left out.
+/// Adds a header field, unless the value is not valid in a header.
 pub(crate) fn with(mut reply: Reply, name: HeaderName, value: &str) -> Reply {
     if let Ok(value) = value.parse() {
         reply.headers_mut().append(name, value);
@@ -169,7 +168,7 @@ pub(crate) fn with(mut reply: Reply, name: HeaderName, value: &str) -> Reply {
     reply
 }
 
-/// Name and value of each cookie of a request. One that is not ASCII does not hide the others.
+/// The name and value of each cookie in a request. A non-ASCII cookie does not hide the others.
 pub(crate) fn cookies(headers: &http::HeaderMap) -> impl Iterator<Item = (&str, &str)> {
     headers
         .get_all(http::header::COOKIE)
@@ -178,7 +177,7 @@ pub(crate) fn cookies(headers: &http::HeaderMap) -> impl Iterator<Item = (&str, 
         .filter_map(|pair| str::from_utf8(pair).ok()?.trim().split_once('='))
 }
 
-/// One request in HTTP/1.1, and its reply of at most `limit` bytes.
+/// Sends one HTTP/1.1 request, and reads a reply of at most `limit` bytes.
 pub(crate) async fn exchange(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     request: http::Request<Bytes>,
@@ -203,7 +202,7 @@ pub(crate) async fn exchange(
     tokio::join!(asking, connection).0
 }
 
-/// Answers one request in HTTP/1.1 of a peer on this machine.
+/// Answers one HTTP/1.1 request from a peer on this machine.
 pub(crate) async fn serve_one<F: Future<Output = Reply>>(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     limit: usize,
@@ -218,13 +217,13 @@ pub(crate) async fn serve_one<F: Future<Output = Reply>>(
             })
         });
     let mut server = hyper::server::conn::http1::Builder::new();
-    // With `half_close` the work is finished even if the caller leaves.
+    // With `half_close`, the work finishes even if the caller disconnects.
     server
         .timer(TokioTimer::new())
         .keep_alive(false)
         .half_close(true);
     if let Err(error) = server.serve_connection(TokioIo::new(stream), service).await {
-        tracing::debug!(%error, "a connection ended badly");
+        tracing::debug!(%error, "a connection ended with an error");
     }
 }
 

@@ -14,10 +14,10 @@ use tokio::net::unix::pipe;
 use tokio::sync::mpsc;
 use zeroize::Zeroizing;
 
-/// Each side sends this first. HTTP/2 begins with another byte.
+/// Each side sends this first. HTTP/2 begins with a different byte.
 pub(crate) const GREETING: &[u8] = b"dta lane 1\n";
 
-/// Messages that wait to be written. At the authority, requests in progress count too.
+/// Limit on messages waiting to be written. At the authority, requests in progress count too.
 const CAPACITY: usize = 1_024;
 const MOST_IN_A_WRITE: usize = 32;
 const LONGEST_MESSAGE: usize = 64 * 1024;
@@ -25,7 +25,7 @@ const MOST_FIELDS: usize = 128;
 /// The size of a read buffer, in bytes. Each message keeps its buffer alive.
 const READ_BUFFER: usize = 16 * 1024;
 
-/// One end of a lane. It works while somebody reads `incoming` and runs `writer`.
+/// One end of a lane. It works only while a task reads `incoming` and runs `writer`.
 pub(crate) struct End {
     pub(crate) incoming: Reader<pipe::Receiver>,
     pub(crate) outgoing: mpsc::Sender<Message>,
@@ -33,7 +33,7 @@ pub(crate) struct End {
 }
 
 impl End {
-    /// Exchanges greetings. Fails if the other side speaks no lane.
+    /// Exchanges greetings. Fails if the other side does not support the lane.
     pub(crate) async fn open(mut stream: tokio::net::UnixStream) -> io::Result<Self> {
         let mut greeting = [0; GREETING.len()];
         stream.write_all(GREETING).await?;
@@ -113,7 +113,8 @@ impl Message {
     }
 }
 
-/// Whether a request may take the lane. So small a body asks for three identities at most, and the reply fits into a message.
+/// Whether a request may take the lane. A body this small names at most three identities, so the reply fits in one
+/// message.
 pub(crate) fn is_short(fields: &HeaderMap, body: &[u8]) -> bool {
     body.len() <= 256 && fields.len() <= MOST_FIELDS
 }
@@ -147,7 +148,7 @@ impl Writer {
             written => written?,
         };
         if written < bytes.len() {
-            // Only now is it worth watching for room.
+            // Only now is it worth watching for the socket to become writable.
             let mut watched = tokio::net::UnixStream::from_std(self.socket.try_clone()?)?;
             watched.write_all(&bytes[written..]).await?;
         }
@@ -156,7 +157,7 @@ impl Writer {
 }
 
 impl Drop for Writer {
-    /// Tells the peer that nothing more comes, even while the reader keeps the socket open.
+    /// Signals end of stream to the peer, even while the reader keeps the socket open.
     fn drop(&mut self) {
         let _ = self.socket.shutdown(Shutdown::Write);
     }
@@ -272,7 +273,7 @@ mod tests {
     #[tokio::test]
     async fn a_bad_message_ends_the_lane_at_once() {
         let good = written(1).1;
-        // The whole length, a part's length, a name, a value.
+        // Corrupt the total length, a part's length, a name and a value.
         let changed = [
             (0, 1),
             (12, 1),

@@ -6,10 +6,10 @@
 
 use serde::{Deserialize, Serialize};
 
-/// `GET`: the stream of snapshots, one at once and one after each change.
+/// `GET`: the stream of snapshots, one immediately and one after each change.
 pub(crate) const REGISTRY_PATH: &str = "/internal/v1/registry";
 
-/// `POST`: the counters of refusals of one minute.
+/// `POST`: one minute's refusal counts.
 pub(crate) const REFUSALS_PATH: &str = "/internal/v1/refusals";
 
 /// `POST`: the snapshot that the proxy now uses.
@@ -28,7 +28,7 @@ pub(crate) const INTERNAL_PREFIX: &str = "/internal/";
 pub(crate) struct Snapshot {
     /// The id that requests must name in `dta-authority`, 64 hex digits.
     pub(crate) authority_id: String,
-    /// `host[:port]` as the authority expects it signed; a proxy configured otherwise says so.
+    /// The `host[:port]` that the authority expects in signatures. A proxy with a different value logs an error.
     pub(crate) public_authority: String,
     /// Every unrevoked signing key, or `None` while sealed. Includes suspended customers, so that the authority itself
     /// refuses them with a signed reply and an audit entry.
@@ -43,9 +43,9 @@ pub(crate) struct Snapshot {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct PublicKeyRow {
-    /// PEM `PUBLIC KEY`; key id and algorithm follow from it.
+    /// PEM `PUBLIC KEY`. The key id and algorithm are derived from it.
     pub(crate) pem: String,
-    /// The customer's name: its keys share one part of everything.
+    /// The customer's name. All of a customer's keys share one quota.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) customer: Option<String>,
     /// The source addresses that the customer's policy allows. If absent, any.
@@ -63,17 +63,17 @@ pub(crate) struct SeenReport {
     pub(crate) number: u64,
 }
 
-/// How often a proxy refused, before a valid signature, during one minute.
+/// How many requests a proxy refused in one minute, before verifying a signature.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct RefusalReport {
     /// Unix seconds at which the minute began.
     pub(crate) minute: u64,
-    /// Problem type name to number of refusals.
+    /// Refusal counts by problem type name.
     pub(crate) counts: std::collections::BTreeMap<String, u64>,
 }
 
-/// Whether it issues right now, and if not, why. Also the body of `/health`.
+/// Whether the process is issuing right now, and if not, why. Also the body of `/health`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Health {
     pub(crate) issuing: bool,
@@ -90,14 +90,14 @@ impl Health {
     }
 }
 
-/// What time it is, in unix seconds: by the customers' signed requests, and at the proxy.
+/// The current time in Unix seconds, according to the customers' signed requests and to the proxy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ClockReport {
     pub(crate) customers: i64,
     pub(crate) proxy: i64,
 }
 
-/// What to tell an operator whose clock is so many seconds ahead of the customers'.
+/// The warning for an operator whose clock is `ahead` seconds ahead of the customers' clocks.
 pub(crate) fn clock_warning(ahead: i64) -> String {
     let side = if ahead > 0 { "ahead of" } else { "behind" };
     format!(

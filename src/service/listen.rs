@@ -11,7 +11,7 @@ use tokio::net::{TcpListener, TcpStream};
 pub(crate) struct Inherited(Vec<std::net::TcpListener>);
 
 impl Inherited {
-    /// Call it before any thread starts: it changes the environment.
+    /// Call this before any thread starts, because it changes the environment.
     pub(crate) fn take() -> Self {
         let mut given = ListenFd::from_env();
         Self(
@@ -21,7 +21,7 @@ impl Inherited {
         )
     }
 
-    /// Takes out those at the port of this address.
+    /// Removes and returns the listeners on this address's port.
     pub(crate) fn at(&mut self, address: Option<SocketAddr>) -> Self {
         let port = address.map(|address| address.port());
         Self(
@@ -33,7 +33,7 @@ impl Inherited {
         )
     }
 
-    /// All that are left. If there are none, a new one at `address`.
+    /// The remaining listeners, or a new one at `address` if there are none.
     pub(crate) async fn or_bind(self, address: Option<SocketAddr>) -> io::Result<Listeners> {
         let mut all = Vec::new();
         for given in self.0 {
@@ -57,9 +57,9 @@ impl Listeners {
             .filter_map(|listener| listener.local_addr().ok())
     }
 
-    /// The next connection on any of them.
+    /// The next connection on any listener.
     pub(crate) async fn accept(&mut self) -> (TcpStream, SocketAddr) {
-        // A flood on one must not starve the others.
+        // A flood on one listener must not starve the others.
         if self.0.len() > 1 {
             self.0.rotate_left(1);
         }
@@ -71,7 +71,7 @@ impl Listeners {
                     .unwrap_or(std::task::Poll::Pending)
             });
             match next.await {
-                // A socket for both families shows IPv4 peers as IPv6 addresses.
+                // A dual-stack socket reports IPv4 peers as IPv6 addresses.
                 Ok((stream, peer)) => {
                     return (stream, (peer.ip().to_canonical(), peer.port()).into());
                 }
@@ -81,7 +81,7 @@ impl Listeners {
     }
 }
 
-/// Waits a while after a failed `accept`, which mostly means that file descriptors have run out.
+/// Pauses after a failed `accept`, which usually means that file descriptors have run out.
 pub(crate) async fn not_accepted(error: &io::Error) {
     tracing::warn!(%error, "cannot accept a connection");
     tokio::time::sleep(Duration::from_millis(50)).await;

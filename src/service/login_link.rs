@@ -17,7 +17,7 @@ use super::link::Health;
 pub(crate) const SITE_PATH: &str = "/site";
 /// The caller's address, from the portal.
 pub(crate) const PEER: HeaderName = HeaderName::from_static("dta-peer");
-/// The code of a [`Refusal`], for the portal to make a page of.
+/// The code of a [`Refusal`], which the portal turns into a page.
 pub(crate) const REFUSAL: HeaderName = HeaderName::from_static("dta-refusal");
 /// The body limit for a public request, in bytes.
 pub(crate) const LONGEST_BODY: usize = 64 * 1024;
@@ -38,7 +38,7 @@ impl Site {
     }
 }
 
-/// A portal that answers applications can pose as anybody to them, so the two can be kept apart.
+/// A portal that serves applications can impersonate any user to them, so the two audiences can have separate portals.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Audience {
@@ -46,10 +46,10 @@ pub(crate) enum Audience {
     Applications,
 }
 
-/// The parts of the verifier that the public reaches.
+/// The parts of the verifier that the public can reach.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Part {
-    /// A browser goes there, and must be shown a page.
+    /// A browser navigates here, so the reply must be a page.
     Navigation,
     Api,
     Stock,

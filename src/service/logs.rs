@@ -1,7 +1,7 @@
-//! The log of a server process, on standard error. Nothing ever waits for it.
+//! A server process's log, on standard error. Logging never blocks.
 //!
-//! One thread writes. A line that finds the queue full, or cannot be written, is lost, and a later line counts it. A warning
-//! that only repeats is left out.
+//! One thread writes. If the queue is full or a write fails, the line is lost, and a later line reports the count.
+//! Repeated warnings are suppressed.
 
 use std::collections::HashMap;
 use std::fmt::{self, Write as _};
@@ -19,9 +19,9 @@ use tracing_subscriber::EnvFilter;
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
 
-/// Lines that may wait for the reader: about a megabyte.
+/// Limit on lines waiting for the reader: about a megabyte.
 const QUEUED_LINES: usize = 4_096;
-/// How long the end of the process waits for the reader.
+/// How long an exiting process waits for the reader.
 const LAST_WAIT: Duration = Duration::from_secs(2);
 /// A warning is repeated after this time, or after an `info` line: the state may have changed in between.
 const REPEAT_AFTER: Duration = Duration::from_secs(3_600);
@@ -44,7 +44,7 @@ pub(super) fn start() -> io::Result<()> {
         .spawn(move || write_lines(jobs, json))?;
     QUEUE.get_or_init(|| queue);
     let filter = EnvFilter::try_from_env("DTA_LOG").unwrap_or_else(|_| EnvFilter::new("info"));
-    // It logs an error for each mechanism of the vendor that it has no name for.
+    // `cryptoki` logs an error for each vendor mechanism that it does not know.
     let filter = filter.add_directive("cryptoki=off".parse().expect("a directive of this form"));
     let lines = tracing_subscriber::fmt::layer()
         .with_writer(|| Queue)
@@ -55,7 +55,7 @@ pub(super) fn start() -> io::Result<()> {
     } else {
         lines.boxed()
     };
-    // The usual hook writes to standard error itself, and would wait there.
+    // The default hook writes directly to standard error, and could block there.
     std::panic::set_hook(Box::new(|panic| tracing::error!("{panic}")));
     tracing_subscriber::registry()
         .with(filter)
@@ -80,7 +80,7 @@ pub(crate) fn finish(last_words: impl FnOnce() + Send + 'static) {
     }
 }
 
-/// How many lines were lost since the start.
+/// How many lines were lost since start-up.
 pub(super) fn lost() -> u64 {
     LOST.load(Ordering::Relaxed)
 }

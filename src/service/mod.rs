@@ -1,7 +1,7 @@
 //! What the server processes have in common: configuration, sockets, TLS, fairness, logs, start and
 //! stop, and the protocols between them.
 //!
-//! Nothing here knows a secret, a customer or a share.
+//! Nothing here handles secrets, customers or shares.
 
 pub(crate) mod activity;
 pub(crate) mod certificates;

@@ -25,7 +25,7 @@ use super::listen::Inherited;
 use super::routes::Call;
 use super::{logs, process};
 
-/// One more connection ends the oldest, so idle ones keep nobody out.
+/// A further connection closes the oldest, so idle connections cannot lock anyone out.
 const MAX_CONNECTIONS: usize = 32;
 const CONNECTION_TIME: Duration = Duration::from_secs(10);
 const LATENCY_SECONDS: [f64; 12] = [
@@ -33,7 +33,7 @@ const LATENCY_SECONDS: [f64; 12] = [
 ];
 const WELL_FORMED: &str = "the names of metrics are constants, and each is used once";
 
-/// A process that can be watched.
+/// A process that can be monitored.
 pub(crate) trait Monitored: Send + Sync + 'static {
     /// The value of the label `role`.
     const ROLE: &str;
@@ -43,7 +43,7 @@ pub(crate) trait Monitored: Send + Sync + 'static {
     fn measure(&self, scrape: &mut Scrape) -> impl Future<Output = ()> + Send;
 }
 
-/// Serves for as long as the runtime lives. A port that is taken is no reason for the process not to work.
+/// Serves for as long as the runtime lives. If the port is in use, the process carries on without monitoring.
 pub(crate) async fn serve(
     inherited: Inherited,
     address: Option<SocketAddr>,
@@ -52,7 +52,7 @@ pub(crate) async fn serve(
     let mut listeners = match inherited.or_bind(address).await {
         Ok(listeners) => listeners,
         Err(error) => {
-            return tracing::error!(%error, "no /health and no /metrics: check `monitor_listen` and the socket unit");
+            return tracing::error!(%error, "cannot serve /health and /metrics: check `monitor_listen` and the socket unit");
         }
     };
     for at in listeners.addresses() {
@@ -116,7 +116,7 @@ async fn answer<M: Monitored>(
     })
 }
 
-/// 200 while it issues, else 503.
+/// 200 while the process is issuing, otherwise 503.
 pub(crate) fn health_reply(health: &Health) -> Reply {
     let body = serde_json::to_vec(health).expect("a flag and some words");
     reply(
@@ -127,14 +127,14 @@ pub(crate) fn health_reply(health: &Health) -> Reply {
     )
 }
 
-/// The figures of one moment. Each has the label `role`.
+/// A snapshot of the metrics. Each has the label `role`.
 pub(crate) struct Scrape {
     registry: Registry,
     gauges: HashMap<&'static str, GaugeVec>,
 }
 
 impl Scrape {
-    /// With what every process reports.
+    /// Starts with the metrics that every process reports.
     fn of(role: &str, started: Instant, health: &Health) -> Self {
         let role = HashMap::from([("role".to_owned(), role.to_owned())]);
         let mut this = Self {
@@ -166,7 +166,7 @@ impl Scrape {
         }
         let lost = counter(
             "dta_log_lines_lost_total",
-            "Lines that standard error did not take.",
+            "Log lines that could not be written to standard error.",
             &[],
         );
         lost.with_label_values::<&str>(&[]).inc_by(logs::lost());
@@ -255,7 +255,7 @@ impl Default for RequestMeters {
 }
 
 impl RequestMeters {
-    /// `call` is none for a request that is no call of the API.
+    /// `call` is `None` for a request that is not an API call.
     pub(crate) fn refused(&self, call: Option<Call>, problem: &Problem) {
         self.refused
             .with_label_values(&[call.map_or("other", Call::operation), problem.kind().name()])

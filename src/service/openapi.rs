@@ -1,10 +1,9 @@
-//! The API as an OpenAPI 3.1 document: `docs/openapi.json`, written by hand, and held to the code by the tests
-//! beside it and by `tests/system/openapi.rs`.
+//! The API as an OpenAPI 3.1 document. `docs/openapi.json` is written by hand. The tests beside this file and
+//! `tests/system/openapi.rs` check it against the code.
 
-/// Where the proxy serves it.
+/// The path at which the proxy serves the document.
 pub(crate) const OPENAPI_PATH: &str = "/v1/openapi.json";
 
-/// The document.
 pub(crate) const OPENAPI: &str =
     include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/openapi.json"));
 

@@ -164,7 +164,7 @@ fn every_reference_leads_somewhere_and_nothing_but_the_405_is_unused() {
     }
     for part in ["schemas", "headers", "parameters", "responses"] {
         for name in members(&document["components"][part]) {
-            // Other methods of a path answer it, which are in no operation.
+            // This problem answers a path's other methods, which belong to no operation.
             let unused =
                 name == "Problem405" || used.contains(&format!("#/components/{part}/{name}"));
             assert!(unused, "{part}/{name} is used nowhere");
@@ -198,7 +198,7 @@ fn names_and_limits_are_those_of_the_code() {
     assert_eq!(list["revocations"]["maxItems"], MAX_REVOCATIONS);
 }
 
-/// A request is read strictly: its parser names every member that it knows.
+/// Requests are parsed strictly, so the parser's error lists every member it knows.
 fn requests_are_true<T>(
     name: &str,
     parse: impl Fn(&[u8]) -> Result<T, FieldError>,
@@ -271,7 +271,7 @@ fn the_requests_are_those_that_the_code_reads() {
     requests_are_true("LiftRequest", LiftRequest::parse, LiftRequest::to_json);
 }
 
-/// A reply's example has every member, is read and comes back; without a required member it is not read.
+/// A reply's example must have every member and survive a round trip. Without a required member, it must fail to parse.
 fn replies_are_true<T>(
     name: &str,
     parse: impl Fn(&[u8]) -> Result<T, FieldError>,

@@ -6,23 +6,23 @@
 
 use std::time::{Duration, Instant};
 
-/// While others are here, a party has one in so many parts of the time of all cores.
+/// While others are active, a party gets 1/`PARTS` of the total core time.
 const PARTS: u32 = 5;
-/// For so long after a turn its party counts as here.
+/// How long a party counts as active after a turn.
 const HERE: Duration = Duration::from_secs(1);
-/// What a party may catch up on at once: timers wake it a little late.
+/// How much time a party may make up at once, since timers wake it a little late.
 const CATCH_UP: Duration = Duration::from_millis(4);
 
-/// Who had a turn lately.
+/// The parties that had a turn recently.
 #[derive(Debug)]
 pub(super) struct Lately<P> {
     latest: Option<(P, Instant)>,
-    /// The last turn of anybody but the latest party.
+    /// The last turn of any party other than the latest.
     others: Option<Instant>,
 }
 
 impl<P> Lately<P> {
-    /// Nobody had any.
+    /// No party has had a turn yet.
     pub(super) const fn nobody() -> Self {
         Self {
             latest: None,
@@ -32,7 +32,7 @@ impl<P> Lately<P> {
 }
 
 impl<P: Clone + Eq> Lately<P> {
-    /// Takes note of a turn that ends `now`. Whether another party is here, too.
+    /// Records a turn that ends `now`. Returns whether another party is active too.
     pub(super) fn note(&mut self, party: &P, now: Instant) -> bool {
         match &mut self.latest {
             Some((latest, time)) if latest == party => *time = now,
@@ -50,17 +50,17 @@ pub(super) struct Pace {
 }
 
 impl Pace {
-    /// At once.
+    /// Allows a turn immediately.
     pub(super) fn from(now: Instant) -> Self {
         Self { next: now }
     }
 
-    /// Until when to pause, if it has to.
+    /// When the pause ends, if the party has to pause.
     pub(super) fn pause(self, now: Instant) -> Option<Instant> {
         (self.next > now).then_some(self.next)
     }
 
-    /// Charges a turn that ends `now`, one of `turns` that there are at once, with others waiting for theirs.
+    /// Charges for a turn that ends `now` while others are waiting. `turns` is the number of concurrent turns.
     pub(super) fn charge(&mut self, took: Duration, now: Instant, turns: u32) {
         let earliest = now.checked_sub(CATCH_UP).unwrap_or(now);
         self.next = self.next.max(earliest) + took.saturating_mul(PARTS) / turns.max(1);
@@ -73,7 +73,7 @@ mod tests {
 
     const MILLI: Duration = Duration::from_millis(1);
 
-    /// How many turns of a millisecond a flood has within a second, on so many cores.
+    /// How many one-millisecond turns a flood gets in a second on `cores` cores.
     fn turns_within_a_second(cores: u32, others: bool) -> u32 {
         let start = Instant::now();
         let (mut lately, mut pace) = (Lately::nobody(), Pace::from(start));
@@ -95,7 +95,7 @@ mod tests {
     fn a_party_has_its_part_of_the_cores_while_others_are_here_and_all_when_alone() {
         assert_eq!(turns_within_a_second(1, false), 1000);
         for cores in 1..=PARTS {
-            // A flood of one turn after the other, which takes up one core when it is alone.
+            // A flood of consecutive turns, which uses one core when it is alone.
             let part = 1000 * cores / PARTS;
             let turns = turns_within_a_second(cores, true);
             assert!(turns.abs_diff(part) <= 10, "{turns} on {cores} cores");

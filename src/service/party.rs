@@ -2,18 +2,18 @@
 
 use std::net::{IpAddr, Ipv6Addr};
 
-/// Somebody who must not crowd others out.
+/// A sender that must not crowd others out.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Party {
     /// Any sender from this network.
     Network(Network),
-    /// The customer of this name, proved: all of its keys are one.
+    /// An authenticated customer, by name. All its keys count as one party.
     Customer(String),
-    /// All devices with tickets of the customer of this name.
+    /// All devices that use the named customer's tickets.
     Tickets(String),
 }
 
-/// An IPv4 address, or the /64 of an IPv6 address: what one host can have to itself.
+/// An IPv4 address, or the /64 of an IPv6 address: the range that a single host can control.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Network(IpAddr);
 

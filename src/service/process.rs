@@ -16,7 +16,7 @@ use tokio::sync::{oneshot, watch};
 
 use crate::term::{CliError, CliResult, Exit};
 
-/// What a server does first: starts its log, takes the signals that would end it, and raises its limit of open files.
+/// A server's first step: starts its log, catches the signals that would kill it, and raises its open file limit.
 pub(crate) fn begin(on_hangup: impl Fn() + Send + 'static) -> CliResult {
     let failed = |error| CliError::new(Exit::Failed, error);
     super::logs::start().map_err(failed)?;
@@ -25,9 +25,10 @@ pub(crate) fn begin(on_hangup: impl Fn() + Send + 'static) -> CliResult {
         for signal in &mut signals {
             match signal {
                 SIGHUP => on_hangup(),
-                // The write that caused it fails by itself. It may be the log's, so a line would cause the next one.
+                // The write that caused this signal fails anyway. It may be a log write, so logging here would raise
+                // the signal again.
                 SIGXFSZ => {}
-                _ => tracing::info!(signal, "a signal without a meaning here; carrying on"),
+                _ => tracing::info!(signal, "ignored a signal that has no meaning here"),
             }
         }
     });
@@ -39,15 +40,15 @@ pub(crate) fn begin(on_hangup: impl Fn() + Send + 'static) -> CliResult {
             maximum,
         },
     ) {
-        tracing::warn!(%error, "the limit of open files cannot be raised");
+        tracing::warn!(%error, "cannot raise the open file limit");
     }
     Ok(())
 }
 
-/// What a process does on SIGHUP if it has nothing to read again.
+/// The SIGHUP handler for a process that has nothing to reload.
 pub(crate) fn carry_on() {
     tracing::info!(
-        "SIGHUP received, carrying on: this process reads its configuration only at its start"
+        "SIGHUP received, carrying on: this process reads its configuration only at start-up"
     );
 }
 
@@ -56,14 +57,14 @@ pub(crate) fn file_limit() -> u64 {
     getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
 }
 
-/// Says so if that is fewer than `needed`.
+/// Warns if the open file limit is below `needed`.
 pub(crate) fn check_file_limit(needed: u64) {
     let limit = file_limit();
     if limit < needed {
         tracing::warn!(
             limit,
             needed,
-            "too few open files are allowed: raise LimitNOFILE in the unit, or ulimit -Hn"
+            "the open file limit is too low: raise LimitNOFILE in the unit, or ulimit -Hn"
         );
     }
 }
@@ -102,17 +103,17 @@ pub(crate) fn runtime() -> io::Result<tokio::runtime::Runtime> {
         .build()
 }
 
-/// Says `READY=1` to the service manager, when there is one (systemd's `Type=notify`).
+/// Sends `READY=1` to the service manager, if there is one (systemd's `Type=notify`).
 pub(crate) fn notify_ready() {
     notify("READY=1");
 }
 
-/// Tells the service manager that a start takes longer: it waits another minute from now on.
+/// Asks the service manager to wait another minute for start-up.
 pub(crate) fn notify_starting() {
     notify("EXTEND_TIMEOUT_USEC=60000000");
 }
 
-/// Says `STOPPING=1` to the service manager.
+/// Sends `STOPPING=1` to the service manager.
 pub(crate) fn notify_stopping() {
     notify("STOPPING=1");
 }
@@ -122,7 +123,7 @@ fn notify(state: &str) {
         return;
     };
     if let Err(error) = notify_to(&address, state) {
-        tracing::warn!(%error, "the service manager could not be told: {state}");
+        tracing::warn!(%error, "cannot notify the service manager: {state}");
     }
 }
 
@@ -156,7 +157,7 @@ fn parent_is_gone() -> oneshot::Receiver<()> {
     receiver
 }
 
-/// Tells every task that the process is to stop. Cheap to clone.
+/// Tells every task to shut down. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct Shutdown(watch::Receiver<Phase>);
 
@@ -167,7 +168,7 @@ enum Phase {
 }
 
 impl Shutdown {
-    /// Stops at SIGTERM or SIGINT, and as [`LIFETIME_VARIABLE`] says.
+    /// Stops on SIGTERM or SIGINT, or as set by [`LIFETIME_VARIABLE`].
     pub(crate) fn on_signals() -> io::Result<Self> {
         let mut terminate = signal(SignalKind::terminate())?;
         let mut interrupt = signal(SignalKind::interrupt())?;
@@ -186,9 +187,9 @@ impl Shutdown {
         Ok(Self(receiver))
     }
 
-    /// Resolves once the process is to stop.
+    /// Resolves once shutdown is requested.
     pub(crate) async fn requested(&self) {
-        // An error means the sender is gone, and with it the runtime that could go on.
+        // An error means that the sender is gone, so the runtime is shutting down anyway.
         let _ = self
             .0
             .clone()

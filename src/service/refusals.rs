@@ -1,7 +1,7 @@
 //! Counts refusals decided before a valid signature, per problem type and minute.
 //!
-//! Such a refusal never waits for the disk, so a flood of them cannot fill it: one entry in the audit log
-//! says how many there were in a minute.
+//! These refusals are not written to disk one by one, so a flood cannot fill it. One audit entry records each minute's
+//! counts.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -12,14 +12,14 @@ use wire::ProblemType;
 
 use super::link::RefusalReport;
 
-/// How many minutes are kept while they cannot be handed over: a day.
+/// How many minutes of counts to keep while they cannot be delivered: one day.
 const KEPT_MINUTES: usize = 1_440;
 /// The maximum age of a minute that another process reports, in seconds.
 const MAX_AGE: u64 = 300;
-/// The largest number that canonical JSON carries.
+/// The largest integer that canonical JSON can represent.
 const MAX_COUNT: u64 = (1 << 53) - 1;
 
-/// The counters of the present minute and of those not handed over yet.
+/// The counters for the current minute and for minutes not yet delivered.
 #[derive(Debug, Default)]
 pub(crate) struct RefusalCounter(Mutex<BTreeMap<u64, BTreeMap<String, u64>>>);
 
@@ -29,12 +29,12 @@ impl RefusalCounter {
         self.count_at(kind, unix_minute());
     }
 
-    /// Takes out every minute that is over.
+    /// Removes and returns every completed minute.
     pub(crate) fn take_finished(&self) -> Vec<RefusalReport> {
         self.take_before(unix_minute())
     }
 
-    /// Takes out everything, the present minute too: for the end of the process.
+    /// Removes and returns everything, including the current minute. Used at shutdown.
     pub(crate) fn take_all(&self) -> Vec<RefusalReport> {
         self.take_before(u64::MAX)
     }
@@ -49,7 +49,7 @@ impl RefusalCounter {
         self.put_back(RefusalReport { minute, ..report });
     }
 
-    /// Puts back what could not be handed over.
+    /// Puts back a report that could not be delivered.
     pub(crate) fn put_back(&self, report: RefusalReport) {
         let mut minutes = lock(&self.0);
         let counts = minutes.entry(report.minute).or_default();
@@ -82,7 +82,7 @@ impl RefusalCounter {
     }
 }
 
-/// Unix seconds at which the present minute began.
+/// The start of the current minute, in Unix seconds.
 fn unix_minute() -> u64 {
     let now = unix_seconds();
     now - now % 60

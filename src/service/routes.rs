@@ -1,4 +1,4 @@
-//! The calls of the API: which method and path is which. Proxy and authority share this table.
+//! Maps methods and paths to API calls. Proxy and authority share this table.
 
 use hyper::Method;
 use wire::api::{
@@ -28,18 +28,18 @@ pub(crate) enum Call {
     Authority,
 }
 
-/// What a request offers as its proof, before anything is verified.
+/// The credential that a request presents, before it is verified.
 #[derive(Clone, Copy)]
 pub(crate) enum Claim<'a> {
     /// A signature, or nothing at all.
     Signature,
     Ticket(&'a [u8]),
-    /// A ticket, on a call that takes none.
+    /// A ticket on a call that does not accept tickets.
     StrayTicket,
 }
 
 impl Call {
-    /// Whether it asks for a share or for permits.
+    /// Whether the call asks for a share or for permits.
     pub(crate) fn issues(self) -> bool {
         matches!(
             self,
@@ -47,7 +47,7 @@ impl Call {
         )
     }
 
-    /// Ticket or signature? Proxy and authority both ask here, so they cannot disagree.
+    /// Decides between ticket and signature. Proxy and authority both use this, so they cannot disagree.
     pub(crate) fn claim<'a>(self, request: &RequestParts<'a>) -> Claim<'a> {
         match (carried_ticket(request), self.takes()) {
             (None, _) => Claim::Signature,
@@ -95,12 +95,12 @@ impl Call {
                 "there is nothing at this path",
             ));
         }
-        let detail = format!("{path} takes {} only", allow.join(", "));
+        let detail = format!("{path} accepts only {}", allow.join(", "));
         Err(Problem::new(ProblemType::MethodNotAllowed, detail)
             .with("allow", allow.join(", ").into()))
     }
 
-    /// The longest body, in bytes.
+    /// The maximum body length, in bytes.
     pub(crate) fn body_limit(self) -> usize {
         match self {
             Self::ClientShare | Self::ServerShare | Self::Revoke | Self::Lift => MAX_BODY,

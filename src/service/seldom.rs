@@ -25,7 +25,7 @@ impl Seldom {
     }
 
     fn count_at(&self, now: Instant) -> Option<u64> {
-        // It is whole at every moment, whatever panicked meanwhile.
+        // The state stays consistent, so a poisoned lock is safe to use.
         let mut state = lock(&self.0);
         state.untold += 1;
         let quiet = |said| now.saturating_duration_since(said) < PAUSE;

@@ -21,7 +21,7 @@ use crate::term::{CliError, Exit};
 /// peer.
 const LINK_PROTOCOL: &[u8] = b"dta-link/1";
 
-/// Why TLS cannot be used. `key` is the name of the configuration key that is to blame.
+/// Why TLS cannot be used. `key` is the configuration key at fault.
 #[derive(Debug, Error)]
 pub(crate) enum TlsError {
     #[error("cannot read the certificates in {}", path.display())]
@@ -30,7 +30,7 @@ pub(crate) enum TlsError {
         path: PathBuf,
         source: pem::Error,
     },
-    #[error("{} holds no certificate", path.display())]
+    #[error("{} contains no certificate", path.display())]
     NoCertificate { key: &'static str, path: PathBuf },
     #[error("cannot read the TLS key {}", path.display())]
     Key {
@@ -38,14 +38,14 @@ pub(crate) enum TlsError {
         path: PathBuf,
         source: pem::Error,
     },
-    #[error("the TLS key {} has mode {mode:03o}: everybody on this machine can read it", path.display())]
+    #[error("the TLS key {} has mode {mode:03o}: every user on this machine can read it", path.display())]
     Exposed { path: PathBuf, mode: u32 },
-    #[error("certificate and TLS key cannot be used")]
+    #[error("the certificate and TLS key cannot be used")]
     Unusable {
         key: &'static str,
         source: rustls::Error,
     },
-    #[error("the certificates in {} cannot be those of a CA", path.display())]
+    #[error("the certificates in {} cannot be used as CA certificates", path.display())]
     Roots {
         key: &'static str,
         path: PathBuf,
@@ -57,19 +57,19 @@ impl From<TlsError> for CliError {
     fn from(error: TlsError) -> Self {
         let remedy = match &error {
             TlsError::Certificate { key, .. } | TlsError::NoCertificate { key, .. } => {
-                format!("name a PEM file with certificates, the leaf first, in `{key}`")
+                format!("set `{key}` to a PEM file of certificates, leaf first")
             }
             TlsError::Key { key, .. } => {
-                format!("name the PEM file of the leaf's private key in `{key}`")
+                format!("set `{key}` to the PEM file with the leaf's private key")
             }
             TlsError::Exposed { .. } => {
-                "chmod 600 the file; at most a group may read it".to_owned()
+                "chmod 600 the file; only its owner and group may have access".to_owned()
             }
             TlsError::Unusable { key, .. } => {
                 format!("check that `{key}` belongs to the first certificate")
             }
             TlsError::Roots { key, .. } => {
-                format!("name a PEM file with the certificate of the CA in `{key}`")
+                format!("set `{key}` to a PEM file with the CA's certificate")
             }
         };
         Self::new(Exit::Failed, error).with_remedy(Some(remedy))
@@ -92,10 +92,10 @@ pub(crate) struct Identity {
 }
 
 impl Identity {
-    /// Reads both.
+    /// Reads the chain and the key.
     ///
     /// # Errors
-    /// When a file cannot be read, or everybody can read the key.
+    /// If a file cannot be read, or the key is world-readable.
     pub(crate) fn read(chain: Pem<'_>, private_key: Pem<'_>) -> Result<Self, TlsError> {
         Ok(Self {
             chain: read_chain(chain)?,
@@ -150,7 +150,7 @@ fn public_config(
     Ok(Arc::new(tls))
 }
 
-/// The authority's end of the link: only who shows a certificate of this CA gets in.
+/// The authority's end of the link: accepts only clients with a certificate from this CA.
 pub(crate) fn link_server(identity: Identity, ca: Pem<'_>) -> Result<Arc<ServerConfig>, TlsError> {
     let unusable = unusable(identity.key);
     let roots = read_roots(ca)?;
@@ -197,23 +197,23 @@ pub(crate) fn link_client(identity: Identity, ca: Pem<'_>) -> Result<Arc<ClientC
 pub(crate) enum PeerError {
     #[error("its certificate has expired")]
     Expired,
-    #[error("its certificate is not valid yet, by the clock of this machine")]
+    #[error("its certificate is not valid yet, according to this machine's clock")]
     NotYetValid,
-    #[error("its certificate is of another CA than ours")]
+    #[error("its certificate comes from a different CA than ours")]
     OtherCa,
-    #[error("its certificate is for other names")]
+    #[error("its certificate does not cover the expected name")]
     OtherName,
     #[error("its certificate is for another purpose")]
     OtherPurpose,
-    #[error("it showed no certificate")]
+    #[error("it presented no certificate")]
     NoCertificate,
-    #[error("it says that our certificate has expired or is not valid yet")]
+    #[error("it reports that our certificate has expired or is not valid yet")]
     OursExpired,
-    #[error("it says that our certificate is of another CA than its own")]
+    #[error("it reports that our certificate comes from a different CA than its own")]
     OursOfOtherCa,
-    #[error("it says that our certificate is for another purpose")]
+    #[error("it reports that our certificate is for another purpose")]
     OursForOtherPurpose,
-    #[error("it wants a certificate of us")]
+    #[error("it requires a certificate from us")]
     OursMissing,
     #[error("it does not accept our certificate")]
     OursRefused,
@@ -238,7 +238,7 @@ impl PeerError {
             Error::InvalidCertificate(bad) => match bad {
                 Bad::Expired | Bad::ExpiredContext { .. } => Self::Expired,
                 Bad::NotValidYet | Bad::NotValidYetContext { .. } => Self::NotYetValid,
-                // A CA of the same name with another key shows as a bad signature.
+                // A CA with the same name but a different key shows up as a bad signature.
                 Bad::UnknownIssuer | Bad::BadSignature => Self::OtherCa,
                 Bad::NotValidForName | Bad::NotValidForNameContext { .. } => Self::OtherName,
                 Bad::InvalidPurpose | Bad::InvalidPurposeContext { .. } => Self::OtherPurpose,

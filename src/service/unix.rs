@@ -38,7 +38,7 @@ impl AllowedUsers {
         self.0.contains(&uid)
     }
 
-    /// The user id at the other end, if it may connect.
+    /// The peer's user id, if that user may connect.
     pub(crate) fn admit(&self, stream: &UnixStream) -> Result<u32, PeerRefused> {
         let uid = stream.peer_cred().map_err(PeerRefused::Unknown)?.uid();
         if self.has(uid) {
@@ -54,14 +54,14 @@ impl AllowedUsers {
 pub(crate) enum PeerRefused {
     #[error("user {0} may not use this socket")]
     NotAllowed(u32),
-    #[error("the kernel did not say who connected")]
+    #[error("the kernel did not report who connected")]
     Unknown(#[source] io::Error),
 }
 
 /// Why a socket could not be bound.
 #[derive(Debug, Error)]
 pub(crate) enum BindError {
-    #[error("another process answers on {}", .0.display())]
+    #[error("another process is listening on {}", .0.display())]
     Taken(PathBuf),
     #[error("{} exists and is not a socket", .0.display())]
     NotASocket(PathBuf),
@@ -72,9 +72,9 @@ pub(crate) enum BindError {
 impl From<BindError> for CliError {
     fn from(error: BindError) -> Self {
         let (exit, remedy) = match &error {
-            BindError::Taken(_) => (Exit::Conflict, "stop the process that runs there first"),
+            BindError::Taken(_) => (Exit::Conflict, "first stop the process that uses the socket"),
             BindError::NotASocket(_) => {
-                (Exit::Conflict, "move the file away, or name another path")
+                (Exit::Conflict, "move the file away, or configure another path")
             }
             BindError::Io { .. } => (
                 Exit::Failed,
@@ -85,7 +85,7 @@ impl From<BindError> for CliError {
     }
 }
 
-/// A listening socket that makes its file again when somebody removes it, and removes it when it is dropped.
+/// A listening socket. It recreates its file if someone removes it, and removes the file on drop.
 #[derive(Debug)]
 pub(crate) struct BoundSocket {
     listener: UnixListener,
@@ -136,11 +136,11 @@ impl BoundSocket {
                 Err(_) => match Self::bind_with(&self.path, self.mode) {
                     Ok(again) => {
                         *self = again;
-                        tracing::info!(socket = %self.path.display(), "the socket was removed, and is made again");
+                        tracing::info!(socket = %self.path.display(), "the socket was removed; created it again");
                     }
                     Err(error) => tracing::error!(
                         error = causes(&error),
-                        "the socket was removed, and cannot be made again"
+                        "the socket was removed, and cannot be created again"
                     ),
                 },
             }
@@ -154,7 +154,7 @@ impl BoundSocket {
 
 impl Drop for BoundSocket {
     fn drop(&mut self) {
-        // Nothing depends on it: a stale socket is replaced at the next start.
+        // Failure is harmless: the next start replaces a stale socket.
         if self.is_in_place() {
             let _ = std::fs::remove_file(&self.path);
         }

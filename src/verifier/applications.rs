@@ -1,4 +1,4 @@
-//! What applications' servers call. Errors are in the form of OAuth 2.0.
+//! The endpoints for applications' servers. Errors use the OAuth 2.0 format.
 
 use http::header::{
     ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_ORIGIN, ALLOW, PRAGMA, WWW_AUTHENTICATE,
@@ -101,7 +101,7 @@ async fn verification(call: &Call) -> Result<Value> {
     Ok(json!({ "verificationURL": invitation.url, "sub": invitation.user.id }))
 }
 
-/// Takes the form and the JSON of FreeRADIUS's `rest` module. That reads 204 as yes and 401 as no.
+/// Accepts the form or the JSON from FreeRADIUS's `rest` module, which treats 204 as yes and 401 as no.
 async fn radius(call: &Call, form: &Form) -> Result<Reply> {
     let app = oidc::caller_with_secret(call.settings(), call.header("authorization"))?;
     let json: Value = call.json().unwrap_or_default();

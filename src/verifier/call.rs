@@ -12,7 +12,7 @@ use super::state::Turn;
 use crate::service::http::{Reply, cookies, with};
 
 pub(super) const SESSION: &str = "dta-session";
-/// A random end follows, so that tabs which get their first mark at once do not overwrite each other's.
+/// A random suffix follows, so tabs that get their first mark at the same time do not overwrite each other's.
 pub(super) const MARK: &str = "dta-browser-";
 const MOST_MARKS: usize = 32;
 
@@ -64,7 +64,7 @@ impl Call {
         }
     }
 
-    /// Sets a cookie until the browser closes; without a value, deletes it.
+    /// Sets a cookie that lasts until the browser closes. Without a value, deletes it.
     pub(super) fn set_cookie(&self, reply: Reply, name: &str, value: Option<&Secret>) -> Reply {
         let (prefix, secure) = self.cookie_rules();
         let value = value.map_or("; Max-Age=0", |value| &value.0);
@@ -75,7 +75,7 @@ impl Call {
         )
     }
 
-    /// Safari keeps no secure cookie of `http://localhost`.
+    /// Safari does not store secure cookies for `http://localhost`.
     fn cookie_rules(&self) -> (&'static str, &'static str) {
         if self.settings().page.is_https() {
             ("__Host-", "; Secure")

@@ -17,7 +17,7 @@ use crate::request::failure;
 use crate::service::config::{ConfigError, Loopback, UpTo, load};
 use crate::term::{CliResult, failed};
 
-/// A person waits for each call to a D-TA, or a start does.
+/// Short, because a user or the start-up waits for each call to a D-TA.
 const CALL_WITHIN: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Deserialize)]
@@ -67,7 +67,7 @@ enum Permits {
 }
 
 impl Config {
-    /// Paths count from the file's directory.
+    /// Paths are relative to the file's directory.
     pub(crate) fn read(path: &Path) -> Result<Self, ConfigError> {
         let mut config: Self = load(path)?;
         let always = [
@@ -105,13 +105,13 @@ impl Config {
             .chain(&self.stock_server_share)
     }
 
-    /// RS256 is needed by OpenID Connect itself, any other algorithm by the application that names it.
+    /// OpenID Connect itself requires RS256. Another algorithm is required only if an application uses it.
     pub(crate) fn id_tokens(&self) -> CliResult<IdTokenKeys> {
-        let remedy = Some("`dta app new-key --out FILE` makes one; with --es256, one for ES256");
+        let remedy = Some("create one with `dta app new-key --out FILE`; add --es256 for ES256");
         let read = |path: &PathBuf| {
             IdTokenKey::from_pem(read_secret(path)?.as_bytes()).ok_or_else(|| {
                 failed(format!(
-                    "{} is no RSA key of 2,048 bits or more, and no P-256 key in PKCS#8",
+                    "{} is neither an RSA key of at least 2,048 bits nor a P-256 key in PKCS#8",
                     path.display()
                 ))
                 .with_remedy(remedy)
@@ -172,7 +172,7 @@ impl Config {
             .filter(|_| self.stock_clients)
     }
 
-    /// The D-TAs of a `customer.toml`, the server share that fits them, and a key derived from the customer's signing key.
+    /// The D-TAs in a `customer.toml`, the matching server share, and a key derived from the customer's signing key.
     fn authorities(
         &self,
         (customer, share): (&PathBuf, &PathBuf),
@@ -185,7 +185,7 @@ impl Config {
             config
                 .key
                 .as_ref()
-                .ok_or_else(|| mistake("it names no `key_file`"))?
+                .ok_or_else(|| mistake("`key_file` is not set"))?
                 .to_pem()
                 .map_err(failed)?
                 .as_bytes(),
@@ -196,7 +196,7 @@ impl Config {
             .map(|dta| match Vec::from_iter(dta.keys.values())[..] {
                 [only] if only.suite == suite => Ok((dta.name.clone(), only.commitment)),
                 _ => Err(mistake(&format!(
-                    "it must pin exactly one key of D-TA {}, of suite {suite}",
+                    "pin exactly one key of D-TA {}, with suite {suite}",
                     dta.name
                 ))),
             })
@@ -214,7 +214,7 @@ impl Config {
                     share.display()
                 ))
                 .with_remedy(Some(
-                    "`dta request server-share --config FILE --out FILE` fetches it",
+                    "fetch it with `dta request server-share --config FILE --out FILE`",
                 ))
             })?;
         config.seen_dir = self.state_dir.join("seen");
@@ -224,7 +224,7 @@ impl Config {
     }
 }
 
-/// A configuration with all that it names. A request keeps the one that it began with.
+/// A configuration with all its files loaded. A request keeps the one that it started with.
 pub(crate) struct Loaded {
     pub(crate) config: Config,
     pub(super) settings: Settings,
@@ -268,7 +268,7 @@ impl Loaded {
         })
     }
 
-    /// Each master key with the way to its D-TAs.
+    /// Each master key, with the client for its D-TAs.
     pub(super) fn masters(&self) -> Vec<(&Master, &Client)> {
         [(&self.settings.master, &self.client)]
             .into_iter()
@@ -280,7 +280,7 @@ impl Loaded {
 fn read_secret(path: &Path) -> CliResult<base::text::Text> {
     if path.metadata().is_ok_and(|file| file.mode() & 0o007 != 0) {
         return Err(failed(format!(
-            "everybody on this machine can read {}",
+            "every user on this machine can read {}",
             path.display()
         ))
         .with_remedy(Some("chmod 600 the file")));

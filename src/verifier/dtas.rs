@@ -1,4 +1,5 @@
-//! What the verifier asks of the D-TAs: revocations both ways, permits ahead of time, and a new device's shares.
+//! The verifier's calls to the D-TAs: syncing revocations both ways, and fetching permits ahead of time and a new
+//! device's shares.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -44,8 +45,8 @@ impl Turn {
             .filter(|(dta, now)| before.get(*dta).map(Option::is_some) != Some(now.is_some()))
         {
             match trouble {
-                Some(error) => tracing::warn!(dta, error, "a D-TA does not answer"),
-                None => tracing::info!(dta, "a D-TA answers"),
+                Some(error) => tracing::warn!(dta, error, "a D-TA is not answering"),
+                None => tracing::info!(dta, "a D-TA is answering"),
             }
         }
         *before = troubles;
@@ -55,7 +56,7 @@ impl Turn {
         Ok(())
     }
 
-    /// Tells the D-TAs of the revocations that one of them has not confirmed.
+    /// Sends the D-TAs every revocation that any of them has not confirmed.
     pub(super) async fn pay_revocations(&self) -> Result<()> {
         for (master, client) in self.loaded.masters() {
             let owed = self.on_store(|login| login.owed(&master.id)).await?;
@@ -76,7 +77,7 @@ impl Turn {
         Ok(())
     }
 
-    /// Fetches what is lacking, for as many days as every D-TA allows. The nearest day comes first.
+    /// Fetches missing permits for as many days as every D-TA allows, nearest day first.
     pub(super) async fn stock_up_permits(&self) -> Result<()> {
         if self.loaded.settings.master.permits == PermitPolicy::NotRequired {
             return Ok(());
@@ -104,7 +105,7 @@ impl Turn {
         Ok(())
     }
 
-    /// Today's permit of a device that may log in; `None` where permits are off.
+    /// Today's permit for a device that may log in. `None` if permits are off.
     pub(super) async fn permit(&self, device: &DeviceName) -> Result<Option<Permit>> {
         let (day, mut permit) = self
             .decide(|login| Ok((login.today(), login.permit(device, login.today())?)))
@@ -127,7 +128,7 @@ impl Turn {
     pub(super) async fn enrol(&self, order: &Enrol) -> Result<Vec<SealedShare>> {
         let claim =
             |login: &login::Login<'_>| login.enrol(&order.code, &order.device, &order.label);
-        // Claimed only afterwards: a D-TA that is away must not wear the invitation out.
+        // The real claim comes afterwards, so an unreachable D-TA does not use up the invitation's attempts.
         self.decide(|login| login.on_trial(|| claim(login))).await?;
         let identity = IdentityHex::from_bytes(*order.device.identity().as_bytes());
         let shares = self
@@ -201,7 +202,7 @@ async fn revoke_at(client: &Client, dta: &str, owed: &[String]) -> usize {
             tracing::warn!(
                 error = causes(&error),
                 owed = owed.len() - done,
-                "revocations stay owed"
+                "revocations are still unconfirmed"
             );
             return done;
         }
@@ -210,6 +211,6 @@ async fn revoke_at(client: &Client, dta: &str, owed: &[String]) -> usize {
 }
 
 pub(super) fn away(error: ClientError) -> Error {
-    tracing::warn!(error = causes(&error), "a D-TA did not give what was asked");
+    tracing::warn!(error = causes(&error), "a request to a D-TA failed");
     Refusal::Unavailable.into()
 }

@@ -14,7 +14,7 @@ use super::state::Turn;
 const SENT_WITHIN: Duration = Duration::from_secs(30);
 
 impl Turn {
-    /// Whether the command took it. Without a command nothing is sent.
+    /// Returns whether the command accepted the mail. Without a command, nothing is sent.
     pub(super) async fn send(&self, mail: &Mail) -> bool {
         let config = &self.loaded.config;
         let Some((program, arguments)) = config.mail_command.split_first() else {
@@ -36,7 +36,7 @@ impl Turn {
             .with_label_values(&[if sent.is_ok() { "sent" } else { "failed" }])
             .inc();
         sent.inspect_err(
-            |error| tracing::error!(%error, program, "`mail_command` did not take a mail"),
+            |error| tracing::error!(%error, program, "`mail_command` did not accept a mail"),
         )
         .is_ok()
     }
@@ -50,7 +50,7 @@ impl Turn {
     }
 }
 
-/// Its output is dropped, since it may repeat the mail and so the invitation.
+/// Discards the command's output, since it may echo the mail and thus the invitation.
 async fn hand_over(program: &str, arguments: &[String], message: Secret) -> io::Result<()> {
     let mut child = Command::new(program)
         .args(arguments)

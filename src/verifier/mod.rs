@@ -1,7 +1,7 @@
 //! The process `dta verifier`: the private side of the login service.
 //!
-//! It holds the server share, the keys that sign ID tokens, and `login.db`. Portals and operators reach it over Unix sockets. The crate
-//! `login` decides; this is the shell that speaks HTTP, calls the D-TAs and sends mail.
+//! It holds the server share, the keys that sign ID tokens, and `login.db`. Portals and operators reach it over Unix
+//! sockets. The crate `login` makes the decisions. This module speaks HTTP, calls the D-TAs and sends mail.
 
 mod applications;
 mod call;
@@ -40,7 +40,7 @@ use crate::service::unix::{AllowedUsers, BoundSocket};
 use crate::term::{CliResult, failed};
 
 const CHORES_EVERY: Duration = Duration::from_secs(60);
-/// While no D-TA has answered yet. Also the least time between two rounds.
+/// The interval until a D-TA first answers. Also the minimum time between two rounds.
 const CHORES_SOON: Duration = Duration::from_secs(1);
 const DRAIN_WITHIN: Duration = Duration::from_secs(20);
 
@@ -127,7 +127,7 @@ async fn accept<F: Future<Output = ()> + Send + 'static>(
     }
     drop(socket);
     if timeout(DRAIN_WITHIN, open.join_all()).await.is_err() {
-        tracing::warn!("some requests did not finish in time and are cut off");
+        tracing::warn!("cut off requests that did not finish in time");
     }
 }
 
@@ -139,7 +139,7 @@ async fn serve_portal(verifier: Arc<Verifier>, stream: UnixStream) {
             })
             .await
         }
-        Err(error) => tracing::warn!(%error, "a portal is turned away; see `portal_users`"),
+        Err(error) => tracing::warn!(%error, "refused a portal; see `portal_users`"),
     }
 }
 
@@ -183,7 +183,7 @@ async fn answer(verifier: &Arc<Verifier>, head: Parts, body: Bytes) -> Reply {
     answer.unwrap_or_else(|error| refusal_reply(error.refusal()))
 }
 
-/// Each has its own loop, so that a long list of permits delays no revocation.
+/// Each chore has its own loop, so a long list of permits does not delay revocations.
 #[derive(Clone, Copy)]
 enum Chore {
     Revocations,
@@ -196,7 +196,7 @@ impl Chore {
         loop {
             let turn = verifier.turn("d-ta");
             let is_known = || verifier.knows_revocations.load(Ordering::Relaxed);
-            // Each step logs its own failure, and is done again in the next round.
+            // Each step logs its own failure, and is retried in the next round.
             let _ = match self {
                 Self::Revocations => turn
                     .pay_revocations()

@@ -1,4 +1,5 @@
-//! The operator socket: an [`Order`] as JSON by POST. Status 200 brings its result, 409 a mistake and 500 a failure, as text.
+//! The operator socket: accepts an [`Order`] as JSON by POST. Status 200 carries the result. Status 409 carries a
+//! mistake and 500 a failure, both as text.
 
 use login::devices::Device;
 use login::invitations::Invitation;
@@ -12,18 +13,18 @@ use crate::service::http::{Reply, json_reply, reply};
 
 /// Room for the longest list of users.
 pub(crate) const LONGEST_ORDER: usize = 64 << 20;
-/// After so many failures in a row the remaining invitations are printed.
+/// After this many failures in a row, the remaining invitations are printed instead.
 const MAIL_PATIENCE: u32 = 3;
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub(crate) enum Order {
-    /// Gives a [`super::Status`].
+    /// Returns a [`super::Status`].
     Status,
     Reload,
-    /// Gives the bytes of `login.db`.
+    /// Returns the bytes of `login.db`.
     Backup,
-    /// These give [`Owner`]s: everybody, or those concerned with the devices concerned.
+    /// These return [`Owner`]s: all users, or the affected users with their affected devices.
     List,
     Show(String),
     Change(Person),
@@ -39,7 +40,7 @@ pub(crate) enum Order {
         to: Seconds,
         dry_run: bool,
     },
-    /// These give an [`Outcome`].
+    /// These return an [`Outcome`].
     Add(Person, Delivery),
     Invite(String, Delivery),
     Import {
@@ -48,7 +49,7 @@ pub(crate) enum Order {
         force: bool,
         dry_run: bool,
     },
-    /// Gives [`login::Event`]s.
+    /// Returns [`login::Event`]s.
     Events {
         name: Option<String>,
         most: u32,
@@ -80,7 +81,7 @@ pub(crate) struct Invited {
     pub(crate) name: String,
     pub(crate) email: Option<String>,
     pub(crate) expires: Seconds,
-    /// `None` if it went by mail.
+    /// `None` if the invitation was mailed.
     pub(crate) url: Option<Secret>,
     pub(crate) mail_failed: bool,
 }
@@ -89,7 +90,7 @@ pub(super) async fn answer(turn: &Turn, body: &[u8]) -> Reply {
     let done = match serde_json::from_slice(body) {
         Ok(order) => carry_out(turn, order).await,
         Err(_) => Err(Error::Broken(
-            "the verifier does not know this order; restart it after an upgrade".to_owned(),
+            "the verifier does not recognise this command; restart it after an upgrade".to_owned(),
         )),
     };
     done.unwrap_or_else(|error| {
@@ -164,7 +165,7 @@ async fn carry_out(turn: &Turn, order: Order) -> Result<Reply> {
                 .on_store(|login| {
                     login.atomically(|| match login.find_user(&person.name)? {
                         Some(user) => Err(Error::Mistake(format!(
-                            "{} exists already; `dta user invite` makes a new invitation",
+                            "{} already exists; use `dta user invite` for a new invitation",
                             user.name
                         ))),
                         None => login.invite(login.save(&person)?, delivery.life),
@@ -230,7 +231,7 @@ fn owner(login: &Login<'_>, user: User) -> Result<Owner> {
     })
 }
 
-/// Does `work` on a user who exists, and shows the result.
+/// Runs `work` on an existing user, and returns the result.
 async fn change(
     turn: &Turn,
     name: &str,
@@ -244,7 +245,7 @@ async fn change(
         .await)
 }
 
-/// Each of `wanted` is a label, or the beginning of an identity. None means all.
+/// Each entry of `wanted` is a label or an identity prefix. An empty list means all devices.
 fn revoke(login: &Login<'_>, name: &str, wanted: &[String], lost: bool) -> Result<()> {
     let all = login.devices(&login.named(name)?.id)?;
     let find = |text: &String| match Vec::from_iter(all.iter().filter(|one| {
@@ -254,7 +255,7 @@ fn revoke(login: &Login<'_>, name: &str, wanted: &[String], lost: bool) -> Resul
     {
         [one] => Ok(one),
         ref found => Err(Error::Mistake(format!(
-            "{} devices of {name} are called {text:?}; `dta user show` has their ids",
+            "{} devices of {name} match {text:?}; `dta user show` lists their ids",
             found.len()
         ))),
     };

@@ -1,4 +1,4 @@
-//! What browsers call: `/authorize` and `/logout`, and the PIN page's `/api`.
+//! The endpoints for browsers: `/authorize`, `/logout`, and the PIN page's `/api`.
 
 use login::api::{Code, Finish};
 use login::mail::Mail;
@@ -23,7 +23,7 @@ struct Said {
 
 pub(super) async fn navigate(call: &Call) -> Result<Reply> {
     let (form, mut browser) = (call.query(), call.browser());
-    // A frame learns nothing of a session, and cannot end one.
+    // A frame learns nothing about a session, and cannot end one.
     if call
         .header("sec-fetch-dest")
         .is_some_and(|into| ["iframe", "frame", "embed", "object"].contains(&into))
@@ -31,7 +31,7 @@ pub(super) async fn navigate(call: &Call) -> Result<Reply> {
         browser.session = None;
     }
     match call.route() {
-        // The cookies do not come with another site's POST. They come with the GET that follows.
+        // Browsers omit the cookies from a cross-site POST, but send them with the GET that follows.
         ("POST", path) => {
             let mut address = call.settings().page.url();
             address.set_path(path);
@@ -71,7 +71,7 @@ pub(super) async fn navigate(call: &Call) -> Result<Reply> {
 }
 
 pub(super) async fn api(call: &Call) -> Result<Reply> {
-    // No other site can send JSON without asking first, and its asking is refused here too.
+    // Another site cannot send JSON without a preflight, and this check refuses the preflight too.
     let is_own = call.is_json()
         && call
             .header("origin")
@@ -177,7 +177,7 @@ async fn finish(call: &Call, finish: &Finish) -> Result<Reply> {
     })
 }
 
-/// After the reply, so that its time does not tell whether the user exists.
+/// Runs after the reply, so timing does not reveal whether the user exists.
 fn mail(call: &Call, Said { name, language, .. }: Said) {
     let turn = call.turn.clone();
     tokio::spawn(async move {

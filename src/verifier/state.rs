@@ -21,7 +21,7 @@ use crate::service::link::Health;
 use crate::service::monitor::{Monitored, Scrape, counter};
 use crate::term::{CliResult, failed};
 
-/// Mail commands that run at once.
+/// Limit on concurrent mail commands.
 const MAILERS: usize = 4;
 
 pub(super) struct Verifier {
@@ -29,13 +29,13 @@ pub(super) struct Verifier {
     loaded: Mutex<Arc<Loaded>>,
     store: tokio::sync::Mutex<Store>,
     reload_failed: AtomicBool,
-    /// `login.db` has failed, and has taken no write since.
+    /// `login.db` has failed, and no write has succeeded since.
     store_failed: AtomicBool,
     /// Whether a D-TA has reported its revocations since startup. Until then `login.db` may be stale.
     pub(super) knows_revocations: AtomicBool,
-    /// Why each D-TA did not answer last time, if it did not.
+    /// The error from each D-TA's last call, if it failed.
     pub(super) dtas: Mutex<BTreeMap<String, Option<String>>>,
-    /// Has the chores done now.
+    /// Triggers the chores immediately.
     pub(super) wake: watch::Sender<()>,
     pub(super) mailers: Semaphore,
     pub(super) logins: IntCounterVec,
@@ -72,10 +72,10 @@ impl Verifier {
             .recursive(true)
             .mode(0o700)
             .create(directory)
-            .map_err(|error| failed(format!("cannot make {}: {error}", directory.display())))?;
+            .map_err(|error| failed(format!("cannot create {}: {error}", directory.display())))?;
         let store = Store::open(directory).map_err(|error| {
             failed(error.to_string()).with_remedy(Some(
-                "check `state_dir`; docs/login.md says how to put a backup back",
+                "check `state_dir`; docs/login.md explains how to restore a backup",
             ))
         })?;
         Ok(Self {
@@ -90,12 +90,12 @@ impl Verifier {
             mailers: Semaphore::new(MAILERS),
             logins: counter(
                 "dta_logins_total",
-                "Answers to a challenge, by how they ended.",
+                "Answers to a challenge, by result.",
                 &["result"],
             ),
             mails: counter(
                 "dta_login_mails_total",
-                "Mails, by whether `mail_command` took them.",
+                "Mails, by whether `mail_command` accepted them.",
                 &["result"],
             ),
         })
@@ -110,17 +110,17 @@ impl Verifier {
         }
     }
 
-    /// Everything but the sockets and `state_dir`. After a mistake the old configuration stays.
+    /// Reloads everything except the sockets and `state_dir`. On error, keeps the old configuration.
     pub(super) fn reload(&self) -> Result<(), String> {
         let read = tokio::task::block_in_place(|| Loaded::read(&self.path))
             .map_err(|error| causes(error.source()));
         self.reload_failed.store(read.is_err(), Ordering::Relaxed);
         *lock(&self.loaded) =
             Arc::new(read.inspect_err(|error| {
-                tracing::error!(error, "the old configuration stays in use")
+                tracing::error!(error, "keeping the old configuration")
             })?);
         self.wake.send_replace(());
-        tracing::info!("the configuration is read again");
+        tracing::info!("reloaded the configuration");
         Ok(())
     }
 
@@ -141,7 +141,7 @@ impl Verifier {
 }
 
 impl Turn {
-    /// Runs `work` alone on `login.db`.
+    /// Runs `work` with exclusive access to `login.db`.
     pub(super) async fn on_store<T>(
         &self,
         work: impl FnOnce(&Login<'_>) -> login::Result<T>,
@@ -153,12 +153,12 @@ impl Turn {
         if let Err(error @ (Error::Database(_) | Error::Broken(_))) = &done
             && !self.verifier.store_failed.swap(true, Ordering::Relaxed)
         {
-            tracing::error!(%error, "nobody can log in while login.db fails");
+            tracing::error!(%error, "login.db is failing, so nobody can log in");
         }
         done
     }
 
-    /// The same for a public request, which must wait until the revocations are known.
+    /// Like `on_store`, for a public request, which must wait until the revocations are known.
     pub(super) async fn decide<T>(
         &self,
         work: impl FnOnce(&Login<'_>) -> login::Result<T>,
@@ -169,7 +169,7 @@ impl Turn {
         self.on_store(work).await
     }
 
-    /// Finds out whether `login.db` is in its place, and after a failure whether it takes writes again.
+    /// Checks that `login.db` is still in place and, after a failure, whether it is writable again.
     pub(super) async fn health(&self) -> Health {
         let had_failed = self.verifier.store_failed.load(Ordering::Relaxed);
         if self
@@ -245,7 +245,7 @@ impl Monitored for Arc<Verifier> {
         if let Some(until) = counts.covered_until {
             scrape.gauge(
                 "dta_login_permits_left_seconds",
-                "For how long every device has its permits.",
+                "How long every device still has permits.",
                 (until - now()).max(0) as f64,
             );
         }

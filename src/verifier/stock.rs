@@ -1,4 +1,5 @@
-//! The calls of MIRACL's browser client. Its project id is an application's id. [`login::stock`] decides.
+//! The endpoints for MIRACL's browser client. Its project id is an application's id. [`login::stock`] makes the
+//! decisions.
 
 use base::Hex;
 use client::{Source, Which};
@@ -21,7 +22,7 @@ const SHARE_PATH: &str = "/registration/share";
 const NO_SHARE: &str = "04\
     2400000008702a0db0bddf647a6366d3243fd6ee18093ee1be6623ef5c1b55b2\
     0000000000000000000000000000000000000000000000000000000000000001";
-/// The client takes no longer PIN.
+/// The longest PIN that the client accepts.
 const MOST_DIGITS: u32 = 6;
 
 pub(super) async fn answer(call: &Call) -> Reply {
@@ -186,7 +187,7 @@ async fn share(call: &Call) -> Result<Value> {
     Ok(json!({ "dvsClientSecret": hex::encode(sum.encode(Encoding::Milagro)) }))
 }
 
-/// The error code by which the client knows what to tell its user.
+/// The error code that tells the client what to show its user.
 fn code(path: &str, refusal: Refusal) -> &'static str {
     let is_out = matches!(
         refusal,

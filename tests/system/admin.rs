@@ -11,12 +11,12 @@ use crate::common::{Dta, write_holder};
 
 const HOLDERS: [&str; 3] = ["ann", "bea", "cleo"];
 
-/// A D-TA, founded and not started, of one unlock holder and an admin set of 2 of ann, bea and cleo.
+/// A D-TA that is founded but not started, with one unlock holder and a 2-of-3 admin set: ann, bea and cleo.
 pub fn founded(name: &str) -> Dta {
     let dta = planned(name);
     let so_pin = dta.hsm.so_pin_path().display().to_string();
     run_ceremony(&dta, &["--so-pin-file", &so_pin]).ok();
-    // Each holder takes their own share away; those of the admin set lie apart from the others.
+    // Each holder takes their own share away. The admin shares are stored apart from the others.
     let manifest = std::fs::read(dta.path("out/manifest.json")).unwrap();
     let manifest: serde_json::Value = serde_json::from_slice(&manifest).unwrap();
     let admin = manifest["manifest"]["admin"]["set_id"].as_str().unwrap();
@@ -35,7 +35,7 @@ pub fn planned(name: &str) -> Dta {
     dta
 }
 
-/// A plan with an admin set of 2 of these, who make keys for it unless they have some.
+/// Writes a plan with an admin set that needs 2 of `admins`. Creates their keys if they have none.
 pub fn write_plan(dta: &Dta, file: &str, admins: &[&str]) {
     let passphrase = Passphrase::from_file(&dta.path("passphrase")).unwrap();
     let mut arguments = ["ceremony", "plan", "--authority", &dta.name, "--m", "1"]
@@ -56,13 +56,13 @@ pub fn write_plan(dta: &Dta, file: &str, admins: &[&str]) {
     std::fs::write(dta.path(file), dta.dta(&arguments).ok()).unwrap();
 }
 
-/// The same for the set that follows the one in force.
+/// Like `write_plan`, for the set that follows the current one.
 pub fn write_next_plan(dta: &Dta, file: &str, admins: &[&str]) {
     write_plan(dta, file, admins);
     follow_the_set_in_force(dta, file);
 }
 
-/// Puts the line `follows` into a plan.
+/// Adds the `follows` line to a plan.
 pub fn follow_the_set_in_force(dta: &Dta, file: &str) {
     let status = admin(dta, "status", &["--json"]).ok();
     let status: serde_json::Value = serde_json::from_str(&status).unwrap();
@@ -177,7 +177,7 @@ fn a_locked_out_user_is_let_in_again_by_the_admin_set_and_the_d_ta_unlocks_as_be
         (&2.into(), &"bea".into())
     );
 
-    // Never over a file, and never with the shares of the set before.
+    // It never overwrites a file, and never accepts shares of the previous set.
     let said = admin(&dta, "reset-pin", &[&flags[..], &words(&people)].concat()).failed(6);
     assert!(said.contains("new-pin exists already"), "{said}");
     let again = ["--out", &dta.arg("admin-3")];
@@ -191,7 +191,7 @@ fn a_locked_out_user_is_let_in_again_by_the_admin_set_and_the_d_ta_unlocks_as_be
         "{said}"
     );
 
-    // Nobody has put the new one in its place, and no try is spent on the one before.
+    // Nobody has installed the new PIN, and no try is spent on the old one.
     crate::common::write_private(&pin_file, &lost);
     let finished = admin(&dta, "finish", &[&["--json"], &words(&people)[..]].concat());
     let finished: serde_json::Value = serde_json::from_str(&finished.ok()).unwrap();
@@ -239,7 +239,7 @@ fn the_set_goes_to_other_holders_by_a_plan() {
         "--out",
         &dta.arg("admin-2"),
     ];
-    // A PIN over ann's new share; one for a copy that nobody makes is not taken for it.
+    // A PIN protects ann's new share. A PIN for a copy that nobody makes is not used in its place.
     let pin = dta.arg("ann.pin");
     crate::common::write_private(&dta.path("ann.pin"), "4821907");
     let renewed = |pin_file: &str| {
@@ -283,7 +283,7 @@ fn the_set_goes_to_other_holders_by_a_plan() {
 fn a_plan_for_the_next_admin_set_needs_its_approvers_and_is_good_for_one_set() {
     let dta = founded("signed");
     let people = with_shares(&dta, &["ann", "bea"], "admin-1");
-    // The same holders again, by a plan that two approve.
+    // The same holders again, with a plan that two people approve.
     write_plan(&dta, "next.toml", &HOLDERS);
     let mut approvers = String::from("\n[approval]\nm = 2\n");
     let passphrase = Passphrase::from_file(&dta.path("passphrase")).unwrap();
@@ -318,7 +318,7 @@ fn a_plan_for_the_next_admin_set_needs_its_approvers_and_is_good_for_one_set() {
         admin(&dta, "renew", &[&flags[..], &words(&people)].concat())
     };
 
-    // Of another moment: the line `follows` is missing.
+    // The plan is not tied to the current set: the `follows` line is missing.
     let approvals = ["xena", "yves"].map(approve);
     let said = renew(&approvals).failed(6);
     assert!(
@@ -360,13 +360,13 @@ fn a_plan_for_the_next_admin_set_needs_its_approvers_and_is_good_for_one_set() {
     let entry = &used(&dta)[0];
     assert_eq!(entry["approved_by"], serde_json::json!(["xena", "yves"]));
     assert!(entry["plan"].is_string(), "{entry}");
-    // It was good for one set.
+    // The approved plan was valid for one set only.
     let said = renew(&approvals).failed(6);
     assert!(
         said.contains("the plan does not follow the admin set in force"),
         "{said}"
     );
-    // And founds nothing.
+    // It cannot found a D-TA either.
     let mut found = dta.ceremony_arguments();
     found[2] = plan.clone();
     let said = dta.dta(&found).failed(4);
@@ -404,7 +404,7 @@ fn a_reshare_to_people_who_have_the_so_pin_is_refused_by_check_and_by_the_author
     write("one.toml", &["ann", "zoe"]);
     let (both, one) = (dta.arg("both.toml"), dta.arg("one.toml"));
 
-    // The plan alone does not know the admin set.
+    // Checking the plan alone does not consult the admin set.
     dta.dta(&["ceremony", "check", &both]).ok();
     let wanted = "2 of the planned unlock holders are in admin set 1, which has the SO PIN: with M = 2 here and M = 2 there they \
                   open both alone; nobody may";
@@ -498,7 +498,7 @@ fn a_renewed_share_is_made_on_paper_and_renews_the_set_again() {
     });
     assert_eq!(written("-1-1.share"), None);
 
-    // ann comes with the scan in place of her old share.
+    // ann brings the scan instead of her old share.
     people[1] = scan;
     people.splice(6.., with_shares(&dta, &["bea"], "admin-2"));
     admin(

@@ -15,10 +15,10 @@ use crate::reshare_faults::{Dice, long, moments};
 
 const PEOPLE: [&str; 2] = ["ann", "bea"];
 
-/// What a use changes, and what a new beginning puts back.
+/// The directories that a use changes, and that each fresh start restores.
 const CHANGING: [&str; 4] = ["state", "anchor", "admin-1", "tokens"];
 
-/// A D-TA with an admin set, which begins anew for every use that is broken.
+/// A D-TA with an admin set, which is reset before every interrupted use.
 struct Office {
     dta: Dta,
     hsm: FaultyHsm,
@@ -27,7 +27,7 @@ struct Office {
     dice: Dice,
 }
 
-/// What became of a use.
+/// The outcome of a use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Became {
     NotDone,
@@ -60,7 +60,7 @@ impl Office {
         }
     }
 
-    /// Everything is as it was after the founding.
+    /// Restores everything to its state after the founding.
     fn begin_anew(&mut self) {
         self.dta.hsm.stop();
         for part in CHANGING {
@@ -121,7 +121,7 @@ impl Office {
         (status["number"].as_u64().unwrap(), settled)
     }
 
-    /// Checks the state after an interrupted use: finishes it, then uses the set in force once more.
+    /// Checks the state after an interrupted use: finishes it, then uses the current set once more.
     fn aftermath(&mut self, ran: &Ran, what: &str) -> Became {
         let what = format!("{what}: {ran:?}");
         let said = ran.stderr.split_whitespace().collect::<Vec<_>>().join(" ");
@@ -160,7 +160,7 @@ impl Office {
         became
     }
 
-    /// Ends what was interrupted, not without one more interruption.
+    /// Finishes the interrupted use, interrupting it once more on the way.
     fn finish(&mut self, what: &str) {
         let finish = self.line("finish", &["admin-1", "admin-2"], &[]);
         let at = usize::try_from(1 + self.dice.below(80)).unwrap();
@@ -170,7 +170,7 @@ impl Office {
         assert_eq!(self.status(), (2, true), "{what}: {interrupted:?}");
     }
 
-    /// The token has the user PIN of before or the new one, which is in its file.
+    /// The token has either the old user PIN, or the new one that is saved in its file.
     fn assert_somebody_has_the_user_pin(&mut self, became: Became, what: &str) {
         let new = std::fs::read_to_string(self.dta.path("new-pin")).ok();
         if became == Became::Done {
@@ -196,7 +196,7 @@ impl Office {
     }
 }
 
-/// Breaks a use at each of these moments; `is_reset`: the user PIN is set as well.
+/// Interrupts a use at each of these points. With `is_reset`, the use also sets the user PIN.
 fn break_at(
     office: &mut Office,
     (moments, of): (&[usize], &str),
@@ -218,7 +218,7 @@ fn break_at(
     let [not_done, finished, done] = [Became::NotDone, Became::Finished, Became::Done].map(count);
     println!("{not_done} times not done, {finished} times finished, {done} times done");
     assert!(not_done > 0, "{became:?}");
-    // A disk that is full at a few writes only leaves it unfinished.
+    // Only a few of the writes leave the use unfinished when the disk fills up.
     assert!(finished > 0 || !long(), "{became:?}");
     office.unlocks();
 }
@@ -269,7 +269,7 @@ fn fill_the_disk_at_any_write(
     break_at(office, (&moments(writes), &of), is_reset, full);
 }
 
-/// The disk with the state directory, the new shares and the new PIN fills up; the token is no part of it.
+/// Fills up the disk with the state directory, the new shares and the new PIN. The token is not affected.
 fn environment(library: &Path, count: &Path, office: &Office) -> [(&'static str, String); 3] {
     let text = |path: &Path| path.display().to_string();
     [

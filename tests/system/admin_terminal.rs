@@ -1,11 +1,11 @@
-//! The admin set at the terminal: the golden screens, and what breaking off leaves.
+//! The admin set at the terminal: the golden screens, and the state after an abort.
 
 use crate::admin::{admin, founded, mode, share_of, with_shares, words, write_next_plan};
 use crate::common::golden::golden;
 use crate::common::pty::{Pty, assert_plain};
 use crate::common::{Dta, PASSPHRASE};
 
-/// What clears the screen and what can be scrolled back to.
+/// The escape sequence that clears the screen and the scrollback.
 const CLEARED: &str = "\u{1b}[H\u{1b}[2J\u{1b}[3J";
 
 #[test]
@@ -13,7 +13,7 @@ fn a_reset_of_the_user_pin_at_the_terminal_shows_the_golden_screens() {
     let dta = founded("golden");
     let words = ["reset-pin", "--user-pin-out", "new-pin", "--out", "admin-2"];
     let mut terminal = at_the_terminal(&dta, &words);
-    // A share of the set twice counts once, and costs nobody the ceremony.
+    // A share presented twice counts once, and does not abort the ceremony.
     come_with_shares(&mut terminal, &dta, &["ann", "ann", "bea"], "admin-1");
     for prompt in ["PIN: ", "PIN: ", "Key file:"] {
         terminal.answer("Press Enter when you have left", "");
@@ -45,7 +45,7 @@ fn a_renewal_for_another_holder_and_its_end_on_an_older_disk_show_the_golden_scr
     terminal.answer("PIN: ", "");
     golden("renew.txt", &shown(&words, terminal));
 
-    // A copy of the disk from before is put back: it does not know which set the HSM follows.
+    // Restore an older copy of the disk. It does not record which set the HSM follows.
     for (name, bytes) in disk.iter().zip(before) {
         let path = dta.path("state").join(name);
         match bytes {
@@ -87,7 +87,7 @@ fn a_so_pin_that_was_put_together_and_no_set_dealt_is_still_in_force_and_to_be_r
         assert_eq!(settled(&dta), (serial.clone(), 1));
     };
 
-    // For people who are not here: their shares are written, and nobody opens one.
+    // For absent holders, the shares are written but nobody opens them.
     write_next_plan(&dta, "strangers.toml", &["xena", "yves", "zoe"]);
     let (plan, out) = (dta.arg("strangers.toml"), dta.arg("admin-2"));
     let flags = ["--plan", &plan, "--out", &out];
@@ -98,7 +98,7 @@ fn a_so_pin_that_was_put_together_and_no_set_dealt_is_still_in_force_and_to_be_r
     );
     assert_eq!(std::fs::read_dir(&out).unwrap().count(), 0);
 
-    // Of a use for something else, broken off at the first question of the deal.
+    // A use for another purpose, aborted at the first question of the deal.
     let reset = ["reset-pin", "--user-pin-out", "new-pin", "--out", "admin-2"];
     let mut terminal = at_the_terminal(&dta, &reset);
     come_with_shares(&mut terminal, &dta, &["ann", "bea"], "admin-1");
@@ -120,7 +120,7 @@ fn a_so_pin_that_was_put_together_and_no_set_dealt_is_still_in_force_and_to_be_r
     assert_eq!(settled(&dta), (serial, 2));
 }
 
-/// The one HSM of a D-TA, and the number of the admin set that it follows.
+/// A D-TA's only HSM, and the number of the admin set that it follows.
 #[track_caller]
 fn settled(dta: &Dta) -> (String, u64) {
     let status = admin(dta, "status", &["--json"]).ok();
@@ -143,13 +143,13 @@ fn at_the_terminal(dta: &Dta, words: &[&str]) -> Pty {
     dta.on_terminal("xterm", &arguments)
 }
 
-/// The command and what its screen showed, once it has ended well: plain, and without a passphrase.
+/// The command and its screen output after it succeeds, as plain text without a passphrase.
 #[track_caller]
 fn shown(words: &[&str], terminal: Pty) -> String {
     let screen = terminal.end();
     assert_eq!(screen.code, 0, "{}", screen.stdout);
     assert!(!screen.stdout.contains(PASSPHRASE), "{}", screen.stdout);
-    // What a person types behind a question may be as long as a file name is.
+    // What a person types after a prompt can be as long as a file name.
     let plain = screen.stdout.replace(CLEARED, "");
     let said = plain.lines().filter(|line| !line.starts_with("Share file"));
     assert_plain(&said.collect::<Vec<_>>().join("\n"));
@@ -175,7 +175,7 @@ fn come_with_shares(terminal: &mut Pty, dta: &Dta, holders: &[&str], directory: 
         );
         terminal.answer("Key file:", &format!("{holder}.holder"));
         terminal.answer("Passphrase for", PASSPHRASE);
-        // The screen is cleared for the next one when another share was accepted.
+        // After a new share is accepted, the screen is cleared for the next holder.
         if at + 1 < holders.len() && !holders[..at].contains(holder) {
             terminal.answer("Press Enter when you have left", "");
         }

@@ -1,5 +1,5 @@
-//! `dta answer`: a holder answers only what they were told of. The test of `docs/ceremony.md` answers a drill, a reshare and a
-//! removal with it.
+//! `dta answer`: a holder answers only requests that they were told about. The test of `docs/ceremony.md` uses it for a
+//! drill, a reshare and a removal.
 
 use crate::common::pty::{Place, Pty};
 use crate::common::{Dta, PASSPHRASE};
@@ -38,7 +38,7 @@ fn line(dta: &Dta, more: &[&str]) -> Vec<String> {
 #[test]
 fn a_missing_or_other_purpose_is_refused_before_a_key_is_opened() {
     let dta = asking("told");
-    // No passphrase is given, so opening the key would fail in other words.
+    // No passphrase is given, so opening the key would fail with a different message.
     for (more, code, wanted) in [
         (&[][..], 2, "pass --purpose"),
         (

@@ -10,7 +10,7 @@ use crate::audit_report::Node;
 use crate::common::process::{Ran, dta};
 use crate::common::{copy_directory, write_private};
 
-/// A log, its key, a proof, a log key, a witness; and one file of each kind that is none of these.
+/// A log, its key, a proof, a log key and a witness, plus one bad file of each kind.
 struct Desk(tempfile::TempDir);
 
 impl Desk {
@@ -39,7 +39,7 @@ impl Desk {
         self.0.path().join(name)
     }
 
-    /// Runs `dta audit` here; one that waits for ever ends with 124.
+    /// Runs `dta audit` here. A command that hangs exits with 124.
     fn audit(&self, arguments: &str) -> Ran {
         let mut command = Command::new("timeout");
         command.arg("60").arg(dta()).arg("audit");
@@ -50,7 +50,7 @@ impl Desk {
         command.output().unwrap().into()
     }
 
-    /// Makes the files that are none: name, and a word of what is said of each.
+    /// Creates the bad files. Returns each name with a word from its expected error.
     fn make_bad(&self) -> [(&'static str, &'static str); 6] {
         std::fs::create_dir(self.path("a-directory")).unwrap();
         write_private(&self.path("an-empty-one"), "");
@@ -119,7 +119,7 @@ fn a_file_that_is_not_what_it_should_be_is_named_at_once_and_the_log_is_not_blam
             assert!(!desk.path("out").exists(), "{command} {name}");
         }
     }
-    // What a witness is to sign is judged itself, and refused.
+    // A witness checks the file that it is asked to sign, and refuses it.
     for (name, code) in [
         ("an-empty-one", 4),
         ("bytes", 4),

@@ -1,4 +1,4 @@
-//! What the audit log says of a day's work, and that it cannot be cut.
+//! What the audit log records about a day's work, and that it cannot be truncated.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

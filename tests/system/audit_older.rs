@@ -18,7 +18,8 @@ use crate::common::write_private;
 
 const IDENTITY: &str = "5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e";
 
-/// A log of three entries, the last of them a client share, with the checkpoint over two, and the latest beside it.
+/// A log of three entries, ending in a client share. Its checkpoint covers two entries, and the latest checkpoint is
+/// saved beside it.
 struct PutBack(TempDir);
 
 impl PutBack {
@@ -71,7 +72,7 @@ impl PutBack {
         std::fs::copy(self.path(checkpoint), self.path("audit/checkpoint")).unwrap();
     }
 
-    /// `dta audit WHAT`, with log and key; a name that begins with `@` is that of a file here.
+    /// `dta audit WHAT`, with log and key. A name that begins with `@` refers to a file in this directory.
     fn arguments(&self, what: &[&str]) -> Vec<OsString> {
         let common = ["--log", "@audit", "--vkey", "@vkey"];
         let head = ["audit", what[0]];

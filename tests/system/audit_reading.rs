@@ -1,4 +1,4 @@
-//! What an auditor reads: filtered, followed, exported, searched for an identity.
+//! Reading the log as an auditor: filtering, following, exporting, and searching for an identity.
 
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::net::UnixStream;
@@ -11,7 +11,7 @@ use crate::common::process::{Ran, dta as dta_binary};
 use crate::common::{Dta, write_private};
 use crate::requests::day;
 
-/// A D-TA that issued and refused something, stopped.
+/// A stopped D-TA that has issued and refused some requests.
 fn with_a_past(name: &str) -> (Dta, Customer, String) {
     let mut dta = Dta::unlocked(name);
     let customer = Customer::of(&[&dta], "acme");
@@ -126,7 +126,7 @@ fn with_the_verifier_key_nothing_is_shown_before_all_of_it_is_verified() {
     );
     assert_eq!(verified.ok(), plain.ok());
 
-    // One byte of the last entry: without the key all before it is shown, with the key nothing is.
+    // Change one byte of the last entry. Without the key, all earlier entries are shown. With the key, nothing is.
     let journal = dta.path("state/audit/journal");
     let mut bytes = std::fs::read(&journal).unwrap();
     let last = bytes.len() - 20;
@@ -185,7 +185,7 @@ fn what_was_signed_is_exported_whole_and_nothing_else_is() {
         .unwrap();
     assert!(refused.contains(",client-share,suspended,"), "{refused}");
 
-    // One byte of an entry: nothing is exported of such a log.
+    // Change one byte of an entry. Nothing is exported from such a log.
     let journal = dta.path("state/audit/journal");
     let mut bytes = std::fs::read(&journal).unwrap();
     let at = bytes
@@ -207,7 +207,7 @@ fn what_was_signed_is_exported_whole_and_nothing_else_is() {
     );
 }
 
-/// What the authority answers to who asks for the log key.
+/// The authority's reply to a request for the log key.
 fn asked_on_the_socket(dta: &Dta) -> String {
     let recipient = wire::sealed::RecipientKey::from_bytes(&[7; 32]).public();
     let mut stream = UnixStream::connect(dta.path("operator.sock")).unwrap();
@@ -250,7 +250,7 @@ fn who_has_the_log_key_finds_an_identity_in_the_log_and_nobody_else_does() {
     let secret = secret["key"].as_str().unwrap().to_owned();
     let said = ask("searched").failed(6);
     assert!(said.contains("exists already"), "{said}");
-    // On the socket it goes sealed.
+    // The key crosses the socket sealed.
     let reply = asked_on_the_socket(&dta);
     assert!(reply.contains("\"ciphertext\""), "{reply}");
     assert!(!reply.contains(&secret), "{reply}");
@@ -287,7 +287,7 @@ fn who_has_the_log_key_finds_an_identity_in_the_log_and_nobody_else_does() {
     assert_eq!(said["found"], serde_json::json!({}));
     assert_eq!(said["revoked"], serde_json::json!({}));
 
-    // Under another key every identity is missing, which is no answer: it is refused, as another log's key is.
+    // Under the wrong key every identity would seem absent, so the key is refused, like another log's key.
     let text = std::fs::read_to_string(&key).unwrap();
     write_private(
         &dta.path("wrong.logkey"),

@@ -1,4 +1,5 @@
-//! The page of a period: what it says, that it is well formed, and that a real browser shows it (`make test-long`).
+//! The report page for a period: its content, that it is well formed, and that a real browser shows it (`make
+//! test-long`).
 
 use std::path::Path;
 use std::process::Command;
@@ -18,7 +19,7 @@ fn report(dta: &Dta, log: &str, out: &str, more: &[&str]) -> Ran {
     dta.dta(&[&common, more].concat())
 }
 
-/// Reads the page as XML, which a browser does not demand: no tag is open, no text is markup.
+/// Parses the page as XML, which is stricter than a browser: every tag is closed and all text is escaped.
 fn assert_well_formed(page: &Path) {
     let script = "import sys, xml.etree.ElementTree as e; r = e.parse(sys.argv[1]).getroot(); print(len(list(r.iter())))";
     let read = Command::new("/usr/bin/python3")
@@ -100,7 +101,7 @@ fn the_page_of_a_period_says_what_happened_and_whether_the_log_verifies() {
     .failed(2);
     assert!(said.contains("a report is of 1 to 366 days"), "{said}");
 
-    // A log that does not verify has a page, too: it says so, and so does the exit code.
+    // A log that does not verify gets a page too. Both the page and the exit code report the failure.
     copy_directory(&dta.path("state/audit"), &dta.path("changed"));
     let journal = dta.path("changed/journal");
     let mut bytes = std::fs::read(&journal).unwrap();
@@ -117,7 +118,7 @@ fn the_page_of_a_period_says_what_happened_and_whether_the_log_verifies() {
     assert_well_formed(&dta.path("changed.html"));
 }
 
-/// A month of a log with three customers, one with a hostile name, made with a clock that is set.
+/// A month's log, written with a fake clock. It has three customers, one with a hostile name.
 fn a_month(directory: &Path) -> String {
     let node = Node::new();
     let clock = std::sync::Arc::new(MonthClock::default());
@@ -296,7 +297,7 @@ fn a_month_of_three_customers_is_drawn_and_a_hostile_name_stays_text() {
     }
 }
 
-/// In headless Chromium: it draws the page, runs nothing of it, asks nobody for anything, and prints it.
+/// Headless Chromium renders and prints the page, without running scripts or making requests.
 fn a_browser_shows(page: &Path, directory: &Path) {
     let browser = crate::common::process::chromium();
     let run = |arguments: &[String]| {
@@ -357,7 +358,7 @@ fn a_browser_shows(page: &Path, directory: &Path) {
     }
 }
 
-/// A key that signs as an HSM does.
+/// A key that signs like an HSM.
 pub(crate) struct Node {
     pair: aws_lc_rs::signature::Ed25519KeyPair,
     pub(crate) key: audit::VerifierKey,
@@ -382,7 +383,7 @@ impl Node {
     }
 }
 
-/// Noon of a day of November 2026, and a millisecond later each time it is asked.
+/// Noon on a day in November 2026, advancing by a millisecond at each reading.
 #[derive(Default)]
 struct MonthClock(std::sync::atomic::AtomicU64);
 

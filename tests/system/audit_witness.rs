@@ -57,7 +57,7 @@ fn a_witness_cosigns_what_grew_by_log_and_by_file_and_verify_demands_it() {
     dta.unlock(&[1, 2]);
     assert_eq!(customer.client_share(&dta, &new_identity()).status, 200);
     dta.authority.as_mut().unwrap().terminate();
-    // As at a site that is connected to nothing: a checkpoint and a proof come, a cosigned checkpoint goes.
+    // As at an air-gapped site: a checkpoint and a proof go in, and a cosigned checkpoint comes out.
     let (first, vkey, proof) = (
         dta.arg("first"),
         dta.arg("out/authority.vkey"),
@@ -78,7 +78,7 @@ fn a_witness_cosigns_what_grew_by_log_and_by_file_and_verify_demands_it() {
     .ok();
     assert!(said.contains("entries, which it begins with"), "{said}");
 
-    // The log as it was before: cut.
+    // An earlier copy of the log counts as truncated.
     let cut = before.display().to_string();
     let said = cosign(&dta, "third", &["--log", &cut]).failed(4);
     assert!(

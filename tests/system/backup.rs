@@ -36,21 +36,21 @@ pub(crate) fn restore(dta: &Dta, backup: &str, more: &[&str]) -> Ran {
     dta.dta(&restore_arguments(dta, backup, more))
 }
 
-/// The disk is lost; what is in `saved` is all that remains of the log.
+/// Simulates losing the disk. Only the log in `saved` remains.
 pub(crate) fn lose_the_disk(dta: &mut Dta) {
     dta.authority.as_mut().unwrap().terminate();
     copy_directory(&dta.path("state/audit"), &dta.path("saved"));
     std::fs::remove_dir_all(dta.path("state")).unwrap();
 }
 
-/// Without times, and without what is another size each time.
+/// Masks times, and sizes that vary between runs.
 fn without_sizes(said: &str) -> String {
     let mut text = String::new();
     for line in said.lines() {
         let words: Vec<_> = line.split(' ').collect();
         let mask = |(at, word): (usize, &&str)| match words.get(at + 1) {
             _ if word.len() == 20 && word.ends_with('Z') => "TIME".to_owned(),
-            // A hash in words can have the word "good".
+            // A hash spelled in words can contain the word "good".
             Some(&("bytes" | "good")) if word.parse::<u64>().is_ok() => "#".to_owned(),
             _ => (*word).to_owned(),
         };

@@ -32,7 +32,7 @@ fn backup(dta: &Dta) {
         .ok();
 }
 
-/// The disk is lost; `saved` is all that remains of the log.
+/// Simulates losing the disk. Only the log in `saved` remains.
 fn lose_the_disk(dta: &mut Dta) {
     dta.authority.as_mut().unwrap().terminate();
     copy_directory(&dta.path("state/audit"), &dta.path("saved"));

@@ -43,7 +43,7 @@ fn authority_answers(connection: &mut Connection) {
     assert_eq!(answer.unwrap().status, 200);
 }
 
-/// How long the other side takes to close, with what it said until then.
+/// How long the other side takes to close, and what it sent until then.
 #[track_caller]
 fn closed_after(stream: &mut impl Read) -> (Duration, Vec<u8>) {
     let started = Instant::now();
@@ -202,8 +202,8 @@ fn one_address_gets_its_part_of_the_connections_and_another_is_served() {
     assert_eq!(crowd.len(), 12);
     let other: Vec<_> = (0..20).filter_map(|_| opened([127, 0, 0, 3])).collect();
     assert_eq!(other.len(), 12);
-    // 16 are free, 8 for a third address: nobody may hold more than is free.
-    // The connection that asked whether the proxy is up keeps its place until the proxy sees it close.
+    // 16 places are free, so a third address gets 8: nobody may hold more than remain free. The connection that checked
+    // whether the proxy is up keeps its place until the proxy sees it close.
     let mut third = Vec::new();
     wait_for("eight places", || {
         third.extend(opened([127, 0, 0, 4]));
@@ -251,7 +251,7 @@ fn heads_of_too_many_fields_or_bytes_are_refused() {
             break frame;
         }
     };
-    // 431 as a literal without Huffman coding is not what the library writes; all that counts is that it is not 200.
+    // The library does not write 431 as a plain literal, so check only that the status is not 200.
     assert!(
         status.kind != 1 || status.payload.first() != Some(&0x88),
         "{status:?}"

@@ -1,4 +1,4 @@
-//! Permits for many: streams through the proxy, and lists that are fetched over several runs.
+//! Permits in bulk: streams through the proxy, and lists fetched over several runs.
 
 use serde_json::{Value, json};
 
@@ -81,7 +81,7 @@ fn a_list_that_was_interrupted_is_gone_on_with_and_nothing_is_overwritten() {
         ];
         customer.request(&what)
     };
-    // One D-TA gives 256 at a time, and no more within the hour.
+    // One D-TA issues 256 at a time, and no more within the hour.
     let slow = "max_batch = 256\n[rates.time-permit]\nper_minute = 1\nburst = 256\n";
     allow(&beta, &customer, slow);
     let said = fetch().failed(4);
@@ -110,7 +110,7 @@ fn a_list_that_was_interrupted_is_gone_on_with_and_nothing_is_overwritten() {
         .map(|line| line["identity"].as_str().unwrap())
         .collect();
     assert_eq!(written, list);
-    // The same permit that is given by itself.
+    // The permit equals the one fetched on its own.
     let what = ["time-permit", "--identity", &list[299], "--raw"];
     let alone = customer.request(&what).ok();
     assert_eq!(lines[301]["share"], alone.trim());

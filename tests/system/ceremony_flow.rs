@@ -7,7 +7,7 @@ use crate::common::Dta;
 use crate::common::golden::golden;
 use crate::common::process::{Ran, dta};
 
-/// A D-TA before its ceremony whose plan names two approvers of whom both are needed.
+/// A D-TA before its ceremony. Its plan requires both of two approvers.
 pub(crate) fn planned(name: &str) -> Dta {
     let dta = Dta::before_the_ceremony(name, 2, 3);
     let mut arguments = vec!["ceremony".to_owned(), "plan".to_owned()];
@@ -37,7 +37,7 @@ pub(crate) fn here(dta: &Dta, arguments: &[&str]) -> Ran {
     with(dta, arguments, &[])
 }
 
-/// The same under further environment variables.
+/// The same, with extra environment variables.
 pub(crate) fn with(dta_: &Dta, arguments: &[&str], environment: &[(&str, &Path)]) -> Ran {
     let (name, value) = dta_.hsm.environment();
     Command::new(dta())
@@ -135,7 +135,7 @@ fn a_plan_with_approvers_is_run_only_with_enough_approvals_of_exactly_this_plan(
         "{said}"
     );
 
-    // A holder is no approver, and an approval of another plan is none of this.
+    // A holder is not an approver, and an approval of another plan does not count for this one.
     let key = dta.holder_key(1).display().to_string();
     let said = here(
         &dta,

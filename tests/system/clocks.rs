@@ -1,4 +1,4 @@
-//! Clocks that differ, and midnight in UTC, where a day's permits end.
+//! Clock skew, and midnight UTC, when a day's permits expire.
 
 use serde_json::{Value, json};
 use wire::api::PermitDate;
@@ -19,7 +19,7 @@ fn two_d_tas_whose_clocks_are_five_seconds_apart_serve_one_customer() {
     beta.unlock(&[1, 2]);
     let customer = Customer::of(&[&alpha, &beta], "acme");
     let clock = Clock::new(&customer.path("clock"), Monotonic::Stays);
-    // With the one, between them, with the other.
+    // In step with one clock, between the two, and in step with the other.
     for ahead in [0, 2, 5] {
         clock.set(ahead);
         let identity = new_identity();
@@ -45,12 +45,12 @@ fn two_d_tas_whose_clocks_are_five_seconds_apart_serve_one_customer() {
 struct Evening {
     dta: Dta,
     customer: Customer,
-    /// The midnight that comes, in seconds since 1970 by the D-TA's clock.
+    /// The coming midnight, in seconds since 1970 by the D-TA's clock.
     midnight: u64,
 }
 
 impl Evening {
-    /// Less than five minutes before it, so that setting the clock on to it is no leap that the log refuses.
+    /// Starts less than five minutes before midnight, so the log accepts the jump when the clock is set forward.
     fn new(name: &str) -> Self {
         let mut dta = Dta::found(name, 2, 3);
         let midnight = (now() / DAY + 2) * DAY;
@@ -65,7 +65,7 @@ impl Evening {
         }
     }
 
-    /// Lets the time pass until so many seconds before or after midnight, if it is not later already.
+    /// Advances the time to `seconds` before or after midnight, unless it is already later.
     fn wait_until(&mut self, seconds: i64) {
         let then = self.midnight.saturating_add_signed(seconds);
         let ahead = i64::try_from(then).unwrap() - i64::try_from(now()).unwrap();
@@ -74,7 +74,7 @@ impl Evening {
         }
     }
 
-    /// The day that ends at midnight, or one so many days later.
+    /// The day that ends at midnight, plus `later` days.
     fn day(&self, later: i64) -> String {
         let day = (self.midnight / DAY - 1).saturating_add_signed(later);
         let date = PermitDate::from_day_number(u32::try_from(day).unwrap());
@@ -111,7 +111,7 @@ fn a_request_at_midnight_gets_the_day_that_it_names_or_a_clear_refusal() {
     let early = evening.permit(&alice, &after);
     assert_eq!((early.status, early.problem().as_str()), (422, "wrong-day"));
 
-    // Signed before midnight, and there after it.
+    // Signed before midnight, and received after it.
     evening.wait_until(2);
     let late = evening.permit_signed_at(&alice, &today, evening.midnight - 1);
     assert_eq!((late.status, late.problem().as_str()), (422, "wrong-day"));
@@ -122,7 +122,7 @@ fn a_request_at_midnight_gets_the_day_that_it_names_or_a_clear_refusal() {
     given(&answer, &tomorrow);
     given(&evening.permit(&alice, &after), &after);
 
-    // A customer whose clock is a little behind, where it is still the day before, asks for that day by default.
+    // A customer's clock is slightly behind and still on the previous day, so it asks for that day by default.
     let clock = Clock::new(&evening.customer.path("clock"), Monotonic::Stays);
     let behind = i64::try_from(evening.midnight - 15).unwrap() - i64::try_from(now()).unwrap();
     clock.set(behind);

@@ -1,8 +1,8 @@
-//! Every command of the guides, run as it stands there.
+//! Runs every command in the guides exactly as written.
 //!
-//! The ```sh blocks of a guide are run in order, in one shell. A prelude stands in for what a test has
-//! not: it answers passphrase prompts from a file. The ceremony guide needs no more than that; the others
-//! begin with a D-TA that runs, so theirs names its operator socket and registers keys as well.
+//! The ```sh blocks of a guide run in order, in one shell. A prelude replaces the keyboard: it answers passphrase
+//! prompts from a file. The ceremony guide needs nothing more. The other guides assume a running D-TA, so their
+//! preludes also set its operator socket and register keys.
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::symlink;
@@ -121,7 +121,7 @@ fn shell(directory: &Path, script: &str) -> Ran {
 #[test]
 fn the_ceremony_guide_can_be_followed_from_the_first_key_to_an_unlocked_d_ta() {
     let empty = tempfile::tempdir().unwrap();
-    // It stands in for the holders' keyboards and for nothing else.
+    // The prelude replaces the holders' keyboards and nothing else.
     let keyboards = std::fs::read_to_string("tests/system/guides/ceremony.sh").unwrap();
     let script = format!("{keyboards}\n{}", ceremony_commands());
     std::fs::copy("docs/examples/trial.sh", empty.path().join("trial.sh")).unwrap();
@@ -159,7 +159,7 @@ fn the_ceremony_guide_can_be_followed_from_the_first_key_to_an_unlocked_d_ta() {
     );
 }
 
-/// Lines of a guide that look like a command although no test runs them.
+/// Lines in a guide that look like commands but that no test runs.
 fn commands_not_run(guide: &str) -> Vec<String> {
     let text = read_guide(guide);
     let mut fence = "";
@@ -283,8 +283,8 @@ fn every_command_of_the_api_guide_works_against_a_live_d_ta() {
     )
     .unwrap();
     write_private(&here.join("one-ca.pem"), &dta.ca_pem);
-    // The guide registers its first key itself. Whenever it makes another, somebody registers that; and it is
-    // removed before the next is made.
+    // The guide registers its first key itself. The prelude registers each further key, and removes it before the next
+    // is created.
     let prelude = format!(
         r#"
 number=0 recipient=none
@@ -352,7 +352,7 @@ fn the_first_five_commands_of_the_api_guide_lead_from_nothing_to_a_verified_clie
         "the first block has these five commands and no others"
     );
     let share = block[4];
-    // The operators' machine has their socket, and the test's certificate is from no public CA.
+    // The operators' machine has their socket, and the test's certificate is not from a public CA.
     let prelude = format!(
         r#"dta() {{
              case "$1 $2" in
@@ -470,7 +470,7 @@ fn the_sample_configurations_name_every_key_and_are_read() {
         ("portal", "tls_cert"),
     ] {
         let text = std::fs::read_to_string(samples.join(format!("{role}.toml"))).unwrap();
-        // Defaults that are commented out are part of the sample: all are tried with it.
+        // Commented-out defaults are part of the sample, so test them all too.
         let all: String = text
             .lines()
             .map(|line| match line.strip_prefix("# ") {
@@ -485,7 +485,7 @@ fn the_sample_configurations_name_every_key_and_are_read() {
         std::fs::write(&config, all.replace("/etc/dta/hsm.pin", "no-such-pin")).unwrap();
         let config = config.display().to_string();
         let said = crate::common::process::run(&[role, "--config", &config], &[]);
-        // It gets past its configuration, and stops at the first file that is not there.
+        // The process accepts its configuration, and stops at the first missing file.
         assert!(!said.stderr.contains("unknown key"), "{role}: {said:?}");
         assert!(
             !said.stderr.contains("not a valid configuration"),

@@ -1,4 +1,4 @@
-//! What the proxy shows to everybody: the pages behind problem types, and the OpenAPI document.
+//! The proxy's public documents: the pages for problem types, and the OpenAPI document.
 
 use std::io::{Read, Write};
 
@@ -54,7 +54,7 @@ fn the_type_of_every_problem_leads_to_a_page_that_says_what_to_do_though_sealed(
     );
     assert_eq!(posted.header("allow"), Some("GET, HEAD"));
 
-    // A copy that is held is not sent again.
+    // A document that the caller has cached is not sent again.
     let page = ask(&dta, "GET", "/problems/sealed", "");
     let tag = page.header("etag").unwrap();
     assert!(page.header("cache-control").unwrap().contains("max-age"));

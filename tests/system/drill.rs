@@ -1,4 +1,4 @@
-//! Drills: holders prove that they still open a backup, and nothing goes live or changes.
+//! Drills: holders prove that they can still open a backup. Nothing goes live or changes.
 
 use std::path::{Path, PathBuf};
 
@@ -163,7 +163,7 @@ fn a_drill_in_which_nobody_is_is_closed_by_the_command_that_opened_it_and_status
     backup(&dta, "one.backup");
     let other = Dta::found("other", 1, 1);
     let with = ["--backup", &dta.arg("one.backup")];
-    // A share of another D-TA, under a key that is nobody's here.
+    // A share from another D-TA, under a key that belongs to nobody here.
     let mut words: Vec<String> = ["ceremony", "drill"].map(String::from).into();
     words.extend(with.map(String::from));
     words.extend(at_the_table(&other, &other.share(1), &other.holder_key(1)));
@@ -188,7 +188,7 @@ fn a_drill_in_which_nobody_is_is_closed_by_the_command_that_opened_it_and_status
     assert!(!said.contains("closed again"), "{said}");
     drill(&dta, &["--close"], &[]).ok();
     assert_eq!(dta.status()["drilling"], Value::Null);
-    // One share is in it, and the next is refused.
+    // One share is accepted, and the next is refused.
     let mut words: Vec<String> = ["ceremony", "drill"].map(String::from).into();
     words.extend(with.map(String::from));
     words.extend(at_the_table(&dta, &dta.share(1), &dta.holder_key(1)));
@@ -209,7 +209,7 @@ fn what_does_not_open_fails_the_drill_and_is_logged_as_failed() {
     let dta = Dta::unlocked("broken");
     let _acme = Customer::of(&[&dta], "acme");
     backup(&dta, "one.backup");
-    // The MAC is the one thing that takes a secret to check.
+    // Only the MAC needs a secret to check.
     let text = std::fs::read_to_string(dta.path("one.backup")).unwrap();
     let at = text.rfind("\"mac\":\"").unwrap() + 7;
     let other = if text[at..].starts_with('0') {
@@ -392,7 +392,7 @@ fn the_domain_set_opens_every_key_version_without_the_hsm_and_its_report_is_reco
     let said = world.drill(&[1], &[]).failed(4);
     assert!(said.contains("1 of the 2 shares needed"), "{said}");
     let out = world.dta.arg("report.json");
-    // A share of another set is refused by the name of its file, and those of the others count.
+    // A share from another set is refused with its file name, and the other shares count.
     let unlock = world.share(&world.chain.current().unlock, 1);
     let stray = at_the_table(&world.dta, &unlock, &world.dta.holder_key(1));
     let stray: Vec<_> = stray.iter().map(String::as_str).collect();
@@ -405,7 +405,7 @@ fn the_domain_set_opens_every_key_version_without_the_hsm_and_its_report_is_reco
     assert!(ran.ok().contains("The drill succeeded"));
     let said = world.drill(&[3, 1], &["--out", &out]).ok();
     assert_plain(&said);
-    // Where the line with the report's path breaks depends on where the tests are.
+    // The line with the report's path wraps differently depending on the test directory.
     let here = said.replace(&world.dta.arg(""), "");
     let (opened, report) = here.split_once("report.json is the report").unwrap();
     let report: Vec<_> = report.split_whitespace().collect();
@@ -447,7 +447,7 @@ fn the_domain_set_opens_every_key_version_without_the_hsm_and_its_report_is_reco
     assert_eq!(world.dta.status()["drills"], status["drills"]);
 }
 
-/// The report with so many more keys, of customers that this D-TA never had, signed anew by those who signed it.
+/// The report with `keys` extra keys for made-up customers, signed again by the same signers.
 fn with_synthetic_keys(world: &WithDomain, report: &str, keys: usize, signers: &[u8]) -> Vec<u8> {
     let text = std::fs::read(world.dta.path(report)).unwrap();
     let mut signed = SignedReport::parse(&text).unwrap();

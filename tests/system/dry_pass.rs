@@ -1,4 +1,4 @@
-//! A dry pass that fails: the ceremony ends there, with the reason, and nothing is left of it on the disk or on the token.
+//! A failed dry pass ends the ceremony with the reason, and leaves nothing on the disk or the token.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -7,7 +7,7 @@ use crate::common::Dta;
 use crate::common::faulty_hsm::{Fault, FaultyHsm, compile, objects};
 use crate::common::process::Ran;
 
-/// The ceremony ended in the trial of its HSM or in its dry pass because of `cause`, and took everything back.
+/// Asserts that `cause` ended the ceremony in its HSM trial or dry pass, and that everything was undone.
 #[track_caller]
 fn assert_ended_there(dta: &Dta, ran: Ran, (code, cause): (i32, &str)) {
     let Ran { stdout, .. } = &ran;
@@ -43,14 +43,14 @@ fn an_hsm_that_refuses_any_function_of_the_ceremony_fails_its_trial_and_keeps_no
         "C_Sign",
     ] {
         let ran = hsm.run(Fault::Refuses(function), &dta.ceremony_arguments(), &[]);
-        // Whether a ciphertext does not open or the HSM opens nothing, it finds out with the key itself.
+        // The ceremony uses the key itself to tell a bad ciphertext from an HSM that decrypts nothing.
         let cause = match function {
             "C_Decrypt" => "it does not open what it has just sealed".to_owned(),
             _ => format!("{function} returned CKR_FUNCTION_REJECTED"),
         };
         assert_ended_there(&dta, ran, (5, &cause));
     }
-    // The same plan, the same directories, an HSM that does its work.
+    // The same plan and directories, with a working HSM.
     hsm.run(Fault::None, &dta.ceremony_arguments(), &[]).ok();
     assert!(dta.path("state/state.db").exists());
 }

@@ -8,7 +8,7 @@ use crate::common::Dta;
 use crate::common::customer::{Customer, Draft, new_identity};
 use crate::common::evil_proxy::{EvilProxy, Mischief, Reply, Whole};
 
-/// The request that a draft and these fields make.
+/// Builds a request from a draft and these fields.
 fn whole(draft: &Draft, fields: &[(String, String)]) -> Whole {
     let mut request = Request::builder().method(draft.method).uri(&draft.path);
     for (name, value) in fields {
@@ -48,7 +48,7 @@ fn a_proxy_in_other_hands_gets_no_share_that_no_customer_signed_and_replays_none
     let body = json!({ "identity": new_identity() });
     let draft = |body: &Value| customer.draft(&dta, "/v1/client-shares", body);
 
-    // Nobody signed, or somebody of its own did.
+    // Unsigned, or signed with the proxy's own key.
     let first = draft(&body);
     let json_only = vec![("content-type".to_owned(), "application/json".to_owned())];
     refused(&evil.ask(whole(&first, &json_only)), "unsigned");
@@ -56,7 +56,7 @@ fn a_proxy_in_other_hands_gets_no_share_that_no_customer_signed_and_replays_none
         &evil.ask(whole(&first, &stranger.sign(&first))),
         "unknown-key",
     );
-    // What a customer signed, bent: another identity, call, D-TA, or time.
+    // A customer's signed request, altered: another identity, call, D-TA or time.
     let signed = customer.sign(&first);
     let mut other = first.clone();
     other.body = json!({ "identity": new_identity() })
@@ -75,7 +75,7 @@ fn a_proxy_in_other_hands_gets_no_share_that_no_customer_signed_and_replays_none
     refused(&evil.ask(whole(&old, &customer.sign(&old))), "expired");
     assert_eq!(issued(&dta), 0);
 
-    // What a customer signed, as it is: once.
+    // A customer's signed request, unaltered, works only once.
     let request = whole(&first, &signed);
     assert_eq!(evil.ask(request.clone()).status(), 200);
     for _ in 0..2 {
@@ -112,7 +112,7 @@ fn a_proxy_in_other_hands_reads_no_sealed_reply_and_swaps_no_recipient() {
         assert!(seen.iter().any(sealed), "{call:?}");
     }
 
-    // With its own key in place of the customer's the request is not the signed one.
+    // With the proxy's key in place of the customer's, the request no longer matches its signature.
     let before = issued(&dta);
     evil.begin(Mischief::Change(Box::new(swap_recipient)));
     let said = customer.request(calls[0]);
@@ -124,7 +124,7 @@ fn a_proxy_in_other_hands_reads_no_sealed_reply_and_swaps_no_recipient() {
     assert_eq!(issued(&dta), before);
 }
 
-/// Puts its own key in the place of the device's or the customer's.
+/// Replaces the device's or the customer's key with the proxy's own.
 fn swap_recipient(request: &mut Whole) {
     let mut body: Value = serde_json::from_slice(request.body()).unwrap();
     assert!(body["recipient"].is_string());
@@ -164,7 +164,7 @@ fn a_proxy_in_other_hands_answers_no_request_with_the_reply_to_another() {
         what();
         evil.seen().pop().unwrap().1
     };
-    // The reply to an earlier request: of another identity, and of the very same one.
+    // The reply to an earlier request, for another identity and for the same one.
     let earlier = reply_to(&|| drop(ask(&one).ok()));
     evil.begin(Mischief::AnswerWith(earlier));
     for identity in [&two, &one] {
@@ -181,7 +181,7 @@ fn a_proxy_in_other_hands_answers_no_request_with_the_reply_to_another() {
     evil.begin(Mischief::AnswerWith(earlier));
     let said = redeem(&two, "two.tickets");
     assert_eq!((said.code, said.stdout.as_str()), (4, ""), "{said:?}");
-    // A refusal is no answer to another request either.
+    // A refusal cannot be passed off as the reply to another request either.
     let refusal = reply_to(&|| {
         let said = room.redeem(&["client-share", "--identity", &two], "one.tickets");
         assert_ne!(said.code, 0);

@@ -1,4 +1,5 @@
-//! Somebody wrote into the state directory while the authority was stopped. `src/authority/tamper_tests` tries many more ways.
+//! Someone wrote to the state directory while the authority was stopped. `src/authority/tamper_tests` tries many more
+//! ways.
 
 use std::fs;
 
@@ -11,7 +12,7 @@ use crate::common::{Dta, copy_directory};
 use crate::requests::day;
 use crate::reshare_two_hsms::started_hsm;
 
-/// Appends an entry to the log of a stopped D-TA, which takes no key.
+/// Appends an entry to the log of a stopped D-TA. This needs no key.
 pub(crate) fn forge(dta: &Dta, event: Value) {
     let key = fs::read_to_string(dta.path("out/authority.vkey")).unwrap();
     let (log, _) = audit::Log::open(
@@ -182,7 +183,7 @@ fn the_registry_of_a_lost_disk_is_refused_although_its_number_fits() {
         "holds another registry than the one that the audit log knows",
     );
 
-    // Nor does that disk's backup pass for the latest.
+    // That disk's backup does not pass for the latest either.
     fs::rename(dta.path("state"), dta.path("second")).unwrap();
     let said = restore(&dta, "lost.backup", &["--audit", &dta.arg("second/audit")]);
     assert_says(&said.failed(6), "customer-suspended acme");
@@ -279,7 +280,7 @@ fn a_change_is_answered_under_a_checkpoint_and_without_the_hsm_only_restrictions
         "nothing was changed",
     );
 
-    // No checkpoint ever covers the two restrictions in this run, and they stay.
+    // No checkpoint covers the two restrictions in this run, yet they persist.
     dta.authority.as_mut().unwrap().kill();
     dta.hsm.start_with(crate::common::process::dta()).unwrap();
     restart(&mut dta);

@@ -12,7 +12,7 @@ use crate::common::seal_keys;
 use crate::reshare_faults::{Dice, Solo, faults, long};
 use crate::reshare_two_hsms::started_hsm;
 
-/// A D-TA with one holder, and an HSM that comes and goes again and again.
+/// A D-TA with one holder, and an HSM that is repeatedly added and removed.
 struct Pair {
     solo: Solo,
     second: SoftHsm,
@@ -28,7 +28,7 @@ impl Pair {
         }
     }
 
-    /// The second HSM comes, or goes if it is there, as a process of its own.
+    /// The command that adds the second HSM, or removes it if present.
     fn change(&mut self) -> Command {
         self.attempts += 1;
         let dta = &self.solo.dta;
@@ -58,7 +58,7 @@ impl Pair {
         self.solo.dta.hsms().len() == 2
     }
 
-    /// The same secrets, whichever HSM opens them; what goes leaves no seal key.
+    /// Checks that every HSM opens the same secrets, and that a removed HSM keeps no seal key.
     fn check(&mut self, what: &str) {
         assert_eq!(self.solo.issue(), self.solo.issued, "{what}");
         if !self.is_there() {
@@ -83,7 +83,7 @@ impl Pair {
             self.solo.unlock();
             assert_eq!(self.solo.issue(), self.solo.issued, "{what}");
         }
-        // With the environment that it had.
+        // Restart with the same environment.
         self.solo.restart();
         self.solo.unlock();
     }
@@ -115,7 +115,7 @@ fn killed_at_random_moments_a_change_of_hsms_is_not_done_or_done() {
     println!("{old} not done, {new} done");
     assert!(old > 0 && new > 0, "{old} not done, {new} done");
     let entries = pair.solo.dta.audit_entries();
-    // What the process that died could not log any more was told by the next one, in full.
+    // The next process logged in full whatever the killed one could not.
     assert!(
         entries
             .iter()
@@ -125,7 +125,7 @@ fn killed_at_random_moments_a_change_of_hsms_is_not_done_or_done() {
     pair.solo.dta.audit_verify().ok();
 }
 
-/// What the authority logs on the way; an HSM goes at each.
+/// The steps that the authority logs. The test loses an HSM at each.
 const STEPS: [&str; 7] = [
     "hsm: making the new keys",
     "hsm: the new keys are made",
@@ -160,7 +160,7 @@ fn either_hsm_lost_at_any_step_leaves_the_hsms_of_before_or_those_of_after() {
             lost.kill();
             child.wait().unwrap();
             lost.start_with(process::dta()).unwrap();
-            // The process that went through it goes on, and so does one that is started anew.
+            // Both the same process and a restarted one keep working.
             pair.solo.dta.operator(&["lock"]).ok();
             pair.solo.unlock();
             pair.check(&what);
@@ -195,7 +195,7 @@ fn a_commit_of_hsms_that_is_written_and_not_synced_is_said_and_costs_no_key() {
             std::fs::remove_file(&control).unwrap();
             assert!(!pair.is_there(), "it was not done");
         }
-        // If the log has it, the HSM that came has kept its keys.
+        // If the log has the change, the added HSM has kept its keys.
         pair.check("not synced");
     }
     pair.solo.dta.audit_verify().ok();

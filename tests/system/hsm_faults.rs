@@ -65,7 +65,7 @@ fn killing_the_hsm_process_leaves_an_unlocked_authority_issuing() {
     assert_eq!(dta.status()["hsm"], "unavailable");
 }
 
-/// An HSM that answers nobody, until this is dropped.
+/// An HSM that does not answer until this is dropped.
 struct Stuck(Pid);
 
 impl Stuck {
@@ -93,7 +93,7 @@ fn a_revocation_that_waits_for_a_stuck_hsm_is_answered_in_time_and_nothing_was_d
         let body = json!({ "identities": [identity], "from": day(0), "days": 1 });
         ask("/v1/time-permits", &body)
     };
-    // By itself it has nothing to do with the HSM.
+    // A revocation by itself does not need the HSM.
     let stuck = Stuck::new(&dta);
     assert_eq!(revoke(&new_identity()).status, 200);
     let out = dta.arg("one.backup");
@@ -107,7 +107,7 @@ fn a_revocation_that_waits_for_a_stuck_hsm_is_answered_in_time_and_nothing_was_d
                 std::thread::sleep(Duration::from_millis(300));
                 (permit(&identity), asked.join().unwrap())
             });
-            // Until the backup has the desk it is answered; and on a slow machine the permit may be first.
+            // Requests succeed until the backup takes the desk, and on a slow machine the permit may come first.
             if answer.status != 200 && held.status != 200 {
                 refused(&held, 403, "revoked");
                 break (identity, answer, started.elapsed());
@@ -141,7 +141,7 @@ fn without_a_checkpoint_for_too_long_nothing_is_issued_until_there_is_one() {
     dta.unlock(&[1]);
     let customer = Customer::of(&[&dta], "acme");
     dta.hsm.kill();
-    // The first entry without a checkpoint; from it on the time runs.
+    // The timer starts at the first entry without a checkpoint.
     let answer = customer.client_share(&dta, &new_identity());
     assert_eq!(answer.status, 200, "{:?}", answer.json());
     let began = Instant::now();

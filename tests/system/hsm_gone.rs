@@ -1,4 +1,4 @@
-//! An HSM that was removed and never comes back: an operator says so, and nobody waits for its keys any longer.
+//! A removed HSM never comes back. Once an operator confirms that, the D-TA stops waiting to destroy its keys.
 
 use hsm::harness::SoftHsm;
 
@@ -16,7 +16,7 @@ fn gone(dta: &Dta, serial: &str, again: &str) -> Ran {
     dta.operator(&["hsm", "gone", serial, "--yes", again])
 }
 
-/// An unlocked D-TA that took out its second HSM, which was away.
+/// An unlocked D-TA that removed its second HSM while that HSM was unreachable.
 struct InDebt {
     dta: Dta,
     second: SoftHsm,
@@ -59,7 +59,7 @@ fn an_hsm_that_is_declared_gone_is_owed_no_longer_and_the_log_says_who_said_so()
         ..
     } = in_debt("ashes");
 
-    // Neither unasked, nor by a slip, nor for one that owes nothing.
+    // Refused without confirmation, after a typing mistake, and for an HSM that owes nothing.
     let said = flat(&dta.operator(&["hsm", "gone", &serial]).failed(4));
     assert!(said.contains("nobody has confirmed it"), "{said}");
     gone(&dta, &serial, "another").failed(4);
@@ -96,7 +96,7 @@ fn an_hsm_that_is_declared_gone_is_owed_no_longer_and_the_log_says_who_said_so()
     let tried = entry["tried"][0].as_str().unwrap();
     assert!(tried.contains("no dta hsm process answers"), "{tried}");
 
-    // A restart forgets nothing; and it is cleared all the same, should it answer after all.
+    // The record survives a restart. If the HSM does answer again, it is still cleared.
     for back in [false, true] {
         dta.authority.as_mut().unwrap().kill();
         if back {
@@ -160,7 +160,7 @@ fn an_hsm_that_still_has_the_seal_key_and_not_its_node_key_is_not_declared_gone(
         &socket,
     ];
     second.start_with(process::dta()).unwrap();
-    // It proves nothing any more, but the seal key is there to be seen.
+    // The HSM can no longer prove its identity, but the seal key is still visible.
     second.client().destroy_key(&node).unwrap();
     let said = flat(&dta.operator(&sought).failed(6));
     assert!(said.contains("it answers, and has the seal key"), "{said}");

@@ -1,4 +1,4 @@
-//! What people see when an HSM comes and goes, at one terminal and far apart: the golden screens.
+//! The golden screens for adding and removing an HSM, at one terminal and remotely.
 
 use hsm::harness::SoftHsm;
 
@@ -8,7 +8,7 @@ use crate::reshare_screens::at_a_terminal;
 use crate::reshare_two_hsms::started_hsm;
 use crate::three_sets::here;
 
-/// What stands in a golden file has no paths of this machine.
+/// Removes this machine's paths, which a golden file must not contain.
 fn shortened(dta: &Dta, second: &SoftHsm, said: &str) -> String {
     let directory = dta.arg("");
     said.replace(&second.socket().display().to_string(), "hsm2.sock")
@@ -133,7 +133,7 @@ fn the_holders_who_sign_for_an_hsm_are_called_one_after_another() {
         ("Key file: ", one.as_str()),
         ("Passphrase for", PASSPHRASE),
         ("Press Enter", ""),
-        // Who was here counts once.
+        // A holder who comes twice counts once.
         ("Key file: ", one.as_str()),
         ("Passphrase for", PASSPHRASE),
         ("Key file: ", two.as_str()),

@@ -16,7 +16,7 @@ const PROTOCOL_ERROR: u32 = 1;
 const COMPRESSION_ERROR: u32 = 9;
 const ENHANCE_YOUR_CALM: u32 = 11;
 
-/// The pseudo-header fields of a whole `GET /v1/authority`.
+/// The pseudo-header fields of a complete `GET /v1/authority`.
 const GET: [(&str, &str); 4] = [
     (":method", "GET"),
     (":scheme", "https"),
@@ -31,7 +31,7 @@ fn http2(dta: &Dta) -> H2<Tls> {
     H2::open(stream).unwrap()
 }
 
-/// What becomes of a request of exactly these fields, without a body.
+/// The outcome of a request with exactly these fields and no body.
 fn ask(dta: &Dta, fields: &[(&str, &str)]) -> Outcome {
     let mut connection = http2(dta);
     let flags = END_STREAM | END_HEADERS;
@@ -93,7 +93,7 @@ fn a_request_of_malformed_fields_reaches_nobody() {
         let refused = [
             Outcome::Reset(PROTOCOL_ERROR),
             Outcome::Goodbye(PROTOCOL_ERROR),
-            // What no field name can be, the library cannot unpack.
+            // The library cannot decompress an invalid field name.
             Outcome::Goodbye(COMPRESSION_ERROR),
         ];
         assert!(refused.contains(&outcome), "{name}: {outcome:?}");
@@ -122,7 +122,7 @@ fn names_in_authority_and_host_are_believed_by_nobody() {
     };
     let get = |authority| [GET[0], GET[1], (":authority", authority), GET[3]];
     let own = dta.public_authority();
-    // Signed for this D-TA: whatever name it came by, a proxy before this one may have changed it.
+    // Signed for this D-TA: the host name does not matter, since an upstream proxy may have changed it.
     for fields in [
         &get(&own)[..],
         &get("other.example")[..],
@@ -131,7 +131,7 @@ fn names_in_authority_and_host_are_believed_by_nobody() {
     ] {
         assert_eq!(signed(&own, fields)["customer"]["id"], "acme", "{fields:?}");
     }
-    // Signed for another: no name that comes with it makes it fit.
+    // Signed for another D-TA: no host name makes the signature valid.
     for fields in [
         &get("other.example")[..],
         &[&get("other.example")[..], &[("host", "other.example")]].concat(),
@@ -143,7 +143,7 @@ fn names_in_authority_and_host_are_believed_by_nobody() {
     }
 }
 
-/// Sends this frame without end, as long as the other side lets it; how often it did, of at most `most`.
+/// Sends this frame until the other side stops it, at most `most` times. Returns the count.
 fn flood(
     connection: &mut H2<Tls>,
     most: usize,
@@ -165,7 +165,7 @@ fn a_head_that_never_ends_is_cut_off() {
         let sent = flood(&mut connection, most, |connection| {
             connection.send(CONTINUATION, 0, 1, &piece)
         });
-        // What the kernel holds is taken although nobody reads it.
+        // The kernel buffers some frames even though nobody reads them.
         assert!(sent < most, "{name}: {sent} were taken");
         let goodbye = connection.read_to_the_end();
         let calm = [None, Some(ENHANCE_YOUR_CALM), Some(PROTOCOL_ERROR)];
@@ -188,7 +188,7 @@ fn a_small_head_that_unpacks_to_a_large_one_is_refused() {
     let mut connection = http2(&dta);
     let flags = END_STREAM | END_HEADERS;
     connection.send(HEADERS, flags, 1, &bomb).unwrap();
-    // 431 has no body; reset or goodbye are as good.
+    // 431 has no body. A reset or GOAWAY is also acceptable.
     let outcome = connection.outcome(1);
     let said_nothing = match &outcome {
         Outcome::Answered(body) => body.is_empty(),

@@ -7,7 +7,7 @@ use std::process::Command;
 use crate::common::customer::{Customer, new_identity};
 use crate::common::{Dta, write_private};
 
-/// Its interpreter, that `scripts/prerequisites.sh tests` installs.
+/// Its interpreter, installed by `scripts/prerequisites.sh tests`.
 const PYTHON: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/target/signatures/bin/python");
 
 fn asks_and_believes(algorithm: &str) {

@@ -1,4 +1,4 @@
-//! `dta setup` and `dta doctor` below a directory of the test. `tests/package` does the same with real users.
+//! `dta setup` and `dta doctor` under a test directory. `tests/package` does the same with real users.
 
 use std::fs;
 use std::path::Path;

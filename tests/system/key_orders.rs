@@ -11,7 +11,7 @@ use crate::common::Dta;
 use crate::common::customer::{Customer, new_identity, now};
 use crate::common::process::Ran;
 
-/// Hands a text to the operators as an order that is signed.
+/// Hands `text` to the operators as a signed order.
 fn add(dta: &Dta, customer: &Customer, text: &str) -> Ran {
     let file = customer.arg("tried.key-order");
     std::fs::write(&file, text).unwrap();
@@ -48,7 +48,7 @@ fn a_customers_key_signs_for_a_further_one_which_has_the_roles_of_the_order() {
     let next = Customer::of(&[], "next");
     let public = next.arg("customer.pub");
 
-    // An operator alone adds none.
+    // An operator alone cannot add a key.
     let said = dta.operator(&["customer", "key", "add", "acme", "--key", &public]);
     let said = said.failed(4);
     assert!(said.contains("an operator alone adds none"), "{said}");
@@ -85,7 +85,7 @@ fn a_customers_key_signs_for_a_further_one_which_has_the_roles_of_the_order() {
     assert_eq!(added["order"], hex::encode(hash));
     dta.audit_verify().ok();
 
-    // The order is used once, also when the key is gone.
+    // The order works only once, even after the key is gone.
     let said = dta.operator(&add).failed(6);
     assert!(said.contains(&keyid), "{said}");
     dta.operator(&["customer", "key", "revoke", "acme", &keyid])
@@ -148,10 +148,10 @@ fn an_order_that_the_customer_did_not_give_is_refused_and_the_reason_said() {
     );
     refused("dta key order v2\n", "it is no key order");
 
-    // The ticket role gives no more than the roles for shares and permits.
+    // The ticket role grants no more than the roles for shares and permits.
     let ticket = order(&dta, &new_key(), &[Role::Ticket]);
     add(&dta, &customer, &signed(ticket, &customer.key)).ok();
-    // A key that only permits gives nothing else; and one that was revoked gives nothing.
+    // A permit-only key cannot grant other roles, and a revoked key can grant none.
     add(&dta, &customer, &good).ok();
     let enrol = order(&dta, &new_key(), &[Role::Enrol]);
     refused(
@@ -227,12 +227,12 @@ fn two_approvers_of_the_plan_give_a_key_its_roles_and_one_of_them_does_not() {
         add(&[&xena, &xena], plan, transcript),
         "xena has approved already; two approvals of one person count once",
     );
-    // The founding's own approvals are of the plan, and not of this.
+    // The founding's approvals cover the plan, not this order.
     refused(
         add(&[&xena, &dta.arg(&approvals[1])], plan, transcript),
         "yves approved another plan",
     );
-    // A plan that names other approvers is not the one that was carried out, and no transcript of another D-TA is.
+    // A plan with other approvers is not the one that was carried out. Neither is another D-TA's transcript.
     let text = std::fs::read_to_string(dta.path(plan)).unwrap();
     std::fs::write(dta.path("other.toml"), format!("{text}\n# another\n")).unwrap();
     refused(

@@ -1,4 +1,4 @@
-//! The lane between a local proxy and the authority, spoken by hand as `docs/formats.md` describes it.
+//! Tests the lane between a local proxy and the authority with hand-built messages, following `docs/formats.md`.
 
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
@@ -71,7 +71,7 @@ fn the_authority_checks_a_request_on_the_lane_like_any_other() {
     assert_eq!(ask(&mut lane, &[b' '; 257], &fields), None);
     assert_eq!(customer.client_share(&dta, &new_identity()).status, 200);
 
-    // Neither an idle lane nor a silent connection holds up a stop.
+    // Neither an idle lane nor a silent connection delays a shutdown.
     let mut idle = open(&dta);
     let _silent = UnixStream::connect(dta.path("proxy.sock")).unwrap();
     assert_eq!(dta.authority.as_mut().unwrap().terminate(), 0);

@@ -51,10 +51,10 @@ fn a_rate_is_told_in_every_reply_and_what_goes_beyond_is_refused_with_a_time() {
     assert_eq!(refused.json()["retry_after"], wait);
     assert_eq!(refused.header("ratelimit-policy"), policy);
     assert!(refused.header("signature").is_some(), "refusals are signed");
-    // Another operation has a bucket of its own.
+    // Another operation has its own bucket.
     assert_eq!(customer.client_share(&dta, &new_identity()).status, 200);
 
-    // A hundred more do not make a hundred entries.
+    // A hundred more requests do not add a hundred entries.
     for _ in 0..100 {
         assert_eq!(permits(&dta, &customer, 1, 2).status, 429);
     }

@@ -1,7 +1,7 @@
 //! The whole system: real processes, real sockets, a real PKCS#11 token.
 //!
-//! One binary, so that it is linked once; each module is one subject. Every test has a D-TA of its own
-//! and they run in parallel.
+//! This is one binary, so it links once. Each module covers one subject. Every test has its own D-TA, and they run in
+//! parallel.
 #![allow(clippy::unwrap_used, clippy::print_stdout, unreachable_pub)]
 
 mod common;

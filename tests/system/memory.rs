@@ -19,7 +19,7 @@ use crate::requests::day;
 
 const MIB: u64 = 1024;
 
-/// The most memory that a process ever had, in KiB.
+/// The peak memory of a process, in KiB.
 fn peak(process: u32) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{process}/status")).unwrap();
     let line = status.lines().find(|line| line.starts_with("VmHWM:"));
@@ -27,7 +27,7 @@ fn peak(process: u32) -> u64 {
     digits.parse().unwrap()
 }
 
-/// A body as long as a time permit's may be, of one customer.
+/// A customer's time permit request with a body of the maximum length.
 fn large(customer: &Customer, dta: &Dta) -> (String, Vec<u8>) {
     let body = json!({ "identities": [new_identity()], "from": day(0), "days": 1 });
     let mut draft = customer.draft(dta, "/v1/time-permits", &body);
@@ -49,8 +49,8 @@ fn bodies_of_a_flood_take_no_more_memory_than_they_may_and_another_customer_is_s
     let proxy = dta.proxy.as_ref().unwrap().id();
     let before = peak(proxy);
 
-    // 200 bodies of 250 KiB, of which the last KiB does not come: 49 MiB to be kept. 100 at a time, from two
-    // addresses, so that no limit on connections helps.
+    // 200 bodies of 250 KiB, each missing its last KiB: 49 MiB to buffer. They come 100 at a time from two addresses,
+    // so connection limits do not help.
     let mut open = Vec::new();
     for number in 0..200_u32 {
         let source = [127, 0, 0, 2 + (number % 2) as u8];
@@ -58,7 +58,7 @@ fn bodies_of_a_flood_take_no_more_memory_than_they_may_and_another_customer_is_s
         let (head, body) = large(&flood, &dta);
         let stream = connection.stream();
         let part = &body[..body.len() - 1024];
-        // Who is refused is not read to the end.
+        // A refused request is not read to the end.
         let _ = stream
             .write_all(head.as_bytes())
             .and_then(|()| stream.write_all(part));

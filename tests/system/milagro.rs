@@ -55,7 +55,7 @@ fn milagro_is_given_with_a_warning_and_a_revocation_says_what_it_cannot_keep_out
     let expected = "(not enforceable against keys with the role enrol, ticket)";
     assert_eq!(said.matches(expected).count(), 2, "{said}");
 
-    // Why: the permit of tomorrow, asked for as the client share of a crafted identity.
+    // The weakness: tomorrow's permit can be requested as the client share of a crafted identity.
     let tomorrow = u32::try_from(now() / 86_400 + 1).unwrap();
     let as_share = |identity: &str| {
         let hash = Sha256::new()

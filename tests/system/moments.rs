@@ -41,7 +41,7 @@ fn killed_at_any_moment_of_an_unlock_it_is_sealed_and_its_holders_open_it() {
             "round {round}: {status}"
         );
         if round % 10 == 9 {
-            // What nine kills left behind opens with the shares of the founding.
+            // After nine kills, the state still opens with the founding shares.
             dta.unlock(&[2, 1]);
             dta.operator(&["lock"]).ok();
         }
@@ -66,7 +66,7 @@ fn killed_at_any_moment_of_an_unlock_it_is_sealed_and_its_holders_open_it() {
     dta.audit_verify().ok();
 }
 
-/// Starts the authority on a disk that is full from write `at` on; `None` when it did not come to listen.
+/// Starts the authority on a disk that is full from write `at` on. `None` if it never started listening.
 fn start_on_full_disk(dta: &Dta, at: usize) -> Option<Server> {
     let _ = std::fs::remove_file(dta.path("operator.sock"));
     let mut authority = dta.spawn_authority(&[
@@ -119,7 +119,7 @@ fn a_disk_that_is_full_at_any_write_of_an_unlock_opens_nothing_and_loses_nothing
                     "write {at}: {refused:?}"
                 );
             }
-            // A blocked log is said, and nothing is issued.
+            // A blocked log is reported, and nothing is issued.
             blocked += u32::from(code == 7);
             assert!(
                 code == 7 || refused.is_none(),
@@ -142,7 +142,7 @@ fn shim() -> &'static Path {
     SHIM.get_or_init(|| compiled("full-disk.so", "ceremony/tests/faults/full_disk.c"))
 }
 
-/// A library to be loaded before all others, from its source in this repository.
+/// Compiles a library for preloading, from its source in this repository.
 fn compiled(name: &str, source: &str) -> PathBuf {
     let library = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
     let new = library.with_extension(std::process::id().to_string());
@@ -215,7 +215,7 @@ fn the_hsm_lost_after_any_share_leaves_it_sealed_and_the_shares_are_kept() {
         dta.hsm.kill();
         for number in lost_after + 1..=3 {
             let said = dta.enter_share(number, &dta.share(number));
-            // A share alone needs no HSM once the session is open; the last one does.
+            // Once the session is open, only the last share needs the HSM.
             assert!(said.code == 0 || said.code == 5, "{lost_after}: {said:?}");
             assert!(number < 3 || said.code == 5, "{lost_after}: {said:?}");
         }
@@ -291,7 +291,7 @@ fn every_documented_exit_code_occurs() {
     dta.start_authority();
     assert_eq!(dta.operator(&["status"]).code, 3, "sealed");
     dta.authority.take();
-    // It has started well; from now on its log takes nothing any more.
+    // The authority has started. From now on, writes to its log fail.
     dta.authority = start_on_full_disk(&dta, 0);
     assert_eq!(dta.operator(&["status"]).code, 3, "sealed");
     std::fs::write(dta.path("full"), "").unwrap();

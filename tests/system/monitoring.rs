@@ -10,7 +10,7 @@ use crate::common::customer::new_identity;
 use crate::common::process::{Ran, Server, free_port, wait_for};
 use crate::common::watched::{Watched, append, get};
 
-/// `scripts/prerequisites.sh tests` puts them there.
+/// A tool installed by `scripts/prerequisites.sh tests`.
 fn tool(name: &str) -> Command {
     Command::new(format!("target/prometheus/usr/bin/{name}"))
 }
@@ -95,7 +95,7 @@ fn the_metrics_count_what_happened_are_documented_and_name_nobody() {
     }
     let served = words(&texts.concat(), "dta_");
     assert_eq!(served, words_in("docs/monitoring.md", "dta_"));
-    // Another test holds docs/login.md to what the login service serves.
+    // Another test checks docs/login.md against what the login service serves.
     assert!(
         (&served | &words_in("docs/login.md", "dta_"))
             .is_superset(&words_in("monitoring/alerts.yml", "dta_"))

@@ -31,7 +31,7 @@ QSSOoXvEHgWK8DHOJzfS0wzgYX6FHoPGHvVnnRUYZ2V2SQNdkKdM2ehd
 /// The device's key that the tickets are for.
 const RECIPIENT: &str = "de9edb7d7b7dc1b4d35b61c2ece435373f8343c85b78674dadfc7e146f882b4f";
 
-/// What never gets as far as a signature, since it is no HTTP: refused with 400 and nothing else.
+/// Cases that are not valid HTTP, so they never reach the signature check. They get a bare 400.
 const NO_HTTP: [&str; 6] = [
     "a folded line",
     "a bare line feed",
@@ -41,7 +41,7 @@ const NO_HTTP: [&str; 6] = [
     "a relative path",
 ];
 
-/// What is refused for another reason than by the library alone, which is not told what the API has at which path.
+/// Cases that the D-TA refuses for a different reason than the library alone, which does not know the API's paths.
 const FIRST: [(&str, &str, &str); 9] = [
     (
         "a method in lower case",
@@ -54,14 +54,14 @@ const FIRST: [(&str, &str, &str); 9] = [
         "not-found",
         "nothing at this path",
     ),
-    // HTTP takes host and fragment away, which were signed.
+    // HTTP strips the host and fragment, which were signed.
     (
         "an absolute URI for a path",
         "bad-signature",
         "does not fit",
     ),
     ("a fragment in the path", "bad-signature", "does not fit"),
-    // There is always a body here, if need be an empty one.
+    // There is always a body here, even if it is empty.
     (
         "the body's digest, but no body",
         "bad-signature",
@@ -73,7 +73,7 @@ const FIRST: [(&str, &str, &str); 9] = [
     ("another scheme", "unsigned", "expected `signature-input`"),
 ];
 
-/// A D-TA as the vectors have it: their time, their host, their keys.
+/// A D-TA with the vectors' time, host and keys.
 fn as_in_the_vectors() -> Dta {
     let mut dta = Dta::before_the_ceremony("negative", 2, 3);
     let clock = Clock::new(&dta.path("clock"), Monotonic::Stays);
@@ -107,7 +107,7 @@ fn as_in_the_vectors() -> Dta {
     dta
 }
 
-/// What is sent, to the letter.
+/// The exact request to send.
 struct Sent<'a> {
     method: &'a str,
     path: &'a str,
@@ -131,7 +131,7 @@ fn send(dta: &Dta, sent: &Sent<'_>) -> Answer {
     head.push_str("\r\n");
     let mut connection = Connection::open(&dta.ca_pem, dta.port).unwrap();
     let answer = connection.exchange(&head, sent.body.as_bytes());
-    // Hanging up is an answer, too.
+    // A closed connection counts as an answer too.
     answer.unwrap_or_else(|error| Answer {
         status: 0,
         headers: Vec::new(),
@@ -139,7 +139,7 @@ fn send(dta: &Dta, sent: &Sent<'_>) -> Answer {
     })
 }
 
-/// What is wrong with an answer that must be this problem, with this in its detail.
+/// How an answer differs from the expected problem and detail, if it does.
 fn misfit(case: (&str, &str, &str), answer: &Answer) -> Option<String> {
     let body = String::from_utf8_lossy(&answer.body);
     let first = FIRST.into_iter().find(|(name, ..)| *name == case.0);
@@ -197,7 +197,7 @@ fn every_request_of_the_negative_suites_is_refused_over_tls_with_its_problem_typ
         wrong.extend(misfit((&case.name, &case.expect, &case.detail), &answer));
     }
     assert!(wrong.is_empty(), "{}:\n{}", wrong.len(), wrong.join("\n"));
-    // What they were made of is good, and none of them has used it up.
+    // The ticket that the cases were derived from is valid, and none of them has used it up.
     let ticket = tickets::sign(tickets::HEADER, &tickets::claims(id));
     let redeemed = redeem(&tickets::Message::with(&ticket));
     assert_eq!(redeemed.status, 200, "{}", redeemed.json());

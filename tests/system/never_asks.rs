@@ -7,13 +7,13 @@ use crate::common::{Dta, write_private};
 
 const PIN: &str = "97531864";
 
-/// Runs it on a terminal, where a question would be asked.
+/// Runs the command on a terminal, where it could otherwise prompt.
 #[track_caller]
 fn names_the_flag(dta: &Dta, words: &[&str], flag: &str) {
     let words = [words, &["--non-interactive"]].concat();
     let Ran { code, stdout, .. } = dta.on_terminal("vt100", &words).end();
     assert_eq!(code, 2, "{words:?}: {stdout}");
-    // The terminal breaks lines where it likes.
+    // The terminal may wrap lines anywhere.
     let flat = stdout.split_whitespace().collect::<Vec<_>>().join(" ");
     for said in ["--non-interactive forbids", flag] {
         assert!(flat.contains(said), "{words:?}: {stdout}");
@@ -159,7 +159,7 @@ fn with_non_interactive_nothing_is_asked_and_the_missing_flag_is_named() {
         "--dir",
         &pinned,
     ];
-    // A copy under a PIN, to have one to be asked for.
+    // A PIN-protected copy, so that there is a PIN to prompt for.
     let made = quiet(&[&duplicate[..], &["--new-pin-file", "pin"]].concat());
     assert_eq!(made.code, 0, "{}", made.stdout);
     let copy = std::fs::read_dir(&pinned)
@@ -256,7 +256,7 @@ fn with_non_interactive_nothing_is_asked_and_the_missing_flag_is_named() {
         );
     }
     assert!(!dta.path("s").exists() && !dta.path("o").exists());
-    // What needs no answer works as ever.
+    // Commands that need no input work as usual.
     for words in [
         &["status", "--socket", &socket][..],
         &["ceremony", "check", "plan.toml"],

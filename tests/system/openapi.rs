@@ -11,12 +11,12 @@ use crate::common::{Dta, write_private};
 
 /// The environment that `scripts/schemathesis.sh` makes.
 const SCHEMATHESIS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/target/schemathesis/bin/st");
-/// The document that the proxy serves, as `documents.rs` makes sure.
+/// The document that the proxy serves, as `documents.rs` verifies.
 const DOCUMENT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/openapi.json");
 /// Its configuration, and the hooks that sign.
 const HOOKS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/system/schemathesis");
 
-/// A D-TA with a customer whose key may do everything, and what schemathesis needs to be that customer.
+/// A D-TA, a customer whose key has every role, and what schemathesis needs to act as that customer.
 struct Described {
     dta: Dta,
     customer: Customer,
@@ -52,7 +52,7 @@ impl Described {
         }
     }
 
-    /// What schemathesis says of the operations that these arguments select, all of which must be as the document says.
+    /// Runs schemathesis on the selected operations and returns its output. All must match the document.
     #[track_caller]
     fn hold_to_the_document(&self, selected: &[&str], environment: &[(&str, &str)]) -> String {
         let url = format!("https://{}", self.dta.public_authority());
@@ -89,7 +89,7 @@ impl Described {
     }
 }
 
-/// Keeps what schemathesis found, for the end of the test run: the output of a test that passes is not shown.
+/// Saves schemathesis's findings for the end of the test run, because a passing test's output is hidden.
 fn keep(summary: &str) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/schemathesis/summary.txt");
     let mut file = File::options()
@@ -100,7 +100,7 @@ fn keep(summary: &str) {
     file.write_all(summary.as_bytes()).unwrap();
 }
 
-/// Whether schemathesis is there; without it the test has not run, which only a developer's machine may say.
+/// Whether schemathesis is installed. Skipping the test without it is allowed only on a developer's machine.
 fn is_installed() -> bool {
     let installed = Path::new(SCHEMATHESIS).exists();
     if !installed {
@@ -118,7 +118,7 @@ fn a_live_d_ta_does_what_the_openapi_document_says() {
     }
     let described = Described::new("described");
     let said = described.hold_to_the_document(&["--max-time", "60"], &[]);
-    // It was a run of all operations, and everything was issued in it.
+    // The run covered all operations, and issued every kind of share.
     let document = std::fs::read_to_string(DOCUMENT).unwrap();
     let document: serde_json::Value = serde_json::from_str(&document).unwrap();
     let paths = document["paths"].as_object().unwrap().values();
@@ -140,7 +140,7 @@ fn a_live_d_ta_does_what_the_openapi_document_says() {
         );
     }
 
-    // And the calls for which the document declares tickets, with nothing but tickets.
+    // Then the calls for which the document declares tickets, using only tickets.
     let declared: Vec<_> = document["paths"]
         .as_object()
         .unwrap()

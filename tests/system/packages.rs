@@ -13,7 +13,7 @@ const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 struct Package {
     folder: &'static str,
     ending: &'static str,
-    /// From the folder, and from a git URL. What they depend on is installed by `scripts/clients.sh`.
+    /// Installs from the folder, and from a git URL. `scripts/clients.sh` installs the dependencies.
     install: [&'static str; 2],
     program: &'static str,
 }
@@ -94,7 +94,7 @@ impl Developer {
         }
     }
 
-    /// With `customer.toml` as the filter `edit` leaves it.
+    /// With `customer.toml` passed through the filter `edit`.
     fn calls_with(&self, edit: &str, call: &str) -> Ran {
         let Package {
             program, ending, ..
@@ -182,7 +182,7 @@ impl Developer {
     }
 
     fn believes_nothing_but_its_pins(mut self) {
-        // West gets the pin of east.
+        // West gets east's pin.
         let mixed = |key: &str| format!("awk '/^{key}/ {{ if (first) $0 = first; first = $0 }} 1'");
         for (call, _) in self.issuing() {
             let said = self.calls_with(&mixed("commitment"), &call).failed(1);

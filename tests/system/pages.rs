@@ -1,6 +1,7 @@
 //! The site in `docs/examples/browser`: a customer's pages that redeem tickets at several D-TAs, with the site's own server.
 //!
-//! Node.js runs the page's scripts here; a real Chromium opens the page, and asks across origins, with `make test-long`.
+//! Node.js runs the page's scripts here. With `make test-long`, a real Chromium opens the page and makes cross-origin
+//! requests.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -50,7 +51,7 @@ impl Site {
         format!("http://localhost:{}", self.port)
     }
 
-    /// What its scripts do in Node.js.
+    /// Runs the site's scripts in Node.js.
     fn enrol(&self, room: &Room) -> Ran {
         let script = "const { enrol } = await import(process.argv[1]); \
                       console.log(JSON.stringify(await enrol(process.argv[2])));";
@@ -64,7 +65,7 @@ impl Site {
         output.unwrap().into()
     }
 
-    /// The identity of the device that was enrolled last, as the site has noted it.
+    /// The identity of the last enrolled device, as the site recorded it.
     fn last_identity(&self) -> String {
         let log = self.server.log();
         let noted = log.lines().rfind(|line| line.starts_with('{')).unwrap();
@@ -82,7 +83,7 @@ fn room() -> Room {
     room
 }
 
-/// The shares that the customer's server would get for this identity, one of each D-TA.
+/// The shares that the customer's server would get for this identity, one from each D-TA.
 fn shares_of(room: &Room, identity: &str) -> Vec<String> {
     let ask = |dta| {
         let what = [
@@ -139,9 +140,9 @@ fn the_scripts_of_the_example_page_get_the_shares_that_the_customer_would_get() 
     }
 }
 
-/// Opens the site's page in headless Chromium and presses its button; what the page's title is then.
+/// Opens the site's page in headless Chromium, presses its button, and returns the resulting page title.
 fn press_the_button(room: &Room, site: &Site) -> String {
-    // The page itself, and behind it what a test needs: somebody who presses, and the outcome where it can be read.
+    // The page itself, followed by test code that presses the button and exposes the outcome.
     let page = site.files.join("page.mjs");
     let script = std::fs::read_to_string(&page).unwrap();
     let script = script
@@ -178,7 +179,7 @@ fn press_the_button(room: &Room, site: &Site) -> String {
         .arg(format!("--user-data-dir={}", profile.display()))
         .env("HOME", &site.files);
     if rustix::process::geteuid().is_root() {
-        // It does not start as root with its sandbox.
+        // Chromium does not start as root with its sandbox on.
         command.arg("--no-sandbox");
     }
     command.arg(site.origin());

@@ -1,10 +1,10 @@
-//! The papers of changes of holders and HSMs have unique names. Any refusal comes before the first prompt.
+//! The papers for changes of holders and HSMs have unique names. Any refusal comes before the first prompt.
 
 use crate::common::{Dta, write_private};
 use crate::reshare_room::Reshare;
 use crate::reshare_two_hsms::started_hsm;
 
-/// A command on a terminal that refuses a file which is there, and asks nobody for anything.
+/// Asserts that a command on a terminal refuses an existing file without prompting.
 #[track_caller]
 fn assert_refused_at_once(dta: &Dta, words: &[&str], file: &str) {
     let socket = dta.arg("operator.sock");
@@ -35,7 +35,7 @@ fn papers_of_hsms_and_of_holders_lie_in_one_directory_and_what_is_there_is_refus
     dta.add_hsm(&second.socket(), "papers", &[1, 2]).ok();
     let serial = dta.hsms()[1]["serial"].as_str().unwrap().to_owned();
 
-    // At one terminal the keys of the log are in the way, elsewhere an answer that was written before.
+    // At one terminal, the log's key files are in the way. Remotely, an earlier answer file is.
     let plan = dta.hsm_plan(&["--remove", &serial]);
     let remove = ["hsm", "remove", &plan, "--hsm-socket", &socket];
     let here = [&remove[..], &["--out", "papers"]].concat();
@@ -53,7 +53,7 @@ fn papers_of_hsms_and_of_holders_lie_in_one_directory_and_what_is_there_is_refus
     dta.remove_hsm((&serial, Some(&second.socket())), "without", &[1, 2])
         .ok();
 
-    // The epoch is the second, the manifest the fourth.
+    // This is epoch 2 and manifest 4.
     let mut reshare = Reshare::new(&dta, 2, 2);
     reshare.directory = "papers".to_owned();
     reshare.write();
@@ -89,7 +89,7 @@ fn papers_of_hsms_and_of_holders_lie_in_one_directory_and_what_is_there_is_refus
     }
     dta.dta(&verify).ok();
 
-    // Once more, all of them or none.
+    // A second attempt writes all the papers or none.
     std::fs::remove_file(dta.path("papers/manifest-4.json")).unwrap();
     let papers = ["ceremony", "reshare", "--papers", "--out"];
     let again = |directory: &str| dta.operator(&[&papers[..], &[&dta.arg(directory)]].concat());

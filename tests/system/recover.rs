@@ -17,7 +17,7 @@ use crate::share_objects::with_a_scanner;
 /// A D-TA with a domain set of fred, gina and hans, 2 of 3, in a directory where relative paths look the same everywhere.
 pub struct Red {
     pub dta: Dta,
-    /// The token that is gone on with.
+    /// The replacement token.
     pub spare: SoftHsm,
 }
 
@@ -83,7 +83,7 @@ impl Red {
             .into()
     }
 
-    /// The share file of a set, by its place in the manifest.
+    /// A set's share file, by its index in the manifest.
     pub fn share(&self, set: &str, index: u8) -> String {
         let manifest = std::fs::read(self.dta.path("out/manifest.json")).unwrap();
         let manifest: serde_json::Value = serde_json::from_slice(&manifest).unwrap();
@@ -95,7 +95,7 @@ impl Red {
             .dealt(&format!("{}-1-{index}-1.share", set_id.unwrap()))
     }
 
-    /// Takes a domain share onto paper and leaves nothing else of it; the page's text.
+    /// Moves a domain share onto paper, leaving no other copy. Returns the page's text.
     fn onto_paper(&self, holder: &str, index: u8) -> String {
         let share = self.share("domain", index);
         let page = share.replace("-1.share", "-2.paper.txt");
@@ -117,7 +117,7 @@ impl Red {
         page
     }
 
-    /// A plan for the spare token, which succeeds what the backup says.
+    /// Writes a plan for the spare token that succeeds the backup's manifest.
     pub fn write_recovery_plan(&self, backup: &str) {
         let inspect = ["backup", "inspect", backup, "--json"].map(String::from);
         let shown = self.here(&inspect, &self.dta.hsm).ok();
@@ -232,7 +232,7 @@ fn a_d_ta_that_lost_its_hsm_issues_the_same_shares_from_another_token() {
     );
     assert!(!red.dta.path("state").exists() && !red.dta.path("recovery").exists());
 
-    // All that fred has is a page.
+    // fred has only a paper copy.
     let shares = [red.onto_paper("fred", 1), red.share("domain", 3)];
     let ran = red.recover(&shares, &["--pins", "acme.toml"]);
     assert_plain(&ran.stdout);
@@ -272,7 +272,7 @@ fn a_d_ta_that_lost_its_hsm_issues_the_same_shares_from_another_token() {
     assert_still_whole(&red.dta, &red.dta.path("lost"));
 }
 
-/// The moment of the backup becomes `TIME`.
+/// Replaces the backup's time with `TIME`.
 fn without_times(said: &str) -> String {
     let words = said.split_inclusive([' ', '\n']);
     let is_time = |word: &str| word.len() == 20 && word.ends_with('Z') && word.contains('T');
@@ -287,7 +287,7 @@ fn without_times(said: &str) -> String {
         .collect()
 }
 
-/// What was lost was not touched.
+/// Asserts that the lost state was not touched.
 fn assert_still_whole(dta: &Dta, lost: &Path) {
     let log = lost.join("audit").display().to_string();
     let key = dta.arg("out/authority.vkey");

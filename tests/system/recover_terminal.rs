@@ -1,4 +1,4 @@
-//! A recovery at the terminal: what is left when it stops, and the command for going on.
+//! A recovery at the terminal: what remains when it stops, and the command that continues it.
 
 use std::process::Command;
 
@@ -11,7 +11,7 @@ use crate::recover::Red;
 use crate::terminal::sit_down;
 
 impl Red {
-    /// A D-TA whose HSM and disk are lost, with a backup, the customer.toml of a customer and a plan.
+    /// A D-TA that has lost its HSM and disk, with a backup, a customer's customer.toml and a plan.
     fn lost(name: &str) -> Self {
         let mut red = Self::founded(name);
         red.dta.start();
@@ -32,7 +32,7 @@ impl Red {
         red
     }
 
-    /// The words of the command, without a key: everybody is asked.
+    /// The command's arguments without keys, so everyone is prompted.
     fn recover_words(&self) -> Vec<String> {
         let mut words = ["ceremony", "recover", "recover.toml"]
             .map(String::from)
@@ -53,12 +53,13 @@ impl Red {
         let (name, value) = self.spare.environment();
         let spare = (name.to_str().unwrap(), value.to_str().unwrap());
         let words: Vec<_> = words.iter().map(String::as_str).collect();
-        // What stands in a golden file is of one length everywhere.
+        // Paths in a golden file must have the same length on every machine.
         let temporary = ("TMPDIR", "/tmp");
         self.dta.on_terminal_with(term, &words, &[spare, temporary])
     }
 
-    /// Fred and hans bring their domain shares, and the first new holder takes a share; the second is asked for a key.
+    /// Fred and hans bring their domain shares, and the first new holder takes a share. Stops at the second holder's
+    /// key prompt.
     fn until_the_second_holder(&self, words: &[String]) -> Pty {
         let mut terminal = self.at_the_terminal("vt100", words);
         self.come_up_to_the_second(&mut terminal);
@@ -79,7 +80,7 @@ impl Red {
     }
 }
 
-/// The words that a shell takes from the command that stands on a screen.
+/// Splits the command shown on a screen into arguments, as a shell would.
 #[track_caller]
 fn words_to_go_on(screen: &str) -> Vec<String> {
     let lines = screen
@@ -99,7 +100,7 @@ fn words_to_go_on(screen: &str) -> Vec<String> {
     said.lines().map(str::to_owned).collect()
 }
 
-/// What stands on the screen once everybody has typed everything.
+/// The screen output after the last prompt.
 fn after_the_last_question(red: &Red, screen: &str) -> String {
     let (_, after) = screen.rsplit_once("PIN: \n").unwrap();
     let after = after.replace(&red.dta.arg(""), "");
@@ -139,7 +140,7 @@ fn a_recovery_that_stops_says_what_is_left_and_where_and_a_second_try_by_the_com
     let typed = red.recover_words();
     let token = format!("on token {:?} (serial ", red.spare.label());
 
-    // Broken off: all is removed.
+    // After an abort, everything is removed.
     let mut terminal = red.until_the_second_holder(&typed);
     terminal.expect("Key file [").break_off();
     let Ran { code, stdout, .. } = terminal.end();
@@ -159,7 +160,7 @@ fn a_recovery_that_stops_says_what_is_left_and_where_and_a_second_try_by_the_com
     assert!(!stdout.contains("left: "), "{stdout}");
     assert_goes_on(&red, words_to_go_on(&stdout), &typed);
 
-    // The HSM is gone: its keys are left on it, and said to be.
+    // The HSM is gone: its keys remain on it, and the tool reports that.
     let mut terminal = red.until_the_second_holder(&typed);
     for process in children_of(terminal.id()) {
         let killed = Command::new("kill")
@@ -183,7 +184,7 @@ fn a_recovery_that_stops_says_what_is_left_and_where_and_a_second_try_by_the_com
     assert!(!red.dta.path("state").exists() && !red.dta.path("recovery").exists());
     assert_goes_on(&red, words_to_go_on(&stdout), &typed);
 
-    // Killed: nobody says anything before the next run, which names what is in its way, and a way around it.
+    // After a kill nothing is reported until the next run, which names the obstacle and a way around it.
     let mut terminal = red.until_the_second_holder(&typed);
     terminal.kill();
     let Ran { code, stdout, .. } = red.at_the_terminal("vt100", &typed).end();
@@ -208,7 +209,7 @@ fn a_recovery_that_stops_says_what_is_left_and_where_and_a_second_try_by_the_com
     red.start_again("recovery-2");
 }
 
-/// The command is the one that was typed, and works. What it makes is put aside for the next.
+/// Asserts that the command matches the typed one and works. Moves its output aside for the next run.
 #[track_caller]
 fn assert_goes_on(red: &Red, words: Vec<String>, typed: &[String]) {
     assert_eq!(words, typed);
@@ -218,7 +219,7 @@ fn assert_goes_on(red: &Red, words: Vec<String>, typed: &[String]) {
     }
 }
 
-/// A recovery from its beginning to its end.
+/// Runs a recovery from start to finish.
 #[track_caller]
 fn finish(red: &Red, words: &[String]) {
     let mut terminal = red.until_the_second_holder(words);

@@ -37,7 +37,7 @@ fn a_rehearsal_shows_the_golden_screens_and_leaves_nothing_behind() {
 fn a_rehearsal_that_a_signal_ends_leaves_nothing_behind_and_says_so() {
     let dta = planned("signalled");
     let temporary = tempfile::tempdir().unwrap();
-    // While the token is made, in the dry pass, and between two holders.
+    // While the token is created, in the dry pass, and between two holders.
     for moment in [".", "[ 5/21]", "turn of signalled-holder-2"] {
         let mut rehearsal = Rehearsal::begin(&dta, temporary.path());
         rehearsal.wait_for(moment);
@@ -104,7 +104,7 @@ fn what_a_killed_rehearsal_left_is_removed_by_the_next_and_what_is_in_use_is_not
     let mut living = Rehearsal::begin(&dta, place);
     living.wait_for("[ 8/21]");
     living.signal(Signal::STOP);
-    // The one that lives has removed what the killed one left; it does the same for the next.
+    // The running rehearsal has removed what the killed one left, and does the same for the next.
     let said = living.stderr();
     let wanted = format!(
         "note: {}, which a rehearsal that was killed has left, is removed",
@@ -127,7 +127,7 @@ fn what_a_killed_rehearsal_left_is_removed_by_the_next_and_what_is_in_use_is_not
     assert_eq!(listing(elsewhere.path()), ["kept"]);
 }
 
-/// One that runs by itself, its screen going to files.
+/// An unattended rehearsal that writes its output to files.
 pub struct Rehearsal {
     child: Child,
     screens: tempfile::TempDir,
@@ -195,14 +195,14 @@ pub fn assert_nothing_is_left(temporary: &Path) {
     );
 }
 
-/// They end with the rehearsal that was killed.
+/// The processes exit with the killed rehearsal.
 pub fn wait_for_the_processes_of(place: &Path) {
     wait_for("the end of its processes", || {
         processes_that_mention(place).is_empty()
     });
 }
 
-/// The directories of rehearsals, not what only links to one.
+/// The rehearsals' directories, excluding symbolic links.
 fn directories(place: &Path) -> Vec<PathBuf> {
     let paths = listing(place).into_iter().map(|name| place.join(name));
     paths.filter(|path| !path.is_symlink()).collect()
@@ -220,7 +220,7 @@ fn listing(directory: &Path) -> Vec<String> {
 fn processes_that_mention(directory: &Path) -> Vec<String> {
     let wanted = directory.display().to_string();
     let processes = std::fs::read_dir("/proc").unwrap();
-    // Where it runs and what it was told.
+    // The process's working directory and arguments.
     let command = |entry: std::io::Result<std::fs::DirEntry>| {
         let process = entry.unwrap().path();
         let place = std::fs::read_link(process.join("cwd")).unwrap_or_default();

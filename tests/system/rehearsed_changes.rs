@@ -19,7 +19,7 @@ const RESHARE: [&str; 5] = [
     "out/manifest.json",
 ];
 
-/// A D-TA that is not running any more, with a plan for other holders that two must approve.
+/// A stopped D-TA, with a plan for new holders that needs two approvals.
 fn at_rest(name: &str) -> Dta {
     let mut dta = Dta::found(name, 2, 3);
     dta.start();
@@ -122,7 +122,7 @@ fn a_signal_ends_the_rehearsal_of_a_reshare_and_kills_its_processes_too() {
         assert_eq!(rehearsal.end().code, code);
         if signal == Signal::KILL {
             crate::rehearsals::wait_for_the_processes_of(temporary.path());
-            // The next one removes what is left.
+            // The next rehearsal removes the leftovers.
             with(&dta, &RESHARE, &[("TMPDIR", temporary.path())]).ok();
         }
         assert_nothing_is_left(temporary.path());

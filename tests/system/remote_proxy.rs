@@ -1,4 +1,4 @@
-//! The proxy on another host: mutual TLS, and what both sides say when they do not accept each other.
+//! The proxy on another host: mutual TLS, and what each side logs when authentication fails.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -12,7 +12,7 @@ use crate::common::pki::{Pki, Validity};
 use crate::common::process::{Server, dta, free_port, wait_for};
 use crate::common::{Dta, write_private};
 
-/// Two hosts: network namespaces where this user may make them, else addresses of the loopback network.
+/// Two hosts: network namespaces if this user may create them, otherwise loopback addresses.
 struct Hosts {
     namespaces: Option<[String; 2]>,
     authority: &'static str,
@@ -40,7 +40,7 @@ impl Hosts {
             };
         }
         println!("no network namespaces for this user: the two hosts are loopback addresses");
-        // Whatever was made before it failed goes.
+        // Remove whatever was created before the failure.
         drop(Self {
             namespaces: Some(names),
             authority: "",
@@ -190,7 +190,7 @@ fn two_proxies_on_another_host_serve_and_find_the_authority_again() {
     };
     assert_eq!(connected(), 2);
 
-    // The authority goes and comes back; both proxies find it by themselves.
+    // The authority stops and restarts. Both proxies reconnect by themselves.
     running.kill();
     running = authority();
     running.wait_until("answering", answers);
@@ -198,7 +198,7 @@ fn two_proxies_on_another_host_serve_and_find_the_authority_again() {
     for port in ports {
         wait_for("a share after the restart", || served(port));
     }
-    // One proxy goes; the other serves on.
+    // One proxy stops, and the other keeps serving.
     proxies[0].kill();
     assert!(served(ports[1]));
     assert_eq!(proxies[1].terminate(), 0);
@@ -315,7 +315,7 @@ fn both_sides_say_why_they_do_not_accept_each_other() {
         .stdout(std::process::Stdio::null())
         .stderr(std::process::Stdio::piped());
     let mut openssl = openssl.spawn().unwrap();
-    // At the end of its input it would leave before it has read the refusal: it gets no end.
+    // Keep its input open, or it would exit before reading the refusal.
     let input = openssl.stdin.take();
     let said = openssl.wait_with_output().unwrap().stderr;
     drop(input);
@@ -408,7 +408,7 @@ impl Link {
         }
     }
 
-    /// Starts a proxy with a certificate that is valid for so long.
+    /// Starts a proxy whose certificate has this validity.
     fn proxy(&self, number: u32, valid: Validity) -> Server {
         let purpose = ExtendedKeyUsagePurpose::ClientAuth;
         self.pki.write("proxy", "proxy-1.example", purpose, valid);
@@ -430,7 +430,7 @@ fn a_proxys_connection_ends_with_its_certificate_even_if_the_proxy_does_nothing_
     use rustix::process::{Pid, Signal, kill_process};
     let link = Link::new("ends");
     let said = |words: &str| link.authority.log().matches(words).count();
-    // On a slow machine a certificate may have ended before the proxy was there; then with another, of a longer life.
+    // On a slow machine the certificate may expire before the proxy connects. Then retry with a longer-lived one.
     for (number, seconds) in [(1, 12), (2, 30)] {
         let before = said("a proxy has connected");
         let proxy = link.proxy(number, Validity::Seconds(seconds));
@@ -461,7 +461,7 @@ fn whoever_shows_no_certificate_takes_no_place_of_a_proxy() {
     let link = Link::new("places");
     let port = link.address.rsplit(':').next().unwrap().parse().unwrap();
     for number in 1..4 {
-        // As many as there are places, which say nothing.
+        // Fill every place with a silent connection.
         let silent: Vec<_> = (0..64)
             .map(|n| connect_from([127, 0, 0, 2 + n % 3], port).unwrap())
             .collect();

@@ -27,7 +27,7 @@ impl Reshare<'_> {
         self.at_the_desk(&[&self.dta.arg("reshare.toml"), "--open", "--minutes", "60"])
     }
 
-    /// Opens it and writes the request.
+    /// Opens the reshare and writes the request.
     #[track_caller]
     fn request(&self, name: &str) -> String {
         self.write();
@@ -97,7 +97,7 @@ impl Reshare<'_> {
     }
 }
 
-/// The text of a request or answer with something changed in it, armoured anew by somebody in the middle.
+/// A request or answer that someone in the middle has changed and armoured again.
 fn changed(kind: Armoured, path: &str, change: impl FnOnce(&mut Value)) -> String {
     let text = std::fs::read(path).unwrap();
     let mut document = serde_json::from_slice(&kind.read(&text).unwrap()).unwrap();
@@ -117,7 +117,7 @@ fn holders_far_apart_reshare_by_text_that_anybody_may_carry() {
     let text = std::fs::read_to_string(&request).unwrap();
     assert!(text.lines().all(|line| line.len() <= 64), "{text}");
 
-    // Holder 1 is an old one and a new one, holder 2 leaves, the others are new.
+    // Holder 1 is in both sets, holder 2 leaves, and the others are new.
     let said = plan.answer_of_old(&request, 1).stderr;
     for wanted in [
         "afar asks for: reshare",
@@ -155,7 +155,7 @@ fn holders_far_apart_reshare_by_text_that_anybody_may_carry() {
     }
     let said = plan.at_the_desk(&["--commit", "--out", &dta.arg("done")]);
     assert!(said.failed(6).contains("the reshare is not complete"));
-    // Mail adds its own.
+    // Mail adds its own text.
     let answer = std::fs::read_to_string(dta.path("new-2.txt")).unwrap();
     let mail: String = answer.lines().map(|line| format!("> {line}\r\n")).collect();
     std::fs::write(dta.path("mail.txt"), format!("Here:\r\n{mail}Bye\r\n")).unwrap();
@@ -180,7 +180,7 @@ fn holders_far_apart_reshare_by_text_that_anybody_may_carry() {
     ] {
         assert!(unwrapped(&said).contains(wanted), "{wanted}: {said}");
     }
-    // The log names the very transcript, and the authority has kept it.
+    // The log names this exact transcript, and the authority has kept it.
     let entries = dta.audit_entries();
     let mut reshared = entries.iter().filter(|entry| entry["event"] == "reshared");
     let hash = reshared.next().unwrap()["transcript"]
@@ -209,7 +209,7 @@ fn answers_from_elsewhere_and_holders_at_the_terminal_make_one_reshare() {
     let dta = Dta::unlocked("mixed");
     let mut plan = Reshare::new(&dta, 2, 3);
     let request = plan.request("request.txt");
-    // New holder 3 cannot come; both old holders sign for that, one of them by mail.
+    // New holder 3 cannot come. Both old holders sign a waiver, one of them by mail.
     let absent = plan.name(3);
     let share = dta.share(2).display().to_string();
     let more = ["--share", &share, "--waive", &absent];
@@ -238,7 +238,7 @@ fn answers_from_elsewhere_and_holders_at_the_terminal_make_one_reshare() {
             .len(),
         2
     );
-    // Nothing is left open, and the request is of a state that is over.
+    // Nothing is left open, and the request is now out of date.
     let said = plan.submit("old-2").failed(4);
     assert!(said.contains("no reshare is open"), "{said}");
     std::fs::remove_file(dta.path("old-2.txt")).unwrap();
@@ -266,7 +266,7 @@ fn a_share_that_was_waived_from_elsewhere_is_written_at_the_commit() {
     }
     plan.answer_of_new(&request, 2).ok();
     plan.submit("new-2").ok();
-    // Papers that are there are found before anything is done.
+    // Existing papers are detected before anything is done.
     std::fs::create_dir(dta.path("taken")).unwrap();
     write_private(&dta.path("taken/manifest-2.json"), "");
     let said = plan
@@ -377,7 +377,7 @@ fn a_plan_that_names_approvers_is_refused_by_command_authority_and_holders_until
     open(&[&files[0], &files[1]]).ok();
     plan.at_the_desk(&["--request", "--out", &dta.arg("request.txt")])
         .ok();
-    // A request from which somebody took an approval is not answered.
+    // A holder does not answer a request with an approval removed.
     let fewer = changed(
         Armoured::ChangeRequest,
         &dta.arg("request.txt"),
@@ -396,7 +396,7 @@ fn a_plan_that_names_approvers_is_refused_by_command_authority_and_holders_until
     );
 }
 
-/// One line to the operator socket, and the line that comes back.
+/// Sends one line to the operator socket, and returns the reply.
 fn ask(dta: &Dta, request: &Value) -> Value {
     let mut stream = UnixStream::connect(dta.path("operator.sock")).unwrap();
     writeln!(stream, "{request}").unwrap();
@@ -419,7 +419,7 @@ fn a_holder_elsewhere_refuses_what_must_not_be_answered_and_says_why() {
         assert!(said.contains("try: "), "{said}");
         unwrapped(&said)
     };
-    // Another plan than the one that was reviewed.
+    // A different plan from the one that was reviewed.
     plan.edit(
         "m = 2",
         "m = 1\none_alone = \"any one holder opens this alone\"",
@@ -433,7 +433,7 @@ fn a_holder_elsewhere_refuses_what_must_not_be_answered_and_says_why() {
         "m = 1\none_alone = \"any one holder opens this alone\"",
         "m = 2",
     );
-    // Mangled on its way.
+    // Mangled in transit.
     let whole = std::fs::read_to_string(&request).unwrap();
     let said = refused(&whole[..whole.len() / 2], 1);
     assert!(said.contains("it was cut off"), "{said}");
@@ -471,7 +471,7 @@ fn a_holder_elsewhere_refuses_what_must_not_be_answered_and_says_why() {
         1,
     );
     assert!(said.contains("the new share of trust-holder-1"), "{said}");
-    // Who has nothing to say in it.
+    // Someone who has no part in this reshare.
     let said = plan
         .answer(&request, &dta.holder_key(3), "nobody", &[])
         .failed(4);
@@ -595,7 +595,7 @@ fn a_reshare_gives_the_escrow_new_holders_and_every_secret_is_escrowed_to_them()
             assert!(said.contains("You take new domain share"), "{said}");
             plan.submit(name).ok();
         }
-        // Nobody waives a domain share, and the others are at the terminal.
+        // A domain share cannot be waived, and the other holders are at the terminal.
         let said = dta.dta(&plan.arguments()).ok();
         assert!(
             said.contains("From now on 1 of 1 holders open it"),

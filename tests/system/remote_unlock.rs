@@ -41,7 +41,7 @@ impl Dta {
         self.path(name)
     }
 
-    /// The words of the audit log: event, and what else tells them apart.
+    /// The audit log's session events, each with the detail that distinguishes it.
     fn session_events(&self) -> Vec<String> {
         let told = |entry: &Value| {
             let word = |key: &str| entry[key].as_str().unwrap_or_default().to_owned();
@@ -57,7 +57,7 @@ impl Dta {
     }
 }
 
-/// A request with something changed in it, armoured anew by somebody in the middle.
+/// A request that someone in the middle has changed and armoured again.
 fn changed(request: &Path, change: impl FnOnce(&mut Value)) -> String {
     let text = std::fs::read(request).unwrap();
     let mut document = serde_json::from_slice(&Armoured::Request.read(&text).unwrap()).unwrap();
@@ -83,14 +83,14 @@ fn holders_far_apart_unlock_by_text_that_anybody_may_carry() {
         said.ok(),
         "share 1 of far-holder-1 is accepted\nsealed, 1 of 2\n"
     );
-    // The same answer again counts once, and is not worth a line in the log.
+    // A repeated answer counts once and adds no log entry.
     let said = dta.operator(&["session", "submit", &dta.arg("answer-1.txt")]);
     assert!(said.failed(4).contains("share refused, duplicate"));
     let shown = dta.operator(&["session", "show"]).ok();
     assert!(shown.contains("  accepted  far-holder-1\n"), "{shown}");
     assert!(shown.contains("  -         far-holder-2\n"), "{shown}");
 
-    // Mail adds its own.
+    // Mail adds its own text.
     let answer = std::fs::read_to_string(dta.path("answer-3.txt")).unwrap();
     let mail: String = answer.lines().map(|line| format!("> {line}\r\n")).collect();
     std::fs::write(
@@ -185,7 +185,7 @@ fn text_that_was_mangled_on_its_way_is_noticed_and_said() {
 #[test]
 fn a_made_up_d_ta_is_refused_and_the_reason_said() {
     let mut dta = Dta::found("twin", 2, 3);
-    // Own token, own node key, holders of the same names: all that a copyist can have.
+    // Its own token and node key, and holders with the same names: all that an impostor can have.
     let mut made_up = Dta::found("twin", 2, 3);
     dta.start();
     made_up.start();
@@ -195,7 +195,7 @@ fn a_made_up_d_ta_is_refused_and_the_reason_said() {
     assert!(said.contains("share refused, other-set"), "{said}");
     assert!(said.contains(made_up.authority_id()), "{said}");
 
-    // Over its socket it is the same, and its owner learns nothing.
+    // The same happens over its socket, and its owner learns nothing.
     let socket = made_up.arg("operator.sock");
     let said = dta.dta(&[
         "unlock",
@@ -211,7 +211,7 @@ fn a_made_up_d_ta_is_refused_and_the_reason_said() {
     assert!(said.failed(4).contains("other-set"));
     assert_eq!(made_up.status()["accepted"], json!([]));
 
-    // The real roster copied into its manifest: nobody of that roster signed it.
+    // The real roster is copied into its manifest, but nobody on that roster signed it.
     let real = dta.request("real.txt");
     let mut roster = Value::Null;
     changed(&real, |document| {
@@ -323,7 +323,7 @@ fn nobody_replaces_a_session_and_only_the_operators_word_ends_it() {
             "session-closed closed"
         ]
     );
-    // An answer to a session that is over is worth nothing in the next one.
+    // An answer to a closed session is useless in the next one.
     dta.answer(2, &dta.path("old.txt"), &dta.path("old-answer.txt"))
         .ok();
     dta.operator(&["session", "open"]).ok();
@@ -401,8 +401,8 @@ fn every_holder_sees_the_others_come_and_the_end() {
     );
     assert!(line.len() <= 80 && !line.contains('\u{1b}'), "{line}");
 
-    // Ctrl-C on one screen changes nothing for the others.
-    // A test run in the background of a shell ignores that key, and so would all that it starts.
+    // Ctrl-C on one screen does not affect the others. A test run in a shell's background ignores that key, and its
+    // children would inherit that.
     let mut other = Command::new("env")
         .arg("--default-signal=INT")
         .arg(dta_binary())
@@ -439,11 +439,11 @@ fn whoever_waits_is_told_when_the_session_ends_without_unlocking() {
         .unwrap();
     dta.operator(&["session", "close"]).ok();
     let ran = Ran::from(watching.wait_with_output().unwrap());
-    // Whether it came before the close or after it: there is nothing to wait for.
+    // Whether it arrived before or after the close, there is nothing to wait for.
     assert!([3, 4].contains(&ran.code), "{ran:?}");
 }
 
-/// Starts the HSM process, and an authority with a clock that nobody else goes by.
+/// Starts the HSM process, and an authority with its own fake clock.
 pub fn start_with_a_clock(dta: &mut Dta, monotonic: Monotonic) -> Clock {
     let clock = Clock::new(&dta.path("clock"), monotonic);
     dta.hsm.start_with(dta_binary()).unwrap();
@@ -473,7 +473,7 @@ fn a_session_that_expires_wipes_what_was_pending_and_the_log_says_so() {
     let request = dta.request("request.txt");
     dta.enter_share(1, &dta.share(1)).ok();
     dta.answer(2, &request, &dta.path("late.txt")).ok();
-    // Ten minutes, and a little.
+    // Just over ten minutes.
     clock.set(601);
     wait_for("sealed", || dta.status()["state"] == "sealed");
     assert_eq!(dta.status()["accepted"], json!([]));
@@ -485,13 +485,13 @@ fn a_session_that_expires_wipes_what_was_pending_and_the_log_says_so() {
             "session-closed expired"
         ]
     );
-    // The late answer finds no session, and in the next one it is another session's.
+    // The late answer finds no session, and the next session refuses it as belonging to another.
     dta.operator(&["session", "submit", &dta.arg("late.txt")])
         .failed(4);
     dta.operator(&["session", "open"]).ok();
     let said = dta.operator(&["session", "submit", &dta.arg("late.txt")]);
     assert!(said.failed(4).contains("this answers another session"));
-    // The holders' clocks say that this session is not open yet, and by how much.
+    // By the holders' clocks this session is not open yet, and the message gives the difference.
     let said = dta.enter_share(1, &dta.share(1)).failed(4);
     assert!(said.contains("s earlier"), "{said}");
 }

@@ -1,4 +1,4 @@
-//! Requests that must be refused: each its own problem type and status, and no share.
+//! Requests that must be refused. Each gets its own problem type and status, and no share.
 
 use serde_json::{Value, json};
 use wire::key_order::{KeyOrder, SignedKeyOrder};
@@ -149,7 +149,7 @@ fn nobody_without_a_key_makes_the_proxy_wait_for_a_body() {
 #[test]
 fn an_oversized_body_is_refused() {
     let world = World::new("large");
-    // Also a caller that writes everything before it reads gets to see why.
+    // Even a caller that writes everything before reading sees the reason.
     for length in [40_000, 400_000] {
         let body = json!({ "identity": "ab".repeat(length) });
         refused(&world.post("/v1/client-shares", &body), 413, "too-large");
@@ -195,7 +195,7 @@ fn a_request_signed_for_one_d_ta_is_worthless_at_another() {
     );
     let fields = customer.sign(&draft);
     refused(&send_with(&two, &draft, &fields), 403, "wrong-authority");
-    // Even with the authority id of the other written over it.
+    // Even with the other D-TA's authority id substituted.
     let mut forged = fields.clone();
     replace(&mut forged, "dta-authority", |_| {
         two.authority_id().to_owned()
@@ -215,7 +215,7 @@ fn the_first_request_of_a_new_customer_is_answered() {
             .ok();
         let waited = started.elapsed();
         let answer = customer.client_share(&dta, &new_identity());
-        // An operator does not wait longer than 2 s for a proxy that is too busy to say that it knows.
+        // An operator waits at most 2 s for a busy proxy to confirm the change.
         assert!(answer.status == 200 || waited.as_secs() >= 2, "{answer:?}");
     }
 }
@@ -290,7 +290,7 @@ fn a_key_is_valid_between_its_times_and_the_next_beside_it() {
                 .map(|(_, at)| *at)
         };
         let created = crate::common::customer::now();
-        // By hand, since `dta request sign-key` writes no order for a key that is never valid.
+        // Built by hand, since `dta request sign-key` refuses to write an order for a key that is never valid.
         let order = KeyOrder {
             authority: world.dta.authority_id().parse().unwrap(),
             customer: world.customer.name.clone(),

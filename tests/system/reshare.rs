@@ -97,7 +97,7 @@ fn a_holder_who_cannot_come_is_waived_by_the_old_ones_and_the_log_says_so() {
     assert_eq!(reshared["waived"][0]["holder"], "waive-new-3");
     assert_eq!(count(&dta, "reshare-waiver"), 2);
     dta.operator(&["lock"]).ok();
-    // The share that was not confirmed is good all the same.
+    // The unconfirmed share is still valid.
     plan.unlock(&[1, 3]);
 }
 
@@ -121,7 +121,7 @@ fn what_is_missing_is_said_before_anything_is_opened() {
     );
     assert_eq!(count(&dta, "reshare-opened"), 0);
     plan.run().ok();
-    // The same plan again: it succeeds another manifest.
+    // The same plan again is refused: it follows a different manifest.
     let said = dta.dta(&plan.arguments()).failed(6);
     assert!(
         said.contains("the plan succeeds another manifest"),
@@ -154,7 +154,7 @@ fn a_sealed_authority_or_one_without_its_hsm_is_not_reshared_and_the_old_set_sti
     assert_eq!(dta.status()["set"]["epoch"], 1);
 }
 
-/// Tries with everything that M dismissed holders, a copy of the disk and today's HSM have; what became of it.
+/// Tries to open the state with M dismissed holders, a copy of the disk and the current HSM.
 pub fn try_to_open(dta: &Dta, state: &Path, hsm: &SoftHsm) -> Result<(), String> {
     let state = StateDir::open(state).map_err(|e| e.to_string())?;
     let shares = [1, 2].map(|number| (dta.holder_key(number), dta.share(number)));
@@ -162,7 +162,7 @@ pub fn try_to_open(dta: &Dta, state: &Path, hsm: &SoftHsm) -> Result<(), String>
     open_with(&state, &half, hsm)
 }
 
-/// What M shares of the set of these manifests have of the lock.
+/// The quorum's half of the lock, from M shares of the set in these manifests.
 fn half_of(dta: &Dta, chain: &ManifestChain, shares: &[(PathBuf, PathBuf)]) -> Zeroizing<[u8; 32]> {
     let mut collector = Collector::new(chain);
     let passphrase = Passphrase::from_file(&dta.path("passphrase")).unwrap();
@@ -201,7 +201,7 @@ fn old_shares_with_an_old_backup_and_todays_hsm_open_nothing() {
     let backup = dta.path("backup");
     copy_directory(&dta.path("state"), &backup);
     restrict(&backup);
-    // The attempt is a real one: today it succeeds.
+    // The attempt is realistic: before the reshare it succeeds.
     try_to_open(&dta, &backup, &dta.hsm).unwrap();
 
     dta.start_authority();
@@ -212,7 +212,7 @@ fn old_shares_with_an_old_backup_and_todays_hsm_open_nothing() {
     let refused = try_to_open(&dta, &backup, &dta.hsm).unwrap_err();
     assert!(refused.contains("seal key"), "{refused}");
 
-    // With today's disk the HSM gives its half, and the old shares are of no use beside it; the new ones are.
+    // With the current disk the HSM gives its half. The old shares do not work with it, but the new ones do.
     dta.authority.as_mut().unwrap().terminate();
     let (before, today) = (
         StateDir::open(&backup).unwrap(),
@@ -230,7 +230,7 @@ fn old_shares_with_an_old_backup_and_todays_hsm_open_nothing() {
     open_with(&today, &half, &dta.hsm).unwrap();
     drop((before, today));
 
-    // Put in the place of today's disk, it is not even started from.
+    // If it replaces the current disk, the authority does not even start.
     std::fs::rename(dta.path("state"), dta.path("today")).unwrap();
     std::fs::rename(&backup, dta.path("state")).unwrap();
     let mut authority = dta.spawn_authority(&[]);
@@ -281,7 +281,8 @@ fn killed_at_any_step_a_reshare_is_not_done_or_done_and_leaves_one_seal_key() {
             }
             unanswered += 1;
         }
-        // Whatever was logged before the commit is of the old epoch unless the kill came late; after it, never.
+        // A kill at a step before the commit leaves the old epoch, unless it came late. A kill after the commit never
+        // does.
         assert!(epoch == 2 || at < 6, "{step}");
     }
     assert!(epochs[0] > 0 && epochs[1] > 0, "{epochs:?}");

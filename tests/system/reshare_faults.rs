@@ -1,5 +1,5 @@
 //! Interrupts a reshare at any moment, repeatedly. Afterwards the old set or the new one opens the same secrets, and
-//! each token has one seal key left. If the reshare also deals a domain set, the domain set in force opens a backup.
+//! each token has one seal key left. If the reshare also deals a domain set, the current domain set opens a backup.
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -16,16 +16,16 @@ use crate::common::process::{self, Ran};
 use crate::common::{Dta, seal_keys, write_holder};
 use crate::reshare_two_hsms::{reaches, started_hsm};
 
-/// A D-TA with one holder, who gives it to the same holder again and again: every reshare is short.
+/// A D-TA with one holder, reshared to that same holder again and again, so every reshare is short.
 pub(crate) struct Solo {
     pub(crate) dta: Dta,
     /// A second HSM of the D-TA.
     second: Option<SoftHsm>,
-    /// The key of the holder of each new domain set, where a reshare deals one.
+    /// The holder's key for each new domain set, if reshares deal one.
     domain: Option<PathBuf>,
     pub(crate) customer: Customer,
     pub(crate) identity: String,
-    /// What is issued, whatever happens.
+    /// What the D-TA must issue, whatever happens.
     pub(crate) issued: serde_json::Value,
     attempts: usize,
     environment: Vec<(String, String)>,
@@ -36,7 +36,7 @@ impl Solo {
         Self::with(name, environment, None)
     }
 
-    /// Each reshare deals a new domain set, too; the first one is there already.
+    /// Each reshare also deals a new domain set. The first one already exists.
     fn with_domain(name: &str, environment: Vec<(String, String)>) -> Self {
         let mut solo = Self::new(name, environment);
         let passphrase = Passphrase::from_file(&solo.dta.path("passphrase")).unwrap();
@@ -121,7 +121,7 @@ impl Solo {
         self.start();
     }
 
-    /// The one share of the set in force.
+    /// The only share of the current set.
     fn share(&self) -> PathBuf {
         self.share_of(self.dta.status()["set"]["id"].as_str().unwrap())
     }
@@ -145,7 +145,7 @@ impl Solo {
         self.dta.wait_for_the_proxy();
     }
 
-    /// A reshare to the holder who has it already, as a process of its own.
+    /// The command for a reshare to the existing holder.
     fn reshare(&mut self) -> Command {
         self.attempts += 1;
         let dta = &self.dta;
@@ -175,7 +175,7 @@ impl Solo {
         command
     }
 
-    /// Begins one, and waits until the authority logs `step`.
+    /// Starts a reshare, and waits until the authority logs `step`.
     fn reshare_until(&mut self, step: &str) -> Child {
         let seen = self.dta.authority_log().len();
         let child = self.reshare().spawn().unwrap();
@@ -195,7 +195,7 @@ impl Solo {
         self.dta.status()["set"]["epoch"].as_u64().unwrap()
     }
 
-    /// The same secrets, and on each token one seal key among all its objects: that of the set in force.
+    /// Checks that the secrets are unchanged, and that each token has only the current set's seal key.
     fn check(&self, what: &str) {
         assert_eq!(self.issue(), self.issued, "{what}");
         let started = Instant::now();
@@ -225,7 +225,7 @@ impl Solo {
         }
     }
 
-    /// The domain set of the manifest in force, and no other, opens what is in force.
+    /// Only the current manifest's domain set opens the current state.
     fn open_a_backup_without_the_hsm(&self, key: &Path, what: &str) {
         let backup = self.dta.path("now.backup");
         let _ = std::fs::remove_file(&backup);
@@ -268,7 +268,7 @@ impl Solo {
     }
 }
 
-/// Which HSM goes.
+/// Which HSM is lost.
 #[derive(Clone, Copy)]
 enum Lost {
     InUse,
@@ -301,7 +301,7 @@ pub(crate) fn long() -> bool {
     std::env::var_os("DTA_TEST_LONG").is_some()
 }
 
-/// Which of so many moments something breaks at: one of each twelfth, or every one in the long mode.
+/// Picks the points to fail at: one from each twelfth of `many`, or all of them in long mode.
 pub(crate) fn moments(many: usize) -> Vec<usize> {
     let many = u64::try_from(many).unwrap();
     let mut dice = Dice::new();
@@ -331,7 +331,7 @@ fn killed_at_random_moments_a_reshare_with_two_hsms_is_not_done_or_done_on_both(
 
 fn kill_at_random_moments(mut solo: Solo, few: u32) {
     let mut dice = Dice::new();
-    // How long one takes here, undisturbed.
+    // Time one undisturbed reshare on this machine.
     let started = Instant::now();
     let whole = Ran::from(solo.reshare().output().unwrap());
     whole.ok();
@@ -358,7 +358,7 @@ fn kill_at_random_moments(mut solo: Solo, few: u32) {
     solo.dta.audit_verify().ok();
 }
 
-/// What the authority logs on the way; the HSM goes at each.
+/// The steps that the authority logs. The test loses the HSM at each.
 const STEPS: [&str; 8] = [
     "reshare: the new seal key is noted",
     "reshare: the new seal key is made",
@@ -386,7 +386,7 @@ fn lose_an_hsm_at_any_step(mut solo: Solo, lost: Lost) {
         solo.hsm(lost).kill();
         child.wait().unwrap();
         solo.hsm(lost).start_with(process::dta()).unwrap();
-        // The process that went through it goes on, and so does one that is started anew.
+        // Both the same process and a restarted one keep working.
         solo.dta.operator(&["lock"]).ok();
         solo.unlock();
         solo.restart();
@@ -401,7 +401,7 @@ fn killed_at_any_step_a_reshare_with_two_hsms_is_not_done_or_done_on_both() {
     let mut solo = Solo::with_two_hsms("steps2", Vec::new());
     let second = HsmClient::connect(&solo.second.as_ref().unwrap().socket()).unwrap();
     let serial = second.token_info().unwrap().serial;
-    // What is done on one HSM and then on the other is cut between them, too.
+    // Steps that run on one HSM and then the other are also interrupted in between.
     let later = [
         "reshare: the new seal key is noted",
         "reshare: the new seal key is made",
@@ -461,7 +461,7 @@ fn a_commit_that_is_written_and_not_synced_costs_no_seal_key() {
             std::fs::remove_file(&control).unwrap();
             solo.start();
             solo.unlock();
-            // Whichever epoch the log had, it opens.
+            // Whichever epoch the log recorded, the D-TA opens.
             assert!(solo.epoch() - before <= 1);
         } else {
             std::fs::remove_file(&control).unwrap();

@@ -8,14 +8,14 @@ use ceremony::passphrase::Passphrase;
 use crate::common::Dta;
 use crate::common::process::Ran;
 
-/// A reshare from the holders of `dta` to holder 1 and new ones, `m` of `n`, everybody at the table.
+/// A reshare from the holders of `dta` to holder 1 and new holders, `m` of `n`, with everyone present.
 pub struct Reshare<'a> {
     pub dta: &'a Dta,
     pub m: u8,
     pub n: u8,
     /// Which old holders bring key and share.
     pub old: Vec<u8>,
-    /// Which new holders stay away.
+    /// Which new holders are absent.
     pub waived: Vec<u8>,
     pub directory: String,
     /// Further arguments for `dta ceremony plan`.
@@ -37,7 +37,7 @@ impl<'a> Reshare<'a> {
         plan
     }
 
-    /// The same plan once more, with the holders that were made for it.
+    /// The same plan again, with the holders already created for it.
     pub fn again(dta: &'a Dta, m: u8, n: u8) -> Self {
         Self {
             dta,
@@ -51,7 +51,7 @@ impl<'a> Reshare<'a> {
         }
     }
 
-    /// The same with a new domain set, `m` of these holders, who get their keys.
+    /// The same with a new domain set that needs `m` of these holders. Creates their keys.
     pub fn with_domain(mut self, m: u8, names: &[&'static str]) -> Self {
         let passphrase = Passphrase::from_file(&self.dta.path("passphrase")).unwrap();
         let directory = self.dta.path("domain");
@@ -72,7 +72,7 @@ impl<'a> Reshare<'a> {
         key_path(&self.dta.path("domain"), &name.parse().unwrap())
     }
 
-    /// New holder `number`; the first one is an old one.
+    /// The name of new holder `number`. The first is also an old holder.
     pub fn name(&self, number: u8) -> String {
         match number {
             1 => self.dta.holder(1),
@@ -110,7 +110,7 @@ impl<'a> Reshare<'a> {
             .unwrap_or_else(|| panic!("no new share ...{wanted}"))
     }
 
-    /// Writes the plan for the manifest in force.
+    /// Writes the plan for the current manifest.
     pub fn write(&self) {
         let hash = self.dta.operator(&["ceremony", "reshare", "--hash"]).ok();
         let m = self.m.to_string();

@@ -1,11 +1,11 @@
-//! What people see of a reshare, at one terminal and far apart: the golden screens.
+//! The golden screens for a reshare, at one terminal and remotely.
 
 use crate::common::golden::golden;
 use crate::common::pty::assert_plain;
 use crate::common::{Dta, PASSPHRASE};
 use crate::reshare_room::Reshare;
 
-/// Types what a person types, and gives what stands on the screen afterwards.
+/// Types the answers, and returns the resulting screen.
 #[track_caller]
 pub(crate) fn at_a_terminal(dta: &Dta, arguments: &[&str], answers: &[(&str, &str)]) -> String {
     let mut terminal = dta.on_terminal("vt100", arguments);
@@ -89,7 +89,7 @@ fn a_reshare_shows_the_golden_screens_at_the_terminal_and_elsewhere() {
     ];
     said += &at_a_terminal(&dta, &verify, &[]);
 
-    // The next one by mail, from the set that this one made, to the same two.
+    // The next reshare goes by mail, from the set just created to the same two holders.
     plan.write();
     let share = |number: u8| plan.share(number).display().to_string();
     let (first, second) = (share(1), share(2));

@@ -1,4 +1,4 @@
-//! A reshare of a D-TA that has two HSMs: done on both, and what one of them missed is owed until it is done.
+//! A reshare on a D-TA with two HSMs. It runs on both, and a step that one HSM missed stays owed until it is done.
 
 use std::io::{Read, Write};
 use std::os::unix::net::{UnixListener, UnixStream};
@@ -47,7 +47,7 @@ impl Pair {
         Self::behind(name, second, &socket)
     }
 
-    /// The second HSM is behind `socket` for the authority.
+    /// The authority reaches the second HSM through `socket`.
     fn behind(name: &str, second: SoftHsm, socket: &Path) -> Self {
         let mut dta = Dta::found(name, 2, 3);
         reaches(&dta, &[socket]);
@@ -74,7 +74,7 @@ impl Pair {
         self.dta.status()["set"]["epoch"].as_u64().unwrap()
     }
 
-    /// Starts the authority again with the second HSM as the one in use, and no other.
+    /// Restarts the authority with only the second HSM.
     fn go_over_to_the_second(&mut self) {
         self.dta.authority.as_mut().unwrap().terminate();
         let path = self.dta.path("authority.toml");
@@ -89,7 +89,7 @@ impl Pair {
         self.dta.start_authority();
     }
 
-    /// One seal key on each token, whatever it is called.
+    /// Asserts one seal key on each token, under any label.
     #[track_caller]
     fn has_one_key_each(&self) {
         for hsm in [&self.dta.hsm, &self.second] {
@@ -97,7 +97,7 @@ impl Pair {
         }
     }
 
-    /// The serial numbers in the entries `seal-key-destroyed` with this reason.
+    /// The serial numbers in the `seal-key-destroyed` entries with this reason.
     fn destroyed(&self, reason: &str) -> Vec<String> {
         let entries = self.dta.audit_entries().into_iter();
         entries
@@ -107,7 +107,7 @@ impl Pair {
     }
 }
 
-/// The text in one line.
+/// The text on one line.
 fn flat(text: &str) -> String {
     text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
@@ -122,7 +122,7 @@ fn after_a_reshare_with_two_hsms_each_opens_the_new_set_and_neither_the_old_one(
     let backup = pair.dta.path("backup");
     copy_directory(&pair.dta.path("state"), &backup);
     restrict(&backup);
-    // The attempts are real ones: today each succeeds.
+    // The attempts are realistic: before the reshare each succeeds.
     for hsm in [&pair.dta.hsm, &pair.second] {
         try_to_open(&pair.dta, &backup, hsm).unwrap();
     }
@@ -174,7 +174,7 @@ fn a_second_hsm_that_is_away_is_named_and_nothing_is_changed() {
     assert_eq!(pair.epoch(), 1);
     pair.has_one_key_each();
 
-    // It goes when everything is prepared and the holders are still to speak.
+    // The HSM is lost after everything is prepared, but before the holders answer.
     pair.second.start_with(process::dta()).unwrap();
     let plan = Reshare::again(&pair.dta, 2, 3);
     plan.write();
@@ -202,7 +202,7 @@ fn a_second_hsm_that_is_away_is_named_and_nothing_is_changed() {
     assert_eq!(pair.destroyed("uncommitted").len(), 2);
 }
 
-/// A socket in front of that of an HSM, which hangs up on a request with all of these words while it is shut.
+/// A socket in front of an HSM's socket. While shut, it hangs up on any request that contains all these words.
 pub fn gate(at: &Path, hsm: PathBuf, words: &[&str]) -> Arc<AtomicBool> {
     let words: Arc<[String]> = words.iter().map(|word| (*word).to_owned()).collect();
     let listener = UnixListener::bind(at).unwrap();
@@ -282,7 +282,7 @@ fn what_a_second_hsm_missed_is_owed_and_said_until_it_is_back() {
 #[test]
 fn a_disk_that_another_hsm_knows_to_be_older_is_refused_though_the_one_in_use_does_not() {
     let mut pair = Pair::new("elder");
-    // As the second one has it after a manifest that this disk and the first one do not know.
+    // Simulates the second HSM having seen a manifest that this disk and the first HSM have not.
     let id = pair.dta.authority_id().to_owned();
     let later = format!(
         r#"{{"authority":"{id}","epoch":2,"manifest":"{}","v":1}}"#,
@@ -296,7 +296,7 @@ fn a_disk_that_another_hsm_knows_to_be_older_is_refused_though_the_one_in_use_do
     assert_eq!(refused.wait_for_end(), 6, "{}", refused.log());
     let said = flat(&refused.log());
     assert!(said.contains("an older copy was put back"), "{said}");
-    // Away when it starts, and back when somebody would unlock.
+    // The HSM is unreachable at start-up, and back in time for the unlock.
     pair.second.kill();
     pair.dta.start_authority();
     pair.second.start_with(process::dta()).unwrap();
@@ -309,7 +309,7 @@ fn a_disk_that_another_hsm_knows_to_be_older_is_refused_though_the_one_in_use_do
 fn a_stranger_with_the_label_and_serial_number_of_the_second_hsm_is_refused_and_named() {
     let pair = Pair::new("stranger");
     let serial = pair.serial();
-    // The token is the same to look at; the node key on it is another one.
+    // The token looks the same, but holds a different node key.
     let (client, node) = (pair.second.client(), pair.node());
     client.destroy_key(&node).unwrap();
     client.create_node_key(&node).unwrap();

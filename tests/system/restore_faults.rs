@@ -53,7 +53,7 @@ impl Lost {
         self.hsm.run(fault, &self.arguments, environment)
     }
 
-    /// What there is after a restore that was broken: whether it is done. If it is not, it is done again.
+    /// Checks the state after an interrupted restore, and returns whether it completed. If not, repeats it.
     fn aftermath(&self, ran: &Ran, what: &str) -> bool {
         let now = sources(&self.dta);
         let changed = now
@@ -83,7 +83,7 @@ impl Lost {
         std::fs::remove_dir_all(self.dta.path("state")).unwrap();
     }
 
-    /// The last one that was restored issues what the lost one did.
+    /// The last restored D-TA issues the same shares as the lost one.
     fn opens(mut self) {
         self.dta.start_authority();
         let key = self.dta.holder_key(1).display().to_string();
@@ -120,7 +120,7 @@ fn sources(dta: &Dta) -> BTreeMap<PathBuf, Vec<u8>> {
     ] {
         read(&path, &mut files);
     }
-    // The objects on the token, and not what SoftHSM2 notes at each login.
+    // Compare the token's objects, ignoring the files that SoftHSM2 updates at each login.
     let noted = ["generation", "token.object", "token.lock"];
     files.retain(|path, _| !noted.iter().any(|name| path.ends_with(name)));
     files
@@ -173,7 +173,7 @@ fn fill_the_disk_at_any_write(lost: Lost) {
     let writes: usize = std::fs::read_to_string(&count).unwrap().parse().unwrap();
     assert!(writes > 10, "{writes} writes were seen");
     let mut done = 0;
-    // Most of them fill the space that the log keeps in reserve, each as the one before.
+    // Most of the writes only fill the log's reserve space, and are all alike.
     let last = if long() { writes } else { writes.min(45) };
     let moments: Vec<_> = moments(last)
         .into_iter()

@@ -1,4 +1,4 @@
-//! Identities that are revoked, over real processes: enforced, durable, logged, listed, lifted.
+//! Revocations, over real processes: enforced, durable, logged, listed and lifted.
 
 use serde_json::{Value, json};
 
@@ -69,7 +69,7 @@ fn a_revoked_identity_gets_no_permits_from_the_day_after_the_last_that_was_issue
         day(1),
         "today's is out already"
     );
-    // What was never issued is revoked at once.
+    // If nothing was ever issued, the revocation takes effect at once.
     let fresh = new_identity();
     let answer = revoke(&dta, &customer, &json!({ "identity": fresh }));
     assert_eq!(answer.json()["effective_from"], day(0));
@@ -95,7 +95,7 @@ fn a_revoked_identity_gets_no_permits_from_the_day_after_the_last_that_was_issue
         "revoked"
     );
     assert_eq!(permit(&dta, &customer, &[&other], 0, 2).status, 200);
-    // A later day does not postpone it, and a client share is no permit.
+    // A later day does not postpone the revocation, and a client share is not a permit.
     let later = json!({ "identity": lost, "from": day(30) });
     assert_eq!(
         revoke(&dta, &customer, &later).json()["effective_from"],
@@ -118,7 +118,7 @@ fn a_revocation_survives_a_kill_a_rotation_and_a_reload_and_is_lifted_by_its_rol
     dta.unlock(&[1, 2]);
     assert_eq!(permit(&dta, &customer, &[&lost], 0, 1).problem(), "revoked");
 
-    // Over all versions of the master key.
+    // The revocation covers all versions of the master key.
     dta.operator(&["customer", "rotate", "acme"]).ok();
     for key in ["k1", "k2"] {
         let body = json!({ "identities": [lost], "from": day(0), "days": 1, "key": key });
@@ -202,7 +202,7 @@ fn identities_that_were_revoked_after_the_backup_stay_revoked_when_it_is_restore
     assert_eq!(asked(&dta, &early).problem(), "revoked");
     assert_eq!(asked(&dta, &late).problem(), "revoked");
     assert_eq!(asked(&dta, &lifted).status, 200);
-    // It has no name any more: the log has never known one.
+    // The revocation no longer has a name, because the log never recorded one.
     let list = |dta: &Dta| {
         let mut draft = customer.draft(dta, "/v1/revocations", &json!(null));
         (draft.method, draft.body) = ("GET", Vec::new());
@@ -215,7 +215,7 @@ fn identities_that_were_revoked_after_the_backup_stay_revoked_when_it_is_restore
     );
     assert_eq!(listed["revocations"][0]["identity"], early);
 
-    // What was taken over is in the registry: a restart finds it there, and takes nothing over twice.
+    // The imported revocations are in the registry. A restart finds them there and imports nothing twice.
     let entries = |dta: &Dta| {
         let entries = dta.audit_entries().into_iter();
         entries
@@ -233,7 +233,7 @@ fn identities_that_were_revoked_after_the_backup_stay_revoked_when_it_is_restore
     assert_eq!((entries(&dta), list(&dta)), (logged, listed));
     assert_eq!(asked(&dta, &late).problem(), "revoked");
 
-    // Revoked again it has its name, and the day that held already; then it can be lifted like any other.
+    // Revoking again restores its name and keeps the earlier day. It can then be lifted like any other.
     let again = revoked(&dta, &late);
     assert_eq!(again["effective_from"], before["effective_from"]);
     let listed = list(&dta);

@@ -81,7 +81,7 @@ impl<'a> Device<'a> {
 const TOGETHER: &str = "\n[together.before]\nleft = \"k1\"\nright = \"k1\"\n\
                         \n[together.after]\nleft = \"k2\"\nright = \"k1\"\n";
 
-/// Each run has keys and ports of its own.
+/// Masks keys and ports, which differ in each run.
 fn without_keys_and_ports(said: &str) -> String {
     let mut text = String::new();
     for line in said.lines() {
@@ -121,11 +121,11 @@ fn old_and_new_keys_are_served_side_by_side_until_the_old_one_is_retired() {
         assert!(printed.contains(wanted), "{printed}");
     }
     let screens = format!("$ dta customer rotate acme\n{printed}\n");
-    // Who knows only the old key goes on as before.
+    // A customer that knows only the old key carries on as before.
     customer
         .request(&["client-share", "--identity", &new_identity()])
         .ok();
-    // Who does not name one of two is told so.
+    // A request that names neither of the two keys is told to choose.
     let answer = customer.client_share(&left, &new_identity());
     assert_eq!(answer.json()["type"], "/problems/key-required");
     let detail = answer.json()["detail"].clone();
@@ -162,7 +162,7 @@ fn old_and_new_keys_are_served_side_by_side_until_the_old_one_is_retired() {
     for wanted in ["master key k1 RO, retired", "master key k2 RO, live"] {
         assert!(said.contains(wanted), "{said}");
     }
-    // What was issued on which day is another table each day.
+    // The table of shares issued per day changes daily.
     let (shown, _) = said.split_once("  issued on").unwrap();
     let screens = format!("{screens}$ dta customer retire acme k1 --yes k1\n{shown}");
     golden("rotate.txt", &without_keys_and_ports(&screens));
@@ -175,7 +175,7 @@ fn old_and_new_keys_are_served_side_by_side_until_the_old_one_is_retired() {
         .failed(6);
     assert!(said.contains("dta customer rotate"), "{said}");
 
-    // What is retired does not come back with a restart.
+    // A retired key does not come back after a restart.
     left.authority.as_mut().unwrap().terminate();
     left.start_authority();
     left.unlock(&[1, 2]);
@@ -193,7 +193,7 @@ fn old_and_new_keys_are_served_side_by_side_until_the_old_one_is_retired() {
     assert_eq!(of("master-key-retired")[0].0, "k1");
 }
 
-/// A new master key is sealed under what the authority holds, so a rotation needs no HSM; the next unlock does.
+/// A new master key is sealed under a key in the authority's memory, so a rotation needs no HSM. The next unlock does.
 #[test]
 fn a_rotation_waits_for_the_hsm_and_is_whole_after_the_next_unlock() {
     let mut dta = Dta::unlocked("rotated-alone");

@@ -11,7 +11,7 @@ use serde_json::Value;
 use crate::common::process::Ran;
 use crate::reshare_faults::{Dice, Solo, faults, long};
 
-/// A write that no command comes to.
+/// A write number that no command reaches.
 const NEVER: u64 = 1_000_000;
 
 const ROTATE: [&str; 3] = ["customer", "rotate", "acme"];
@@ -19,7 +19,7 @@ const ROTATE: [&str; 3] = ["customer", "rotate", "acme"];
 /// A D-TA whose disk fills up on demand.
 struct Cramped {
     solo: Solo,
-    /// While it is there, the write whose number it holds fails, and every later one.
+    /// While this file exists, writes fail from the number that it contains onwards.
     control: PathBuf,
     _shim: tempfile::TempDir,
 }
@@ -40,7 +40,7 @@ impl Cramped {
         }
     }
 
-    /// A command while the disk is full from write `at` on, and how many writes there were.
+    /// Runs a command with the disk full from write `at` on. Also returns the number of writes.
     fn run_at(&self, at: u64, command: &[&str]) -> (Ran, u64) {
         std::fs::write(&self.control, at.to_string()).unwrap();
         let ran = self.solo.dta.operator(command);
@@ -49,20 +49,20 @@ impl Cramped {
         (ran, count.map_or(0, |count| count.parse().unwrap()))
     }
 
-    /// The D-TA is started anew on a good disk, and opened.
+    /// Restarts the D-TA on a working disk, and unlocks it.
     fn start_anew(&mut self) {
         self.solo.restart();
         self.solo.unlock();
     }
 
-    /// The next key on a good disk, and how many writes it took.
+    /// Rotates the key on a working disk, and returns the number of writes.
     fn rotate(&self) -> u64 {
         let (ran, writes) = self.run_at(NEVER, &ROTATE);
         ran.ok();
         writes
     }
 
-    /// The latest key is retired, with the disk full from write `at` on.
+    /// Retires the latest key, with the disk full from write `at` on.
     fn retire_at(&self, at: u64) -> (Ran, u64) {
         let key = self.served().pop().unwrap();
         self.run_at(at, &["customer", "retire", "acme", &key, "--yes", &key])
@@ -119,7 +119,7 @@ impl Cramped {
         assert_eq!(first, self.solo.issued.as_str().unwrap(), "{what}");
     }
 
-    /// Only k1 is served again.
+    /// Goes back to serving only k1.
     fn take_back(&self) {
         for key in self.served().iter().filter(|key| *key != "k1") {
             let retire = ["customer", "retire", "acme", key, "--yes", key];
@@ -128,7 +128,7 @@ impl Cramped {
         assert_eq!(self.served(), ["k1"]);
     }
 
-    /// How often a start found a change that the log had not taken.
+    /// How often a start found a change that was missing from the log.
     fn recovered(&self) -> usize {
         let entries = self.solo.dta.audit_entries();
         let recovered = entries
@@ -138,7 +138,7 @@ impl Cramped {
     }
 }
 
-/// Which write fails next: each in turn, or one of those that there were the last time.
+/// Which write fails next: each in turn, or one picked from the last run's writes.
 struct Moments {
     dice: Dice,
     round: u64,
@@ -154,7 +154,7 @@ impl Moments {
         assert!(writes > 5, "{writes} writes were seen");
         self.round += 1;
         match long() {
-            // What an authority writes besides is not the same each time.
+            // The authority's other writes vary from run to run.
             true => Some(self.round).filter(|at| *at <= writes + 3),
             false if self.round == 1 => Some(1),
             false => (self.round <= 12).then(|| 1 + self.dice.below(writes)),
@@ -162,7 +162,7 @@ impl Moments {
     }
 }
 
-/// What a command says that failed on a full disk.
+/// Checks the message of a command that failed on a full disk.
 #[track_caller]
 fn assert_says_so(ran: &Ran, done: bool, what: &str) {
     let said = ran.stderr.split_whitespace().collect::<Vec<_>>().join(" ");
@@ -265,7 +265,7 @@ fn a_disk_that_is_full_at_any_write_of_a_retirement_leaves_the_key_in_service_or
     cramped.solo.dta.audit_verify().ok();
 }
 
-/// Whether the last start found the entry of the last change under a checkpoint.
+/// Whether the last start found the last change's entry covered by a checkpoint.
 fn was_signed(cramped: &Cramped, event: &str) -> bool {
     let entries = cramped.solo.dta.audit_entries();
     let last = |event: &str| entries.iter().rfind(|entry| entry["event"] == event);

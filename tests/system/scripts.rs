@@ -9,13 +9,13 @@ fn script(dta: &Dta, arguments: &[&str]) -> String {
     here(dta, &[&["ceremony", "script"][..], arguments].concat()).ok()
 }
 
-/// The same where it describes a D-TA that exists.
+/// The same, for a script about an existing D-TA.
 fn script_of(dta: &Dta, arguments: &[&str]) -> String {
     let manifest = ["--manifest", "out/manifest.json"];
     script(dta, &[arguments, &manifest].concat())
 }
 
-/// Writes the plans of what may follow: a reshare or a recovery, and one HSM more.
+/// Writes the follow-up plans: a reshare or recovery, and adding an HSM.
 fn write_plans(dta: &Dta) {
     let restore = script_of(dta, &["--for", "restore"]);
     let mut lines = restore
@@ -24,7 +24,7 @@ fn write_plans(dta: &Dta) {
     let manifest = lines.nth(1).unwrap().trim().to_owned();
     let plan = std::fs::read_to_string(dta.path("plan.toml")).unwrap();
     let head = format!("plan = 1\nsucceeds = {manifest:?}\n");
-    // The admin set stays as it is whatever succeeds; so does the domain set at a recovery.
+    // No successor plan changes the admin set. A recovery also keeps the domain set.
     let (unlock, further) = plan.split_once("\n[admin]\n").unwrap();
     let (_, domain) = further.split_once("\n[domain]\n").unwrap();
     let token = "token_label = \"dta-b\"\ntoken_serial = \"8a4b1c2d\"\n";
@@ -78,7 +78,7 @@ fn every_script_is_the_golden_one_and_fits_eighty_columns() {
         golden(&format!("script/{name}"), text);
     }
     let html = script_of(&dta, &["plan.toml", "--for", "reset-pin", "--html"]);
-    // The words of the plan's hash are others each time; in the text they are known by their lines.
+    // The words of the plan's hash differ each time, so find them in the text by their lines.
     let (head, rest) = html.split_once("<p class=\"hash\">").unwrap();
     let (_, rest) = rest.split_once("</p>").unwrap();
     golden(

@@ -53,7 +53,7 @@ fn no_share_proof_or_hash_of_one_is_in_any_log_or_file() {
         seen.open(&ask("/v1/time-permits", days.clone(), document));
         seen.open(&ask("/v1/time-permits", days, lines));
     }
-    // Sealed ones too: the command line asks for no others.
+    // Sealed shares too, since the command line requests only those.
     for what in [
         &["client-share", "--identity", &identity, "--raw"][..],
         &["server-share", "--raw"],
@@ -65,7 +65,7 @@ fn no_share_proof_or_hash_of_one_is_in_any_log_or_file() {
     assert!(seen.shares > 40 && needles.len() > 150, "{}", needles.len());
     let search = Search::new(&needles);
 
-    // The write-ahead log is there for as long as the authority runs.
+    // The write-ahead log exists only while the authority runs.
     let mut files = files_of(&dta);
     let processes = [
         &hsm,
@@ -73,7 +73,7 @@ fn no_share_proof_or_hash_of_one_is_in_any_log_or_file() {
         dta.proxy.as_ref().unwrap(),
     ];
     if rustix::process::geteuid().is_root() {
-        // Nobody else sees what the authority has open.
+        // Other processes cannot see the authority's open files.
         files.extend(
             processes
                 .iter()
@@ -92,7 +92,7 @@ fn no_share_proof_or_hash_of_one_is_in_any_log_or_file() {
     let files = files_of(&dta);
     search.assert_in_none(&files);
     assert_written(&files, "state.db", &commitment);
-    // What each is there for: it was debugged, and it is the log of this run.
+    // Check that each log is useful evidence: it has debug output, and comes from this run.
     let (token, id) = (dta.hsm.label().as_bytes(), dta.authority_id().as_bytes());
     assert_written(&files, "hsm.log", token);
     for file in ["hsm.log", "authority.log", "proxy.log"] {
@@ -106,7 +106,7 @@ fn no_share_proof_or_hash_of_one_is_in_any_log_or_file() {
     );
 }
 
-/// The process of the token as it is installed, its log in a file beside those of the others.
+/// Starts the HSM process as installed, with its log in a file beside the others.
 fn start_hsm_with_a_log(dta: &Dta) -> Server {
     let mut command = Command::new(crate::common::process::dta());
     command
@@ -120,7 +120,7 @@ fn start_hsm_with_a_log(dta: &Dta) -> Server {
     hsm
 }
 
-/// Puts one of the secrets, in one form after the other, into the middle of what each file holds.
+/// Plants one of the secrets in the middle of each file's content, in each encoding in turn.
 #[track_caller]
 fn the_search_would_find_them(search: &Search, files: &[PathBuf], needles: &[Vec<u8>]) {
     for (number, file) in files.iter().enumerate() {
@@ -130,14 +130,14 @@ fn the_search_would_find_them(search: &Search, files: &[PathBuf], needles: &[Vec
         let mut content = std::fs::read(file).unwrap();
         let middle = content.len() / 2;
         content.splice(middle..middle, text.iter().copied());
-        // A coordinate of a share is looked for, too, and may be found first.
+        // The search also covers a share's coordinates, and may find one first.
         let found = search.find(&content).map(|(bytes, _)| bytes.as_str());
         let is_part = found.is_some_and(|found| hex::encode(needle).contains(found));
         assert!(is_part, "{found:?} for {form} in {}", file.display());
     }
 }
 
-/// That what is no secret is found in a file of this name: it was written, and searched.
+/// Asserts that a non-secret value appears in the named file, which shows that the file was written and searched.
 #[track_caller]
 fn assert_written(files: &[PathBuf], name: &str, what: &[u8]) {
     let search = |file: &PathBuf| {
@@ -164,7 +164,7 @@ fn commitment(customer: &Customer) -> Vec<u8> {
     hex::decode(commitment.as_str().unwrap()).unwrap()
 }
 
-/// What was issued in the clear, and what would test a guess at it.
+/// What was issued in the clear, and anything that could confirm a guess at it.
 #[derive(Default)]
 struct Seen {
     needles: std::collections::BTreeSet<Vec<u8>>,
@@ -172,7 +172,7 @@ struct Seen {
 }
 
 impl Seen {
-    /// An open reply: its shares and proofs, its digest and signature, and the same of each line of a stream.
+    /// Collects an unsealed reply's shares, proofs, digest and signature, and the same for each line of a stream.
     fn open(&mut self, answer: &Answer) {
         let text = std::str::from_utf8(&answer.body).unwrap();
         for line in text.lines() {
@@ -221,7 +221,7 @@ impl Seen {
         let bytes = hex::decode(share).unwrap();
         self.hashes_of(&bytes);
         self.hashes_of(share.as_bytes());
-        // Without a first byte of flags or of SEC 1, which some forms have and others not.
+        // Skip the first byte (flags or SEC 1 prefix), which only some encodings have.
         self.needles.insert(bytes[1..48].to_vec());
         self.needles.insert(bytes);
     }
@@ -248,7 +248,7 @@ fn a_share_that_was_entered_is_in_no_file_or_log_whatever_becomes_of_its_session
     dta.unlock(&[1, 2]);
 }
 
-/// The value of the share of holder `number`: without its public header, and without the checksum behind it.
+/// Holder `number`'s share value, without its public header and trailing checksum.
 pub fn share_value(dta: &Dta, number: u8) -> Vec<u8> {
     let passphrase = Passphrase::from_file(&dta.path("passphrase")).unwrap();
     let holder = HolderSecrets::open(&dta.holder_key(number), &passphrase).unwrap();

@@ -10,7 +10,7 @@ use crate::common::{Dta, copy_directory};
 const DISK: [&str; 2] = ["state", "anchor"];
 
 impl Dta {
-    /// Keeps what is on the disks now.
+    /// Saves the current contents of the disks.
     fn snapshot(&mut self) {
         self.authority.as_mut().unwrap().terminate();
         for part in DISK {
@@ -19,7 +19,7 @@ impl Dta {
         self.start_authority();
     }
 
-    /// Puts all of that back, as if nothing had happened since.
+    /// Restores the snapshot, as if nothing had happened since.
     fn put_the_snapshot_back(&mut self) {
         self.authority.as_mut().unwrap().terminate();
         for part in DISK {
@@ -28,7 +28,7 @@ impl Dta {
             let owner_only = std::fs::Permissions::from_mode(0o700);
             std::fs::set_permissions(self.path(part), owner_only).unwrap();
         }
-        // With the HSM's PIN the token's checkpoint goes too, so only others can notice.
+        // With the HSM's PIN, the attacker can remove the token's checkpoint too, so only outsiders can notice.
         let label = format!("dta-log-{}", &self.authority_id()[..16]);
         self.hsm.client().put_data(&label, b"{}").unwrap();
         self.start_authority();
@@ -39,7 +39,7 @@ impl Dta {
 fn a_log_that_was_rolled_back_is_noticed_by_a_holder_who_saw_more_of_it() {
     let mut dta = Dta::unlocked("cut");
     dta.snapshot();
-    // Two holders see what comes after it.
+    // Two holders see the log after the snapshot.
     dta.unlock(&[1, 2]);
     dta.operator(&["lock"]).ok();
     dta.enter_share(1, &dta.share(1)).ok();
@@ -66,13 +66,13 @@ fn a_log_that_was_rolled_back_is_noticed_by_a_holder_who_saw_more_of_it() {
     ];
     dta.dta(&by_note).ok();
 
-    // The disks are those of before, and nothing on the machine contradicts them.
+    // The disks are rolled back, and nothing on the machine contradicts them.
     dta.put_the_snapshot_back();
     dta.audit_verify().ok();
     let said = verify(&dta).failed(4);
     assert!(said.contains("holder.seen"), "{said}");
     let said = dta.enter_share(1, &dta.share(1)).failed(4);
-    // What is shown is the last checkpoint: it may have as many entries again, and then they are others.
+    // Holders see the last checkpoint. It may cover as many entries as before, but different ones.
     let is_noticed = |said: &str| said.contains("it was cut") || said.contains("it was changed");
     assert!(is_noticed(&said), "{said}");
     assert!(said.contains("call the other holders"), "{said}");
@@ -97,7 +97,7 @@ fn a_log_that_was_rolled_back_is_noticed_by_a_holder_who_saw_more_of_it() {
     assert_eq!(std::fs::read_to_string(&seen).unwrap(), before);
     assert_eq!(dta.status()["accepted"], serde_json::json!([]));
 
-    // Where the operators have said why, the holder goes on.
+    // If the operators have explained why, the holder continues.
     let key = dta.holder_key(1).display().to_string();
     let id = dta.authority_id();
     let forget = ["holder", "forget-log", "--holder-key", &key, "--authority"];
@@ -110,7 +110,7 @@ fn a_log_that_was_rolled_back_is_noticed_by_a_holder_who_saw_more_of_it() {
     assert_eq!(dta.status()["accepted"][0]["index"], 1);
 }
 
-/// How many entries a checkpoint in a file covers; none if there is no such file.
+/// How many entries the checkpoint in a file covers, or 0 if the file is missing.
 fn size_of(checkpoint: &Path) -> u64 {
     let note = std::fs::read_to_string(checkpoint).unwrap_or_default();
     let size = note.lines().nth(1).unwrap_or("0");
@@ -151,7 +151,7 @@ fn a_log_that_was_rolled_back_is_noticed_by_a_customer_and_by_whoever_gets_its_c
     dta.audit_verify().ok();
     let said = verify(&dta).failed(4);
     assert!(said.contains(&seen), "{said}");
-    // One holder was told a reason, and another one was not here.
+    // One holder was given a reason, and another was absent.
     let key = dta.holder_key(1).display().to_string();
     let id = dta.authority_id();
     dta.dta(&[

@@ -1,4 +1,4 @@
-//! A D-TA with two HSMs: either opens it, and one can go.
+//! A D-TA with two HSMs: either opens it, and one can be removed.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::os::unix::net::{UnixListener, UnixStream};
@@ -17,7 +17,7 @@ use crate::reshare::wait_until;
 use crate::reshare_two_hsms::{reaches, started_hsm};
 
 impl Dta {
-    /// Writes the plan of a change of HSMs; its path.
+    /// Writes the plan for a change of HSMs, and returns its path.
     pub(crate) fn hsm_plan(&self, words: &[&str]) -> String {
         let text = self.operator(&[&["hsm", "plan"], words].concat()).ok();
         std::fs::write(self.path("hsm-plan.toml"), text).unwrap();
@@ -52,7 +52,7 @@ impl Dta {
         list["hsms"].as_array().unwrap().clone()
     }
 
-    /// `dta hsm add|remove PLAN` with these holders.
+    /// Runs `dta hsm add|remove PLAN` with these holders.
     fn change_hsms(&self, words: &[&str], out: &str, holders: &[u8]) -> Ran {
         let mut arguments: Vec<String> = vec!["hsm".to_owned()];
         arguments.extend(words.iter().map(|word| (*word).to_owned()));
@@ -168,7 +168,7 @@ fn a_second_hsm_opens_the_same_d_ta_and_then_the_first_can_go() {
     verify.push(dta.arg("without/transcript-3.json"));
     let proven = dta.dta(&verify).ok();
     assert!(proven.contains("went with seal key"), "{proven}");
-    // The papers can be had again.
+    // The papers can be written again.
     dta.operator(&["hsm", "remove", "--papers", "--out", &dta.arg("again")])
         .ok();
     let paper = |path: &str| std::fs::read(dta.path(path)).unwrap();
@@ -211,7 +211,7 @@ fn a_second_hsm_opens_the_same_d_ta_and_then_the_first_can_go() {
     let lines = |vkey: &str| std::fs::read_to_string(dta.path(vkey)).unwrap();
     assert_eq!(lines("hsm2/authority.vkey").lines().count(), 2);
     assert_eq!(lines("without/authority.vkey").lines().count(), 1);
-    // The one that is left is the only one: a reshare is possible again.
+    // Only one HSM is left, so a reshare is possible again.
     verified("without/authority.vkey").ok();
 }
 
@@ -242,7 +242,7 @@ fn a_change_of_hsms_that_nobody_signs_leaves_nothing_on_the_new_one() {
         !client.seal_key_exists(label).unwrap(),
         "the key it made is destroyed"
     );
-    // Opened and closed stand in the log, and why; also when a lock ends it.
+    // The log records the opening and closing with the reason, even when a lock ends it.
     let open = ["hsm", "add", &plan, "--open", "--hsm-socket", &socket];
     dta.operator(&open).ok();
     dta.operator(&["lock"]).ok();
@@ -257,7 +257,7 @@ fn a_change_of_hsms_that_nobody_signs_leaves_nothing_on_the_new_one() {
     assert_eq!(of_changes, wanted);
 }
 
-/// A socket in front of that of an HSM, which keeps what is asked.
+/// A socket in front of an HSM's socket that records all requests.
 fn tap(at: &Path, hsm: PathBuf) -> Arc<Mutex<Vec<u8>>> {
     let listener = UnixListener::bind(at).unwrap();
     let asked = Arc::new(Mutex::new(Vec::new()));
@@ -321,7 +321,7 @@ fn nothing_is_wrapped_by_a_new_hsm_before_m_holders_have_signed_for_it() {
     let socket = socket.display().to_string();
     dta.change_hsms(&["add", &path, "--hsm-socket", &socket], "hsm2", &[1, 3])
         .ok();
-    // It has proved to be the one that the holders signed for, and only then wrapped.
+    // The HSM proved that it is the one the holders signed for, before it wrapped anything.
     assert!(at("sign").unwrap() < at("seal").unwrap());
 }
 
@@ -330,7 +330,7 @@ fn an_anchor_that_says_that_this_disk_is_old_is_not_written_over() {
     let dta = Dta::unlocked("ahead");
     let second = started_hsm();
     let client = HsmClient::connect(&second.socket()).unwrap();
-    // As a token looks that has seen manifests of this D-TA which this disk does not have.
+    // Simulates a token that has seen manifests of this D-TA that this disk lacks.
     let id = dta.authority_id();
     let label = format!("dta-anchor-{}", &id[..16]);
     let anchor = |authority: &str| {
@@ -413,7 +413,7 @@ fn holders_elsewhere_sign_for_an_hsm_and_each_of_them_refuses_what_was_changed()
         let what = ["hsm", "add", plan, "--remote", request, "--answer", &answer];
         dta.dta(&[&what[..], &who].concat())
     };
-    // Another plan than the one that was reviewed, by one word.
+    // A plan that differs from the reviewed one by one word.
     let other = dta.arg("other.toml");
     std::fs::write(&other, text.replace("nobody approves alone", "x")).unwrap();
     std::fs::write(&other, format!("{text}# more\n")).unwrap();
@@ -433,7 +433,7 @@ fn holders_elsewhere_sign_for_an_hsm_and_each_of_them_refuses_what_was_changed()
     )
     .unwrap();
     remote(&plan, 1, &mangled, "no.txt").failed(4);
-    // It asks for an HSM more, not for one less.
+    // The request is to add an HSM, not to remove one.
     let less = dta.arg("less.toml");
     std::fs::write(
         &less,
@@ -453,7 +453,7 @@ fn holders_elsewhere_sign_for_an_hsm_and_each_of_them_refuses_what_was_changed()
     ];
     let said = dta.dta(&[&remove[..], &["--passphrase-file", &passphrase]].concat());
     said.failed(4);
-    // Somebody who is no holder.
+    // Someone who is not a holder.
     let key = dta.arg("xena.holder");
     let add = [
         "hsm",
@@ -475,7 +475,7 @@ fn holders_elsewhere_sign_for_an_hsm_and_each_of_them_refuses_what_was_changed()
         .operator(&["hsm", "add", "--submit", &dta.arg("one.txt")])
         .ok();
     assert!(said.contains("one more holder of"), "{said}");
-    // Carried twice it counts once.
+    // An answer submitted twice counts once.
     let said = dta
         .operator(&["hsm", "add", "--submit", &dta.arg("one.txt")])
         .ok();
@@ -584,7 +584,7 @@ fn keys_of_an_hsm_that_was_removed_while_it_was_away_are_owed_until_they_are_des
         let said = finish(&dta).ok();
         assert!(said.contains("nothing is owed"), "{said}");
     }
-    // Nor is it forgotten when it is asked to come back, and does not.
+    // The HSM is not forgotten either when an attempt to add it back fails.
     dta.add_hsm(&socket, "once-more", &[1, 3]).ok();
     second.kill();
     let away = dta.remove_hsm((&serial, None), "away", &[1, 2]);
@@ -624,7 +624,7 @@ fn a_manifest_that_was_committed_is_remembered_by_the_keys_that_were_here() {
         assert!(seen(number).contains(newest.trim()), "{}", seen(number));
     }
     assert!(!seen(2).contains(newest.trim()), "who was not here");
-    // Who was not here learns it with the next answer.
+    // An absent holder learns of the change with their next answer.
     dta.operator(&["lock"]).ok();
     dta.unlock(&[2, 3]);
     assert!(seen(2).contains(newest.trim()), "{}", seen(2));

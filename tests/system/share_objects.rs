@@ -7,7 +7,7 @@ use crate::common::process::{Ran, run};
 use crate::common::{Dta, write_private};
 use crate::reshare_room::Reshare;
 
-/// An age plugin as small as it can be, for `age1test1...`: it "wraps" a file key by adding 1 to each byte.
+/// A minimal age plugin for `age1test1...`. It "wraps" a file key by adding 1 to each byte.
 const PLUGIN: &str = r#"#!/usr/bin/env python3
 import base64, sys
 def read():
@@ -169,7 +169,7 @@ fn a_share_on_paper_unlocks_and_a_mangled_word_is_named() {
         ("--onto", "paper".to_owned()),
         ("--dir", text(page.parent().unwrap())),
     ]);
-    // Nobody types and nothing was scanned: what was not read back is no copy.
+    // Nothing is typed or scanned, and a page that was not read back does not count as a copy.
     let said = as_holder(&dta, 1, &["holder", "duplicate"], &duplicate).failed(4);
     assert!(said.contains("line 1 is missing"), "{said}");
     assert!(!page.exists());
@@ -269,7 +269,7 @@ fn a_holder_with_a_hardware_key_gets_and_opens_a_share_through_an_age_plugin() {
     );
 }
 
-/// Runs a command while somebody scans the page that it writes into `out`; the scan is what `mangle` makes of the print.
+/// Runs a command while someone scans the page that it writes to `out`. `mangle` turns the print into the scan.
 pub fn with_a_scanner(
     out: &Path,
     scan: &Path,
@@ -356,7 +356,7 @@ fn a_scripted_ceremony_puts_a_copy_on_paper_and_reads_it_back_from_a_scan() {
     let onto = flags(&[("--onto", format!("{first}:1=paper"))]);
     let readback = flags(&[("--paper-readback", format!("{first}:1={}", text(&scan)))]);
     let run = |more: &[String]| dta.dta(&[dta.ceremony_arguments(), more.to_vec()].concat());
-    // What could only fail later is refused at once.
+    // A request that is bound to fail later is refused at once.
     let said = run(&onto).failed(2);
     assert!(
         said.contains("nobody reads copy 1 of scanned-holder-1 back from its print"),

@@ -29,7 +29,7 @@ fn permits(customer: &Customer, dta: &Dta, length: usize) -> Draft {
     draft
 }
 
-/// Sends heads of which no body follows until the same party is refused anything more; gives the connections.
+/// Sends request heads without bodies until that party is refused. Returns the connections.
 fn fill(dta: &Dta, head: impl Fn(usize) -> String, more: impl Fn() -> Answer) -> Vec<Connection> {
     let open = |length| {
         let mut connection = Connection::open_from([127, 0, 0, 2], &dta.ca_pem, dta.port).unwrap();
@@ -69,7 +69,7 @@ fn devices_with_tickets_crowd_out_neither_their_own_customers_servers_nor_other_
             field("content-type", "application/json".to_owned()),
         ]
     };
-    // One ticket in wrong hands is enough: it is used up only once a body is there.
+    // One stolen ticket is enough, because a ticket is used up only when a body arrives.
     let stolen = by_ticket("time-permit");
     let device = || {
         let body = json!({ "identity": identity, "recipient": room.recipient });
@@ -117,7 +117,7 @@ fn two_keys_of_one_customer_share_one_part_of_the_memory() {
 #[test]
 fn one_address_holds_its_part_of_the_memory_for_strangers_and_another_is_answered() {
     let mut dta = Dta::unlocked("strangers");
-    // 256 KiB for strangers; an unsigned request takes 32 of them until its answer has left.
+    // Strangers get 256 KiB. An unsigned request holds 32 KiB until its reply is sent.
     dta.restart_proxy_with("request_memory_mib = 1\n");
     let (crowd, other) = ([127, 0, 0, 2], [127, 0, 0, 3]);
     let answer = |source| {
@@ -128,7 +128,7 @@ fn one_address_holds_its_part_of_the_memory_for_strangers_and_another_is_answere
     config.alpn_protocols = vec![b"h2".to_vec()];
     let stream = tls_over(connect_from(crowd, dta.port).unwrap(), config).unwrap();
     let mut unread = H2::open(stream).unwrap();
-    // SETTINGS_INITIAL_WINDOW_SIZE 0: heads of answers may come, bodies may not.
+    // SETTINGS_INITIAL_WINDOW_SIZE 0: the proxy may send reply heads, but no bodies.
     unread.send(SETTINGS, 0, 0, &[0, 4, 0, 0, 0, 0]).unwrap();
     for number in 0..4_u32 {
         let stream = 2 * number + 1;

@@ -112,7 +112,7 @@ fn a_manifest_whose_seal_key_the_log_calls_destroyed_is_refused_at_start() {
     let text = |field: &str| listed["hsms"][0][field].as_str().unwrap().to_owned();
     let (hsm, key) = (text("serial"), text("key"));
     dta.authority.as_mut().unwrap().kill();
-    // As a later manifest has it that this disk does not know, on an HSM that has not seen that one.
+    // Simulates a later manifest that neither this disk nor this HSM has seen.
     let vkey = std::fs::read_to_string(dta.path("out/authority.vkey")).unwrap();
     let (log, _) = audit::Log::open(
         &dta.path("state/audit"),

@@ -6,7 +6,7 @@ use crate::common::Dta;
 use crate::common::golden::golden;
 use crate::common::process::{Ran, dta};
 
-/// Everybody beside the three holders of the unlock set.
+/// Everyone except the three holders of the unlock set.
 const FURTHER: [(&str, &str); 5] = [
     ("admin", "dora"),
     ("admin", "emil"),

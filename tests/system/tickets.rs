@@ -50,7 +50,7 @@ impl Room {
         }
     }
 
-    /// Writes tickets for all D-TAs into a new file; gives the first one, too.
+    /// Writes tickets for all D-TAs to a new file, and returns the first.
     pub(crate) fn tickets(&self, identity: &str, operation: &str, file: &str) -> String {
         self.tickets_for(identity, &["--for", operation], file)
     }
@@ -122,7 +122,7 @@ fn a_device_without_any_signing_key_gets_the_share_that_its_customer_would_get()
     let redeemed = room.redeem(&what, "permit.tickets").ok();
     assert_eq!(redeemed.lines().count(), 2);
     assert_eq!(redeemed, room.customer.request(&what).ok());
-    // Of its own accord a device gets no more days than its customer's server meant.
+    // A device cannot get more days than its customer's server allowed.
     room.tickets(&identity, "time-permit", "today.tickets");
     let said = room.redeem(&what, "today.tickets").failed(4);
     assert!(said.contains("the ticket is for permits until"), "{said}");
@@ -185,7 +185,7 @@ fn a_stolen_ticket_gives_nothing_to_another_key() {
         .to_string()
         .into_bytes();
     refused(&room.send(&ticket, &draft, &[]), 403, "not-permitted");
-    // The thief has not even used it up, also when the log is read back at a start.
+    // The thief has not even used the ticket up, including after a restart replays the log.
     room.dtas[0].authority.take().unwrap().kill();
     room.dtas[0].start_authority();
     room.dtas[0].unlock(&[1, 2]);

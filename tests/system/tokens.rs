@@ -29,7 +29,7 @@ fn two_d_tas_may_have_one_token_as_their_second_hsm_and_each_lives_on_with_it() 
     assert!(of_east.contains(&east.authority_id()[..16]), "{of_east}");
     west.add_hsm(&second.socket(), "both", &[1, 3]).ok();
     assert_ne!(of_east, node(&west));
-    // An attempt that is taken back takes nothing of the other one.
+    // Undoing an attempt removes nothing that belongs to the other D-TA.
     let serial = second.client().token_info().unwrap().serial;
     west.remove_hsm((&serial, Some(&second.socket())), "without", &[1, 2])
         .ok();
@@ -63,7 +63,7 @@ fn what_a_token_says_is_in_the_making_is_destroyed_only_if_it_is_a_seal_key() {
     client.find_node_key(&node).unwrap();
     dta.unlock(&[1, 2]);
     assert_eq!(count(&dta, "seal-key-destroyed"), 0);
-    // Nor does a reshare begin beside it.
+    // A reshare does not start alongside it either.
     let said = flat(&Reshare::new(&dta, 2, 3).run().failed(5));
     assert!(
         said.contains(&format!("a seal key {node} is in the making")),

@@ -37,7 +37,7 @@ fn a_share_of_another_d_ta_is_refused_and_named() {
     let foreign = Dta::found("away", 2, 3);
     dta.start();
     dta.enter_share(1, &dta.share(1)).ok();
-    // The foreign holder brings their own key, too: it is no holder here.
+    // The foreign holder also brings their own key, but is not a holder here.
     let said = dta
         .operator(&[
             "unlock",
@@ -163,7 +163,7 @@ fn another_configuration_than_the_holder_was_shown_last_is_said_and_needs_a_word
     std::fs::write(&config, format!("{text}# changed\n")).unwrap();
     dta.authority.as_mut().unwrap().terminate();
     dta.start_authority();
-    // At a terminal it is asked; who says no gives nothing, and is told the same the next time.
+    // At a terminal the holder is asked. Declining submits nothing, and the same warning appears next time.
     let mut arguments = vec!["unlock".to_owned(), "--share".to_owned()];
     arguments.extend([
         dta.share(1).display().to_string(),

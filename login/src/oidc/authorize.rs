@@ -1,4 +1,4 @@
-//! `/authorize`: an application asks who this is.
+//! `/authorize`: an application asks who the user is.
 //!
 //! The checked request is packed with the browser's mark and given to the page. So two tabs do not disturb each other, and no other
 //! browser can finish it.
@@ -15,14 +15,14 @@ use crate::{Browser, Error, HOUR, Login, MINUTE, Refusal, Result, Seconds, Secre
 const REQUEST_LIFE: Seconds = HOUR;
 const READING_TIME: Seconds = 10 * MINUTE;
 const CODE_LIFE: Seconds = MINUTE;
-/// All that the browser carries of a request, in bytes.
+/// The size limit for the request that the browser carries, in bytes.
 const LONGEST_REQUEST: usize = 8 * 1024;
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Request {
     terms: Terms,
     state: Option<String>,
-    /// The only user who will do, by an `id_token_hint`.
+    /// The only acceptable user, from an `id_token_hint`.
     user: Option<String>,
     hint: Option<String>,
     languages: Option<String>,
@@ -48,10 +48,10 @@ impl Request {
 }
 
 impl Login<'_> {
-    /// Where the browser goes: back to the application, or to the PIN page. It must have a mark.
+    /// Where to redirect the browser: back to the application, or to the PIN page. The browser must have a mark.
     ///
     /// # Errors
-    /// A [`Refusal`] if the application or its address is unknown. Nobody is sent anywhere then.
+    /// A [`Refusal`] if the application or its redirect URL is unknown. There is no redirect in that case.
     pub fn authorize(&self, form: &Form, browser: &Browser) -> Result<Secret> {
         let redirect = form.get("redirect_uri").unwrap_or_default();
         let app = self.registered(form.get("client_id").unwrap_or_default(), redirect)?;
@@ -97,7 +97,7 @@ impl Login<'_> {
         Ok(request)
     }
 
-    /// Proof that the PIN was typed for `request`. The page may have news to show before it goes on.
+    /// Proof that the PIN was typed for `request`. The page may need to show news before it continues.
     pub(crate) fn pack_onward(&self, request: &str, session: &Session) -> String {
         let expires = self.now + READING_TIME;
         self.store.fleeting.pack(
@@ -107,7 +107,8 @@ impl Login<'_> {
         )
     }
 
-    /// Back to the application, once, in the browser that made the request and is still signed in.
+    /// Redirects back to the application. Works once, and only in the browser that made the request and is still signed
+    /// in.
     pub fn onward(&self, packed: &str, browser: &Browser) -> Result<Secret> {
         let (id, expires, request, session): (_, _, String, Session) = self
             .store
@@ -122,7 +123,7 @@ impl Login<'_> {
         self.grant(request, session)
     }
 
-    /// The application's address with a new code.
+    /// The application's redirect URL with a new code.
     fn grant(&self, request: Request, session: Session) -> Result<Secret> {
         let (code, expires) = (Secret::long(), self.now + CODE_LIFE);
         let hash = self.settings.key.tag(&["code", &code.0]);
@@ -214,7 +215,7 @@ impl Login<'_> {
         };
         match serde_json::json!(request).to_string().len() <= LONGEST_REQUEST {
             true => Ok(request),
-            false => Err(invalid("state, nonce and hints have more than 8 KiB")),
+            false => Err(invalid("state, nonce and hints exceed 8 KiB")),
         }
     }
 
@@ -222,13 +223,13 @@ impl Login<'_> {
         let prompt = form.words("prompt");
         let is_silent = prompt.contains(&"none");
         if is_silent && prompt.len() > 1 {
-            return Err(invalid("prompt=none goes with no other value"));
+            return Err(invalid("prompt=none cannot be combined with other values"));
         }
         let max_age = form
             .get("max_age")
             .map(str::parse::<u64>)
             .transpose()
-            .map_err(|_| invalid("max_age is no number of seconds"))?;
+            .map_err(|_| invalid("max_age must be a number of seconds"))?;
         let will_do = |(user, session): &(User, Session)| {
             !prompt
                 .iter()
@@ -247,7 +248,7 @@ impl Login<'_> {
             });
         }
         if is_silent {
-            return Err(Error::OAuth("login_required", "a PIN must be typed"));
+            return Err(Error::OAuth("login_required", "the user must enter a PIN"));
         }
         let mark = browser.marks.first().ok_or(Refusal::Malformed)?;
         let packed = self

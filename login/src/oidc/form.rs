@@ -6,7 +6,7 @@ use url::form_urlencoded;
 
 use crate::{Result, Secret};
 
-/// A parameter without a value counts as absent. One that comes twice has no value, and is a mistake.
+/// A parameter without a value counts as absent. A repeated parameter has no value and is an error.
 #[derive(Debug, Default)]
 pub struct Form(HashMap<String, Option<Secret>>);
 
@@ -41,7 +41,7 @@ impl Form {
     pub(super) fn refuse_doubles(&self) -> Result<()> {
         match self.0.values().all(Option::is_some) {
             true => Ok(()),
-            false => Err(super::invalid("a parameter is given twice")),
+            false => Err(super::invalid("a parameter appears more than once")),
         }
     }
 }

@@ -1,10 +1,11 @@
-//! `/logout`: an application asks for the session here to end too.
+//! `/logout`: an application asks to end the session here too.
 
 use super::{Form, Hint, with_query};
 use crate::{Browser, HOUR, Login, Refusal, Result, Secret};
 
 impl Login<'_> {
-    /// Where the browser goes. Any site can send it here, so without an ID token of this very session the page asks first.
+    /// Where to redirect the browser. Any site can link here, so the page asks for confirmation unless the request has
+    /// an ID token for this session.
     pub fn logout(&self, form: &Form, browser: &Browser) -> Result<Secret> {
         let hint = form
             .refuse_doubles()
@@ -37,7 +38,7 @@ impl Login<'_> {
         Ok(next)
     }
 
-    /// Where the browser goes once the person has agreed.
+    /// Where to redirect the browser after the user has confirmed.
     pub fn after_logout(&self, packed: &str) -> Option<Secret> {
         self.settings.key.unpack("logout", packed, self.now)
     }

@@ -1,4 +1,4 @@
-//! OpenID Connect towards applications: the code flow, and nothing else.
+//! OpenID Connect for applications. Only the code flow is supported.
 
 mod authorize;
 mod form;
@@ -43,7 +43,7 @@ pub fn discovery(settings: &Settings) -> Value {
     })
 }
 
-/// What an `id_token_hint` says.
+/// The contents of an `id_token_hint`.
 #[derive(Deserialize)]
 struct Hint {
     iss: String,
@@ -59,7 +59,7 @@ impl Hint {
                 .id_tokens
                 .read::<Self>(token)
                 .filter(|hint| hint.iss == settings.issuer.as_str())
-                .ok_or(invalid("id_token_hint is no ID token of this issuer"))
+                .ok_or(invalid("id_token_hint is not an ID token from this issuer"))
         };
         form.get("id_token_hint").map(read).transpose()
     }
@@ -69,7 +69,7 @@ fn invalid(description: &'static str) -> Error {
     Error::OAuth("invalid_request", description)
 }
 
-/// A registered address, with those of `pairs` that have a value added to its query.
+/// Appends `pairs` to the query of a registered URL, skipping pairs without a value.
 fn with_query(address: &str, pairs: &[(&str, Option<&str>)]) -> Secret {
     let query = form_urlencoded::Serializer::new(String::new())
         .extend_pairs(

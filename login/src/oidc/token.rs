@@ -22,7 +22,7 @@ const DEAD_TOKEN: Error = Error::OAuth(
     "the access token is unknown, revoked or expired",
 );
 
-/// The application that calls `/token`, by its header `Authorization` or its form.
+/// Identifies the application that calls `/token`, from its `Authorization` header or its form.
 pub fn caller<'s>(
     settings: &'s Settings,
     authorization: Option<&str>,
@@ -38,7 +38,7 @@ pub fn caller<'s>(
                 .is_some_and(|value| Some(value) != basic.get(name))
         })
     }) {
-        return Err(invalid("header and form name different credentials"));
+        return Err(invalid("the header and the form contain different credentials"));
     }
     let given = basic.as_ref().unwrap_or(form);
     let app = given.get("client_id").and_then(|id| settings.app(id));
@@ -50,7 +50,7 @@ pub fn caller<'s>(
     .ok_or(UNKNOWN_CALLER)
 }
 
-/// The application that shows its secret, as Basic or as Bearer.
+/// Identifies the application by its secret, sent as Basic or Bearer.
 pub fn caller_with_secret<'s>(
     settings: &'s Settings,
     authorization: Option<&str>,
@@ -79,7 +79,7 @@ impl Login<'_> {
             .key
             .tag(&["code", form.get("code").ok_or(invalid("code is missing"))?]);
         let answer = self.atomically(|| self.redeem(app, form, &hash));
-        // Somebody else has this code. It ends, and so does the token of its first use.
+        // Someone else has this code. Revoke it, along with the token from its first use.
         if matches!(answer, Err(Error::OAuth(..))) {
             self.run("DELETE FROM code WHERE hash = ?", [&hash])?;
         }
@@ -113,7 +113,7 @@ impl Login<'_> {
         if form.get("redirect_uri") != Some(&terms.redirect) {
             return Err(Error::OAuth(
                 "invalid_grant",
-                "redirect_uri is not that of the code",
+                "redirect_uri does not match the one the code was issued for",
             ));
         }
         let verifier = form.get("code_verifier");
@@ -123,7 +123,7 @@ impl Login<'_> {
         {
             return Err(Error::OAuth(
                 "invalid_grant",
-                "code_verifier and code_challenge do not fit",
+                "code_verifier does not match code_challenge",
             ));
         }
         let (token, expires) = (Secret::long(), self.now + TOKEN_LIFE);

@@ -83,7 +83,7 @@ fn only_whole_and_safe_addresses_are_registered() {
     );
 }
 
-/// What stands between each `start` and the next `end`.
+/// The text between each `start` and the next `end`.
 fn between<'t>(text: &'t str, start: &'t str, end: char) -> impl Iterator<Item = &'t str> {
     text.split(start)
         .skip(1)
@@ -97,7 +97,7 @@ fn every_language_has_every_text_with_the_same_blanks() {
         include_str!("../../../page/web/view.js"),
         include_str!("../../../page/web/device.js")
     );
-    // Serde names every code that there is.
+    // Serde's error message lists every code.
     let unknown = serde_json::from_str::<crate::Refusal>(r#"{"error":""}"#)
         .unwrap_err()
         .to_string();

@@ -1,4 +1,4 @@
-//! The decisions, with a real `login.db`, real pairings, and a clock that the test sets.
+//! Tests the decisions with a real `login.db`, real pairings, and a clock that the test sets.
 
 mod inviting;
 mod lists;

@@ -96,7 +96,7 @@ fn neither_midnight_nor_a_late_answer_costs_a_try() {
 fn with_the_server_share_and_the_file_no_device_is_planted_or_answered_for() {
     let (mut world, phone) = alice();
     let (victim, thief) = (world.user("alice").id, world.enrol(&world.invite("thief")));
-    // The server share tells the PIN of a stolen token. The device's key is still missing.
+    // The server share reveals the PIN of a stolen token, but the thief still lacks the device's key.
     let stolen = Phone {
         key: new_key(),
         ..phone
@@ -106,7 +106,7 @@ fn with_the_server_share_and_the_file_no_device_is_planted_or_answered_for() {
         Refusal::BadSignature,
     );
 
-    // A key of the thief's makes another identity, which has no share.
+    // The thief's own key gives a different identity, which has no share.
     let planted = Phone {
         name: DeviceName {
             public_key: stolen.key.public_key().as_ref().to_vec(),
@@ -150,7 +150,7 @@ fn with_the_server_share_and_the_file_no_device_is_planted_or_answered_for() {
     );
     refused(world.type_pin(&thief, RIGHT, SIGN_IN), Refusal::Removed);
 
-    // Nor does this very code make an invitation, without the customer's signing key.
+    // Without the customer's signing key, even this crate's own code cannot create a valid invitation.
     let key = std::mem::replace(
         &mut world.settings.key,
         Key::derive(&*world.secret.server_share().to_compressed()),

@@ -91,7 +91,7 @@ impl World {
         code_in(&self.login().invite(self.user(name), HOUR).unwrap().url)
     }
 
-    /// Up to its first login.
+    /// Enrols a device, stopping before its first login.
     pub(super) fn claim(&self, code: &Secret) -> Result<Phone> {
         let key = new_key();
         let name = DeviceName::new(
@@ -169,7 +169,7 @@ impl World {
         self.finish(&self.answer(phone, pin, purpose)?)
     }
 
-    /// As somebody else who can write the file.
+    /// Opens the database as an outsider with write access to the file.
     pub(super) fn file(&self) -> rusqlite::Connection {
         rusqlite::Connection::open(self.directory.path().join("login.db")).unwrap()
     }

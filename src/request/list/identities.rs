@@ -1,6 +1,6 @@
-//! A list of identities: one a line, or a column of a table that a spreadsheet or a database has saved.
+//! A list of identities: one per line, or a column in a table exported from a spreadsheet or database.
 //!
-//! Messages name lines and causes, and never repeat a cell: it may be a user's name.
+//! Messages give line numbers and causes. They never quote a cell, which may hold a user's name.
 
 use std::collections::HashSet;
 
@@ -10,14 +10,15 @@ use wire::api::IdentityHex;
 /// In bytes: 16 million identities.
 pub(super) const LONGEST_LIST: u64 = 1 << 30;
 
-pub(super) const REMEDY: &str = "give one identity a line, 64 hexadecimal digits; in a table, call their column `identity` and format it as text";
+pub(super) const REMEDY: &str = "put one identity on each line, as 64 hexadecimal digits; in a table, name the \
+ column `identity` and format it as text";
 
-/// So many wrong lines are named before the rest is counted.
+/// How many bad lines are listed. The rest are only counted.
 const MOST_NAMED: usize = 10;
 
 #[derive(Debug, Default)]
 pub(super) struct List {
-    /// In the order of the file, each once.
+    /// In file order, without duplicates.
     pub(super) identities: Vec<IdentityHex>,
     /// Notes on skipped input.
     pub(super) notes: Vec<String>,
@@ -30,7 +31,7 @@ pub(super) fn parse(bytes: &[u8]) -> Result<List, String> {
     let (mut named, mut wrong, mut doubles) = (Vec::new(), 0, 0);
     if rows(&text).next().is_some_and(|row| row.line < first_line) {
         list.notes.push(format!(
-            "what stands before line {first_line} is taken as a heading"
+            "treating everything before line {first_line} as a heading"
         ));
     }
     for row in rows(&text).skip_while(|row| row.line < first_line) {
@@ -43,9 +44,9 @@ pub(super) fn parse(bytes: &[u8]) -> Result<List, String> {
             }
         }
     }
-    named.extend((wrong > MOST_NAMED).then(|| format!("{wrong} such lines in all")));
+    named.extend((wrong > MOST_NAMED).then(|| format!("{wrong} such lines in total")));
     list.notes.extend(
-        (doubles > 0).then(|| format!("lines that repeat an identity are passed over: {doubles}")),
+        (doubles > 0).then(|| format!("skipped lines that repeat an identity: {doubles}")),
     );
     if named.is_empty() {
         Ok(list)
@@ -54,12 +55,12 @@ pub(super) fn parse(bytes: &[u8]) -> Result<List, String> {
     }
 }
 
-/// Where a row has its identity.
+/// Which cell of a row holds the identity.
 #[derive(Clone, Copy)]
 enum Column {
     /// Under the heading `identity`.
     Named(usize),
-    /// In the one cell that is one.
+    /// The only cell that contains an identity.
     Any,
 }
 
@@ -77,10 +78,10 @@ fn find_column(text: &str) -> Result<(Column, usize), String> {
             column = Column::Named(at);
         }
     }
-    Err("there is no identity in it".to_owned())
+    Err("the file contains no identities".to_owned())
 }
 
-/// A damaged identity in the first line must not pass for a heading.
+/// A damaged identity in the first line must not be mistaken for a heading.
 fn looks_like_data(cell: &str) -> bool {
     let has_digits = cell
         .split(|c: char| !c.is_ascii_hexdigit())
@@ -97,7 +98,7 @@ struct Row {
     record: csv::StringRecord,
 }
 
-/// The rows that have something in them.
+/// The non-empty rows.
 fn rows(text: &str) -> impl Iterator<Item = Row> {
     let sample = text
         .lines()
@@ -115,7 +116,7 @@ fn rows(text: &str) -> impl Iterator<Item = Row> {
     let row = |record: csv::Result<csv::StringRecord>| {
         let record = record.expect("UTF-8 in memory, with rows of any length");
         let position = record.position().expect("it was read");
-        // The position is that before any empty lines.
+        // The position points before any empty lines.
         let empty = text.as_bytes()[position.byte() as usize..]
             .iter()
             .take_while(|byte| **byte == b'\n');
@@ -178,10 +179,10 @@ fn cause(cell: &str) -> String {
         _ if is_rounded(cell) => {
             "a spreadsheet has rounded it to a number, so its digits are lost".to_owned()
         }
-        _ if cell.contains('@') => "it is a user's name, not the SHA-256 of an mpin_id".to_owned(),
-        Some(at) => format!("character {} is no hexadecimal digit", at + 1),
+        _ if cell.contains('@') => "this is a user's name, not the SHA-256 of an mpin_id".to_owned(),
+        Some(at) => format!("character {} is not a hexadecimal digit", at + 1),
         None if cell.len() > 64 && cell.starts_with("7b") => {
-            "it is an mpin_id, not its SHA-256".to_owned()
+            "this is an mpin_id, not its SHA-256".to_owned()
         }
         None => format!("expected 64 hexadecimal digits, got {}", cell.len()),
     }

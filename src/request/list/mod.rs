@@ -23,7 +23,7 @@ use super::{KeyChoice, Target, failure, wait};
 use crate::cli::new_file::refuse_existing;
 use crate::term::{CliError, CliResult, Exit};
 
-/// What is wanted.
+/// The permits to fetch.
 pub(super) struct Order<'a> {
     pub(super) target: &'a Target,
     pub(super) key: &'a KeyChoice,
@@ -32,7 +32,7 @@ pub(super) struct Order<'a> {
     pub(super) days: DayRange,
     pub(super) encoding: Encoding,
     pub(super) out: &'a Path,
-    /// Whether permits of another day or list give way, in `OUT` and in `OUT.part`.
+    /// Whether to overwrite permits for another day or list, in `OUT` and `OUT.part`.
     pub(super) replace: bool,
 }
 
@@ -55,7 +55,7 @@ pub(super) fn fetch(order: &Order<'_>) -> CliResult {
     let mut part = Part::open(&path, &head, &identities, order.replace)?;
     let before = part.identities();
     if before > 0 {
-        println!("going on behind identity {before} of {}", identities.len());
+        println!("resuming after identity {before} of {}", identities.len());
     }
     if before < identities.len() {
         let fetched = wait(fetch_rest(order, &client, &identities, &mut part))?;
@@ -65,7 +65,7 @@ pub(super) fn fetch(order: &Order<'_>) -> CliResult {
                 return error;
             }
             let remedy = format!(
-                "run the same command again: it goes on behind identity {done} of {all}, which is in {}",
+                "run the same command again: it resumes after identity {done} of {all}, which is saved in {}",
                 path.display()
             );
             error.with_remedy(Some(remedy))
@@ -80,7 +80,7 @@ pub(super) fn fetch(order: &Order<'_>) -> CliResult {
     };
     println!("permits: {permits}, for {people}");
     if revoked > 0 {
-        println!("revoked: {revoked}; their lines say where, and from which day on");
+        println!("revoked: {revoked}; their lines show where, and from which day");
     }
     Ok(())
 }
@@ -104,7 +104,7 @@ async fn fetch_rest(
     Ok(())
 }
 
-/// How far it is, on standard error; nothing where that is no terminal, or a plain one.
+/// A progress bar on standard error. Hidden if that is not a terminal, or is a plain one.
 fn bar(done: usize, all: usize) -> ProgressBar {
     if console::is_plain() {
         return ProgressBar::hidden();

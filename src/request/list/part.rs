@@ -1,4 +1,4 @@
-//! `OUT.part`: permits that are there already, one JSON object a line.
+//! `OUT.part`: the permits fetched so far, one JSON object per line.
 //!
 //! | line | members |
 //! |---|---|
@@ -7,8 +7,8 @@
 //! | a permit | `identity`, `day`, `share` |
 //! | instead of an identity's permits | `identity`, `revoked` (from which day on), `dta` |
 //!
-//! Identities stand in the order of the list, the days of each in a row. What a crash left of a line or of an identity is
-//! cut off before going on.
+//! Identities appear in list order, each with its days on consecutive lines. A partial line or identity left by a crash
+//! is cut off before resuming.
 
 use std::fs::{File, OpenOptions};
 use std::io::{Read as _, Seek as _, SeekFrom, Write as _};
@@ -24,7 +24,7 @@ use zeroize::Zeroizing;
 use crate::cli::new_file::sync_directory;
 use crate::term::{CliError, CliResult, Exit};
 
-/// What is fetched.
+/// The first line, which describes the request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Head {
@@ -47,7 +47,7 @@ impl Head {
     }
 }
 
-/// With which master keys.
+/// The master keys that the permits were made with.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Made {
@@ -98,14 +98,14 @@ pub(super) struct Part {
     replace: bool,
     made: Option<Made>,
     whole: Whole,
-    /// Identities that were whole when it was opened.
+    /// Identities that were already complete when the file was opened.
     before: usize,
-    /// The lines of a chunk: secret.
+    /// The lines of the current chunk. They are secret.
     chunk: Zeroizing<Vec<u8>>,
     added: Whole,
 }
 
-/// How much of the list there is.
+/// The complete part of the file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Whole {
     identities: usize,
@@ -145,7 +145,7 @@ impl Part {
         }
         let (made, whole) = read(&text, head, list).map_err(|error| {
             let error = format!("{}: {error}", path.display());
-            let remedy = "name another --out, or remove that file to begin anew; a nightly job passes --replace";
+            let remedy = "choose another --out, or delete that file to start over; in a nightly job, pass --replace";
             CliError::new(Exit::Conflict, error).with_remedy(Some(remedy))
         })?;
         file.set_len(whole.length as u64).map_err(failed)?;
@@ -184,13 +184,13 @@ impl Part {
         self.whole.identities - self.before
     }
 
-    /// Begins a chunk that was made with these keys, which must be those of all chunks before.
+    /// Begins a chunk made with these keys. They must match the keys of all earlier chunks.
     pub(super) fn begin_chunk(&mut self, made: &Made) -> CliResult {
         match &self.made {
             Some(before) if before == made => {}
             Some(_) => {
-                let error = format!("{} was begun under other master keys", self.path.display());
-                let remedy = "name its keys with --key or --together, or remove it to begin anew";
+                let error = format!("{} was started with different master keys", self.path.display());
+                let remedy = "select those keys with --key or --together, or delete the file to start over";
                 return Err(CliError::new(Exit::Conflict, error).with_remedy(Some(remedy)));
             }
             None => {
@@ -240,7 +240,7 @@ impl Part {
         Ok(())
     }
 
-    /// Gives it its name.
+    /// Renames the file to `out`.
     pub(super) fn finish(self, out: &Path) -> CliResult {
         if self.replace {
             return std::fs::rename(&self.path, out)
@@ -253,7 +253,7 @@ impl Part {
         linked.map_err(|error| match error.kind() {
             std::io::ErrorKind::AlreadyExists => {
                 let text = format!(
-                    "{} exists already; all is in {}",
+                    "{} already exists; all permits are in {}",
                     out.display(),
                     self.path.display()
                 );
@@ -263,7 +263,7 @@ impl Part {
         })
     }
 
-    /// Room is made at once: a vector that grows leaves copies of shares behind.
+    /// Reserves space up front, because a growing vector leaves copies of shares behind.
     fn add(&mut self, texts: &[&str]) {
         let more: usize = texts.iter().map(|text| text.len()).sum();
         if self.chunk.capacity() - self.chunk.len() < more {
@@ -306,10 +306,10 @@ fn read(text: &[u8], head: &Head, list: &[IdentityHex]) -> Result<(Option<Made>,
     let Some(first) = lines.next() else {
         return Ok((None, whole));
     };
-    let found: Head = serde_json::from_slice(first).map_err(|_| "it is no list of permits")?;
+    let found: Head = serde_json::from_slice(first).map_err(|_| "the file is not a list of permits")?;
     if found != *head {
         return Err(format!(
-            "it was begun for another list, other days or another encoding: {} identities, {} days from {}, {}",
+            "the file was started for a different list, days or encoding: {} identities, {} days from {}, {}",
             found.identities, found.days, found.from, found.encoding
         ));
     }
@@ -317,12 +317,12 @@ fn read(text: &[u8], head: &Head, list: &[IdentityHex]) -> Result<(Option<Made>,
     let Some(second) = lines.next() else {
         return Ok((None, whole));
     };
-    let made: Made = serde_json::from_slice(second).map_err(|_| "its second line names no keys")?;
+    let made: Made = serde_json::from_slice(second).map_err(|_| "the second line does not list the keys")?;
     whole.length += second.len();
     let (mut days, mut length) = (0, whole.length);
     for (number, line) in (3..).zip(lines) {
         length += line.len();
-        let other = || format!("line {number} is none that this list leads to");
+        let other = || format!("line {number} does not match this list");
         let due = list.get(whole.identities).ok_or_else(other)?;
         let line: Line = serde_json::from_slice(line).map_err(|_| other())?;
         let day = head.from.plus_days(days);

@@ -1,4 +1,4 @@
-//! Tokens that come late, hang, count wrong PINs, or have odd names.
+//! Tokens that appear late, hang, count wrong PINs, or have odd names.
 
 use std::fs;
 
@@ -133,7 +133,7 @@ fn an_unlocked_authority_of_the_last_release_goes_on_with_this_hsm_process() {
 
     rig.serve();
     assert_eq!(issued(&rig, &customer), share);
-    // A reshare makes, seals, opens, signs, notes and destroys.
+    // A reshare exercises creating, sealing, opening, signing, writing notes and destroying.
     rig.plan("--succeeds out/manifest.json");
     let shares = [rig.share("out", "-1-1."), rig.share("out", "-2-1.")].join(" ");
     old(

@@ -1,4 +1,4 @@
-//! A D-TA of 2 of 2 holders on any module, driven by command lines in its own directory.
+//! A 2-of-2 D-TA on any module, driven by command lines in its own directory.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -54,7 +54,7 @@ impl Rig {
         rig
     }
 
-    /// SoftHSM2 with these habits of `deviant.c`.
+    /// SoftHSM2 with these quirks from `deviant.c`.
     pub(super) fn deviant(habits: &str) -> Self {
         let rig = Self::softhsm();
         compile(
@@ -77,7 +77,7 @@ impl Rig {
         rig
     }
 
-    /// A kind of `module.sh`.
+    /// One of the module kinds in `module.sh`.
     pub(super) fn module(kind: &str) -> Self {
         let mut rig = Self::softhsm();
         rig.start_daemons(kind);
@@ -108,7 +108,7 @@ impl Rig {
         self.write("hsm/hsm.toml", &config.to_string());
     }
 
-    /// Starts `dta hsm`, in the place of one that runs.
+    /// Starts `dta hsm`, replacing any running instance.
     pub(super) fn serve(&mut self) {
         self.serve_by(dta());
     }
@@ -202,7 +202,7 @@ pub(super) fn in_project(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(path)
 }
 
-/// The command ended with `code` and said each of `wanted`, however its lines were broken.
+/// Asserts that the command exited with `code` and printed each of `wanted`, ignoring line breaks.
 #[track_caller]
 pub(super) fn says(ran: &Ran, code: i32, wanted: &[&str]) {
     let all = format!("{}\n{}", ran.stdout, ran.stderr);

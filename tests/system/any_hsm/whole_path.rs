@@ -124,7 +124,7 @@ fn found(rig: &Rig, way: SealWay, admin: AdminSet) {
     rig.run(&["ceremony verify --transcript out/transcript.json --manifest out/manifest.json --plan plan.toml"]).ok();
 }
 
-/// One that is given up, and one that is committed. Each leaves one seal key.
+/// Abandons one reshare and commits another. Each leaves one seal key.
 fn reshare(rig: &Rig) {
     let keys = || rig.client().list_keys("dta-seal-").unwrap();
     let before = keys();

@@ -199,7 +199,7 @@ fn requests_go_through_https_proxy_and_a_connection_that_went_silent_is_given_up
                 .take_while(|line| !line.is_empty());
             heads.send(head.collect::<String>()).unwrap();
             let seen = seen.clone();
-            // The first connection is lost without a word, once the client has kept the response key.
+            // The first connection drops silently, once the client has saved the response key.
             thread::spawn(move || relay(client, port, || number == 0 && seen.exists()));
         }
     });

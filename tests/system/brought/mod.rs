@@ -1,4 +1,5 @@
-//! What people bring: files that went through Windows, mail, a word processor or a spreadsheet, and other people's networks.
+//! Real-world input: files that went through Windows, mail, a word processor or a spreadsheet, and other people's
+//! networks.
 
 mod customers;
 mod holders;
@@ -12,7 +13,7 @@ use crate::common::write_private;
 
 type Saved = Vec<(&'static str, Vec<u8>)>;
 
-/// What may happen to any text.
+/// The changes that any text may suffer when it is saved again.
 fn saved_anew(text: &str) -> Saved {
     let windows = text.replace('\n', "\r\n");
     let marked = format!("\u{feff}{windows}");
@@ -38,7 +39,7 @@ fn saved_anew(text: &str) -> Saved {
     ]
 }
 
-/// And what may happen to a block of armour.
+/// The changes that mail may also make to an armoured block.
 fn mailed(text: &str) -> Saved {
     let wrap = |line: &str| {
         line.as_bytes()
@@ -70,7 +71,7 @@ fn quoted(text: &str) -> String {
     text.lines().map(|line| format!("> {line}\n")).collect()
 }
 
-/// Writes `file` again in each way, and expects what `run` gave for the clean one.
+/// Rewrites `file` in each way, and expects `run` to give the same result as for the clean file.
 #[track_caller]
 fn same_result(file: &Path, ways: fn(&str) -> Saved, run: impl Fn() -> Ran) {
     let (text, clean) = (std::fs::read_to_string(file).unwrap(), run().ok());

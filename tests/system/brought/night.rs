@@ -81,7 +81,7 @@ fn an_extended_session_keeps_its_shares_and_takes_answers_to_the_earlier_request
 fn a_key_on_a_write_protected_medium_answers_and_remembers_elsewhere() {
     let mut dta = Dta::found("stick", 1, 1);
     dta.start();
-    // Not even root writes into /dev/fd.
+    // Not even root can create files in /dev/fd.
     let unlock = |more: &str| {
         dta.sh(&format!("dta unlock --share $SHARE1 --holder-key /dev/fd/7 --passphrase-file passphrase {more} 7<holders/*.holder; dta lock")).ok()
     };

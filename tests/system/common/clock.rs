@@ -6,7 +6,7 @@ use super::Dta;
 use super::customer::now;
 use super::process::faketime_library;
 
-/// A clock that is so many seconds ahead, or stands still.
+/// A clock that runs some seconds ahead, or stands still.
 #[derive(Debug)]
 pub struct Clock {
     file: PathBuf,
@@ -14,17 +14,17 @@ pub struct Clock {
     monotonic: Monotonic,
 }
 
-/// What else follows it.
+/// Whether the monotonic clock follows the fake one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Monotonic {
-    /// The monotonic clock does, so timers notice.
+    /// It follows, so timers notice.
     Follows,
-    /// It does not: the wall clock was set.
+    /// It does not follow, as when the wall clock is set.
     Stays,
 }
 
 impl Clock {
-    /// A clock that `file` keeps; it is right at first.
+    /// A clock stored in `file`. It starts at the correct time.
     pub fn new(file: &Path, monotonic: Monotonic) -> Self {
         let clock = Self {
             file: file.to_owned(),
@@ -35,7 +35,7 @@ impl Clock {
         clock
     }
 
-    /// One that the audit log sees too, as if the machine's clock was set. It cannot stand still.
+    /// A clock that the audit log sees too, as if the machine's clock were set. It cannot stand still.
     pub fn of_the_machine(file: &Path) -> Self {
         let library = file.with_extension("so");
         super::faulty_hsm::compile("tests/system/faults/clock.c", &library);
@@ -45,7 +45,7 @@ impl Clock {
         }
     }
 
-    /// What a process needs to go by it.
+    /// The environment that makes a process use this clock.
     pub fn environment(&self) -> Vec<(String, String)> {
         let file = self.file.display().to_string();
         let stays = self.monotonic == Monotonic::Stays;
@@ -61,12 +61,12 @@ impl Clock {
         .into()
     }
 
-    /// Sets it so many seconds ahead of the right time, or behind.
+    /// Sets the clock `seconds` ahead of the correct time (negative: behind).
     pub fn set(&self, seconds: i64) {
         self.write(&format!("{seconds:+}"));
     }
 
-    /// Has it stand at this time, in seconds since 1970.
+    /// Stops the clock at this time, in seconds since 1970.
     pub fn stop_at(&self, time: u64) {
         self.write(&time.to_string());
     }

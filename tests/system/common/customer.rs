@@ -18,7 +18,7 @@ pub struct Customer {
     directory: tempfile::TempDir,
 }
 
-/// A request that can be bent before it is sent.
+/// A request that a test can alter before sending.
 #[derive(Clone, Debug)]
 pub struct Draft {
     pub method: &'static str,
@@ -63,7 +63,7 @@ impl Customer {
         customer
     }
 
-    /// Has one D-TA give it client shares as fast as it can.
+    /// Lifts this customer's client share rate limit at one D-TA.
     #[track_caller]
     pub fn lift_rate(&self, dta: &Dta) {
         let rates = ["client-share", "server-share", "time-permit"]
@@ -74,7 +74,7 @@ impl Customer {
             .ok();
     }
 
-    /// Pins in its `customer.toml` what these D-TAs say now, and appends `more`.
+    /// Pins these D-TAs' current values in the customer's `customer.toml`, and appends `more`.
     #[track_caller]
     pub fn pin_again(&self, dtas: &[&Dta], more: &str) {
         let snippet = |dta: &Dta| {
@@ -108,14 +108,14 @@ impl Customer {
         self.path(name).display().to_string()
     }
 
-    /// Signs an order for the key in `public`, and has it carried out.
+    /// Signs an order for the key in `public`, and applies it.
     #[track_caller]
     pub fn add_key(&self, dta: &Dta, public: &str, more: &[&str]) -> Ran {
         let order = self.sign_key(dta, public, more);
         dta.operator(&["customer", "key", "add", &self.name, "--signed-by", &order])
     }
 
-    /// Signs an order for the key in `public` at this D-TA; gives its path.
+    /// Signs an order for the key in `public` at this D-TA. Returns the order's path.
     #[track_caller]
     pub fn sign_key(&self, dta: &Dta, public: &str, more: &[&str]) -> String {
         let directory = self.path(&format!("orders-{}", hex::encode(random())));
@@ -137,7 +137,7 @@ impl Customer {
         self.request_under(&[], arguments)
     }
 
-    /// The same under further environment variables.
+    /// The same, with extra environment variables.
     pub fn request_under(&self, environment: &[(String, String)], arguments: &[&str]) -> Ran {
         let config = self.arg("customer.toml");
         let environment = environment.iter().map(|(name, value)| (&**name, &**value));
@@ -147,7 +147,7 @@ impl Customer {
         )
     }
 
-    /// A correct request, ready to be sent or bent, by the D-TA's own clock.
+    /// A correct request, dated by the D-TA's clock, ready to send or alter.
     pub fn draft(&self, dta: &Dta, path: &str, body: &Value) -> Draft {
         Draft {
             method: "POST",

@@ -19,24 +19,24 @@ use tokio_rustls::TlsAcceptor;
 
 use super::Dta;
 
-/// A request, whole.
+/// A complete request.
 pub type Whole = Request<Bytes>;
-/// A reply, whole.
+/// A complete reply.
 pub type Reply = Response<Bytes>;
 
-/// What it does.
+/// How the proxy misbehaves.
 pub enum Mischief {
     /// Forwards, and keeps a copy of everything.
     Listen,
-    /// Changes the requests that are signed or have a ticket, before it forwards them.
+    /// Changes requests with a signature or a ticket before forwarding them.
     Change(Box<dyn Fn(&mut Whole) + Send>),
-    /// Answers those with a reply to another one.
+    /// Answers such requests with the reply to another request.
     AnswerWith(Reply),
-    /// Changes the replies to those.
+    /// Changes the replies to such requests.
     ChangeReply(Box<dyn Fn(&mut Reply) + Send>),
 }
 
-/// The proxy, until it is dropped.
+/// The proxy. It runs until dropped.
 pub struct EvilProxy {
     runtime: tokio::runtime::Runtime,
     state: Arc<State>,
@@ -72,7 +72,7 @@ impl EvilProxy {
         Self { runtime, state }
     }
 
-    /// Does this from now on.
+    /// Switches to this behaviour.
     pub fn begin(&self, mischief: Mischief) {
         *self.state.mischief.lock().expect("nobody panics") = mischief;
     }
@@ -89,7 +89,7 @@ impl EvilProxy {
     }
 }
 
-/// Whether somebody is entitled by it.
+/// Whether the request carries a signature or a ticket.
 fn matters(request: &Whole) -> bool {
     let fields = request.headers();
     fields.contains_key("signature") || fields.contains_key("authorization")
@@ -145,7 +145,7 @@ async fn answer(
     Ok(reply.map(Full::new))
 }
 
-/// Over the link, as a proxy does it.
+/// Forwards over the link, like a real proxy.
 async fn forward(state: &State, request: Whole) -> Reply {
     let stream = UnixStream::connect(&state.socket).await.expect("the link");
     let (mut sender, connection) = hyper::client::conn::http2::Builder::new(TokioExecutor::new())

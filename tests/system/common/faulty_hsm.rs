@@ -15,11 +15,11 @@ pub struct FaultyHsm {
     directory: tempfile::TempDir,
 }
 
-/// What is wrong with it.
+/// The fault to simulate.
 #[derive(Clone, Copy, Debug)]
 pub enum Fault {
     None,
-    /// From this PKCS#11 call of a command on, counted from 1, it does not answer.
+    /// The HSM stops answering at this PKCS#11 call of a command, counted from 1.
     LostAt(usize),
     /// It never performs this function.
     Refuses(&'static str),
@@ -53,7 +53,7 @@ impl FaultyHsm {
         }
     }
 
-    /// Runs `dta` with these arguments, of which the token's own `hsm.toml` is replaced.
+    /// Runs `dta` with these arguments, substituting the faulty `hsm.toml` for the token's own.
     pub fn run<S: AsRef<str>>(
         &self,
         fault: Fault,
@@ -90,7 +90,7 @@ impl FaultyHsm {
     }
 }
 
-/// How many objects lie on a token: SoftHSM2 keeps each in a file, and what the token itself says in one more.
+/// The number of objects on a token. SoftHSM2 uses one file for each, plus one for the token's own data.
 pub fn objects(hsm: &SoftHsm) -> usize {
     let files = |directory: &Path| -> Vec<PathBuf> {
         let entries = std::fs::read_dir(directory).expect("a readable directory");

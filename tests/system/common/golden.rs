@@ -1,4 +1,5 @@
-//! Golden transcripts: what people see, kept in `tests/golden` and compared byte for byte once what changes is masked.
+//! Golden transcripts of what people see. They live in `tests/golden`, and are compared byte for byte after masking the
+//! parts that vary.
 
 use std::path::Path;
 
@@ -21,7 +22,8 @@ pub fn golden(name: &str, said: &str) {
     );
 }
 
-/// Hashes, keys and serial numbers become `#`, hashes in words `...`, firmware and times `#`; all else must stay as it is.
+/// Masks hashes, keys, serial numbers, firmware and times with `#`, and hashes in words with `...`. Everything else
+/// must match exactly.
 pub fn masked(said: &str) -> String {
     let firmware = said
         .replace("firmware 2.5", "firmware #")
@@ -61,12 +63,12 @@ fn without_hex(line: &str) -> String {
     masked
 }
 
-/// `2026-11-20T18:48:00Z`, and the minutes and seconds that are left.
+/// Masks times such as `2026-11-20T18:48:00Z`, and remaining minutes and seconds.
 fn without_times(line: &str) -> String {
     let is_time = |word: &str| {
         word.len() == 20 && word.ends_with('Z') && word.as_bytes().get(10) == Some(&b'T')
     };
-    // Minutes and seconds that are left, entries of a log.
+    // Remaining minutes and seconds, and counts of log entries.
     let counts = |word: &str, next: Option<&&str>| match next {
         Some(next) if next.starts_with("left") => word.contains(':'),
         Some(next) if next.starts_with("entries") => word.parse::<u64>().is_ok(),

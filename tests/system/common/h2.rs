@@ -15,7 +15,7 @@ const ACK: u8 = 1;
 pub const END_STREAM: u8 = 1;
 pub const END_HEADERS: u8 = 4;
 
-/// One frame as it came.
+/// One frame as received.
 #[derive(Debug)]
 pub struct Frame {
     pub kind: u8,
@@ -32,7 +32,7 @@ impl Frame {
     }
 }
 
-/// What became of a stream.
+/// How a stream ended.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Outcome {
     /// An answer, with its body.
@@ -41,7 +41,7 @@ pub enum Outcome {
     Reset(u32),
     /// GOAWAY, with its error code.
     Goodbye(u32),
-    /// The connection ended without a word.
+    /// The connection closed without a frame.
     Closed,
 }
 
@@ -68,7 +68,7 @@ impl<S: Read + Write> H2<S> {
         self.0.flush()
     }
 
-    /// Opens a stream with a whole `GET` of this path, and these fields besides.
+    /// Opens a stream with a complete `GET` for this path, plus these fields.
     pub fn get(&mut self, stream: u32, path: &str, fields: &[(&str, &str)]) -> Result<()> {
         // GET and https from the static table (RFC 7541, appendix A), the rest as literals.
         let mut block = vec![0x82, 0x87];
@@ -84,7 +84,7 @@ impl<S: Read + Write> H2<S> {
         self.send(HEADERS, END_STREAM | END_HEADERS, stream, &block)
     }
 
-    /// Reads until it is clear what becomes of this stream.
+    /// Reads until this stream's outcome is known.
     pub fn outcome(&mut self, stream: u32) -> Outcome {
         let mut body = Vec::new();
         loop {
@@ -128,7 +128,7 @@ impl<S: Read + Write> H2<S> {
         Ok(frame)
     }
 
-    /// Reads until the other side says goodbye; its error code, or nothing if it just closed.
+    /// Reads until GOAWAY and returns its error code, or `None` if the other side just closed.
     pub fn read_to_the_end(&mut self) -> Option<u32> {
         loop {
             match self.read() {
@@ -140,7 +140,7 @@ impl<S: Read + Write> H2<S> {
     }
 }
 
-/// A header block of these fields, as literals that no table remembers (RFC 7541, section 6.2.2).
+/// Encodes these fields as a header block of literals without indexing (RFC 7541, section 6.2.2).
 pub fn block(fields: &[(&str, &str)]) -> Vec<u8> {
     let mut block = Vec::new();
     for (name, value) in fields {

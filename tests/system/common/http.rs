@@ -11,7 +11,6 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
-/// An answer.
 #[derive(Debug)]
 pub struct Answer {
     pub status: u16,
@@ -26,7 +25,7 @@ impl Answer {
             .unwrap_or_else(|e| panic!("{e}: {:?}", String::from_utf8_lossy(&self.body)))
     }
 
-    /// The short name of the problem type, such as `sealed`; empty for an answer that is none.
+    /// The short name of the problem type, such as `sealed`. Empty if the answer is not a problem.
     pub fn problem(&self) -> String {
         let kind = self.json()["type"].as_str().unwrap_or_default().to_owned();
         kind.strip_prefix("/problems/")
@@ -34,7 +33,7 @@ impl Answer {
             .to_owned()
     }
 
-    /// The first value of a header field, its name in lower case.
+    /// The first value of a header field. `name` must be in lower case.
     pub fn header(&self, name: &str) -> Option<&str> {
         self.headers
             .iter()
@@ -68,7 +67,7 @@ pub fn connect_from(source: [u8; 4], port: u16) -> std::io::Result<TcpStream> {
     Ok(stream)
 }
 
-/// TLS over a TCP connection; the handshake is made when something is first written.
+/// TLS over a TCP connection. The first write starts the handshake.
 pub fn tls_over(socket: TcpStream, config: ClientConfig) -> std::io::Result<Tls> {
     let name = ServerName::try_from("localhost").expect("a valid name");
     let connection =
@@ -91,7 +90,7 @@ impl Connection {
         Ok(Self(BufReader::new(stream)))
     }
 
-    /// What is below HTTP.
+    /// The underlying TLS stream.
     pub fn stream(&mut self) -> &mut Tls {
         self.0.get_mut()
     }
@@ -141,7 +140,7 @@ impl Connection {
         Ok(answer)
     }
 
-    /// One piece of a body that comes in pieces; none at its end.
+    /// One chunk of a chunked body, or `None` at its end.
     fn read_piece(&mut self) -> std::io::Result<Option<Vec<u8>>> {
         let length = usize::from_str_radix(&self.read_line()?, 16);
         let length = length.map_err(std::io::Error::other)?;

@@ -8,12 +8,12 @@
 use std::process::Child;
 use std::time::{Duration, Instant};
 
-/// Nothing that is killed here takes longer.
+/// No process that these tests kill runs longer than this.
 const LONGEST: Duration = Duration::from_secs(60);
 
-/// The moments, each chosen by where the ones before it fell.
+/// The kill times. Each depends on whether the earlier ones were early or late.
 pub(crate) struct Kills {
-    /// The next one comes within this time.
+    /// The upper bound for the next delay.
     within: Duration,
     random: u64,
     before: u32,
@@ -21,7 +21,7 @@ pub(crate) struct Kills {
 }
 
 impl Kills {
-    /// For what takes about this long; a wrong guess only costs some kills.
+    /// For work that takes about `usual`. A wrong guess only costs a few extra kills.
     pub(crate) fn within(usual: Duration) -> Self {
         let mut seed = [0; 8];
         getrandom::fill(&mut seed).unwrap();
@@ -35,7 +35,7 @@ impl Kills {
         }
     }
 
-    /// How long the next one lives; `None` once there were enough kills, on both sides.
+    /// How long the next process may live. `None` once there have been enough early and late kills.
     pub(crate) fn next(&mut self) -> Option<Duration> {
         let enough = match std::env::var_os("DTA_TEST_LONG") {
             Some(_) => 1_000,
@@ -57,7 +57,8 @@ impl Kills {
         Some(self.within.mul_f64(part))
     }
 
-    /// Where the last one fell. After a late one the next is likely to come sooner, and after an early one later.
+    /// Records whether the last kill was early or late. After a late kill the next tends to come sooner, and after an
+    /// early one later.
     pub(crate) fn fell(&mut self, done: bool) {
         let (side, times) = match done {
             true => (&mut self.after, 0.8),
@@ -69,13 +70,13 @@ impl Kills {
     }
 }
 
-/// Kills it after this time, unless it has ended before, and waits for its end.
+/// Kills the child after `delay` unless it has already exited, and waits for it.
 pub(crate) fn kill_after(child: &mut Child, delay: Duration) {
     let until = Instant::now() + delay;
     while Instant::now() < until && child.try_wait().unwrap().is_none() {
         std::thread::sleep(Duration::from_micros(200));
     }
-    // What has ended by itself cannot be killed.
+    // Killing fails if the child has already exited.
     let _ = child.kill();
     child.wait().unwrap();
 }

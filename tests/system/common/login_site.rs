@@ -1,4 +1,4 @@
-//! A login service as `dta setup` makes it, in front of two D-TAs.
+//! A login service as `dta setup` creates it, in front of two D-TAs.
 #![allow(clippy::unwrap_used)]
 
 use std::fs;
@@ -23,7 +23,7 @@ pub struct LoginSite {
     pub portal: Option<Server>,
     pub issuer: String,
     pub port: u16,
-    /// Of the verifier, if it is not the machine's.
+    /// The verifier's clock, if it differs from the machine's.
     pub clock: Option<Clock>,
     pub dtas: [Dta; 2],
     pub customer: Customer,
@@ -80,7 +80,7 @@ impl LoginSite {
         self
     }
 
-    /// Sets these keys. It takes effect at the next start.
+    /// Sets these configuration keys. They take effect at the next start.
     pub fn configure(&self, role: &str, keys: &str) {
         let file = format!("{ETC}/{role}.toml");
         let mut table: toml::Table = self.read(&file).parse().unwrap();
@@ -88,7 +88,7 @@ impl LoginSite {
         self.write(&file, &table.to_string());
     }
 
-    /// One that runs is killed.
+    /// Kills any running verifier first.
     pub fn start_verifier(&mut self) {
         self.verifier = None;
         let mut verifier = self.spawn("verifier");
@@ -132,7 +132,7 @@ impl LoginSite {
         self.run(&format!("{line} --json")).ok().parse().unwrap()
     }
 
-    /// Returns its secret.
+    /// Returns the application's secret.
     #[track_caller]
     pub fn app(&self, line: &str) -> String {
         self.json(&format!("app add {line}"))["client_secret"]

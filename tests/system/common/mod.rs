@@ -1,4 +1,4 @@
-//! A real D-TA for a test: its own SoftHSM2 token, its own ceremony, its own processes, on free ports.
+//! A real D-TA for a test, with its own SoftHSM2 token, ceremony and processes, on free ports.
 #![allow(dead_code, reason = "the tests and the benchmarks use different parts")]
 
 pub mod clock;
@@ -45,11 +45,11 @@ pub struct Dta {
     pub proxy: Option<Server>,
     pub port: u16,
     pub ca_pem: String,
-    /// What its processes take for the time, where that is not the right one.
+    /// The fake clock for its processes, if any.
     pub clock: Option<Clock>,
-    /// What its processes log: `debug`, so that a test that fails shows why.
+    /// The log level of its processes: `debug`, so a failing test shows why.
     pub log_level: &'static str,
-    /// The `dta` that runs it.
+    /// The `dta` binary that runs it.
     pub program: PathBuf,
     directory: tempfile::TempDir,
     authority_id: OnceLock<String>,
@@ -73,7 +73,7 @@ impl Dta {
         dta
     }
 
-    /// The same as it is installed, for a benchmark: logs cost time, on the processors and on the disk.
+    /// The same with the settings of an installation, for benchmarks: logging costs CPU and disk time.
     #[track_caller]
     pub fn unlocked_as_installed(program: &Path) -> Self {
         let mut dta = Self::before_the_ceremony("bench", 2, 3);
@@ -152,7 +152,7 @@ impl Dta {
         self.path(&self.dealt(&format!("-{number}-1.share")))
     }
 
-    /// `out/NAME`, for the file of the ceremony whose name ends like this.
+    /// `out/NAME`, for the ceremony file whose name ends with `end`.
     pub fn dealt(&self, end: &str) -> String {
         let files = std::fs::read_dir(self.path("out")).expect("the ceremony's output");
         files
@@ -201,7 +201,8 @@ impl Dta {
     pub fn operator(&self, arguments: &[&str]) -> Ran {
         let socket = self.arg("operator.sock");
         let all = [arguments, &["--socket", &socket]].concat();
-        // A status gives up on the authority after 3 seconds, and on the HSM after 2. A busy machine may need longer.
+        // `dta status` gives up on the authority after 3 seconds, and on the HSM after 2. A busy machine may need
+        // longer.
         let was_late = |ran: &Ran| {
             arguments[0] == "status"
                 && (ran.stderr.contains("did not answer in time")
@@ -265,7 +266,7 @@ impl Dta {
         self.authority = Some(authority);
     }
 
-    /// Starts the authority under further environment variables and waits for nothing.
+    /// Starts the authority with extra environment variables, without waiting for it.
     pub fn spawn_authority(&self, environment: &[(&str, &str)]) -> Server {
         let mut command = Command::new(&self.program);
         command.args(["authority", "--config", &self.arg("authority.toml")]);
@@ -310,7 +311,7 @@ impl Dta {
     pub fn unlock(&self, numbers: &[u8]) {
         for number in numbers {
             let mut said = self.enter_share(*number, &self.share(*number));
-            // The log waits 2 seconds for a disk that others keep busy, and says to try again.
+            // On a busy disk, the log times out after 2 seconds and asks for a retry.
             for _ in 0..10 {
                 if said.code != AUDIT_BLOCKED {
                     break;
@@ -413,7 +414,8 @@ impl Dta {
     }
 }
 
-/// How many seal keys lie on a token, whatever they are called: SoftHSM2 keeps an object in a file, and its class in the clear.
+/// The number of seal keys on a token, under any label. SoftHSM2 stores each object in a file, with its class in the
+/// clear.
 pub fn seal_keys(hsm: &SoftHsm) -> usize {
     let tokens = std::fs::read_dir(hsm.token_directory()).expect("a token directory");
     let objects = tokens.flat_map(|token| {
@@ -432,7 +434,7 @@ pub fn seal_keys(hsm: &SoftHsm) -> usize {
         .count()
 }
 
-/// Writes a holder's key file with little work behind the passphrase, which only debug builds can.
+/// Writes a holder's key file with a low passphrase work factor, which only debug builds allow.
 #[cfg(debug_assertions)]
 pub fn write_holder(holder: &HolderSecrets, directory: &Path, passphrase: &Passphrase) {
     holder
@@ -448,7 +450,7 @@ pub fn write_holder(holder: &HolderSecrets, directory: &Path, passphrase: &Passp
         .expect("a writable directory");
 }
 
-/// Writes a file that only its owner reads.
+/// Writes a file that only its owner can read.
 pub fn write_private(path: &Path, text: &str) {
     use std::io::Write;
     let mut file = std::fs::File::options()

@@ -1,4 +1,4 @@
-//! Certificates: of the public side, and of the link between proxy and authority.
+//! Certificates for the public side, and for the link between proxy and authority.
 
 use std::path::{Path, PathBuf};
 
@@ -8,7 +8,7 @@ use rcgen::{
 
 use super::write_private;
 
-/// A CA of the link, with certificates of it in files.
+/// A CA for the link, with its certificates in files.
 pub struct Pki {
     issuer: Issuer<'static, KeyPair>,
     directory: PathBuf,
@@ -19,7 +19,7 @@ pub struct Pki {
 pub enum Validity {
     Now,
     Past,
-    /// Until so many seconds from now.
+    /// Until this many seconds from now.
     Seconds(u32),
 }
 
@@ -67,7 +67,7 @@ impl Pki {
     }
 }
 
-/// A CA, and a certificate of it for `localhost` with its key; all PEM.
+/// A CA, a certificate from it for `localhost`, and that certificate's key, all in PEM.
 pub fn certificates() -> (String, String, String) {
     let ca_key = KeyPair::generate().expect("a key pair");
     let mut ca = CertificateParams::new(Vec::new()).expect("valid parameters");

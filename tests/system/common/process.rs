@@ -1,11 +1,11 @@
-//! Running the real binary: once to its end, or as a server that is stopped on drop.
+//! Runs the real binary, either to completion or as a server that stops on drop.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
-/// How long a process may take to come or to go on a slow machine that has much else to do.
+/// How long a process may take to start or stop on a slow, busy machine.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// The binary under test.
@@ -30,7 +30,7 @@ pub fn faketime_library() -> String {
     library.trim().to_owned()
 }
 
-/// What a command that ran to its end left behind.
+/// The result of a finished command.
 #[derive(Debug)]
 pub struct Ran {
     pub code: i32,
@@ -99,7 +99,7 @@ pub struct Server {
 }
 
 impl Server {
-    /// Starts `command`, whatever it says going to `log` (appended).
+    /// Starts `command`, and appends its output to `log`.
     pub fn start(mut command: Command, log: &Path) -> Self {
         let file = File::options()
             .create(true)
@@ -131,7 +131,7 @@ impl Server {
             .expect("our own child");
     }
 
-    /// Waits until its thread `log` has nothing left to write.
+    /// Waits until its `log` thread has nothing left to write.
     pub fn flush_log(&self) {
         let is_writing = |task: std::fs::DirEntry| {
             let stat = std::fs::read_to_string(task.path().join("stat")).unwrap_or_default();
@@ -157,7 +157,7 @@ impl Server {
         std::fs::read_to_string(&self.log).unwrap_or_default()
     }
 
-    /// Waits until `ready` says yes; fails with its log when it ends before or takes a minute.
+    /// Waits until `ready` returns true. Fails with the log if the process exits first or takes a minute.
     #[track_caller]
     pub fn wait_until(&mut self, what: &str, ready: impl Fn() -> bool) {
         let started = Instant::now();
@@ -185,7 +185,7 @@ impl Server {
         let _ = self.child.wait();
     }
 
-    /// SIGTERM, and waits for the end; the exit code.
+    /// Sends SIGTERM, waits, and returns the exit code.
     pub fn terminate(&mut self) -> i32 {
         let id = rustix::process::Pid::from_child(&self.child);
         let _ = rustix::process::kill_process(id, rustix::process::Signal::TERM);
@@ -196,7 +196,7 @@ impl Server {
             .unwrap_or(-1)
     }
 
-    /// Waits for a process that ends by itself; the exit code.
+    /// Waits for the process to exit by itself, and returns the exit code.
     #[track_caller]
     pub fn wait_for_end(&mut self) -> i32 {
         let started = Instant::now();
@@ -216,7 +216,7 @@ impl Drop for Server {
     }
 }
 
-/// The processes that this one has started and that run.
+/// The running children of `parent`.
 pub fn children_of(parent: u32) -> Vec<u32> {
     let processes = std::fs::read_dir("/proc").expect("Linux");
     let ids = processes.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());
@@ -227,7 +227,7 @@ pub fn children_of(parent: u32) -> Vec<u32> {
     ids.filter(is_child).collect()
 }
 
-/// Waits for something to come true; fails after a while that a slow machine needs.
+/// Waits for a condition, with a timeout long enough for a slow machine.
 #[track_caller]
 pub fn wait_for(what: &str, mut come: impl FnMut() -> bool) {
     let started = Instant::now();
@@ -244,7 +244,7 @@ pub fn free_port() -> u16 {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     loop {
         let next = std::process::id() * 131 % 18_000 + NEXT.fetch_add(1, Ordering::Relaxed);
-        // Below 28443, which the fixtures of `tests/compat` have.
+        // Stay below 28443, which the fixtures in `tests/compat` use.
         let port = u16::try_from(10_000 + next % 18_000).unwrap();
         if std::net::TcpListener::bind(("127.0.0.1", port)).is_ok() {
             return port;

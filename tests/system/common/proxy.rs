@@ -76,7 +76,7 @@ impl Dta {
 }
 
 impl Customer {
-    /// Waits until the proxy, if one runs, knows this customer's key. Asks for nothing that is logged.
+    /// Waits until the proxy, if one runs, knows this customer's key. Makes no request that is logged.
     #[track_caller]
     pub fn wait_until_known(&self, dta: &Dta) {
         if !dta.proxy.as_ref().is_some_and(super::process::Server::runs) {

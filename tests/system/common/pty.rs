@@ -1,4 +1,4 @@
-//! A person at a terminal: the real binary on a pseudo-terminal of 80 columns, what it shows and what is typed.
+//! A person at a terminal: runs the real binary on an 80-column pseudo-terminal, reads its screen and types into it.
 
 use std::fs::File;
 use std::io::{ErrorKind, Read, Write};
@@ -14,7 +14,7 @@ use rustix::termios::{LocalModes, Winsize, tcgetattr, tcsetwinsize};
 
 use super::process::{Ran, dta};
 
-/// How long a screen is waited for.
+/// How long to wait for expected output.
 const PATIENCE: Duration = Duration::from_secs(40);
 /// The interrupt key.
 pub const CTRL_C: &[u8] = b"\x03";
@@ -89,7 +89,7 @@ impl Pty {
         }
     }
 
-    /// Waits until `text` is shown after what was waited for before.
+    /// Waits until `text` appears after the previously expected text.
     #[track_caller]
     pub fn expect(&mut self, text: &str) -> &mut Self {
         let begun = Instant::now();
@@ -123,19 +123,19 @@ impl Pty {
         self.expect(prompt).type_line(answer)
     }
 
-    /// Ends a ceremony in which a holder has finished.
+    /// Aborts a ceremony after a holder has finished.
     #[track_caller]
     pub fn break_off(&mut self) -> &mut Self {
         self.press(CTRL_C).answer("the operator types end:", "end")
     }
 
-    /// Whether the terminal shows what is typed, and heeds the interrupt key.
+    /// Whether the terminal echoes input and honours the interrupt key.
     pub fn is_as_before(&self) -> bool {
         let modes = tcgetattr(&self.keyboard).unwrap().local_modes;
         modes.contains(LocalModes::ECHO | LocalModes::ICANON | LocalModes::ISIG)
     }
 
-    /// Waits until the program no longer shows what is typed.
+    /// Waits until the program turns off echo.
     #[track_caller]
     pub fn expect_quiet(&mut self) -> &mut Self {
         let begun = Instant::now();
@@ -146,12 +146,12 @@ impl Pty {
         self
     }
 
-    /// As [`Pty::expect`], where nothing that is typed meanwhile may be shown: for a text that stands before the next question.
+    /// Like [`Pty::expect`], but echo must stay off meanwhile. For text that appears before the next prompt.
     #[track_caller]
     pub fn expect_unechoed(&mut self, text: &str) -> &mut Self {
         let begun = Instant::now();
         loop {
-            // Looked at before the screen: what is shown later than the text does not count.
+            // Check echo before reading the screen, so that echo turned on after the text does not count.
             let echoes = !self.is_quiet();
             while matches!(self.take(), Taken::Some) {}
             if find(&self.shown[self.at..], text.as_bytes()).is_some() {
@@ -172,7 +172,7 @@ impl Pty {
         !modes.contains(LocalModes::ECHO)
     }
 
-    /// Waits for the end of the program; everything that was shown, lines ended by `\n`, is its standard output.
+    /// Waits for the program to exit. Its standard output is everything shown, with `\n` line ends.
     #[track_caller]
     pub fn end(mut self) -> Ran {
         let begun = Instant::now();
@@ -204,7 +204,7 @@ impl Pty {
         self.child.wait().unwrap();
     }
 
-    /// The line goes dead. Returns whether the program ended then, in time.
+    /// Hangs up the terminal. Returns whether the program then exited in time.
     pub fn hang_up(self) -> bool {
         let Self {
             keyboard,
@@ -223,9 +223,9 @@ impl Pty {
         false
     }
 
-    /// Sends a signal to the program, from elsewhere than its terminal.
+    /// Sends a signal to the program from outside its terminal.
     pub fn signal(&mut self, signal: Signal) -> &mut Self {
-        // setsid makes way for the program, whose number is the same.
+        // `setsid` execs the program, so the process id stays the same.
         kill_process(Pid::from_child(&self.child), signal).unwrap();
         self
     }
@@ -235,7 +235,8 @@ impl Pty {
         String::from_utf8_lossy(&self.shown).replace("\r\n", "\n")
     }
 
-    /// Takes what there is to be read, or waits a moment; `false` when the program has closed the terminal and all is read.
+    /// Reads the available output, or waits a moment. Returns `false` once the program has closed the terminal and
+    /// everything is read.
     fn read(&mut self) -> bool {
         match self.take() {
             Taken::Nothing => {
@@ -262,7 +263,7 @@ impl Pty {
     }
 }
 
-/// What a look at the screen gave.
+/// The result of one read from the terminal.
 enum Taken {
     Some,
     Nothing,
@@ -284,7 +285,7 @@ pub fn assert_plain(screen: &str) {
             line.bytes().all(|byte| (b' '..=b'~').contains(&byte)),
             "not plain: {line:?} in\n{screen}"
         );
-        // How long a path is that somebody types is not up to the screen.
+        // The program does not control the length of a typed path.
         let line = line
             .rsplit_once(": ")
             .filter(|_| line.starts_with("Share file"))

@@ -11,12 +11,12 @@ use super::Dta;
 /// Finds any of some byte strings in any of their forms, in one pass.
 pub struct Search {
     forms: AhoCorasick,
-    /// What each form stands for: which string, in which form.
+    /// For each pattern, the string and the encoding that it stands for.
     meanings: Vec<(String, &'static str)>,
 }
 
 impl Search {
-    /// A search for these, of at least 16 bytes each.
+    /// A search for these strings, each at least 16 bytes long.
     #[track_caller]
     pub fn new<T: AsRef<[u8]>>(strings: &[T]) -> Self {
         let (mut written, mut meanings) = (Vec::new(), Vec::new());
@@ -33,18 +33,18 @@ impl Search {
         }
     }
 
-    /// The first of them that stands in `content`, in hex, and the form that it has there.
+    /// The first string found in `content`, in hex, and its encoding there.
     pub fn find(&self, content: &[u8]) -> Option<&(String, &'static str)> {
         let found = self.forms.find(content)?;
         Some(&self.meanings[found.pattern().as_usize()])
     }
 
-    /// Refuses a file that holds one.
+    /// Asserts that no file contains any of the strings.
     #[track_caller]
     pub fn assert_in_none(&self, files: &[PathBuf]) {
         for file in files {
             let content = match std::fs::read(file) {
-                // A draft that has taken the place of its file since it was listed.
+                // A temporary file that has been renamed into place since it was listed.
                 Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
                     std::fs::read(file.with_extension("")).unwrap_or_default()
                 }
@@ -92,7 +92,7 @@ pub fn files_of(dta: &Dta) -> Vec<PathBuf> {
     files
 }
 
-/// The files that a process has open for writing, wherever they lie, also those that have no name any more.
+/// The files that a process has open for writing, anywhere, including deleted ones.
 pub fn written_by(process: u32) -> Vec<PathBuf> {
     let place = PathBuf::from(format!("/proc/{process}"));
     let open = std::fs::read_dir(place.join("fd")).unwrap_or_else(|e| panic!("{place:?}: {e}"));

@@ -78,7 +78,7 @@ impl Visitor {
         .json()
     }
 
-    /// A login of `NAME.device` up to the body of `/api/finish`; or the refusal.
+    /// Runs a login of `NAME.device`, and returns the body for `/api/finish` or the refusal.
     pub fn answer(&mut self, name: &str, pin: &str, purpose: &Value) -> Result<Value, Value> {
         let stored: Value = std::fs::read_to_string(self.devices.join(format!("{name}.device")))
             .unwrap()

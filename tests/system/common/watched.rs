@@ -63,14 +63,14 @@ impl Watched {
             .status
     }
 
-    /// Waits until it does.
+    /// Waits until the D-TA issues shares.
     #[track_caller]
     pub fn issues(&self) {
         wait_for("a share", || self.ask() == 200);
         self.all_say(None);
     }
 
-    /// Waits until it is. Returns what `dta status` advises.
+    /// Waits until the D-TA is blocked. Returns the advice from `dta status`.
     #[track_caller]
     pub fn is_blocked(&self, reason: &str) -> String {
         self.all_say(Some(reason));
@@ -107,13 +107,13 @@ impl Watched {
         });
     }
 
-    /// Of the authority, then of the proxy.
+    /// The authority's metrics, then the proxy's.
     pub fn metrics(&self) -> [String; 2] {
         self.ports
             .map(|port| get(port, "/metrics").unwrap_or_default().1)
     }
 
-    /// The values of the lines that begin so.
+    /// The values of the lines that begin with `start`.
     pub fn metric(&self, start: &str) -> Vec<f64> {
         let all = self.metrics().concat();
         all.lines()
@@ -130,7 +130,7 @@ impl Watched {
             .collect()
     }
 
-    /// It stops in order, its log verifies, and it comes back.
+    /// Asserts that the D-TA stops cleanly, its log verifies, and it starts again.
     #[track_caller]
     pub fn survives_a_restart(&mut self) {
         assert_eq!(self.dta.authority.take().unwrap().terminate(), 0);

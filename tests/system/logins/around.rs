@@ -222,7 +222,7 @@ fn no_pin_token_share_mpin_id_or_code_is_logged_or_stored() {
     ]
     .map(|name| site.path(name));
     search.assert_in_none(&files);
-    // These two are too short to be searched for in other forms than as a word.
+    // These two are too short to search for in any form other than a plain word.
     for file in files {
         let content = String::from_utf8_lossy(&std::fs::read(&file).unwrap()).into_owned();
         assert!(!content.contains(&text(&short["code"])), "{file:?}");

@@ -51,7 +51,7 @@ fn fifty_guesses_at_once_and_kills_between_cost_three_tries_and_win_nothing() {
     let mut site = LoginSite::start();
     site.enrolled("alice");
     let (sign_in, mut verdicts) = (json!({ "to": "sign-in" }), Vec::new());
-    // Each round has at least one guess judged, and is killed while the others are.
+    // In each round, the verifier checks at least one guess and is killed while checking the others.
     for _ in 0..3 {
         let mut thief = Visitor::of(&site);
         let guesses: Vec<_> = (0..50)
@@ -126,7 +126,7 @@ fn a_revoked_device_stays_out_with_yesterdays_database_and_one_d_ta_down() {
     assert!(!alice.is_signed_in() && bob.is_signed_in());
     site.log_in("bob", "pin").ok();
 
-    // What is owed, and an invitation that could not be used, outlast the outage.
+    // Pending revocations and an invitation that could not be used both survive the outage.
     let invitation = site.run("user invite alice").ok();
     site.enrol("next", &invitation).failed(1);
     assert_eq!(site.json("user revoke bob bob")["devices"][0]["owed"], true);

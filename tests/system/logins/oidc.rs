@@ -29,7 +29,7 @@ struct Scene {
 
 type Parameters = HashMap<String, String>;
 
-/// Of the query, or of what stands after the `#`.
+/// The parameters in the query or the fragment.
 fn parameters(address: &str) -> Parameters {
     url::form_urlencoded::parse(address.split_once(['?', '#']).unwrap().1.as_bytes())
         .into_owned()
@@ -371,7 +371,7 @@ fn prompts_ages_and_hints_decide_whether_a_pin_is_typed() {
 #[test]
 fn a_login_ends_in_the_browser_and_the_tab_where_it_began() {
     let mut scene = Scene::new();
-    // Both tabs come before either has a cookie.
+    // Both tabs arrive before either has a cookie.
     let [(first, mark), (second, _)] = ["&state=1", "&state=2"].map(|state| {
         scene.browser.cookies.clear();
         (scene.ask(state), scene.browser.cookies.clone())

@@ -8,7 +8,7 @@ use crate::common::process::{Ran, Server, chromium, dta, free_port};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
-/// A story of `page/tests`. Its screenshots go to `target/screenshots`.
+/// Runs a story from `page/tests`. Its screenshots go to `target/screenshots`.
 fn in_chromium(site: &LoginSite, story: &str) {
     let mut node = site.command("node", "");
     node.arg(format!("{ROOT}/page/tests/{story}.js"))
@@ -122,7 +122,7 @@ fn mod_auth_openidc() {
             "apache.conf",
             &include_str!("apache.conf").replace("SECRET", secret),
         );
-        // Apache gives up root.
+        // Apache drops root privileges.
         site.command("chmod", "755 .").status().unwrap();
         site.command(
             "/usr/sbin/apache2",

@@ -1,4 +1,4 @@
-//! Machines that stood still, and clocks that were set.
+//! Machines that were paused, and clocks that were set.
 
 use crate::common::clock::Clock;
 use crate::common::customer::{Customer, new_identity};
@@ -51,7 +51,7 @@ fn a_start_with_a_clock_that_was_a_year_ahead_is_mended_once_and_for_good() {
     site.is_blocked("clock-fault");
     site.dta.operator(&["clock", "confirm"]).ok();
     site.issues();
-    // The client remembers the response key from the year to come, and must take the next one all the same.
+    // The client remembers the response key from a year in the future, and must still accept the next one.
     let ask = ["client-share", "--identity", &new_identity()];
     site.customer.request(&ask).ok();
     site.survives_a_restart();

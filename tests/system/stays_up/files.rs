@@ -1,4 +1,4 @@
-//! Files that are removed, moved or cut under the running processes, and a disk that is full.
+//! Files removed, moved or truncated under running processes, and a full disk.
 
 use std::fs;
 
@@ -23,7 +23,7 @@ fn a_journal_that_is_removed_moved_or_cut_blocks_issuing_until_it_is_back() {
         site.is_blocked("journal-displaced")
             .contains("Put the file back")
     );
-    // Emptied and filled again while nothing is written, so that the copy is whole.
+    // Empty and refill it while nothing is being written, so that the copy is complete.
     let copy = fs::read(&aside).unwrap();
     fs::write(&aside, "").unwrap();
     fs::rename(&aside, &journal).unwrap();

@@ -1,4 +1,4 @@
-//! Nothing ordinary seals a D-TA, stops it for good, or hurts its log.
+//! No ordinary event seals a D-TA, stops it permanently, or damages its log.
 
 mod clock;
 mod files;
@@ -9,7 +9,7 @@ use std::process::Command;
 
 use crate::common::Dta;
 
-/// `dta ROLE`, in the place of a shell that ran `prelude`.
+/// Runs `prelude` in a shell, which then execs `dta ROLE`.
 fn after(prelude: &str, dta: &Dta, role: &str) -> Command {
     let mut shell = Command::new("bash");
     shell

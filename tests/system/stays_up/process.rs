@@ -105,7 +105,7 @@ fn limits_that_are_too_low_are_said_at_the_start() {
         site.metric("dta_limit_too_low{resource=\"open-files\"")[0],
         1.0
     );
-    // Root may lock memory whatever its limit says.
+    // Root may lock memory regardless of its limit.
     let no_memory = r#"ulimit -l 0; [ $UID != 0 ] || exec setpriv --bounding-set -ipc_lock --inh-caps -ipc_lock "$0" "$@""#;
     let said = Ran::from(after(no_memory, &site.dta, "authority").output().unwrap()).failed(1);
     assert!(said.contains("LimitMEMLOCK"), "{said}");
@@ -158,7 +158,7 @@ fn a_monitoring_user_may_only_look() {
         dta.spawn_authority(&[])
     });
     fs::set_permissions(site.dta.path(""), Permissions::from_mode(0o711)).unwrap();
-    // The checkout may be closed to other users.
+    // Other users may have no access to the checkout.
     assert!(
         Command::new("install")
             .arg(dta())

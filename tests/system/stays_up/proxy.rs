@@ -1,4 +1,4 @@
-//! New certificates, a new configuration, and restarts behind a socket that stays.
+//! New certificates, a new configuration, and restarts behind a socket that stays open.
 
 use std::fs;
 use std::net::{TcpListener, TcpStream};

@@ -15,7 +15,7 @@ fn come(terminal: &mut Pty, share: &str, key: &str, passphrases: &[&str]) {
     }
 }
 
-/// Somebody who has forgotten the passphrase, and somebody whose files are not there.
+/// One holder has forgotten the passphrase, and another's files are missing.
 fn two_fail(terminal: &mut Pty, share: &str, key: &str) {
     terminal.expect("The next holder, please.");
     come(terminal, share, key, &[WRONG, WRONG, WRONG, WRONG, ""]);
@@ -46,7 +46,7 @@ fn a_domain_holder_who_fails_ends_neither_a_recovery_nor_a_drill() {
     let drill = ["ceremony", "drill", "--domain", "--backup", "one.backup"];
     let mut terminal = dta.on_terminal("vt100", &drill);
     two_fail(&mut terminal, &share(1), "fred.holder");
-    // A good share of another set is refused by name, and nothing else is lost.
+    // A valid share from another set is refused by name, and nothing else is lost.
     let (unlock, key) = (red.share("unlock", 1), dta.key_name(1));
     come(&mut terminal, &share(2), "gina.holder", &[PASSPHRASE]);
     terminal.expect("share 2 of gina is accepted");
@@ -130,7 +130,7 @@ fn an_admin_holder_who_fails_does_not_end_a_use_of_the_so_pin() {
     assert_no_secret(&stdout);
 }
 
-/// Between the first holder and the second the screen is scrolled past.
+/// Asserts that the screen is scrolled clear between the first and second holder.
 #[track_caller]
 fn assert_cleared(screen: &str) {
     assert_no_secret(screen);

@@ -1,4 +1,5 @@
-//! `--json` at a terminal: one object for the program, everything else for the person, who is asked as ever.
+//! `--json` at a terminal: the program gets one object, and the person gets everything else, including the usual
+//! prompts.
 
 use serde_json::Value;
 
@@ -24,7 +25,7 @@ fn with_json_a_ceremony_at_the_terminal_prints_one_object_and_shows_its_steps_to
     terminal.expect("It is the turn of piped-holder-1.");
     sit_down(&mut terminal, &dta, 1);
     terminal.answer("Press Enter", "");
-    // The screen of the terminal is cleared, not the program's.
+    // The terminal's screen is cleared, without touching standard output.
     terminal.expect(&"\r\n".repeat(24));
     sit_down(&mut terminal, &dta, 2);
     let Ran { code, stdout, .. } = terminal.end();

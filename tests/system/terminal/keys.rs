@@ -21,7 +21,7 @@ fn ctrl_d_and_bytes_that_are_no_text_cost_nobody_a_ceremony() {
     terminal.press(CTRL_D).press(b"f\xfcnf\r");
     terminal.expect("error: what was typed is not UTF-8 text");
     terminal.expect("try: set the terminal to UTF-8, or type ASCII");
-    // The same question, and no try is spent.
+    // The prompt repeats, and no try is spent.
     terminal.expect("Passphrase for").press(CTRL_D);
     terminal.type_line(PASSPHRASE);
     terminal.expect("on paper?").press(b"\xff\r");
@@ -56,7 +56,7 @@ fn a_signal_at_a_question_takes_back_what_was_begun_and_the_terminal_is_as_befor
         assert!(!stdout.contains("left: "), "{stdout}");
         dta.assert_nothing_was_founded();
     }
-    // Between two questions it is heard at the next one.
+    // A signal between two prompts takes effect at the next one.
     let mut terminal = dta.ceremony("vt100");
     terminal.expect("dry pass: two keys").signal(Signal::TERM);
     terminal.expect("error: ended by a signal");
@@ -88,7 +88,7 @@ fn a_signal_at_a_question_of_an_unlock_gives_nothing_and_one_after_it_ends_the_d
     terminal
         .expect("may come: halted-holder-2")
         .signal(Signal::TERM);
-    // By the signal itself, as if nothing had been asked before.
+    // The signal itself ends the process, as if there had been no prompt.
     assert_eq!(terminal.end().code, -1);
     dta.unlock(&[2]);
 }

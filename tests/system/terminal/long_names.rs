@@ -6,7 +6,7 @@ use ceremony::passphrase::Passphrase;
 use super::*;
 use crate::common::write_holder;
 
-/// What a holder's name and that of an authority may have.
+/// The maximum length of a holder's or an authority's name.
 const LONGEST: usize = 64;
 
 /// A D-TA whose names differ in their last letters only.
@@ -17,7 +17,7 @@ struct Long {
 
 impl Long {
     fn planned() -> Self {
-        // The test's holders are called after their D-TA: `...-holder-1`.
+        // The test's holders are named after their D-TA: `...-holder-1`.
         let name = "n".repeat(LONGEST - "-holder-1".len());
         let dta = Dta::before_the_ceremony(&name, 2, 2);
         let long = Self {
@@ -36,7 +36,7 @@ impl Long {
         long
     }
 
-    /// Somebody's name; the holders of the unlock set are called by their numbers.
+    /// A person's name. Holders of the unlock set go by their numbers.
     fn name(&self, person: &str) -> String {
         match person.parse() {
             Ok(number) => self.dta.holder(number),
@@ -70,7 +70,7 @@ impl Long {
         self.dta.dta(&words).ok()
     }
 
-    /// Runs a command at a terminal, and gives the screen without what was typed: a person's line is as long as it is.
+    /// Runs a command at a terminal. Returns the screen without the typed input, which can be any length.
     #[track_caller]
     fn shows(&self, words: &[&str], answers: &[(&str, &str)]) -> String {
         let mut terminal = self.dta.on_terminal("vt100", words);
@@ -181,7 +181,7 @@ fn every_screen_has_eighty_columns_with_the_longest_names_and_cuts_none_of_them(
     let papers = ["--manifest", "out/manifest.json", "--plan", "plan.toml"];
     long.shows(&[&verify[..], &papers].concat(), &[]);
 
-    // Unlock, at the machine and from elsewhere.
+    // Unlock, locally and remotely.
     long.dta.start();
     let at_the_machine = ["--socket", &socket];
     let desk = |long: &Long, words: &[&str]| {
@@ -213,7 +213,7 @@ fn every_screen_has_eighty_columns_with_the_longest_names_and_cuts_none_of_them(
     let people = ["--domain", "--share", &red, "--holder-key", &domain];
     long.shows(&[&drill[..], &people].concat(), &yes[..1]);
 
-    // A reshare to another unlock holder and another domain set, seen from elsewhere, carried out at the terminal.
+    // A reshare to another unlock holder and another domain set, reviewed remotely and carried out at the terminal.
     let hash = long.dta.operator(&["ceremony", "reshare", "--hash"]).ok();
     let succeeds = format!("plan = 1\nsucceeds = \"{}\"\n", hash.trim());
     let next = long.plan(&["1", "unlocknew"], &[("domain", "newdomain")]);
@@ -264,7 +264,7 @@ fn every_screen_has_eighty_columns_with_the_longest_names_and_cuts_none_of_them(
     answers.push(("PIN:", ""));
     long.shows(&here, &answers);
 
-    // The admin set, when nobody else does anything.
+    // The admin set, with nothing else running.
     long.dta.proxy = None;
     long.dta.authority = None;
     long.dta.hsm.stop();

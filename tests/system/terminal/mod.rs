@@ -21,10 +21,10 @@ use crate::common::process::{Ran, faketime_library};
 use crate::common::pty::{CTRL_C, Place, Pty, assert_plain};
 use crate::common::{Dta, PASSPHRASE};
 
-/// What a holder who is at the wrong keyboard may type; never to be seen.
+/// What a holder at the wrong keyboard might type. It must never appear on screen.
 const WRONG: &str = "the wrong words of somebody";
 pub const PIN: &str = "97531864";
-/// The screen is cleared, and what can be scrolled back to.
+/// The escape sequence that clears the screen and the scrollback.
 pub const CLEARED: &str = "\x1b[H\x1b[2J\x1b[3J";
 
 impl Dta {
@@ -34,7 +34,7 @@ impl Dta {
         self.on_terminal_with(term, &arguments, &[])
     }
 
-    /// The same under further environment variables.
+    /// The same, with extra environment variables.
     pub fn on_terminal_with(&self, term: &str, arguments: &[&str], more: &[(&str, &str)]) -> Pty {
         self.begin(term, arguments, (more, None))
     }
@@ -61,7 +61,7 @@ impl Dta {
         Pty::start_into(place, arguments, stdout)
     }
 
-    /// `dta ceremony run` with nobody's key given.
+    /// `dta ceremony run` with no keys on the command line.
     fn ceremony(&self, term: &str) -> Pty {
         self.ceremony_with(term, &[])
     }
@@ -82,7 +82,7 @@ impl Dta {
         self.on_terminal_with(term, &arguments, environment)
     }
 
-    /// Nothing is left of a ceremony that was given up: no directories, no keys on the token.
+    /// Asserts that an abandoned ceremony left no directories and no keys on the token.
     #[track_caller]
     fn assert_nothing_was_founded(&self) {
         assert!(!self.path("state").exists(), "a state directory is left");
@@ -90,7 +90,7 @@ impl Dta {
     }
 }
 
-/// One holder's turn without a slip.
+/// One holder's turn without mistakes.
 pub fn sit_down(terminal: &mut Pty, dta: &Dta, number: u8) {
     terminal.answer("Key file [", &dta.key_name(number));
     terminal.answer("Passphrase for", PASSPHRASE);
@@ -110,7 +110,7 @@ fn a_ceremony_at_a_serial_console_asks_again_and_shows_no_secret() {
     let mut dta = Dta::before_the_ceremony("serial", 2, 2);
     let mut terminal = dta.ceremony("vt100");
     terminal.expect("It is the turn of serial-holder-1.");
-    // A wrong path, somebody else's key, a wrong passphrase, and what is typed ahead while it is tried.
+    // A wrong path, someone else's key, a wrong passphrase, and input typed ahead while the passphrase is checked.
     terminal.answer("Key file [serial-holder-1.holder]:", "nowhere.holder");
     terminal.expect("error: the key of nowhere.holder cannot be opened");
     terminal.answer("Key file [", &dta.key_name(2));
@@ -137,9 +137,9 @@ fn a_ceremony_at_a_serial_console_asks_again_and_shows_no_secret() {
     assert_eq!(code, 0, "{stdout}");
     assert!(stdout.contains("2 of 2 holders can open it"), "{stdout}");
     assert_no_secret(&stdout);
-    // No cursor tricks, no colours: the screen is scrolled past between two holders.
+    // No cursor tricks or colours: the screen is scrolled clear between holders.
     assert_plain(&stdout);
-    // Where the share is, and at the end whose each file is.
+    // The screen shows where the share is, and at the end who owns each file.
     let file = dta.share(1).file_name().unwrap().to_owned();
     let file = file.to_string_lossy();
     for shown in [
@@ -155,7 +155,7 @@ fn a_ceremony_at_a_serial_console_asks_again_and_shows_no_secret() {
     );
     assert!(first.contains("[ 1/"), "{first}");
 
-    // What was made opens, and the PIN is asked for without echo, until the holder gives up.
+    // The new D-TA opens, and prompts for the PIN without echo until the holder gives up.
     dta.start();
     let share = dta.share(1);
     let before = std::fs::read(&share).unwrap();
@@ -325,7 +325,7 @@ fn a_clock_set_back_in_the_middle_of_a_ceremony_is_said_by_whoever_verifies_it()
         "{}",
         verified.stdout
     );
-    // The order of the steps is that of their numbers, and what was made opens today.
+    // The steps appear in numerical order, and the new D-TA opens.
     dta.start();
     dta.unlock(&[1, 2]);
 }
@@ -339,7 +339,7 @@ fn a_new_key_is_made_at_the_terminal_with_a_passphrase_that_is_never_shown() {
     terminal.answer("New passphrase", PASSPHRASE);
     terminal.answer("The same again:", WRONG);
     terminal.expect("error: the two entries differ");
-    // Typed ahead, both.
+    // Both are typed ahead.
     terminal.expect("New passphrase").expect_quiet();
     terminal.type_line(PASSPHRASE).type_line(PASSPHRASE);
     terminal.expect("signing key");

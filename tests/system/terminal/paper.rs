@@ -110,7 +110,7 @@ fn a_copy_on_paper_is_typed_back_at_the_terminal() {
     assert_eq!(code, 0, "{stdout}");
     assert_plain(&stdout);
 
-    // Half a page is no copy.
+    // Half a page does not count as a copy.
     let arguments = [&arguments[..7], &["3", "--onto", "paper"]].concat();
     let mut terminal = dta.on_terminal("vt100", &arguments);
     terminal.answer("Passphrase for", PASSPHRASE);

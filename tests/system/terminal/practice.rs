@@ -1,12 +1,12 @@
-//! A rehearsal at the terminal: the holders practise, and nothing of theirs is needed.
+//! A rehearsal at the terminal: the holders practise without their own keys or shares.
 
 use super::paper::lines_of_words;
 use super::*;
 
-/// Of this rehearsal alone, as every holder is told.
+/// Valid only for this rehearsal, as every holder is told.
 const THROW_AWAY: &str = "rehearsal";
 
-/// Typed at the keyboard of a holder who has come: the passphrase that stands on the screen, and a PIN.
+/// A holder's turn: types the passphrase shown on the screen, and a PIN.
 fn practise(terminal: &mut Pty, medium: &str, pin: &str) {
     terminal.answer("Key file [", "");
     terminal.answer("Passphrase for", THROW_AWAY);
@@ -15,7 +15,7 @@ fn practise(terminal: &mut Pty, medium: &str, pin: &str) {
     terminal.answer("PIN:", pin).answer("The same again:", pin);
 }
 
-/// Typed in the drill by a holder whose copy has this PIN.
+/// The drill turn of a holder whose copy has this PIN.
 fn open_again(terminal: &mut Pty, pin: &str) {
     terminal.answer("Share file, or paper [", "");
     terminal.answer("Passphrase for", THROW_AWAY);
@@ -32,7 +32,7 @@ fn holders_practise_at_the_terminal_with_throw_away_keys_and_the_drill_asks_for_
     let words = ["ceremony", "rehearse", "plan.toml"];
     let mut terminal = dta.on_terminal_with("xterm", &words, &[("TMPDIR", &place)]);
 
-    // Out of habit: their own key file and its passphrase. No file is opened, and what was typed is not the one.
+    // Out of habit, a holder types their own key file and passphrase. No file is opened, and the passphrase is refused.
     terminal.expect("It is the turn of practised-holder-1.");
     terminal.answer("Key file [practised-holder-1.holder]:", &dta.key_name(1));
     terminal.answer("Passphrase for", PASSPHRASE);
@@ -59,7 +59,7 @@ fn holders_practise_at_the_terminal_with_throw_away_keys_and_the_drill_asks_for_
         practise(&mut terminal, "", PIN);
     }
 
-    // The drill: one has forgotten the PIN, and another holder comes, as on the day.
+    // The drill: one holder has forgotten the PIN, so another steps in, as in a real ceremony.
     terminal.answer("Press Enter when you have left the keyboard.", "");
     terminal.expect("It is the turn of practised-holder-3");
     open_again(&mut terminal, "0000");

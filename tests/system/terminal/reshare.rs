@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use super::*;
 use crate::reshare_room::Reshare;
 
-/// `dta ceremony reshare` with nobody's key given.
+/// `dta ceremony reshare` with no keys on the command line.
 pub(super) fn arguments(dta: &Dta) -> Vec<String> {
     let socket = dta.arg("operator.sock");
     let fixed = ["ceremony", "reshare", "reshare.toml", "--out", "reshare"];
@@ -22,7 +22,7 @@ pub(super) fn near(dta: &Dta, path: &Path) -> String {
     path.display().to_string().replace(&dta.arg(""), "")
 }
 
-/// The turn of an old holder, without a slip.
+/// An old holder's turn without mistakes.
 pub(super) fn old_holder(terminal: &mut Pty, dta: &Dta, number: u8) {
     terminal
         .expect("Key file")
@@ -41,7 +41,7 @@ fn a_reshare_at_the_terminal_calls_its_holders_one_after_another() {
     let arguments = arguments(&dta);
     let name = |path: PathBuf| near(&dta, &path);
     let old = |terminal: &mut Pty, number: u8| old_holder(terminal, &dta, number);
-    // The interrupt key, before anything is opened and after: the old set stays in force.
+    // The interrupt key, before and after anything is opened: the old set stays current.
     let mut terminal = dta.on_terminal("vt100", &arguments);
     terminal.expect("Old share 1 of the 2 that are needed.");
     terminal.expect("Key file:").press(CTRL_C);
@@ -78,10 +78,10 @@ fn a_reshare_at_the_terminal_calls_its_holders_one_after_another() {
     old(&mut terminal, 1);
     terminal.expect("New unlock share 1 is for golden-holder-1.");
     terminal.answer("PIN:", "").answer("Press Enter", "");
-    // Each is shown what changes, on an empty screen.
+    // Each holder sees the changes on a cleared screen.
     terminal.expect("unlock set: 2 of 2 instead of 2 of 3; comes: golden-new-2;");
     terminal.expect("Old share 2 of the 2 that are needed.");
-    // The one who was here already, and a wrong share.
+    // A holder who has already had a turn, and a wrong share.
     terminal.answer("Key file:", &dta.key_name(1));
     terminal.answer("Passphrase for", PASSPHRASE);
     terminal.expect("error: the key of golden-holder-1 was opened, but it is none");

@@ -49,7 +49,7 @@ fn a_reshare_that_somebody_is_missing_from_is_never_left_open_behind_a_success()
     let dta = Dta::unlocked("absent");
     let mut plan = Reshare::new(&dta, 2, 2).with_domain(2, &["dave", "gina"]);
     plan.write();
-    // Nobody of a domain set is waived, and before anything is opened it is said who is missing.
+    // Domain holders cannot be waived. The tool reports who is missing before it opens anything.
     plan.domain = vec!["dave"];
     for more in [&[][..], &["--waive", "gina"]] {
         let mut arguments = plan.arguments();
@@ -60,7 +60,7 @@ fn a_reshare_that_somebody_is_missing_from_is_never_left_open_behind_a_success()
             "{said}"
         );
     }
-    // Who is waived cannot be one of the M who must have confirmed: that is found out at the end.
+    // A waived holder does not count towards the M confirmations. This is detected at the end.
     plan.domain = vec!["dave", "gina"];
     plan.waived = vec![2];
     let said = dta.dta(&plan.arguments()).failed(6);

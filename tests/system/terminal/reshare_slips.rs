@@ -8,7 +8,7 @@ use crate::remote_unlock::start_with_a_clock;
 use crate::reshare_room::Reshare;
 
 impl Reshare<'_> {
-    /// Opens it for holders elsewhere and writes `request.txt`.
+    /// Opens the reshare for remote holders, and writes `request.txt`.
     #[track_caller]
     fn opened_for_holders_elsewhere(&self) {
         let socket = self.dta.arg("operator.sock");
@@ -22,7 +22,7 @@ impl Reshare<'_> {
     }
 }
 
-/// Holder 1, at a terminal elsewhere, up to the question whether to go on.
+/// Runs holder 1 at a remote terminal, up to the confirmation prompt.
 fn first_holder_answers_from_afar(dta: &Dta) -> Pty {
     let (share, key) = (near(dta, &dta.share(1)), dta.key_name(1));
     let mut remote = vec!["ceremony", "reshare", "reshare.toml"];
@@ -57,7 +57,7 @@ fn what_is_typed_ahead_in_a_reshare_is_never_shown() {
     assert_no_secret(&stdout);
 }
 
-/// A PIN, and what somebody types while it is worked on, which takes a moment by design.
+/// Types a PIN, then types ahead while the PIN is processed, which is slow by design.
 fn type_ahead(terminal: &mut Pty, written: &str) {
     terminal.answer("PIN:", PIN);
     terminal.answer("The same again:", PIN);
@@ -119,7 +119,7 @@ fn a_share_of_an_earlier_set_is_named_at_entry_and_the_others_stay() {
     terminal.expect("stale-holder-1: this");
     terminal.expect("is of epoch 1, which epoch 2 has");
     terminal.expect("try: use the share of the latest ceremony");
-    // It was the only one at hand: somebody else may come, and here the same holder with another one.
+    // That was the only share available. Someone else may step in: here, the same holder with another share.
     terminal.answer("Share file, or paper:", "");
     terminal.answer("Press Enter", "");
     terminal.expect("Old share 2 of the 2 that are needed.");
@@ -169,7 +169,7 @@ fn a_reshare_at_the_terminal_whose_time_is_over_says_so_and_leaves_no_share_behi
         terminal
     };
     let refused = |terminal: Pty, why: &str| {
-        // The print comes back from the scanner when it is too late.
+        // The scan arrives too late.
         std::fs::copy(page_in(&dta.path("reshare")), dta.path("coming")).unwrap();
         std::fs::rename(dta.path("coming"), dta.path("scan.txt")).unwrap();
         let Ran { code, stdout, .. } = terminal.end();
@@ -177,7 +177,7 @@ fn a_reshare_at_the_terminal_whose_time_is_over_says_so_and_leaves_no_share_behi
         let said = stdout.split_whitespace().collect::<Vec<_>>().join(" ");
         assert!(said.contains(why), "{stdout}");
         assert!(!said.contains("docs/api.md"), "{stdout}");
-        // A file and a page, as text and to print, of a set that never came into force.
+        // A share file and a page (text and printable), for a set that never took effect.
         assert_eq!(said.matches("removed: reshare/").count(), 3, "{stdout}");
         assert!(!dta.path("reshare").exists());
         assert_plain(&stdout);
@@ -201,7 +201,7 @@ fn holders_are_called_to_a_reshare_that_was_opened_for_holders_elsewhere() {
     let plan = Reshare::new(&dta, 2, 3);
     plan.write();
     plan.opened_for_holders_elsewhere();
-    // Holder 1 answers from afar, both as an old and as a new one.
+    // Holder 1 answers remotely, as both an old and a new holder.
     let mut terminal = first_holder_answers_from_afar(&dta);
     terminal.answer("Go on? [y/N]", "y").answer("PIN:", "");
     let ran = terminal.end();
@@ -210,7 +210,7 @@ fn holders_are_called_to_a_reshare_that_was_opened_for_holders_elsewhere() {
     dta.operator(&["ceremony", "reshare", "--submit", &answer])
         .ok();
 
-    // The others are here, one of them not yet.
+    // The others are at the terminal, though one has not arrived yet.
     let mut terminal = dta.on_terminal("vt100", &arguments(&dta));
     terminal.expect("This reshare is open already");
     terminal.expect("Old share 2 of the 2 that are needed.");

@@ -1,4 +1,4 @@
-//! Nobody's slip undoes the work of others.
+//! One person's mistake never undoes the work of others.
 
 use super::{PIN, WRONG, assert_no_secret, sit_down};
 use crate::common::pty::{CTRL_C, assert_plain};

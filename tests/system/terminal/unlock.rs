@@ -1,4 +1,4 @@
-//! Unlocking at a terminal, at the machine and elsewhere: the golden screens, and who says no.
+//! Unlocking at a terminal, locally and remotely: the golden screens, and holders who decline.
 
 use super::*;
 

@@ -192,7 +192,7 @@ fn every_screen_of_the_admin_set_fits_eighty_columns() {
         "new-pin",
     ];
     let reset = [&reset[..], &machine, &["--out", "admin-2"], &people].concat();
-    // The second time the shares are those of the set before, and each is refused.
+    // The second time, the shares belong to the previous set, and each is refused.
     let renew = ["ceremony", "admin", "renew", "--out", "admin-3"];
     let renew = [&renew[..], &machine, &people].concat();
     for (words, code) in [(&status, 0), (&reset, 0), (&renew, 4), (&finish, 0)] {
