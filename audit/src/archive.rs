@@ -252,7 +252,9 @@ impl ArchiveError {
             Self::Copy(_) | Self::Io { .. } => Some(
                 "check that the directory exists, is writable and has free space, then run this command again",
             ),
-            Self::Occupied { .. } => Some("find out what it contains, and pass another directory to --out"),
+            Self::Occupied { .. } => {
+                Some("find out what it contains, and pass another directory to --out")
+            }
             Self::Itself { .. } => {
                 Some("pass --out a directory outside the log, ideally on another disk")
             }

@@ -239,7 +239,11 @@ impl<'a> Checker<'a> {
                 }
                 Some(b'\\') => self.escape()?,
                 Some(0x20..) => self.at += 1,
-                _ => return self.refuse("found a control character or the end of the entry inside a string"),
+                _ => {
+                    return self.refuse(
+                        "found a control character or the end of the entry inside a string",
+                    );
+                }
             }
         }
     }

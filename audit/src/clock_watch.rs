@@ -75,10 +75,7 @@ impl ClockWatch {
                     Timestamp::from_unix_millis(expected),
                 );
             }
-            tracing::info!(
-                millis = step,
-                "accepted a small clock step"
-            );
+            tracing::info!(millis = step, "accepted a small clock step");
             self.steps.push_back((now, step));
             self.base = reading;
         }

@@ -115,7 +115,9 @@ impl CheckpointError {
             Self::Signature(_) => Some("check that the token belongs to this authority"),
             Self::Unnamed(error) => error.remedy(),
             Self::Busy => Some("check the HSM with `dta status`"),
-            Self::Write { .. } => Some("check that the directory exists, is mounted and has free space"),
+            Self::Write { .. } => {
+                Some("check that the directory exists, is mounted and has free space")
+            }
             Self::AnchorMissing { .. } => Some("mount the disk that holds `anchor_dir`"),
             Self::AnchorChanged { .. } => {
                 Some("find out whether a second copy of this authority is running")
@@ -210,9 +212,7 @@ pub enum OpenError {
         first: u64,
     },
     /// A checkpoint predates the current shard, and the tiles needed to check it are unusable.
-    #[error(
-        "a checkpoint predates the current shard and cannot be checked against it"
-    )]
+    #[error("a checkpoint predates the current shard and cannot be checked against it")]
     Tiles(#[source] TileError),
     #[error(
         "entry {index} of the audit log records a restore of the state directory, but no checkpoint covers it"
@@ -244,9 +244,9 @@ impl OpenError {
                 "mount or restore the log's directory, or rename `journal.rescued` to `journal` if it exists; a \
                  missing log is never recreated",
             ),
-            Self::Latched { .. } => Some(
-                "fix the audit log's disk, run `dta audit verify`, then `dta audit unblock`",
-            ),
+            Self::Latched { .. } => {
+                Some("fix the audit log's disk, run `dta audit verify`, then `dta audit unblock`")
+            }
             Self::InUse { .. } => Some("stop the other authority that uses this directory"),
             Self::Io { source, .. } if is_disk_full(source) => Some("free up space on that disk"),
             Self::Io { .. } => Some("check the owner, the permissions and the disk"),
@@ -257,9 +257,9 @@ impl OpenError {
                 "put the missing shards back into `shards`; the authority reads the last 33 days at startup",
             ),
             Self::Misnamed { .. } => Some(MISNAMED_REMEDY),
-            Self::Tiles(_) => {
-                Some("put the newest checkpoint back, or restore the `tile` folder from a copy of the log")
-            }
+            Self::Tiles(_) => Some(
+                "put the newest checkpoint back, or restore the `tile` folder from a copy of the log",
+            ),
             Self::BadEntry(_)
             | Self::Shorter { .. }
             | Self::Differs { .. }
@@ -267,7 +267,9 @@ impl OpenError {
                 "keep the files as they are, run `dta audit verify`, and restore the newest copy of \
                  the log",
             ),
-            Self::Checkpoint { .. } => Some("check that the directory and the node key belong to the same authority"),
+            Self::Checkpoint { .. } => {
+                Some("check that the directory and the node key belong to the same authority")
+            }
             Self::OutOfPlace(_) => Some(
                 "keep a copy of the journal and find out who had write access; then truncate it at that byte \
                  (`truncate -s BYTE FILE`), which loses no signed entry",

@@ -191,7 +191,9 @@ impl History {
     fn follow(&mut self, index: u64, event: Event) -> Option<String> {
         match event {
             Event::CeremonyInit { .. } | Event::CeremonyRecover { .. } if index > 0 => {
-                return Some("a founding or recovery entry appears in the middle of the log".to_owned());
+                return Some(
+                    "a founding or recovery entry appears in the middle of the log".to_owned(),
+                );
             }
             Event::CeremonyInit { set, holders, .. } => {
                 (self.is_sealed, self.registry.is_complete) = (true, true);

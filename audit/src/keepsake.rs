@@ -43,7 +43,9 @@ impl Log {
     /// read.
     pub fn check_keepsake(&self, value: &[u8]) -> Result<(), OpenError> {
         let Some(kept) = self.kept_head(value) else {
-            tracing::warn!("ignoring the checkpoint on the HSM: it does not belong to this audit log");
+            tracing::warn!(
+                "ignoring the checkpoint on the HSM: it does not belong to this audit log"
+            );
             return Ok(());
         };
         let (path, size) = (PathBuf::from("the checkpoint on the HSM"), kept.size);

@@ -550,6 +550,8 @@ pub enum RotateError {
     Checkpoint(#[from] CheckpointError),
     #[error("cannot read the journal back: {0}")]
     Read(String),
+    #[error("the facts to carry into the next shard do not fit in one entry")]
+    TooMuchToCarry,
     #[error("cannot access {}", path.display())]
     Io {
         path: PathBuf,
@@ -570,6 +572,7 @@ impl RotateError {
         match self {
             Self::Checkpoint(error) => error.remedy(),
             Self::Read(_) => Some("run `dta audit verify`"),
+            Self::TooMuchToCarry => None,
             Self::Io { .. } => {
                 Some("check that the audit log's disk is writable and has free space")
             }
@@ -791,7 +794,7 @@ fn begin(
     let draft = Draft::of(&event).ok();
     let entry = draft
         .and_then(|draft| draft.entry(before.size(), time).ok())
-        .ok_or_else(|| RotateError::Read("the facts to carry forward do not fit in one entry".to_owned()))?;
+        .ok_or(RotateError::TooMuchToCarry)?;
     let mut bytes = frame::file_header(closing.reader.origin(), before);
     let synced = bytes.len() as u64;
     frame::push_record(&mut bytes, synced, &entry);

@@ -294,7 +294,9 @@ fn hashes<'a>(lines: impl Iterator<Item = &'a str>) -> Result<Vec<Hash>, ProofEr
         .collect();
     match hashes {
         Some(hashes) if hashes.len() <= 64 => Ok(hashes),
-        _ => Err(ProofError::Form("at most 64 lines, each with a hash in base64")),
+        _ => Err(ProofError::Form(
+            "at most 64 lines, each with a hash in base64",
+        )),
     }
 }
 
@@ -406,7 +408,9 @@ impl ProofError {
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
             Self::Form(_) => Some("pass the file that `dta audit prove` wrote"),
-            Self::OfGrowth => Some("also pass the checkpoint that the proof starts from: --since FILE"),
+            Self::OfGrowth => {
+                Some("also pass the checkpoint that the proof starts from: --since FILE")
+            }
             Self::OfEntry => Some("leave out --since"),
             Self::Checkpoint(_) => {
                 Some("check that the proof and the verifier key belong to the same authority")

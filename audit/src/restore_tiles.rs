@@ -79,7 +79,9 @@ impl RestoreTilesError {
             Self::Open(error) => error.remedy(),
             Self::Verify(error) => error.remedy(),
             Self::Incomplete { .. } => Some("pass each archived shard with --shard"),
-            Self::Write(_) => Some("check the owner, permissions and free space of the log's directory"),
+            Self::Write(_) => {
+                Some("check the owner, permissions and free space of the log's directory")
+            }
         }
     }
 }

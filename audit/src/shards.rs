@@ -221,7 +221,9 @@ impl LogReader {
         let failed = |error: io::Error| -> PathError { (self.path.clone(), error.into()) };
         self.current.look_again().map_err(failed)?;
         if self.current.length() < self.current.offset() {
-            return Err(failed(io::Error::other("it was truncated while being read")));
+            return Err(failed(io::Error::other(
+                "it was truncated while being read",
+            )));
         }
         Ok(self.current.is_at_end())
     }

@@ -45,7 +45,10 @@ pub enum TileError {
         /// is not a tile at all.
         other: Range<u64>,
     },
-    #[error("{} is not a valid tile for a log of {size} entries", files::shown(path))]
+    #[error(
+        "{} is not a valid tile for a log of {size} entries",
+        files::shown(path)
+    )]
     Stray { path: PathBuf, size: u64 },
     /// The tiles do not match the known tree.
     #[error("the tiles in {} do not match the first {size} entries", directory.display())]

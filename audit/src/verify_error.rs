@@ -270,9 +270,9 @@ impl VerifyError {
 fn ends_elsewhere(journal: &Path, found: u64, checkpoint: &Path, signed: u64) -> String {
     let (journal, checkpoint) = (journal.display(), checkpoint.display());
     match found < signed {
-        true => format!(
-            "{journal} ends before entry {found}, but {checkpoint} covers {signed} entries"
-        ),
+        true => {
+            format!("{journal} ends before entry {found}, but {checkpoint} covers {signed} entries")
+        }
         false => format!(
             "{journal} has an extra entry {signed}: its closing checkpoint {checkpoint} covers only {signed} entries"
         ),

@@ -274,7 +274,9 @@ pub enum WitnessError {
          or the log was truncated"
     )]
     Smaller { last: u64, new: u64 },
-    #[error("this witness has already cosigned a different log of {size} entries: the log was forked")]
+    #[error(
+        "this witness has already cosigned a different log of {size} entries: the log was forked"
+    )]
     Fork { size: u64 },
     /// No consistency proof was supplied.
     #[error(

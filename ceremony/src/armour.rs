@@ -212,7 +212,7 @@ pub enum ArmourError {
     /// A line that is not valid armour, with its number in the text, from 1.
     #[error("line {0} is damaged: it contains an invalid character")]
     Line(usize),
-    #[error("the block was changed in transit: its checksum does not fit")]
+    #[error("the block was changed in transit: its checksum does not match")]
     Mangled,
 }
 

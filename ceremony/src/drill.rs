@@ -287,10 +287,10 @@ impl DrillError {
             Self::TooLong(_) | Self::NotJson(_) => {
                 "pass the file that `dta ceremony drill --domain --out` wrote"
             }
-            Self::OtherAuthority(_) | Self::OtherSet(_) => {
-                "repeat the drill with a fresh backup"
+            Self::OtherAuthority(_) | Self::OtherSet(_) => "repeat the drill with a fresh backup",
+            Self::Signature(_) | Self::TooFew { .. } => {
+                "do not rely on this report; repeat the drill"
             }
-            Self::Signature(_) | Self::TooFew { .. } => "do not rely on this report; repeat the drill",
         })
     }
 }

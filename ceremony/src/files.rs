@@ -73,7 +73,9 @@ impl FileError {
                 io::ErrorKind::PermissionDenied => {
                     Some("check who owns the directory and the file")
                 }
-                io::ErrorKind::StorageFull => Some("free some disk space, then run this command again"),
+                io::ErrorKind::StorageFull => {
+                    Some("free some disk space, then run this command again")
+                }
                 _ => None,
             },
             Self::TooLong { .. } | Self::NotText { .. } => {

@@ -146,7 +146,10 @@ async fn tunnel(tcp: TcpStream, proxy: &Intercept, endpoint: &Endpoint) -> io::R
         .await
         .map_err(io::Error::other)?;
     if !reply.status().is_success() {
-        return Err(io::Error::other(format!("the proxy answered {}", reply.status())));
+        return Err(io::Error::other(format!(
+            "the proxy answered {}",
+            reply.status()
+        )));
     }
     let upgraded = hyper::upgrade::on(reply).await.map_err(io::Error::other)?;
     Ok(upgraded

@@ -249,7 +249,9 @@ pub enum DtaError {
         source: ProofError,
     },
     /// The proof of knowledge is invalid.
-    #[error("it failed to prove that it knows the secret behind the commitment of master key {key}")]
+    #[error(
+        "it failed to prove that it knows the secret behind the commitment of master key {key}"
+    )]
     Knowledge {
         /// The key version.
         key: KeyVersion,
@@ -321,14 +323,14 @@ impl DtaError {
             }
             DtaError::Cut { .. } => Some("repeat the request, starting at that chunk"),
             DtaError::Broken { claim, .. } => claim.remedy(),
-            DtaError::Chunk(_) => {
-                Some("do not use the reply: something between you and the D-TA answered in its place")
-            }
+            DtaError::Chunk(_) => Some(
+                "do not use the reply: something between you and the D-TA answered in its place",
+            ),
             DtaError::Tls(_) => Some("check `url` and `ca_file` in customer.toml"),
             DtaError::NoResponseKey => Some("ask the operators to unlock it"),
-            DtaError::NotPinned(_) => {
-                Some("ask the operators for the key's suite and commitment, then pin them in customer.toml")
-            }
+            DtaError::NotPinned(_) => Some(
+                "ask the operators for the key's suite and commitment, then pin them in customer.toml",
+            ),
             DtaError::OtherCommitment { .. }
             | DtaError::Proof { .. }
             | DtaError::ServerShare { .. } => Some(

@@ -105,7 +105,10 @@ fn check_table(
         .find(|dta| !dtas.iter().any(|d| d.name == **dta))
     {
         let known: Vec<_> = dtas.iter().map(|dta| dta.name.as_str()).collect();
-        let reason = format!("no such D-TA; the configured D-TAs are {}", known.join(", "));
+        let reason = format!(
+            "no such D-TA; the configured D-TAs are {}",
+            known.join(", ")
+        );
         return Err(ConfigError::value(at(stranger), reason));
     }
     let mut keys = BTreeMap::new();

@@ -430,6 +430,6 @@ fn bounded_aad(aad: &[u8]) -> Result<Vec<u8>, HsmError> {
 
 fn unexpected(reply: &Reply) -> HsmError {
     HsmError::Protocol {
-        problem: format!("the reply does not fit the request: {reply:?}"),
+        problem: format!("the reply does not match the request: {reply:?}"),
     }
 }

@@ -90,14 +90,18 @@ impl Config {
         let fits = label.char_indices().all(|(at, _)| at < LABEL_BYTES);
         let token_label = plain_name(&label[..label.floor_char_boundary(LABEL_BYTES)]);
         if token_label.is_empty() || !fits {
-            return Err(Problem("`token_label` must be 1 to 32 bytes long".to_owned()));
+            return Err(Problem(
+                "`token_label` must be 1 to 32 bytes long".to_owned(),
+            ));
         }
         if raw
             .token_serial
             .as_ref()
             .is_some_and(|s| s.is_empty() || s.len() > 16)
         {
-            return Err(Problem("`token_serial` must be 1 to 16 bytes long".to_owned()));
+            return Err(Problem(
+                "`token_serial` must be 1 to 16 bytes long".to_owned(),
+            ));
         }
         let is_bare_name = raw.module.parent() == Some(Path::new(""));
         let module = if is_bare_name {

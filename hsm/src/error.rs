@@ -285,9 +285,7 @@ impl HsmError {
                 "use another label; if the object is left over from an abandoned ceremony, remove it with the \
                  vendor's tool first"
             }
-            Self::AmbiguousKey { .. } => {
-                "use the vendor's tool to remove the extra object"
-            }
+            Self::AmbiguousKey { .. } => "use the vendor's tool to remove the extra object",
             Self::UnsafeKey { .. } => {
                 "do not use this key; either `dta ceremony` did not create it, or the token does not enforce its \
                  attributes"

@@ -373,7 +373,9 @@ impl Fitness {
             self.findings.push(Finding {
                 level: Level::Fail,
                 topic: "destroying",
-                what: format!("test key {label} may remain on the token; it opens nothing ({error})"),
+                what: format!(
+                    "test key {label} may remain on the token; it opens nothing ({error})"
+                ),
                 remedy: error.remedy(),
             });
         }

@@ -274,8 +274,8 @@ pub fn parse<Head: DeserializeOwned>(frame: &[u8]) -> Result<Frame<Head>, HsmErr
 /// # Errors
 /// [`HsmError::TooLarge`] when head and body exceed [`MAX_FRAME_BYTES`].
 pub fn encode<Head: Serialize>(head: &Head, body: &[u8]) -> Result<Zeroizing<Vec<u8>>, HsmError> {
-    let head = serde_json::to_vec(head)
-        .map_err(|e| protocol(&format!("cannot encode the head: {e}")))?;
+    let head =
+        serde_json::to_vec(head).map_err(|e| protocol(&format!("cannot encode the head: {e}")))?;
     let size = HEADER_BYTES + head.len() + body.len();
     let too_large = || HsmError::TooLarge {
         what: "the frame".to_owned(),

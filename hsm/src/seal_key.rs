@@ -57,9 +57,8 @@ impl SealKey<'_> {
         let Some((public_key, hash)) = self.rsa() else {
             return self.client.seal(self.label, aad, secret);
         };
-        let ciphertext = oaep::encrypt(public_key, hash, aad, secret).ok_or_else(|| {
-            HsmError::unsafe_key(self.label, "cannot encrypt to its public key")
-        })?;
+        let ciphertext = oaep::encrypt(public_key, hash, aad, secret)
+            .ok_or_else(|| HsmError::unsafe_key(self.label, "cannot encrypt to its public key"))?;
         Ok(Sealed {
             iv: Vec::new(),
             ciphertext,

@@ -83,7 +83,9 @@ pub fn run(config: &Config, shutdown: &Shutdown) -> Result<(), HsmError> {
     supervisor::tell("READY=1");
     while shutdown.wait_for(listener.as_fd()) {
         if supervisor::is_there() && token.away_for(Instant::now()) >= START_ANEW_AFTER {
-            tracing::error!("the token is still unavailable; exiting so that systemd restarts dta hsm and reloads the library");
+            tracing::error!(
+                "the token is still unavailable; exiting so that systemd restarts dta hsm and reloads the library"
+            );
             outcome = Err(HsmError::timeout("looking for its token", START_ANEW_AFTER));
             break;
         }

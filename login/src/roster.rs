@@ -82,7 +82,8 @@ pub fn parse(text: &str) -> Result<Vec<Person>, Vec<String>> {
                 .skip(titles.len())
                 .any(|cell| !cell.is_empty()) =>
             {
-                "this line has more cells than the first line; put a list of groups in quotes".to_owned()
+                "this line has more cells than the first line; put a list of groups in quotes"
+                    .to_owned()
             }
             (Err(mistake), _) => mistake,
             (_, Some(&(_, at))) if people.get(at) == Some(&person) => continue,
@@ -91,7 +92,9 @@ pub fn parse(text: &str) -> Result<Vec<Person>, Vec<String>> {
                 person.name
             ),
             _ if people.len() == MOST_PEOPLE => {
-                return Err(vec![format!("a list can have at most {MOST_PEOPLE} people")]);
+                return Err(vec![format!(
+                    "a list can have at most {MOST_PEOPLE} people"
+                )]);
             }
             _ => {
                 seen.insert(folded(&person.name), (line, people.len()));

@@ -120,15 +120,15 @@ impl Login<'_> {
 
     pub fn named(&self, name: &str) -> Result<User> {
         self.find_user(name)?.ok_or_else(|| {
-            Error::Mistake(format!(
-                "there is no user {name:?}; see `dta user list`"
-            ))
+            Error::Mistake(format!("there is no user {name:?}; see `dta user list`"))
         })
     }
 
     pub(crate) fn user(&self, id: &str) -> Result<User> {
         self.row("SELECT * FROM user WHERE id = ?", [id], User::read)?
-            .ok_or_else(|| Error::Broken("login.db refers to a user that does not exist".to_owned()))
+            .ok_or_else(|| {
+                Error::Broken("login.db refers to a user that does not exist".to_owned())
+            })
     }
 
     /// Finds a user by name, or by mail address if only one user has it.

@@ -111,7 +111,7 @@ pub enum DecodeError {
         found: usize,
     },
     /// Wrong first byte or flag bits.
-    #[error("the first byte of the point does not fit the encoding")]
+    #[error("the first byte of the point is wrong for this encoding")]
     Form,
     /// A coordinate is not below the field's modulus.
     #[error("a coordinate of the point is not below the field's modulus")]

@@ -113,9 +113,7 @@ pub struct ShareMismatch;
 impl ShareMismatch {
     /// What the user can do about this error.
     pub fn remedy(&self) -> Option<&'static str> {
-        Some(
-            "check the pinned commitment with the D-TA's operators; the key may have been rotated",
-        )
+        Some("check the pinned commitment with the D-TA's operators; the key may have been rotated")
     }
 }
 
@@ -144,7 +142,9 @@ impl CombineError {
         match self {
             CombineError::Empty => Some("name at least one D-TA"),
             CombineError::Equal { .. } => Some("check that no D-TA is configured twice"),
-            CombineError::ZeroSum => Some("do not use these D-TAs together: one cancels out the other's share"),
+            CombineError::ZeroSum => {
+                Some("do not use these D-TAs together: one cancels out the other's share")
+            }
         }
     }
 }

@@ -125,48 +125,47 @@ enum Request<'a> {
 
 /// Answers one request of the page's script.
 pub fn answer(request: &[u8]) -> Outcome<Zeroizing<Vec<u8>>> {
-    let bytes =
-        match serde_json::from_slice(request).map_err(|_| "cannot parse the request")? {
-            Request::Recipient { seed } => PrivateKey::derive(&*secret(seed)?).public().to_vec(),
-            Request::Token {
-                seed,
-                shares,
-                identity,
-                pin,
-            } => {
-                let key = PrivateKey::derive(&*secret(seed)?);
-                token(
-                    &key,
-                    &shares,
-                    &Identity::from_bytes(identity.0),
-                    &Pin::from_digits(pin)?,
-                )?
-                .to_compressed()
-                .to_vec()
-            }
-            Request::Prove {
-                identity,
-                token,
-                pin,
+    let bytes = match serde_json::from_slice(request).map_err(|_| "cannot parse the request")? {
+        Request::Recipient { seed } => PrivateKey::derive(&*secret(seed)?).public().to_vec(),
+        Request::Token {
+            seed,
+            shares,
+            identity,
+            pin,
+        } => {
+            let key = PrivateKey::derive(&*secret(seed)?);
+            token(
+                &key,
+                &shares,
+                &Identity::from_bytes(identity.0),
+                &Pin::from_digits(pin)?,
+            )?
+            .to_compressed()
+            .to_vec()
+        }
+        Request::Prove {
+            identity,
+            token,
+            pin,
+            permit,
+            x,
+            y,
+        } => {
+            let token = Token::from_compressed(&*secret::<48>(token)?)?;
+            let device = device(
+                &Identity::from_bytes(identity.0),
+                &token,
+                &Pin::from_digits(pin)?,
                 permit,
-                x,
-                y,
-            } => {
-                let token = Token::from_compressed(&*secret::<48>(token)?)?;
-                let device = device(
-                    &Identity::from_bytes(identity.0),
-                    &token,
-                    &Pin::from_digits(pin)?,
-                    permit,
-                )?;
-                let login = device.begin_with(Ephemeral::from_random(&*secret(x)?)?);
-                let point = match y {
-                    None => *login.u(),
-                    Some(y) => login.respond(&Challenge::from_be_bytes(&y.0)?)?,
-                };
-                point.to_compressed().to_vec()
-            }
-        };
+            )?;
+            let login = device.begin_with(Ephemeral::from_random(&*secret(x)?)?);
+            let point = match y {
+                None => *login.u(),
+                Some(y) => login.respond(&Challenge::from_be_bytes(&y.0)?)?,
+            };
+            point.to_compressed().to_vec()
+        }
+    };
     Ok(Zeroizing::new(bytes))
 }
 

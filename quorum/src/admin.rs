@@ -370,15 +370,10 @@ pub enum AdminFault {
     Json(String),
     /// The record belongs to another D-TA.
     #[error("it belongs to authority {have}")]
-    OtherAuthority {
-        have: AuthorityId,
-    },
+    OtherAuthority { have: AuthorityId },
     /// The record's number is out of sequence.
     #[error("its set is number {have}, expected {want}")]
-    Number {
-        have: u32,
-        want: u32,
-    },
+    Number { have: u32, want: u32 },
     /// It names a different predecessor.
     #[error("it does not follow the previous record")]
     OtherPredecessor,
@@ -387,9 +382,7 @@ pub enum AdminFault {
     Forked,
     /// Its set id was used before.
     #[error("its set id {set_id} was used before")]
-    SetIdAgain {
-        set_id: SetId,
-    },
+    SetIdAgain { set_id: SetId },
     #[error("it names no HSM")]
     NoHsm,
     /// A signer is not a holder.
@@ -399,13 +392,9 @@ pub enum AdminFault {
         name: Name,
     },
     #[error("{name} signed twice")]
-    SignedTwice {
-        name: Name,
-    },
+    SignedTwice { name: Name },
     #[error("the signature of {name} does not verify")]
-    BadSignature {
-        name: Name,
-    },
+    BadSignature { name: Name },
     /// Fewer than M holders of the previous set signed.
     #[error("it has {have} of the {need} signatures it needs from the previous set")]
     TooFewSignatures {

@@ -147,9 +147,7 @@ pub enum ChainFault {
     GenesisWithPredecessor,
     /// Genesis is not at epoch 1.
     #[error("a genesis manifest must have epoch 1, not {epoch}")]
-    GenesisEpoch {
-        epoch: Epoch,
-    },
+    GenesisEpoch { epoch: Epoch },
     /// It names a different predecessor.
     #[error("it does not follow manifest {expected}")]
     WrongPredecessor {
@@ -189,7 +187,9 @@ pub enum ChainFault {
         want: Epoch,
     },
     /// The admin set differs from the one in genesis.
-    #[error("it changes the admin set; manifests must keep the one from genesis, because admin sets have their own chain")]
+    #[error(
+        "it changes the admin set; manifests must keep the one from genesis, because admin sets have their own chain"
+    )]
     AdminSetChanged,
     /// Genesis claims to be a recovery.
     #[error("a genesis manifest must be signed by its own holders, not by an earlier domain set")]
@@ -199,14 +199,10 @@ pub enum ChainFault {
     RecoveredWithoutDomainSet,
     /// A recovery within one epoch.
     #[error("a recovery must begin a new epoch, but this one keeps epoch {epoch}")]
-    RecoveredWithinEpoch {
-        epoch: Epoch,
-    },
+    RecoveredWithinEpoch { epoch: Epoch },
     /// It reuses a set id from an earlier epoch.
     #[error("it reuses set id {set_id}")]
-    SetIdAgain {
-        set_id: SetId,
-    },
+    SetIdAgain { set_id: SetId },
     /// A signer is not entitled to sign.
     #[error("it is signed by {name} with index {index}, who is not entitled to sign it")]
     Stranger {
@@ -216,9 +212,7 @@ pub enum ChainFault {
         name: Name,
     },
     #[error("{name} signed it twice")]
-    SignedTwice {
-        name: Name,
-    },
+    SignedTwice { name: Name },
     #[error("the signature of {name} does not verify")]
     BadSignature {
         /// The claimed signer.

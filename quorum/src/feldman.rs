@@ -215,9 +215,7 @@ impl From<Commitments> for Vec<String> {
 pub enum CommitmentsError {
     /// None, or more than 16.
     #[error("a set must have 1 to 16 commitments, one for each holder needed, not {have}")]
-    Count {
-        have: usize,
-    },
+    Count { have: usize },
     /// A commitment is not a compressed point of G1.
     #[error("commitment {number} is not a compressed point of G1 other than the identity")]
     Point {

@@ -70,21 +70,13 @@ impl fmt::Display for Threshold {
 pub enum ThresholdError {
     /// `m` is 0.
     #[error("0 of {n} is not a valid threshold: M must be at least 1")]
-    Zero {
-        n: u8,
-    },
+    Zero { n: u8 },
     /// `n` is over 16.
     #[error("{m} of {n} has too many holders: at most 16 are possible")]
-    TooMany {
-        m: u8,
-        n: u8,
-    },
+    TooMany { m: u8, n: u8 },
     /// `m` is over `n`.
     #[error("{m} of {n} can never be reached: M must not be more than N")]
-    MoreThanHolders {
-        m: u8,
-        n: u8,
-    },
+    MoreThanHolders { m: u8, n: u8 },
 }
 
 /// A share's position in its set, 1..=16, which is also its x-coordinate. Never 0, because the value at 0 is the

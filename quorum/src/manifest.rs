@@ -355,35 +355,23 @@ pub enum ManifestError {
     },
     /// Two keys for one node.
     #[error("it names two keys for node {node}")]
-    NodeTwice {
-        node: Name,
-    },
+    NodeTwice { node: Name },
     /// Two sets share an id.
     #[error("its {kind} set and its {other} set have the same set id")]
-    OneIdForTwoSets {
-        kind: SetKind,
-        other: SetKind,
-    },
+    OneIdForTwoSets { kind: SetKind, other: SetKind },
     /// A set's epoch is later than the manifest's.
     #[error("its {kind} set has epoch {epoch}, which is later than the manifest's")]
-    SetOfLaterEpoch {
-        kind: SetKind,
-        epoch: Epoch,
-    },
+    SetOfLaterEpoch { kind: SetKind, epoch: Epoch },
     /// `authorised_by` names the unlock set, which signs by default, or the admin set, which never may.
     #[error(
         "it claims to be authorised by the {kind} set, but only the domain set may be named there"
     )]
-    AuthorisedBy {
-        kind: SetKind,
-    },
+    AuthorisedBy { kind: SetKind },
     /// The list of suites is empty, so no customer could have a key.
     #[error("it allows no suite at all")]
     NoSuite,
     #[error("it lists suite {suite} twice")]
-    SuiteTwice {
-        suite: Name,
-    },
+    SuiteTwice { suite: Name },
     /// The public key has the wrong length or format.
     #[error("the key of node {node} is not a valid {} public key", algorithm.as_str())]
     NodeKeyShape {

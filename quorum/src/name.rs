@@ -77,14 +77,14 @@ pub enum NameError {
     Empty,
     /// Over 64 bytes.
     #[error("a name may have at most 64 bytes, but this one has {bytes}")]
-    TooLong {
-        bytes: usize,
-    },
+    TooLong { bytes: usize },
     /// A space at an end, or two in a row.
     #[error("a name must not begin or end with a space, or have two spaces in a row")]
     Spaces,
     /// A character that is not allowed.
-    #[error("a name consists of letters, digits, punctuation and spaces; {character:?} is not allowed")]
+    #[error(
+        "a name consists of letters, digits, punctuation and spaces; {character:?} is not allowed"
+    )]
     Character {
         /// The first one.
         character: char,
@@ -146,7 +146,9 @@ impl fmt::Display for Recipient {
 
 /// Text that is not a valid [`Recipient`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("an age recipient begins with age1 and contains only lower-case letters, digits and hyphens")]
+#[error(
+    "an age recipient begins with age1 and contains only lower-case letters, digits and hyphens"
+)]
 pub struct RecipientError;
 
 /// A moment in UTC to the second, written `2026-11-20T18:48:00Z` (RFC 3339), years 1970 to 9999.

@@ -170,14 +170,10 @@ pub enum ShareError {
     NotAShare,
     /// Made by another version of the program.
     #[error("this share has version {version}, but this program reads only version {VERSION}")]
-    Version {
-        version: u8,
-    },
+    Version { version: u8 },
     /// Truncated, or with extra bytes at the end.
     #[error("the share is {have} bytes long, which does not match its fields")]
-    Length {
-        have: usize,
-    },
+    Length { have: usize },
     /// Some byte changed.
     #[error("the checksum of the share does not match its content")]
     Checksum,

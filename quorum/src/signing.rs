@@ -181,7 +181,9 @@ pub enum HolderKeyError {
     #[error("a holder's signing key must be 32 bytes, written as 64 lower-case hex digits")]
     Hex,
     /// A key under which anybody can sign.
-    #[error("this Ed25519 key is non-canonical or has small order, so its signatures prove nothing")]
+    #[error(
+        "this Ed25519 key is non-canonical or has small order, so its signatures prove nothing"
+    )]
     SmallOrder,
 }
 

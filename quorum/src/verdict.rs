@@ -18,10 +18,7 @@ use crate::share::{Share, ShareError};
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Verdict {
     /// A new, valid share of the set.
-    Accepted {
-        index: ShareIndex,
-        holder: Name,
-    },
+    Accepted { index: ShareIndex, holder: Name },
     /// This share was already accepted. It counts once.
     Duplicate {
         /// The index of the accepted copy.
@@ -47,14 +44,9 @@ pub enum Verdict {
         current: Epoch,
     },
     /// The share was altered, or never belonged to this set.
-    Damaged {
-        damage: Damage,
-    },
+    Damaged { damage: Damage },
     /// It belongs to somebody other than the holder who signed for it.
-    WrongHolder {
-        belongs_to: Name,
-        index: ShareIndex,
-    },
+    WrongHolder { belongs_to: Name, index: ShareIndex },
 }
 
 impl Verdict {
@@ -91,7 +83,9 @@ impl Verdict {
             Self::Damaged { .. } => {
                 Some("use another copy of this share, or ask another holder to enter one")
             }
-            Self::WrongHolder { .. } => Some("enter your own share; nobody may enter another holder's"),
+            Self::WrongHolder { .. } => {
+                Some("enter your own share; nobody may enter another holder's")
+            }
         }
     }
 }
@@ -149,7 +143,7 @@ pub enum Damage {
     #[error("its {0} does not match the manifest")]
     Header(&'static str),
     /// Its value does not match the set's commitments, so it is not the value that was dealt.
-    #[error("its value does not fit the manifest's commitments")]
+    #[error("its value does not match the manifest's commitments")]
     Value,
 }
 

@@ -110,11 +110,9 @@ fn not_written(path: &Path, error: io::Error) -> CliError {
         io::ErrorKind::AlreadyExists => Exit::Conflict,
         _ => Exit::Failed,
     };
-    CliError::new(
-        exit,
-        format!("cannot write {}: {error}", path.display()),
-    )
-    .with_remedy(Some("pass --out with a new file in a directory that has free space"))
+    CliError::new(exit, format!("cannot write {}: {error}", path.display())).with_remedy(Some(
+        "pass --out with a new file in a directory that has free space",
+    ))
 }
 
 fn row(entry: &Entry<'_>) -> String {

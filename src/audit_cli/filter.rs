@@ -84,7 +84,9 @@ pub(super) fn parse_last_day(text: &str) -> Result<Timestamp, String> {
 fn whole_days(moment: Timestamp) -> Result<Timestamp, String> {
     match moment.unix_millis().is_multiple_of(A_DAY) {
         true => Ok(moment),
-        false => Err("a report covers whole days: expected a date such as 2026-11-20 (UTC)".to_owned()),
+        false => {
+            Err("a report covers whole days: expected a date such as 2026-11-20 (UTC)".to_owned())
+        }
     }
 }
 

@@ -65,8 +65,9 @@ pub(super) fn find(args: FindArgs) -> CliResult {
             file.origin,
             vkey.origin()
         );
-        return Err(CliError::new(Exit::Refused, what)
-            .with_remedy(Some("pass a log key and a verifier key from the same authority")));
+        return Err(CliError::new(Exit::Refused, what).with_remedy(Some(
+            "pass a log key and a verifier key from the same authority",
+        )));
     }
     let identity = identity(&args)?;
     let tags = Suite::ALL.map(|suite| {
@@ -140,8 +141,9 @@ impl Commitment {
     fn said(&self) -> String {
         match self.first {
             Some(index) => format!("matches this log: entry {index} commits to it"),
-            None => "NOT CHECKED: these entries name no log key; a wrong key finds nothing"
-                .to_owned(),
+            None => {
+                "NOT CHECKED: these entries name no log key; a wrong key finds nothing".to_owned()
+            }
         }
     }
 }
@@ -222,9 +224,7 @@ impl Found {
         );
         let refused = counted(of("refused"), "request", "requests");
         let revoked = self.revoked_by(read);
-        format!(
-            "{issued}\nalso:     {permits}, {refused} refused as revoked\nrevoked:  {revoked}"
-        )
+        format!("{issued}\nalso:     {permits}, {refused} refused as revoked\nrevoked:  {revoked}")
     }
 
     fn revoked_by(&self, read: &WasRead) -> String {
@@ -283,8 +283,9 @@ fn identity(args: &FindArgs) -> CliResult<Identity> {
         (None, None) => Zeroizing::new(console::ask("identity (64 digits): ", IDENTITY)?),
     };
     Identity::from_hex(text.trim()).map_err(|error| {
-        CliError::new(Exit::Usage, format!("this is not an identity: {error}"))
-            .with_remedy(Some("enter the SHA-256 of the mpin_id, as 64 hexadecimal digits"))
+        CliError::new(Exit::Usage, format!("this is not an identity: {error}")).with_remedy(Some(
+            "enter the SHA-256 of the mpin_id, as 64 hexadecimal digits",
+        ))
     })
 }
 

@@ -148,7 +148,8 @@ pub(super) fn judged_checkpoint(path: &Path, key: &VerifierKey) -> CliResult<Che
         ReadCheckpointError::Io(error) => unreadable(path, &error),
         ReadCheckpointError::Fault(fault) => {
             let what = format!("the checkpoint {} is invalid: {fault}", path.display());
-            let remedy = "check that the checkpoint and the verifier key belong to the same authority";
+            let remedy =
+                "check that the checkpoint and the verifier key belong to the same authority";
             CliError::new(Exit::Refused, what).with_remedy(Some(remedy))
         }
     })

@@ -190,7 +190,10 @@ pub(super) fn refuse_impossible(count: u64) -> CliResult {
     if count == 0 {
         return Ok(());
     }
-    let what = format!("the log records an impossible history in {}", entries(count));
+    let what = format!(
+        "the log records an impossible history in {}",
+        entries(count)
+    );
     let remedy = "keep these files as evidence, and have the operators lock the D-TA: somebody else wrote these \
      entries, or a different program ran";
     Err(CliError::new(Exit::Refused, what).with_remedy(Some(remedy)))

@@ -35,7 +35,8 @@ fn is_memory(path: &Path) -> bool {
 /// Reads a `NAME.holder.seen` file, which its holder wrote and trusts.
 fn remembered(path: &Path, key: &VerifierKey) -> CliResult<Checkpoint> {
     let failed = |why: String| {
-        let remedy = "the log was not checked: pass the file of a holder who has answered this authority";
+        let remedy =
+            "the log was not checked: pass the file of a holder who has answered this authority";
         CliError::new(Exit::Failed, format!("{} {why}", path.display())).with_remedy(Some(remedy))
     };
     let origin = key.origin().as_str();
@@ -62,7 +63,9 @@ fn remembered(path: &Path, key: &VerifierKey) -> CliResult<Checkpoint> {
             Ok(_) => Err(failed(
                 "contains a signed note that does not match the log it records".to_owned(),
             )),
-            Err(fault) => Err(failed(format!("contains a note without a valid signature: {fault}"))),
+            Err(fault) => Err(failed(format!(
+                "contains a note without a valid signature: {fault}"
+            ))),
         },
     }
 }

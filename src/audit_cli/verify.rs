@@ -214,8 +214,7 @@ fn witnessed(witness: &WitnessKey, seen: &[(PathBuf, Checkpoint)]) -> CliResult<
         (Some(best), _) => Ok(best),
         (None, Some(error)) => Err(error),
         (None, None) => {
-            let what =
-                "none of the --seen files is a signed note, so none can carry a cosignature";
+            let what = "none of the --seen files is a signed note, so none can carry a cosignature";
             Err(CliError::new(Exit::Failed, what).with_remedy(Some(REMEDY)))
         }
     }

@@ -157,10 +157,7 @@ fn cosign(args: CosignArgs) -> CliResult {
     }
     say!("cosigned: {} entries, root {}", head.size, head.root);
     match last {
-        Some(last) => say!(
-            "since:    {} entries, all unchanged",
-            last.head().size
-        ),
+        Some(last) => say!("since:    {} entries, all unchanged", last.head().size),
         None => say!("since:    nothing: this is the first checkpoint of this log"),
     }
     say!("written:  {}", args.out.display());

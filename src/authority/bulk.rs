@@ -135,7 +135,10 @@ impl Work {
             match self.chunk(number, Form::Line).await {
                 Ok(line) => room.send(line),
                 Err(problem) => {
-                    tracing::debug!(problem = problem.kind().name(), "a permit stream ended early");
+                    tracing::debug!(
+                        problem = problem.kind().name(),
+                        "a permit stream ended early"
+                    );
                     let problem = self.log_end(problem).await;
                     room.send(Zeroizing::new(broken_line(&problem)));
                     return;

@@ -99,10 +99,7 @@ impl Desk {
                 approved,
             } => self.add_key(desk, &author(&name)?, &order, approved.as_ref()),
             Op::KeyRevoke { name, keyid } => self.revoke_key(desk, &author(&name)?, &keyid),
-            _ => Err(Problem::new(
-                ProblemType::NotFound,
-                "unknown operation",
-            )),
+            _ => Err(Problem::new(ProblemType::NotFound, "unknown operation")),
         };
         done.map_err(|problem| match desk.unlogged.is_empty() {
             true => problem,
@@ -310,7 +307,10 @@ impl Desk {
             Ok(())
         })?;
         served.map_err(|error: wire::keys::KeyError| {
-            Problem::new(ProblemType::Internal, format!("a registered key is invalid: {error}"))
+            Problem::new(
+                ProblemType::Internal,
+                format!("a registered key is invalid: {error}"),
+            )
         })?;
         self.publish();
         Ok(())

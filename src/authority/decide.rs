@@ -236,7 +236,9 @@ impl<'a> Case<'a> {
             let detail = match once.ticket {
                 None => format!("the nonce {nonce} was already used with this key"),
                 Some(_) => {
-                    format!("the ticket {nonce} was already used for another request, or too many times")
+                    format!(
+                        "the ticket {nonce} was already used for another request, or too many times"
+                    )
                 }
             };
             Problem::new(ProblemType::Replayed, detail)
@@ -249,7 +251,9 @@ impl<'a> Case<'a> {
             Burn::Replayed => Err(replayed()),
             Burn::ReplayedAgain => Ok(Some(Decision::Unproven(replayed()))),
             Burn::Late => {
-                let detail = format!("`expires` was {expires}, which has already passed on the authority's clock");
+                let detail = format!(
+                    "`expires` was {expires}, which has already passed on the authority's clock"
+                );
                 let problem = Problem::new(ProblemType::Expired, detail);
                 Ok(Some(Decision::Unproven(problem)))
             }
@@ -287,7 +291,10 @@ impl<'a> Case<'a> {
             return Ok(());
         }
         let names: Vec<_> = roles.iter().map(Role::to_string).collect();
-        let detail = format!("this signing key does not have the role {}", names.join(" or "));
+        let detail = format!(
+            "this signing key does not have the role {}",
+            names.join(" or ")
+        );
         Err(Problem::new(ProblemType::NotPermitted, detail))
     }
 
@@ -315,8 +322,9 @@ impl<'a> Case<'a> {
         if recipient.is_some() || !self.caller.customer.policy.requires_sealed(operation) {
             return Ok(());
         }
-        let detail =
-            format!("the customer's policy requires sealed replies for {operation}: set `recipient`");
+        let detail = format!(
+            "the customer's policy requires sealed replies for {operation}: set `recipient`"
+        );
         Err(Problem::new(ProblemType::RecipientRequired, detail))
     }
 

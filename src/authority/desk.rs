@@ -443,8 +443,12 @@ impl Effect {
 }
 
 pub(super) fn now() -> Result<Timestamp, Problem> {
-    Timestamp::from_unix_seconds(unix_seconds())
-        .ok_or_else(|| Problem::new(ProblemType::Internal, "the clock is outside the supported date range"))
+    Timestamp::from_unix_seconds(unix_seconds()).ok_or_else(|| {
+        Problem::new(
+            ProblemType::Internal,
+            "the clock is outside the supported date range",
+        )
+    })
 }
 
 /// Numbers the approvals from the socket, so that a refusal can name each one.

@@ -130,7 +130,10 @@ impl Desk {
         }
         let lifetime = self.lifetime(minutes)?;
         let loaded = desk.drills.loaded.take().ok_or_else(|| {
-            Problem::new(ProblemType::NotFound, "no backup was supplied for the drill")
+            Problem::new(
+                ProblemType::NotFound,
+                "no backup was supplied for the drill",
+            )
         })?;
         let backup = Backup::parse(&loaded.text).map_err(|error| {
             let problem = Problem::new(ProblemType::Malformed, format!("invalid backup: {error}"));
@@ -158,8 +161,7 @@ impl Desk {
                 ProblemType::Conflict,
                 "the backup was made before an HSM was added or removed, so it can no longer be restored",
             );
-            let remedy =
-                "use a backup made after the last `dta hsm add` or `dta hsm remove`";
+            let remedy = "use a backup made after the last `dta hsm add` or `dta hsm remove`";
             return Err(with_remedy(problem, Some(remedy)));
         }
         let token = &self.equipment.token;
@@ -317,10 +319,7 @@ impl Desk {
 /// Appends a piece to the backup or report that is being uploaded.
 fn load(desk: &mut DeskState, offset: u64, text: &str) -> Result<DrillLoaded, Problem> {
     if text.len() > PIECE {
-        let detail = format!(
-            "the piece has {} bytes; the limit is {PIECE}",
-            text.len()
-        );
+        let detail = format!("the piece has {} bytes; the limit is {PIECE}", text.len());
         return Err(Problem::new(ProblemType::TooLarge, detail));
     }
     if offset == 0 {

@@ -150,8 +150,7 @@ impl Desk {
     /// Returns the operator's plan, if it is the plan of this D-TA's last founding, recovery or reshare.
     fn plan_in_force(&self, approval: &OrderApproval) -> Result<Plan, Problem> {
         let Some(latest) = self.equipment.plans.transcript() else {
-            let detail =
-                "this D-TA's audit log names no transcript, so its approvers are unknown";
+            let detail = "this D-TA's audit log names no transcript, so its approvers are unknown";
             let remedy = "have one of the customer's keys sign the order; approvals work again after the next reshare";
             return Err(refused(detail.to_owned(), remedy));
         };
@@ -163,8 +162,7 @@ impl Desk {
                 "the transcript's hash is {}, but the latest one in the audit log is {latest}",
                 held.transcript
             );
-            let remedy =
-                "pass the transcript and plan of the last founding, recovery or reshare";
+            let remedy = "pass the transcript and plan of the last founding, recovery or reshare";
             return Err(refused(detail, remedy));
         }
         if !held.is_signed {
@@ -188,7 +186,10 @@ impl Desk {
                 "the plan's hash is {}, but the transcript names {}",
                 plan.hash, held.plan
             );
-            return Err(refused(detail, "pass the exact plan file that the ceremony used"));
+            return Err(refused(
+                detail,
+                "pass the exact plan file that the ceremony used",
+            ));
         }
         Ok(plan)
     }

@@ -184,7 +184,10 @@ impl<'a> Caller<'a> {
         let mut masters = self.masters.values();
         match (wanted, masters.next(), masters.next()) {
             (Some(version), _, _) => self.masters.get(&version).ok_or_else(|| {
-                let detail = format!("there is no master key {version}; available keys: {}", served());
+                let detail = format!(
+                    "there is no master key {version}; available keys: {}",
+                    served()
+                );
                 Problem::new(ProblemType::KeyUnknown, detail)
             }),
             (None, Some(only), None) => Ok(only),

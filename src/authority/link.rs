@@ -136,7 +136,9 @@ impl Places {
     pub(super) fn take(&self) -> Option<OwnedSemaphorePermit> {
         let place = Arc::clone(&self.0).try_acquire_owned().ok();
         if place.is_none() {
-            tracing::warn!("refused a connection: {MAX_CONNECTIONS} proxy connections are already open");
+            tracing::warn!(
+                "refused a connection: {MAX_CONNECTIONS} proxy connections are already open"
+            );
         }
         place
     }

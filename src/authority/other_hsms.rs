@@ -223,9 +223,7 @@ fn prove(client: &HsmClient, member: &Member) -> Result<bool, HsmError> {
 /// One of the other HSMs cannot be used.
 #[derive(Debug, Error)]
 pub(super) enum OtherHsmError {
-    #[error(
-        "cannot reach HSM {label}, serial {hsm}: authority.toml has no `other_hsm_sockets`"
-    )]
+    #[error("cannot reach HSM {label}, serial {hsm}: authority.toml has no `other_hsm_sockets`")]
     NoSocket { label: String, hsm: String },
     #[error("cannot reach HSM {label}, serial {hsm} ({answers})")]
     Away {

@@ -86,7 +86,8 @@ impl Rates {
         let (fill, burst) = (u64::from(rate.per_minute()), u64::from(rate.burst()));
         let tokens = u64::from(tokens);
         if tokens > burst {
-            let detail = format!("{tokens} requested at once; this customer's rate limit allows {burst}");
+            let detail =
+                format!("{tokens} requested at once; this customer's rate limit allows {burst}");
             return Err((Problem::new(ProblemType::TooLarge, detail), None));
         }
         self.with(customer, meter, (fill, burst), now, |bucket| {

@@ -328,7 +328,8 @@ fn in_time(order: &Order) -> Result<(), Problem> {
     if now <= expires.saturating_add(SKEW_SECONDS) {
         return Ok(());
     }
-    let detail = format!("`expires` was {expires}, but the request's turn did not come until {now}");
+    let detail =
+        format!("`expires` was {expires}, but the request's turn did not come until {now}");
     Err(Problem::new(ProblemType::Expired, detail))
 }
 
@@ -343,8 +344,12 @@ fn info(order: &Order, revocation: &Revocation) -> Result<RevocationInfo, Proble
 
 /// Converts a revocation's day number to the API's date.
 pub(super) fn date(day: u32) -> Result<PermitDate, Problem> {
-    PermitDate::from_day_number(day)
-        .ok_or_else(|| Problem::new(ProblemType::Internal, "the day is outside the supported date range"))
+    PermitDate::from_day_number(day).ok_or_else(|| {
+        Problem::new(
+            ProblemType::Internal,
+            "the day is outside the supported date range",
+        )
+    })
 }
 
 /// The refusal when there is no revocation to lift.

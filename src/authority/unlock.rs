@@ -235,7 +235,8 @@ fn unlocked(
 }
 
 fn still_sealed(problem: Problem, reason: &str) -> Problem {
-    let detail = format!("the share is accepted and kept, but the authority is still sealed: {reason}");
+    let detail =
+        format!("the share is accepted and kept, but the authority is still sealed: {reason}");
     let remedy = problem.extension("remedy").cloned();
     let problem = Problem::new(problem.kind(), detail);
     remedy

@@ -110,7 +110,11 @@ impl Upkeep {
             Err(error) => {
                 let remedy = error.remedy();
                 let error = causes(&error);
-                tracing::warn!(error, remedy, "could not start a new shard of the audit log; continuing in the current one");
+                tracing::warn!(
+                    error,
+                    remedy,
+                    "could not start a new shard of the audit log; continuing in the current one"
+                );
             }
         }
     }

@@ -125,7 +125,9 @@ impl AnswerArgs {
                 Exit::Usage,
                 format!("the request is for {purpose}, which needs your share"),
             )
-            .with_remedy(Some("pass --share FILE, or --paper - to type in a paper share"))
+            .with_remedy(Some(
+                "pass --share FILE, or --paper - to type in a paper share",
+            ))
         })?;
         self.confirm(purpose, &request.chain)?;
         let giver = Giver {

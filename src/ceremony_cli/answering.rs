@@ -182,9 +182,7 @@ pub(super) fn notes(recognised: &Recognised<'_>) -> Vec<String> {
     let mut notes: Vec<_> = recognised.notice().into_iter().collect();
     let change = recognised.roster_change().unwrap_or_default();
     for name in change.gone {
-        notes.push(format!(
-            "Holder removed since your last answer: {name}"
-        ));
+        notes.push(format!("Holder removed since your last answer: {name}"));
     }
     for name in change.new {
         notes.push(format!("New holder since your last answer: {name}"));

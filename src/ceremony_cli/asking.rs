@@ -106,10 +106,7 @@ pub(super) fn write_request_file(
     if json {
         return print_json(&json!({ "request_file": out }));
     }
-    println!(
-        "Wrote {}; answers must arrive by {until}",
-        out.display()
-    );
+    println!("Wrote {}; answers must arrive by {until}", out.display());
     Ok(())
 }
 

@@ -68,7 +68,8 @@ impl PublicFiles<'_> {
         let mut manifests = chain.manifests().iter();
         let at = manifests.position(|signed| signed.manifest.hash() == self.manifest);
         let at = at.ok_or_else(|| {
-            let message = "the authority's transcript refers to a manifest that the authority does not have";
+            let message =
+                "the authority's transcript refers to a manifest that the authority does not have";
             CliError::new(Exit::Refused, message)
         })?;
         let mut manifest = chain.manifests()[at].to_json();

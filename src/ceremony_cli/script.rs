@@ -140,6 +140,10 @@ fn ceremony_of(plan: &Plan) -> Scripted {
 }
 
 fn other_plan(path: &Path, of: &str) -> CliError {
-    let message = format!("{} is a plan for {of}, not for this ceremony", path.display());
-    CliError::new(Exit::Usage, message).with_remedy(Some("omit --for, or pass the plan for that ceremony"))
+    let message = format!(
+        "{} is a plan for {of}, not for this ceremony",
+        path.display()
+    );
+    CliError::new(Exit::Usage, message)
+        .with_remedy(Some("omit --for, or pass the plan for that ceremony"))
 }

@@ -221,10 +221,7 @@ fn request(args: &RequestArgs) -> CliResult {
     if args.json {
         return print_json(&json!({ "request_file": path, "expires": expires }));
     }
-    let text = format!(
-        "Wrote {}; answers must arrive by {expires}",
-        path.display()
-    );
+    let text = format!("Wrote {}; answers must arrive by {expires}", path.display());
     screens::print_wrapped("", &text);
     Ok(())
 }

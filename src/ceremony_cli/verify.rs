@@ -24,11 +24,13 @@ const LONGEST_PAPER: u64 = 4 * 1024 * 1024;
 
 /// Check offline that a transcript, its manifests and a plan belong together, and print what that proves.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Examples:\n  \
-    dta ceremony verify --transcript transcript.json --manifest manifest.json --plan plan.toml \
-    --vkey authority.vkey\n  \
-    dta ceremony verify --transcript transcript-2.json --manifest manifest.json \
-    --manifest manifest-2.json --plan reshare.toml\n\nExit code 4 names the first thing that does not fit.")]
+#[command(
+    after_help = "Examples:\n  dta ceremony verify --transcript transcript.json --manifest manifest.json \
+ --plan plan.toml --vkey authority.vkey\n  dta ceremony verify --transcript transcript-2.json --manifest \
+ manifest.json --manifest manifest-2.json --plan reshare.toml\n\
+ \n\
+ On a mismatch, it names the first one and exits with 4."
+)]
 pub(crate) struct VerifyArgs {
     /// transcript.json of the ceremony, or transcript-NUMBER.json of a reshare or of a change of HSMs.
     #[arg(long, value_name = "FILE")]
@@ -104,10 +106,8 @@ impl Given<'_> {
     /// All supplied manifests, which must start with the genesis.
     fn chain(&self) -> CliResult<ManifestChain> {
         if self.manifests[0].manifest.predecessor.is_some() {
-            let message =
-                "the first --manifest is not the genesis: earlier manifests are missing";
-            let remedy =
-                "pass every manifest in order: manifest.json, manifest-2.json and so on";
+            let message = "the first --manifest is not the genesis: earlier manifests are missing";
+            let remedy = "pass every manifest in order: manifest.json, manifest-2.json and so on";
             return Err(CliError::new(Exit::Usage, message).with_remedy(Some(remedy)));
         }
         Ok(ManifestChain::verify(self.manifests.to_vec()).map_err(Misfit::from)?)

@@ -79,7 +79,10 @@ enum OutputError {
 impl From<OutputError> for CliError {
     fn from(error: OutputError) -> Self {
         let (exit, remedy) = match &error {
-            OutputError::Exists(_) => (Exit::Conflict, "name another file; this command never overwrites one"),
+            OutputError::Exists(_) => (
+                Exit::Conflict,
+                "name another file; this command never overwrites one",
+            ),
             OutputError::Write { .. } => (Exit::Failed, "check the directory and its free space"),
         };
         CliError::new(exit, error).with_remedy(Some(remedy))

@@ -100,7 +100,8 @@ impl SocketArgs {
             Ok(reply) => reply.result.map_err(problem_error),
             Err(error @ SocketError::Connect { .. }) => Err(error.into()),
             Err(_) => {
-                let message = "the authority did not answer, so the change may or may not have been made";
+                let message =
+                    "the authority did not answer, so the change may or may not have been made";
                 Err(CliError::new(Exit::Failed, message).with_remedy(Some(unsure)))
             }
         }
@@ -200,9 +201,9 @@ pub(crate) fn problem_error(problem: Problem) -> CliError {
 fn remedy_of(problem: &Problem) -> Option<String> {
     let own = problem.extension("remedy").and_then(|own| own.as_str());
     let of_type = match problem.kind() {
-        ProblemType::NotFound => Some(
-            "check the name you passed; `dta status` and `dta customer list` show what exists",
-        ),
+        ProblemType::NotFound => {
+            Some("check the name you passed; `dta status` and `dta customer list` show what exists")
+        }
         _ => problem.remedy(),
     };
     own.or(of_type).map(str::to_owned)

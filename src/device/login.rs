@@ -148,7 +148,8 @@ impl From<SessionError> for CliError {
     fn from(error: SessionError) -> Self {
         let (exit, remedy) = match &error {
             SessionError::Connect { .. } => {
-                let server = "dta device server --server-share FILE, then pass its address to --server";
+                let server =
+                    "dta device server --server-share FILE, then pass its address to --server";
                 (Exit::Failed, Some(server.to_owned()))
             }
             SessionError::Refused { remedy, .. } => (Exit::Refused, remedy.clone()),

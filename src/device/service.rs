@@ -113,7 +113,10 @@ pub(super) fn log_in(file: &Path, application: Option<Url>, pin_file: Option<&Pa
         serde_json::from_str(&files::read_text(file, LONGEST_FILE)?).map_err(|_| {
             CliError::new(
                 Exit::Usage,
-                format!("{} is not a device file for a login service", file.display()),
+                format!(
+                    "{} is not a device file for a login service",
+                    file.display()
+                ),
             )
             .with_remedy(Some(
                 "a device that was enrolled with --config needs --server",

@@ -36,8 +36,11 @@ impl Common {
             .or_else(|| std::env::var_os("DTA_LOGIN_CONFIG").map(PathBuf::from))
             .or_else(only_one)
             .ok_or_else(|| {
-                CliError::new(Exit::Usage, "/etc/dta has no login service, or more than one")
-                    .with_remedy(Some("pass the service's verifier.toml with --config"))
+                CliError::new(
+                    Exit::Usage,
+                    "/etc/dta has no login service, or more than one",
+                )
+                .with_remedy(Some("pass the service's verifier.toml with --config"))
             })
     }
 

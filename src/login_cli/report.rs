@@ -55,9 +55,7 @@ pub(super) fn owner(Owner { user, devices }: &Owner) {
         if device.is_active()
             && sponsor.is_some_and(|other| other.state == login::devices::State::Revoked)
         {
-            println!(
-                "          added by a revoked device: revoke it unless its owner knows it"
-            );
+            println!("          added by a revoked device: revoke it unless its owner knows it");
         }
     }
 }

@@ -273,12 +273,13 @@ pub(crate) fn run_user(UserCommand { common, command }: UserCommand) -> CliResul
                 report::events(all)
             })
             .map(drop),
-        Command::Status => match common.order(&Order::Status, report::status)?.health.issuing {
-            true => Ok(()),
-            false => {
-                Err(failed("nobody can log in").with_remedy(Some("run `dta doctor` to see what to do")))
+        Command::Status => {
+            match common.order(&Order::Status, report::status)?.health.issuing {
+                true => Ok(()),
+                false => Err(failed("nobody can log in")
+                    .with_remedy(Some("run `dta doctor` to see what to do"))),
             }
-        },
+        }
         Command::Backup { out } => {
             write_new(
                 &out,

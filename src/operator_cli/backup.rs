@@ -62,7 +62,10 @@ pub(crate) fn run_backup(args: BackupArgs) -> CliResult {
             describe(&read_backup(&inspect.file)?, &inspect.file, inspect.json)
         }
         (None, Some(out)) => make(&args, out),
-        (None, None) => Err(CliError::new(Exit::Usage, "pass --out to name the new backup file")),
+        (None, None) => Err(CliError::new(
+            Exit::Usage,
+            "pass --out to name the new backup file",
+        )),
     }
 }
 

@@ -27,10 +27,7 @@ pub(crate) fn run_clock(ClockCommand::Confirm { socket, json }: ClockCommand) ->
     }
     match reply.expected {
         Some(expected) => println!("confirmed: the time is {}, not {expected}", reply.now),
-        None => println!(
-            "nothing to confirm: the authority's time is {}",
-            reply.now
-        ),
+        None => println!("nothing to confirm: the authority's time is {}", reply.now),
     }
     Ok(())
 }

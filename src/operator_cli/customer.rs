@@ -162,9 +162,10 @@ impl From<CustomerError> for CliError {
                 "use --suite RO for new customers, or pass --accept-milagro-risk for devices on Milagro's curve BLS381",
             ),
             CustomerError::NotConfirmed { .. } => (Exit::Refused, "type the key's name when asked"),
-            CustomerError::NamesDiffer { .. } => {
-                (Exit::Usage, "check which key you want to retire, and name it in both places")
-            }
+            CustomerError::NamesDiffer { .. } => (
+                Exit::Usage,
+                "check which key you want to retire, and name it in both places",
+            ),
         };
         Self::new(exit, error).with_remedy(Some(remedy))
     }

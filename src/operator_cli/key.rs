@@ -173,9 +173,7 @@ fn read_order(path: &Path, text: &str) -> Result<KeyOrder, KeyOrderFault> {
 
 #[derive(Debug, Error)]
 enum KeyOrderFault {
-    #[error(
-        "an operator cannot add a key alone: the customer or the approvers must authorise it"
-    )]
+    #[error("an operator cannot add a key alone: the customer or the approvers must authorise it")]
     Nobody,
     #[error("{}", path.display())]
     Order {

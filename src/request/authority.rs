@@ -143,8 +143,7 @@ impl Report {
         let (error, remedy) = if self.keys.iter().any(|key| key.pin == Pin::Differs) {
             (
                 format!("D-TA {dta} holds a key that differs from the pinned one"),
-                "confirm the commitment with the operators over a separate channel"
-                    .to_owned(),
+                "confirm the commitment with the operators over a separate channel".to_owned(),
             )
         } else if let Some(other) = configured.filter(|name| name != customer) {
             (

@@ -136,7 +136,10 @@ fn check_identities(identities: &[IdentityHex]) -> CliResult {
     sorted.sort_unstable();
     sorted.dedup();
     if sorted.len() != identities.len() {
-        return Err(CliError::new(Exit::Usage, "--identity: an identity appears twice"));
+        return Err(CliError::new(
+            Exit::Usage,
+            "--identity: an identity appears twice",
+        ));
     }
     if identities.len() > MAX_IDENTITIES {
         let error = format!("--identity: at most {MAX_IDENTITIES} at once");

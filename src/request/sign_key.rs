@@ -33,7 +33,8 @@ pub(super) fn run(args: &SignKeyArgs) -> CliResult {
     let config = Config::load(&args.target.config).map_err(failure::config)?;
     let signer = config.key.as_ref().ok_or_else(|| {
         let error = "customer.toml has no signing key";
-        CliError::new(Exit::Usage, error).with_remedy(Some("set `key_file` to the signing key's file"))
+        CliError::new(Exit::Usage, error)
+            .with_remedy(Some("set `key_file` to the signing key's file"))
     })?;
     let key = args.wanted.key()?;
     let wanted = args.target.dta.as_deref();
@@ -44,7 +45,10 @@ pub(super) fn run(args: &SignKeyArgs) -> CliResult {
         }
         let customer = args.customer.as_ref().or(dta.customer.as_ref());
         let customer = customer.ok_or_else(|| {
-            let error = format!("customer.toml does not give your customer name at {}", dta.name);
+            let error = format!(
+                "customer.toml does not give your customer name at {}",
+                dta.name
+            );
             CliError::new(Exit::Usage, error).with_remedy(Some("pass the name with --customer"))
         })?;
         let order = args.wanted.order(&key, dta.authority, customer)?;
@@ -60,7 +64,10 @@ pub(super) fn run(args: &SignKeyArgs) -> CliResult {
         orders.push((dta.name.clone(), args.out.join(file), signed));
     }
     if orders.is_empty() {
-        let error = format!("customer.toml has no D-TA named {}", wanted.unwrap_or_default());
+        let error = format!(
+            "customer.toml has no D-TA named {}",
+            wanted.unwrap_or_default()
+        );
         return Err(CliError::new(Exit::Usage, error).with_remedy(Some("check --dta")));
     }
     for (_, path, _) in &orders {

@@ -187,11 +187,7 @@ impl<T: Clone + Send + 'static> Renewed<T> {
                 lock(&self.current).is_stale = true;
                 // Retry at every check, even if the old files come back.
                 stamps.clear();
-                tracing::warn!(
-                    file,
-                    error = causes(&error),
-                    "keeping the old certificate"
-                );
+                tracing::warn!(file, error = causes(&error), "keeping the old certificate");
             }
         }
     }

@@ -72,10 +72,14 @@ pub(crate) enum BindError {
 impl From<BindError> for CliError {
     fn from(error: BindError) -> Self {
         let (exit, remedy) = match &error {
-            BindError::Taken(_) => (Exit::Conflict, "first stop the process that uses the socket"),
-            BindError::NotASocket(_) => {
-                (Exit::Conflict, "move the file away, or configure another path")
-            }
+            BindError::Taken(_) => (
+                Exit::Conflict,
+                "first stop the process that uses the socket",
+            ),
+            BindError::NotASocket(_) => (
+                Exit::Conflict,
+                "move the file away, or configure another path",
+            ),
             BindError::Io { .. } => (
                 Exit::Failed,
                 "check that its directory exists and that this user may write there",

@@ -115,10 +115,9 @@ impl Verifier {
         let read = tokio::task::block_in_place(|| Loaded::read(&self.path))
             .map_err(|error| causes(error.source()));
         self.reload_failed.store(read.is_err(), Ordering::Relaxed);
-        *lock(&self.loaded) =
-            Arc::new(read.inspect_err(|error| {
-                tracing::error!(error, "keeping the old configuration")
-            })?);
+        *lock(&self.loaded) = Arc::new(
+            read.inspect_err(|error| tracing::error!(error, "keeping the old configuration"))?,
+        );
         self.wake.send_replace(());
         tracing::info!("reloaded the configuration");
         Ok(())

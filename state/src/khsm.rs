@@ -127,9 +127,9 @@ impl OpenKHsmError {
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
             Self::Hsm(error) => error.remedy(),
-            Self::WrongKey => {
-                Some("restore state.db from the latest backup: this wrap does not belong to this epoch")
-            }
+            Self::WrongKey => Some(
+                "restore state.db from the latest backup: this wrap does not belong to this epoch",
+            ),
         }
     }
 }

@@ -57,7 +57,9 @@ impl fmt::Display for CustomerId {
 
 /// Text that is not a valid customer name.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("a customer's name must be 1 to 64 characters from a-z, 0-9 and -, and must not begin or end with -")]
+#[error(
+    "a customer's name must be 1 to 64 characters from a-z, 0-9 and -, and must not begin or end with -"
+)]
 pub struct CustomerIdError;
 
 /// A signing key's id, unique across all customers. It is the first 22 characters of the base64url SHA-256 of the key's

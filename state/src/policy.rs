@@ -226,7 +226,10 @@ pub enum PolicyError {
     #[error("a permit window must be 1 to 31 days, not {days}")]
     PermitWindow { days: u32 },
     /// Permits outside 1..=31,000.
-    #[error("a batch must have 1 to {} permits, not {permits}", Policy::MOST_PERMITS)]
+    #[error(
+        "a batch must have 1 to {} permits, not {permits}",
+        Policy::MOST_PERMITS
+    )]
     Batch { permits: u32 },
     /// A rate outside 1..=10,000,000.
     #[error("{name} must be 1 to {}, not {value}", Rate::MOST)]

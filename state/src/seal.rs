@@ -316,13 +316,15 @@ impl SealError {
             Self::DoesNotOpen { .. } | Self::OtherCommitment { .. } => Some(
                 "do not serve from this directory; restore the latest backup and investigate who changed the directory",
             ),
-            Self::NoEscrow { .. } => {
-                Some("it was created when there was no domain set; only the HSM and the unlock set together can open it")
-            }
+            Self::NoEscrow { .. } => Some(
+                "it was created when there was no domain set; only the HSM and the unlock set together can open it",
+            ),
             Self::EscrowDoesNotOpen { .. } => {
                 Some("use another backup, and investigate who changed this one")
             }
-            Self::DomainKey => Some("deal a new domain set: run a reshare with [domain] in its plan"),
+            Self::DomainKey => {
+                Some("deal a new domain set: run a reshare with [domain] in its plan")
+            }
             Self::Wiped { .. } | Self::Random => None,
         }
     }

@@ -166,7 +166,9 @@ pub enum ChunkError {
         /// The `keyid` that the line names.
         found: String,
     },
-    #[error("the chunk's signature does not fit: the chunk was altered or moved, or answers another request")]
+    #[error(
+        "the chunk's signature is invalid: the chunk was altered or moved, or answers another request"
+    )]
     BadSignature,
 }
 

@@ -184,7 +184,9 @@ pub enum ImportError {
 impl ImportError {
     pub fn remedy(&self) -> &'static str {
         match self {
-            Self::Private => "extract the public key: `openssl pkey -in FILE -pubout -out FILE.pub`",
+            Self::Private => {
+                "extract the public key: `openssl pkey -in FILE -pubout -out FILE.pub`"
+            }
             Self::PrivateSsh => "extract the public key: `ssh-keygen -y -f FILE >FILE.pub`",
             Self::Key(KeyError::Form(form)) => form.remedy(),
             _ => {

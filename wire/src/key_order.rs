@@ -277,7 +277,9 @@ impl KeyOrderError {
         match self {
             Self::Early => "compare the clocks, then create a new key order",
             Self::Expired | Self::Life => "have a new key order created and signed",
-            _ => "use the file exactly as `dta request sign-key` or `dta customer key order` wrote it",
+            _ => {
+                "use the file exactly as `dta request sign-key` or `dta customer key order` wrote it"
+            }
         }
     }
 }

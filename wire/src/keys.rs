@@ -216,7 +216,9 @@ impl VerifyingKey {
         let raw = raw.ok_or(KeyError::Vkey("expected an Ed25519 key: 01 and 32 bytes"))?;
         let key = Self::from_ed25519(raw)?;
         if name.is_empty() || hash != vkey_hash(name, &raw) {
-            return Err(KeyError::Vkey("the hash does not fit name and key"));
+            return Err(KeyError::Vkey(
+                "the hash does not match the name and the key",
+            ));
         }
         Ok((name.to_owned(), key))
     }
@@ -443,7 +445,9 @@ impl KeyForm {
             Self::EncryptedSsh => {
                 "run `cp FILE FILE.plain && ssh-keygen -p -N '' -f FILE.plain`, then use the new file"
             }
-            Self::Putty => "run `puttygen FILE -O private-openssh-new -o FILE.ssh`, then use the new file",
+            Self::Putty => {
+                "run `puttygen FILE -O private-openssh-new -o FILE.ssh`, then use the new file"
+            }
             Self::Public => "use the private key file instead",
             Self::Certificate => {
                 "run `openssl x509 -in FILE -pubkey -noout -out FILE.pub`, then use the new file"
@@ -461,7 +465,7 @@ impl KeyForm {
 
 /// A signature does not match the key and message. The error deliberately gives no details.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the signature does not fit the key and message")]
+#[error("the signature does not match the key and message")]
 pub struct SignatureMismatch;
 
 const KEYID_LEN: usize = 22;

@@ -105,7 +105,10 @@ impl ProblemType {
             Self::MethodNotAllowed => (
                 "The path exists, but requires another method.",
                 &["Use a method listed in `allow`."],
-                &[("allow", "the methods that this path supports, as in the Allow header")],
+                &[(
+                    "allow",
+                    "the methods that this path supports, as in the Allow header",
+                )],
             ),
             Self::Conflict => (
                 "The request conflicts with the D-TA's current state. Nothing was changed.",
@@ -125,7 +128,7 @@ impl ProblemType {
                 &[],
             ),
             Self::BadSignature => (
-                "Signature verification failed. The signature, its `alg` or the body's digest does not fit the \
+                "Signature verification failed. The signature, its `alg` or the body's digest does not match the \
                  request that the D-TA received.",
                 &[
                     "Compare `signature_base` byte by byte with the base that you signed. The first difference shows the mistake.",
@@ -156,12 +159,16 @@ impl ProblemType {
             ),
             Self::Expired => (
                 "The request arrived more than 5 seconds after its `expires` time.",
-                &["Retry with a new signature. If the problem happens again, your clock is behind: correct it."],
+                &[
+                    "Retry with a new signature. If the problem happens again, your clock is behind: correct it.",
+                ],
                 &[],
             ),
             Self::TooEarly => (
                 "The request's `created` time is more than 5 seconds ahead of the D-TA's clock.",
-                &["Your clock is ahead: correct it. `GET /v1/authority` returns the D-TA's clock in `time`."],
+                &[
+                    "Your clock is ahead: correct it. `GET /v1/authority` returns the D-TA's clock in `time`.",
+                ],
                 &[],
             ),
             Self::Replayed => (
@@ -238,7 +245,9 @@ impl ProblemType {
             ),
             Self::KeyRequired => (
                 "The customer has several live master keys, and the request does not say which one to use.",
-                &["Set `key` to one of the live versions. A signed `GET /v1/authority` lists them."],
+                &[
+                    "Set `key` to one of the live versions. A signed `GET /v1/authority` lists them.",
+                ],
                 &[],
             ),
             Self::RecipientRequired => (
@@ -251,7 +260,9 @@ impl ProblemType {
             Self::ShareRefused => (
                 "The authority refused a quorum share. It keeps the shares that it has already accepted. This \
                  problem occurs only on the operator socket.",
-                &["Operators: read the verdict for the reason, then ask the holder for the right share."],
+                &[
+                    "Operators: read the verdict for the reason, then ask the holder for the right share.",
+                ],
                 &[(
                     "verdict",
                     "duplicate, other-set, stale-epoch, damaged or wrong-holder",

@@ -216,7 +216,7 @@ impl ProblemType {
             Self::BadSignature => (
                 "bad-signature",
                 401,
-                "the signature does not fit",
+                "the signature is invalid",
                 "compare `signature_base` with the one you signed, byte by byte",
             ),
             Self::InsufficientCoverage => (

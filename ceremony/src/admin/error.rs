@@ -79,7 +79,9 @@ pub enum AdminError {
     StrayPaper { holder: Name, copy: u8 },
     #[error("there is no admin set number {number}")]
     NoSuchSet { number: u32 },
-    #[error("only {have} of the {need} shares needed for admin set {number} were entered; no PIN was sent to any HSM")]
+    #[error(
+        "only {have} of the {need} shares needed for admin set {number} were entered; no PIN was sent to any HSM"
+    )]
     TooFewShares { number: u32, have: u8, need: u8 },
     /// Too few shares of the previous set, whose PIN the HSM still has.
     #[error(
@@ -91,9 +93,7 @@ pub enum AdminError {
     #[error("only {have} holders of the new admin set opened their shares; {need} are needed")]
     TooFewPresent { have: u8, need: u8 },
     /// The original SO PIN, from before the first set, is needed.
-    #[error(
-        "the first admin set never took effect, and the original SO PIN was not given"
-    )]
+    #[error("the first admin set never took effect, and the original SO PIN was not given")]
     NoFirstPin,
     /// A failure after the SO PIN was reconstructed but before the record was stored.
     #[error(
@@ -221,9 +221,9 @@ impl AdminError {
                 "add that set id to the plan as `follows`, above the first table, then have the plan reviewed and approved",
             ),
             Self::NotApproved(error) => error.remedy(),
-            Self::TooFewShares { .. } => {
-                Some("run this command again when M admin holders are present with their shares and keys")
-            }
+            Self::TooFewShares { .. } => Some(
+                "run this command again when M admin holders are present with their shares and keys",
+            ),
             Self::TooFewBefore { .. } => Some(
                 "run this command again once you also have M shares of that set; each run tries the newest PIN once \
                  if the HSM may already have it",

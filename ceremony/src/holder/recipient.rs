@@ -25,7 +25,9 @@ enum Kind {
 
 /// Why a string is not a recipient.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
-#[error("neither an age X25519 recipient (age1...) nor an age plugin recipient (age1PLUGIN1...): {0}")]
+#[error(
+    "neither an age X25519 recipient (age1...) nor an age plugin recipient (age1PLUGIN1...): {0}"
+)]
 pub struct BadRecipient(&'static str);
 
 /// Why sealing to a recipient failed.

@@ -66,16 +66,19 @@ impl HsmStep<'_> {
             Self::Approvals { names } => approved_by(names, plan),
             Self::Token { token } => token.to_string(),
             Self::Keys { key, node } => format!(
-                "{} seal key {key} and node key {node} made on token {}; they cannot leave it", plan.token.seal.key_kind(),
+                "created {} seal key {key} and node key {node} on token {}; they cannot be exported",
+                plan.token.seal.key_kind(),
                 plan.token.serial
             ),
             Self::Manifest { hash, predecessor } => {
                 format!("successor manifest written: {hash}; it succeeds {predecessor}")
             }
             Self::Signature { name } => format!("{name} has signed the new manifest"),
-            Self::Proof { node } => format!("the HSM has signed the new manifest with node key {node}"),
+            Self::Proof { node } => {
+                format!("the HSM has signed the new manifest with node key {node}")
+            }
             Self::KHsm => {
-                "the half of the lock is wrapped inside the HSM by the new seal key, and opened again"
+                "the HSM wrapped its half of the lock with the new seal key, and can unwrap it"
                     .to_owned()
             }
         }

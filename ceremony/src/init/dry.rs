@@ -1,4 +1,4 @@
-//! The dry run: tries every step with a throw-away secret, before a real one exists.
+//! The dry pass: tries every step with a throw-away secret, before a real one exists.
 //!
 //! It creates the keys on the token, seals the shares to the holders, writes them to the medium, and opens both locks
 //! once. Anything that only a holder could open is also sealed to a throw-away key and opened with that. Afterwards it

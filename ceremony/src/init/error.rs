@@ -145,9 +145,9 @@ impl InitError {
                  D-TA is complete, and if it has an admin set, dta ceremony admin status shows whether the SO PIN \
                  was handed over",
             ),
-            Self::OnePlace { .. } => {
-                Some("pass separate directories for --state-dir and --out, neither inside the other")
-            }
+            Self::OnePlace { .. } => Some(
+                "pass separate directories for --state-dir and --out, neither inside the other",
+            ),
             Self::PlanOfAnAdminSet => Some(
                 "run `dta ceremony admin renew --plan`, or remove `follows` to found another D-TA",
             ),
@@ -160,9 +160,9 @@ impl InitError {
             Self::TokenName { .. } => {
                 Some("initialise the token with a label of letters, digits and punctuation")
             }
-            Self::NoSoPin => {
-                Some("pass --so-pin-file, or run this command on a terminal to be prompted for the PIN")
-            }
+            Self::NoSoPin => Some(
+                "pass --so-pin-file, or run this command on a terminal to be prompted for the PIN",
+            ),
             Self::SoPinPending(_) => Some(
                 "do not run the ceremony again: run dta ceremony admin finish with M admin shares and the same SO PIN",
             ),
@@ -197,9 +197,9 @@ impl InitError {
 /// The remedy for an HSM error when this command started the HSM process itself.
 pub(crate) fn of_own_process(error: &HsmError) -> Option<&'static str> {
     match error {
-        HsmError::NotRunning { .. } => {
-            Some("bring the HSM back online, check that its PKCS#11 module works, then run this command again")
-        }
+        HsmError::NotRunning { .. } => Some(
+            "bring the HSM back online, check that its PKCS#11 module works, then run this command again",
+        ),
         other => other.remedy(),
     }
 }

@@ -174,33 +174,33 @@ impl Step<'_> {
                 plan.hash
             ),
             Self::Approvals { names } => approved_by(names, plan),
-            Self::Outputs { out, state } => format!("nothing is in the way in {out} and {state}"),
+            Self::Outputs { out, state } => format!("no conflicting files in {out} and {state}"),
             Self::Token { serial, model } => {
                 format!("token {}, serial {serial} ({model})", plan.token.label)
             }
             Self::SoPinCheck => {
-                "the token accepts its present SO PIN; it will be replaced at the end".to_owned()
+                "the token accepts the current SO PIN; the last step replaces it".to_owned()
             }
             Self::Backup {
                 created,
                 generation,
                 sha256,
             } => format!(
-                "backup of {created} is whole and signed by its node, generation {generation}: sha256 {sha256}"
+                "backup of {created} is intact and signed by its node, generation {generation}: sha256 {sha256}"
             ),
             Self::DomainKey { names } => {
-                format!("the shares of {names} give the domain key of the backup's manifest")
+                format!("the shares of {names} yield the domain key in the backup's manifest")
             }
             Self::OpenBackup { keys } => format!(
-                "every master key is opened from its escrow and under its commitment, {keys} in all; an unlocked \
+                "opened every master key from escrow and checked its commitment, {keys} in all; an unlocked \
                  authority made the backup"
             ),
             Self::Compare { with } => format!("compared with {with}"),
             Self::Authorise { names } => {
-                format!("the successor manifest is signed for the domain set by {names}")
+                format!("{names} signed the successor manifest for the domain set")
             }
             Self::DryDeal => format!(
-                "dry pass: two keys made on the token, {} dealt {}",
+                "dry pass: created two keys on the token, and dealt {} {}",
                 if further {
                     "throw-away secrets"
                 } else {
@@ -209,17 +209,17 @@ impl Step<'_> {
                 sizes(plan)
             ),
             Self::DryShares => format!(
-                "dry pass: {} shares sealed to the holders' keys, written and read back; each also sealed to a \
-                 throw-away key and opened again",
+                "dry pass: sealed {} shares to the holders' keys, wrote them and read them back; also sealed each to \
+                 a throw-away key and opened it",
                 plan.sets()
                     .map(|(_, set)| usize::from(set.threshold.n()))
                     .sum::<usize>()
             ),
             Self::DryOpen => format!(
-                "dry pass: {} throw-away shares and the HSM open both locks{}; keys, shares and secret{} are destroyed",
+                "dry pass: {} throw-away shares and the HSM open both locks{}; destroyed the keys, shares and secret{}",
                 threshold.m(),
                 if further {
-                    ", and the further sets open"
+                    ", and the other sets open too"
                 } else {
                     ""
                 },
@@ -227,7 +227,7 @@ impl Step<'_> {
             ),
             Self::SealKey { label } => {
                 format!(
-                    "{} seal key {label} made on the token; it cannot leave it",
+                    "created {} seal key {label} on the token; it cannot be exported",
                     plan.token.seal.key_kind()
                 )
             }
@@ -236,7 +236,7 @@ impl Step<'_> {
                 label,
                 public,
             } => {
-                format!("{algorithm} node key {label} made on the token: {public}")
+                format!("created {algorithm} node key {label} on the token: {public}")
             }
             Self::Deal { set, set_id } => {
                 let what = by_set(
@@ -244,22 +244,20 @@ impl Step<'_> {
                     ["unlock secret", "secret of the SO PIN", "domain key"],
                 );
                 let threshold = threshold_of(plan, *set);
-                format!("a fresh {what} is dealt {threshold}, set {set_id}")
+                format!("dealt a new {what} {threshold}, set {set_id}")
             }
             Self::Manifest { hash } if recovers => {
                 format!("successor manifest written: {hash}")
             }
             Self::Manifest { hash } => format!("genesis manifest written: {hash}"),
-            Self::KHsm => {
-                "the HSM's half of the lock is wrapped inside the HSM and opens again".to_owned()
-            }
+            Self::KHsm => "the HSM wrapped its half of the lock, and can unwrap it".to_owned(),
             Self::Share { set, index } => {
                 let holders = plan.set(*set).map_or(&[][..], |set| &set.holders);
                 let name = holders
                     .get(usize::from(index.get()) - 1)
                     .map_or(BLANK, |holder| holder.name.as_str());
                 format!(
-                    "{}share {index} of {} is sealed to {name}, written, read back and verified; {name} has signed {}",
+                    "{}share {index} of {} sealed to {name}, written, read back and verified; {name} signed {}",
                     by_set(*set, ["", "admin ", "domain "]),
                     threshold_of(plan, *set).n(),
                     by_set(*set, [unlock_signs, "for it", "for it"]),
@@ -274,24 +272,22 @@ impl Step<'_> {
                     [
                         "open the set",
                         "open the admin set",
-                        "give the domain key of the manifest"
+                        "yield the manifest's domain key"
                     ]
                 ),
             ),
             Self::Transcript { hash } => {
                 format!("transcript closed and signed by the node key: {hash}")
             }
-            Self::Files => {
-                "manifest.json, authority.vkey and transcript.json are written".to_owned()
-            }
+            Self::Files => "wrote manifest.json, authority.vkey and transcript.json".to_owned(),
             Self::Commit { state } if recovers => {
-                format!("the D-TA is recovered: state, a new audit log and anchor stand in {state}")
+                format!("the D-TA is recovered: its state, new audit log and anchor are in {state}")
             }
             Self::Commit { state } => {
-                format!("the D-TA exists: state, audit log and anchor stand in {state}")
+                format!("the D-TA exists: its state, audit log and anchor are in {state}")
             }
             Self::SoPinSet => format!(
-                "the SO PIN of the token is the one that the admin set shares {}: nobody knows it",
+                "the token's SO PIN is now split {} in the admin set; nobody knows it",
                 threshold_of(plan, SetKind::Admin)
             ),
             Self::DrillShares => format!(
@@ -305,8 +301,8 @@ impl Step<'_> {
                     *set,
                     [
                         "they open the set",
-                        "the SO PIN that they have together logs in",
-                        "their domain key opens what is escrowed"
+                        "the SO PIN from their shares logs in",
+                        "their domain key opens the escrow"
                     ]
                 ),
             ),

@@ -75,12 +75,12 @@ impl PaperError {
             | Self::Missing { .. }
             | Self::Twice { .. } => Some("compare that line with the page, and enter it again"),
             Self::OtherPage => Some("check that all lines come from one page"),
-            Self::NotAPage => {
-                Some("enter the page's lines, or the text scanned from its QR code")
-            }
+            Self::NotAPage => Some("enter the page's lines, or the text scanned from its QR code"),
             Self::QrText => Some("scan it again, or use the words"),
             Self::UnknownForm(_) => Some("use the version of dta that printed it, or a newer one"),
-            Self::NotForThisHolder(_) => Some("use your own share; a holder cannot enter somebody else's"),
+            Self::NotForThisHolder(_) => {
+                Some("use your own share; a holder cannot enter somebody else's")
+            }
             Self::PluginRecipient => Some("protect the page with a passphrase instead"),
             Self::DigitsAlone => Some("choose a passphrase of five or six unrelated words"),
             Self::CannotMake(_) => None,

@@ -40,7 +40,10 @@ pub(super) fn read(
             check_rosters(reader, &section, (approvers, sets), (said, succeeds));
         }
         if approvers.len() > MOST_APPROVERS {
-            let message = format!("has {} entries; the maximum is {MOST_APPROVERS}", approvers.len());
+            let message = format!(
+                "has {} entries; the maximum is {MOST_APPROVERS}",
+                approvers.len()
+            );
             reader.mistake(section.line(), section.field("approvers"), message);
         }
         if let Some(m) = m {
@@ -70,7 +73,10 @@ fn read_approver(reader: &mut Reader<'_>, section: &Section<'_>) -> Option<Appro
 
 fn check_count(reader: &mut Reader<'_>, section: &Section<'_>, m: At<u64>, count: usize) {
     let message = if m.value < 2 {
-        format!("is {}; nobody may approve alone, so M must be at least 2", m.value)
+        format!(
+            "is {}; nobody may approve alone, so M must be at least 2",
+            m.value
+        )
     } else if m.value > count as u64 {
         format!("is {}, more than the {count} approvers listed", m.value)
     } else {

@@ -40,7 +40,8 @@ fn counted(mistakes: usize) -> String {
 pub fn check(text: &str) -> Result<Plan, Mistakes> {
     check_with(text, |reader, root, text| {
         if let Some(line) = reader.present(root, "change") {
-            let message = "makes this an HSM change plan, for use with `dta hsm add` or `dta hsm remove`";
+            let message =
+                "makes this an HSM change plan, for use with `dta hsm add` or `dta hsm remove`";
             reader.mistake(line, "change", message);
             return None;
         }
@@ -179,7 +180,10 @@ pub(super) fn read_version(reader: &mut Reader<'_>, root: &Section<'_>) -> Optio
     reader.mistake(
         version.line,
         "plan",
-        format!("is version {}; this tool supports only version 1", version.value),
+        format!(
+            "is version {}; this tool supports only version 1",
+            version.value
+        ),
     );
     None
 }

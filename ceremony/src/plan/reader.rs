@@ -185,7 +185,10 @@ impl<'t> Reader<'t> {
                 self.mistake(
                     found.line,
                     path,
-                    format!("is {}; expected a whole number, 0 or more", integer.as_str()),
+                    format!(
+                        "is {}; expected a whole number, 0 or more",
+                        integer.as_str()
+                    ),
                 );
                 None
             }

@@ -32,9 +32,7 @@ impl Sets {
 
 /// Somebody would hold shares of two sets, and the plan does not allow it.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "{holder} would be in two sets: the planned {planned} set and the current {in_force} set"
-)]
+#[error("{holder} would be in two sets: the planned {planned} set and the current {in_force} set")]
 pub struct HoldsTwo {
     pub(super) holder: HolderName,
     pub(super) planned: SetKind,
@@ -294,10 +292,7 @@ fn read_copies(reader: &mut Reader<'_>, section: &Section<'_>) -> Option<u8> {
     match u8::try_from(copies.value) {
         Ok(few @ 1..=9) => Some(few),
         _ => {
-            let message = format!(
-                "is {}; expected 1 to 9 copies of each share",
-                copies.value
-            );
+            let message = format!("is {}; expected 1 to 9 copies of each share", copies.value);
             reader.mistake(copies.line, section.field("copies"), message);
             None
         }
@@ -319,11 +314,7 @@ fn read_threshold(
         );
     }
     if m.value == 0 {
-        reader.mistake(
-            m.line,
-            section.field("m"),
-            "is 0; M must be at least 1",
-        );
+        reader.mistake(m.line, section.field("m"), "is 0; M must be at least 1");
     } else if m.value > n.value {
         let message = format!(
             "is {}, more than the {} holders; M must not be more than N",

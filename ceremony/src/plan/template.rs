@@ -75,15 +75,21 @@ impl TemplateError {
             Self::Threshold {
                 kind: SetKind::Unlock,
                 ..
-            } => Some("pass one --holder-pub for each holder; --m must not exceed the number of holders"),
+            } => Some(
+                "pass one --holder-pub for each holder; --m must not exceed the number of holders",
+            ),
             Self::Threshold {
                 kind: SetKind::Admin,
                 ..
-            } => Some("pass one --admin-pub for each holder; --admin-m must not exceed the number of holders"),
+            } => Some(
+                "pass one --admin-pub for each holder; --admin-m must not exceed the number of holders",
+            ),
             Self::Threshold {
                 kind: SetKind::Domain,
                 ..
-            } => Some("pass one --domain-pub for each holder; --domain-m must not exceed the number of holders"),
+            } => Some(
+                "pass one --domain-pub for each holder; --domain-m must not exceed the number of holders",
+            ),
             Self::LoneApprover => Some("pass --approver-pub at least twice, or not at all"),
         }
     }

@@ -69,9 +69,11 @@ pub enum RecoverError {
     BackupCheckpoint(#[source] CheckpointFault),
     #[error("the checkpoint you passed does not belong to this D-TA's audit log")]
     Checkpoint(#[source] CheckpointFault),
-    #[error("the backup's checkpoint and the one you passed are from two different logs, both with {0} entries")]
+    #[error(
+        "the backup's checkpoint and the one you passed are from two different logs, both with {0} entries"
+    )]
     Forked(u64),
-    #[error("the copy of the lost log in {} is damaged or does not fit the known checkpoints", path.display())]
+    #[error("the copy of the lost log in {} is damaged or does not match the known checkpoints", path.display())]
     Copy {
         path: PathBuf,
         /// The first error found in the copy.
@@ -126,8 +128,12 @@ impl RecoverError {
                 "start the D-TA with that token, or restore onto it from a later backup; to abandon that token, name \
                  another one in the plan"
             }
-            Self::StrangeAnchor { .. } => "name another token in the plan, and find out who wrote that anchor",
-            Self::NoDomainSet => "use `dta ceremony restore` if you still have the HSM and the unlock set",
+            Self::StrangeAnchor { .. } => {
+                "name another token in the plan, and find out who wrote that anchor"
+            }
+            Self::NoDomainSet => {
+                "use `dta ceremony restore` if you still have the HSM and the unlock set"
+            }
             Self::SameToken(_) => {
                 "if you still have that token, use `dta ceremony restore`; otherwise name another token in the plan. \
                  If a new token's serial number is all zeros, give it its own with `token_serial` in hsm.toml"

@@ -80,17 +80,17 @@ impl LostLog {
         let size = self.last.head().size;
         match self.source {
             Source::Backup => {
-                format!("the backup's own checkpoint of the lost log says {size} entries")
+                format!("the backup's checkpoint shows {size} entries in the lost log")
             }
             Source::Same => format!(
-                "the checkpoint given and the backup's are one and say {size} entries of the lost log"
+                "your checkpoint equals the backup's, and shows {size} entries in the lost log"
             ),
             Source::Unproven => format!(
-                "the last checkpoint known of the lost log says {size} entries; without a copy of the log nothing shows \
-                 that the backup's is an earlier one of the same"
+                "the last known checkpoint shows {size} entries in the lost log; only a copy of the log could prove \
+                 that it extends the backup's checkpoint"
             ),
             Source::Copy => format!(
-                "a copy of the lost log, entry by entry, which every checkpoint is of; the last known says {size} entries"
+                "a copy of the lost log, which matches every checkpoint; the last known one shows {size} entries"
             ),
         }
     }
@@ -105,7 +105,12 @@ fn read_copy(
     given: Option<&Checkpoint>,
 ) -> Result<Checkpoint, RecoverError> {
     let mut known = vec![(PathBuf::from("the backup's checkpoint"), at_backup.clone())];
-    known.extend(given.map(|given| (PathBuf::from("the checkpoint given"), given.clone())));
+    known.extend(given.map(|given| {
+        (
+            PathBuf::from("the checkpoint that you passed"),
+            given.clone(),
+        )
+    }));
     let options = VerifyOptions {
         known,
         ..VerifyOptions::default()

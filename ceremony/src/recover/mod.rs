@@ -1,6 +1,6 @@
 //! `recover`: moves a D-TA that has lost its HSM to another, using only a backup and the domain set.
 //!
-//! It runs offline, in a fixed order. It reuses parts of the founding: preparing the token, the dry run, and handing
+//! It runs offline, in a fixed order. It reuses parts of the founding: preparing the token, the dry pass, and handing
 //! out shares. The domain key exists only from when M holders have given their shares until everything in the backup is
 //! opened and checked.
 //!

@@ -80,8 +80,12 @@ impl Pins {
             let keys = dta.get("keys").and_then(toml::Value::as_table);
             let keys = keys.ok_or_else(|| wrong(format!("{path}.keys"), "is not a table"))?;
             for (version, key) in keys {
-                let pin = read_pin(version, key)
-                    .ok_or_else(|| wrong(format!("{path}.keys.{version}"), "is not a valid pinned key"))?;
+                let pin = read_pin(version, key).ok_or_else(|| {
+                    wrong(
+                        format!("{path}.keys.{version}"),
+                        "is not a valid pinned key",
+                    )
+                })?;
                 found = true;
                 if !self.0.contains(&pin) {
                     self.0.push(pin);

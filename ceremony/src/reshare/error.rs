@@ -64,13 +64,13 @@ impl ReshareError {
             Self::NotApproved(error) => error.remedy(),
             Self::Refused(refused) => refused.remedy(),
             Self::Share(verdict) => verdict.remedy(),
-            Self::Seal { .. } => {
-                Some("in the plan, use the X25519 recipient that `dta holder new` creates for this holder")
-            }
+            Self::Seal { .. } => Some(
+                "in the plan, use the X25519 recipient that `dta holder new` creates for this holder",
+            ),
             Self::OtherProposal => Some("start again with the proposal that is open now"),
-            Self::Incomplete(_) => {
-                Some("call the missing holders; the old set stays valid until the reshare is complete")
-            }
+            Self::Incomplete(_) => Some(
+                "call the missing holders; the old set stays valid until the reshare is complete",
+            ),
             _ => None,
         }
     }

@@ -46,9 +46,7 @@ pub enum ExamineError {
     NotApproved(#[from] NotApproved),
     #[error("the proposal does not match the plan: {0} differs")]
     NotThePlan(&'static str),
-    #[error(
-        "the plan deals an admin set, which has its own chain and is not part of a reshare"
-    )]
+    #[error("the plan deals an admin set, which has its own chain and is not part of a reshare")]
     AdminSet,
     #[error("{0} is both an approver of this plan and a current holder")]
     HolderApproves(String),
@@ -71,9 +69,9 @@ impl ExamineError {
             }
             Self::HolderApproves(_) => Some(HOLDER_APPROVES_REMEDY),
             Self::HoldsTwo(error) => Some(error.remedy()),
-            Self::AdminSet => {
-                Some("remove [admin] from the plan; use `dta ceremony admin` to renew the admin set")
-            }
+            Self::AdminSet => Some(
+                "remove [admin] from the plan; use `dta ceremony admin` to renew the admin set",
+            ),
             Self::NotApproved(_) => Some("do not sign; this plan is not approved yet"),
             Self::NotAHolder(_) => Some("use the key of a holder in the current set"),
             _ => Some("do not sign; tell the operator and the other holders"),
@@ -364,9 +362,7 @@ impl<'a> Reviewed<'a> {
 
 /// The opened share is not the one that the manifest describes for this holder.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "the new share of {holder} does not match the new manifest: its {what} differs"
-)]
+#[error("the new share of {holder} does not match the new manifest: its {what} differs")]
 pub struct NotMyShare {
     holder: String,
     what: &'static str,

@@ -83,9 +83,7 @@ impl RequestFault {
 
 /// The authority's plan differs from the reviewed plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "the authority has a different plan: the first difference is on line {line}"
-)]
+#[error("the authority has a different plan: the first difference is on line {line}")]
 pub struct OtherPlan {
     /// The first line that differs, from 1.
     pub line: usize,

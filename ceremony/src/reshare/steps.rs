@@ -100,26 +100,26 @@ impl ReshareStep<'_> {
             Self::Token { token } => token.to_string(),
             Self::Deal { set_id, epoch } => {
                 let domain = plan.domain.as_ref().map_or(String::new(), |domain| {
-                    format!("; a fresh domain key is dealt {}", domain.threshold)
+                    format!("; dealt a new domain key {}", domain.threshold)
                 });
                 format!(
-                    "a fresh unlock secret is dealt {threshold}, set {set_id}, epoch {epoch}{domain}"
+                    "dealt a new unlock secret {threshold}, set {set_id}, epoch {epoch}{domain}"
                 )
             }
             Self::SealKey { way, label, serial } => {
                 format!(
-                    "{} seal key {label} made on token {serial}; it cannot leave it",
+                    "created {} seal key {label} on token {serial}; it cannot be exported",
                     way.key_kind()
                 )
             }
             Self::KHsm => {
-                "a fresh half of the lock is wrapped inside the HSM by each new seal key".to_owned()
+                "each HSM wrapped a new half of the lock with its new seal key".to_owned()
             }
             Self::Manifest { hash, predecessor } => {
                 format!("successor manifest written: {hash}; it succeeds {predecessor}")
             }
             Self::Consent { name } => {
-                format!("{name} has shown the old share and signed the new manifest")
+                format!("{name} presented the old share and signed the new manifest")
             }
             Self::Share { index, name } => format!(
                 "share {index} of {}: {name} has opened it, compared it with the manifest and confirmed it",
@@ -129,7 +129,7 @@ impl ReshareStep<'_> {
                 "domain share {index}: {name} has opened it, compared it with the manifest and confirmed it"
             ),
             Self::Waiver { signer, name } => {
-                format!("{signer} has signed that {name} need not confirm the new share")
+                format!("{signer} signed a waiver: {name} need not confirm the new share")
             }
             Self::OpenSet => {
                 let sets = if plan.domain.is_some() { "sets" } else { "set" };

@@ -78,9 +78,7 @@ impl TableStep<'_> {
                     SetKind::Unlock => "share".to_owned(),
                     SetKind::Admin | SetKind::Domain => format!("{set} share"),
                 };
-                format!(
-                    "{what} {index} of {n} written, read back and opened; {name} confirmed it"
-                )
+                format!("{what} {index} of {n} written, read back and opened; {name} confirmed it")
             }
             Self::Waiver {
                 index,

@@ -122,7 +122,9 @@ impl RestoreError {
             }
             // Everything created is removed, so the log's advice for an authority's operator does not apply.
             Self::Log(OpenError::FirstCheckpoint(CheckpointError::Signer(_)))
-            | Self::Checkpoint(CheckpointError::Signer(_)) => "fix the HSM, then run this command again",
+            | Self::Checkpoint(CheckpointError::Signer(_)) => {
+                "fix the HSM, then run this command again"
+            }
             Self::Log(OpenError::Append(AppendError::Blocked { .. }))
             | Self::Append(AppendError::Blocked { .. }) => {
                 "fix the disk that holds the state directory, then run this command again"

@@ -56,9 +56,9 @@ impl RestoreStep<'_> {
                 node,
             } => format!("backup of {authority} from {made} is intact and signed by {node}"),
             Self::NothingInTheWay { directory } => format!("{directory} is empty or new"),
-            Self::Token { label, serial } => format!(
-                "token {label}, serial {serial}, has the node key and no later manifest"
-            ),
+            Self::Token { label, serial } => {
+                format!("token {label}, serial {serial}, has the node key and no later manifest")
+            }
             Self::SealKey { key } => format!("seal key {key} opens the HSM's half of the lock"),
             Self::LogGoesOn { entries } => format!(
                 "continued the audit log ({entries} valid entries) with a signed `restored` entry"

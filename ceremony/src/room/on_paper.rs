@@ -90,14 +90,13 @@ pub fn wait_for_scan(scan: &Path) -> Result<(), DeskError> {
 /// works.
 pub(super) fn read_back(page: &Page, may_step_back: bool) -> Result<Page, DeskError> {
     loop {
-        let read =
-            match console::ask_path("Scan file, or Enter to type the words: ", Needed::PAGE)?
-                .as_str()
-            {
-                "" => prompts::type_page(),
-                screens::LATER if may_step_back => return Err(DeskError::Later),
-                scan => paper::read(scan.as_ref()).map_err(AskError::from),
-            };
+        let read = match console::ask_path("Scan file, or Enter to type the words: ", Needed::PAGE)?
+            .as_str()
+        {
+            "" => prompts::type_page(),
+            screens::LATER if may_step_back => return Err(DeskError::Later),
+            scan => paper::read(scan.as_ref()).map_err(AskError::from),
+        };
         match screens::forgive(read)? {
             Some(back) if back == *page => return Ok(back),
             Some(_) => complain(&PaperError::OtherPage, PaperError::OtherPage.remedy()),

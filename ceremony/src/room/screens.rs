@@ -149,8 +149,7 @@ pub fn ask_token_pin(prompt: &str, needed: Needed) -> Result<Zeroizing<String>, 
     loop {
         let pin = typed(prompt)?;
         if !pin.is_empty()
-            && verify_slices_are_equal(pin.as_bytes(), typed("Type it again: ")?.as_bytes())
-                .is_ok()
+            && verify_slices_are_equal(pin.as_bytes(), typed("Type it again: ")?.as_bytes()).is_ok()
         {
             return Ok(pin);
         }
@@ -241,10 +240,7 @@ pub fn print_page(files: &PageFiles) {
 /// Waits until a holder has left, then clears the screen for the next one.
 pub fn leave_the_keyboard() -> Result<(), DeskError> {
     console::guard_finished_work();
-    let left = console::ask(
-        "Press Enter, then leave the keyboard. ",
-        Needed::KEY_FILE,
-    );
+    let left = console::ask("Press Enter, then leave the keyboard. ", Needed::KEY_FILE);
     console::clear();
     left.map(drop)
 }

@@ -41,7 +41,9 @@ fn materials(kind: SetKind) -> Section {
         SetKind::Domain => {
             "a machine that nobody else uses today, with dta; it needs no HSM and no network"
         }
-        _ => "the authority's machine; the authority is running, sealed or unlocked, and can reach the HSM",
+        _ => {
+            "the authority's machine; the authority is running, sealed or unlocked, and can reach the HSM"
+        }
     };
     let own = vec![
         to_do(machine),
@@ -146,7 +148,9 @@ fn exceptions(kind: SetKind) -> Section {
             "Without M good domain shares, losing the HSM is the end of this D-TA. If fewer are left, plan a reshare \
              with a new [domain] now."
         }
-        _ => "If fewer than M good shares are left, plan a reshare now, while the authority is unlocked.",
+        _ => {
+            "If fewer than M good shares are left, plan a reshare now, while the authority is unlocked."
+        }
     };
     parts::exceptions([
         (

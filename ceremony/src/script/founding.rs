@@ -136,8 +136,9 @@ fn exceptions(plan: &Plan) -> Section {
              admin finish --so-pin-file FILE with the admin holders, then continue with section 5.",
         ),
     };
-    let failed =
-        format!("Write down the error. The command removes what it created and lists each item. {failed}");
+    let failed = format!(
+        "Write down the error. The command removes what it created and lists each item. {failed}"
+    );
     let killed = format!("{killed} Otherwise use new directories and start section 4 again.");
     parts::exceptions([
         (

@@ -30,7 +30,7 @@ fn roles(plan: &HsmPlan, in_force: &Manifest) -> Section {
         threshold.n(),
         match plan.change {
             PlannedChange::Add => "more",
-            PlannedChange::Remove => "less",
+            PlannedChange::Remove => "fewer",
         }
     );
     let mut around = whoever_comes("holder", &in_force.unlock);
@@ -40,12 +40,14 @@ fn roles(plan: &HsmPlan, in_force: &Manifest) -> Section {
 
 fn materials(plan: &HsmPlan, in_force: &Manifest) -> Section {
     let mut own = vec![
-        to_do("the authority's machine; dta status shows that the authority is running and unlocked"),
+        to_do(
+            "the authority's machine; dta status shows that the authority is running and unlocked",
+        ),
         to_do(format!(
             "the HSM that {}: token {}, serial {}, served by a dta hsm process",
             match plan.change {
-                PlannedChange::Add => "comes",
-                PlannedChange::Remove => "goes",
+                PlannedChange::Add => "is added",
+                PlannedChange::Remove => "is removed",
             },
             plan.token.label,
             plan.token.serial
@@ -152,7 +154,8 @@ fn exceptions(plan: &HsmPlan) -> Section {
         own,
         (
             "The command fails before everybody has signed",
-            "The list of HSMs is unchanged. Write down the error and start section 4 again.".to_owned(),
+            "The list of HSMs is unchanged. Write down the error and start section 4 again."
+                .to_owned(),
         ),
         (
             "The power fails, or the process is killed",

@@ -57,7 +57,9 @@ impl NoScript {
     pub fn remedy(&self) -> Option<&'static str> {
         Some(match self {
             Self::OtherAuthority => "pass a plan and a manifest of the same D-TA",
-            Self::NoSet(_) => "check the manifest; a set is created at the founding or by a reshare",
+            Self::NoSet(_) => {
+                "check the manifest; a set is created at the founding or by a reshare"
+            }
             Self::NoAdminTable => {
                 "pass a plan that lists them in [admin], such as the founding plan"
             }

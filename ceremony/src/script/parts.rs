@@ -67,9 +67,8 @@ pub(super) fn approval_flags(approval: Option<&ApprovalPlan>) -> &'static str {
 
 /// The Roles section: the introduction, the crew and the other participants.
 pub(super) fn roles(told: String, people: impl IntoIterator<Item = Entry>) -> Section {
-    let told = format!(
-        "{told} Everybody signs below, and initials each step that they have witnessed."
-    );
+    let told =
+        format!("{told} Everybody signs below, and initials each step that they have witnessed.");
     let mut entries = vec![Entry::Say(told)];
     entries.extend(crew());
     entries.extend(people);

@@ -35,9 +35,7 @@ fn materials(in_backup: &Manifest) -> Section {
         .map(|key| format!("token {}, serial {}", key.token_label, key.hsm))
         .collect();
     let own = vec![
-        to_do(
-            "the authority's machine with a new disk, dta, hsm.toml and authority.toml",
-        ),
+        to_do("the authority's machine with a new disk, dta, hsm.toml and authority.toml"),
         to_do(format!(
             "the HSM that the authority uses: {}",
             tokens.join(", or ")

@@ -45,7 +45,9 @@ fn roles(plan: &Plan, in_force: &Manifest) -> Section {
 
 fn materials(plan: &Plan, in_force: &Manifest) -> Section {
     let own = vec![
-        to_do("the authority's machine; dta status shows that the authority is running and unlocked"),
+        to_do(
+            "the authority's machine; dta status shows that the authority is running and unlocked",
+        ),
         to_do(format!(
             "HSMs that must be reachable: {}",
             in_force.hsm_keys.len()

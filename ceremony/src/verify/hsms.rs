@@ -120,8 +120,8 @@ fn proven(
     let transcript = &papers.transcript.transcript;
     let names = transcript.signed.iter().map(|holder| holder.name.as_str());
     let verb = match change.planned() {
-        PlannedChange::Add => "came",
-        PlannedChange::Remove => "went",
+        PlannedChange::Add => "was added",
+        PlannedChange::Remove => "was removed",
     };
     let key = change.key();
     let mut proven = vec![

@@ -89,7 +89,9 @@ pub enum Misfit {
         /// How many are needed.
         need: u8,
     },
-    #[error("only {have} new holders have confirmed their shares; at least {need} must, even with waivers")]
+    #[error(
+        "only {have} new holders have confirmed their shares; at least {need} must, even with waivers"
+    )]
     TooFewConfirmed {
         /// How many confirmed.
         have: usize,

@@ -248,6 +248,6 @@ impl Drop for OfficerSession<'_> {
 
 fn unexpected(reply: &Reply) -> HsmError {
     HsmError::Protocol {
-        problem: format!("the reply does not fit the request: {reply:?}"),
+        problem: format!("the reply does not match the request: {reply:?}"),
     }
 }

@@ -62,14 +62,22 @@ impl Request {
 #[serde(tag = "reply", rename_all = "kebab-case", deny_unknown_fields)]
 pub(crate) enum Reply {
     /// The greeting.
-    Hello { server: String },
+    Hello {
+        server: String,
+    },
     /// Done; nothing to return.
     Done {},
     /// What the token reports about its security officer.
-    Officer { info: OfficerInfo },
+    Officer {
+        info: OfficerInfo,
+    },
     /// The operations that the token refused during `try-duties`.
-    Lacks { lacks: Vec<String> },
+    Lacks {
+        lacks: Vec<String>,
+    },
     /// Body: the value.
     Bytes {},
-    Failed { error: HsmError },
+    Failed {
+        error: HsmError,
+    },
 }

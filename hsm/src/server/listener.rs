@@ -108,7 +108,8 @@ fn remove_stale(path: &Path) -> Result<(), HsmError> {
     if !facts.file_type().is_socket() || (facts.uid() != own && own != 0) {
         return Err(HsmError::Io {
             path: path.to_path_buf(),
-            problem: "exists and is not a socket owned by this user, so it was not removed".to_owned(),
+            problem: "exists and is not a socket owned by this user, so it was not removed"
+                .to_owned(),
         });
     }
     match UnixStream::connect(path) {

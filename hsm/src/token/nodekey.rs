@@ -136,7 +136,12 @@ fn public_key(
         Attribute::EcPoint(point) => decode_point(point, alg),
         _ => None,
     });
-    point.ok_or_else(|| unsafe_key(label, "its public key (CKA_EC_POINT) has an unknown encoding"))
+    point.ok_or_else(|| {
+        unsafe_key(
+            label,
+            "its public key (CKA_EC_POINT) has an unknown encoding",
+        )
+    })
 }
 
 /// The standard encodes `CKA_EC_POINT` as a DER OCTET STRING. Some tokens use a BIT STRING or the bare point.

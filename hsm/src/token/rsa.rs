@@ -60,7 +60,11 @@ pub(super) fn public_key(login: &mut Login, label: &KeyLabel) -> Result<Vec<u8>,
         &[AttributeType::Modulus, AttributeType::PublicExponent],
     )?;
     encode(&parts).ok_or_else(|| {
-        HsmError::unsafe_key(label.as_str(), "it is not an RSA key of at least 2,048 bits").into()
+        HsmError::unsafe_key(
+            label.as_str(),
+            "it is not an RSA key of at least 2,048 bits",
+        )
+        .into()
     })
 }
 

@@ -38,7 +38,9 @@ pub fn caller<'s>(
                 .is_some_and(|value| Some(value) != basic.get(name))
         })
     }) {
-        return Err(invalid("the header and the form contain different credentials"));
+        return Err(invalid(
+            "the header and the form contain different credentials",
+        ));
     }
     let given = basic.as_ref().unwrap_or(form);
     let app = given.get("client_id").and_then(|id| settings.app(id));

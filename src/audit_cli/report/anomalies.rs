@@ -15,10 +15,7 @@ pub(super) const RULES: [(&str, &str); 13] = [
         "impossible",
         "an entry contradicts earlier ones, such as a share issued while sealed; this rule checks the whole log",
     ),
-    (
-        "refused-start",
-        "the authority refused to start",
-    ),
+    ("refused-start", "the authority refused to start"),
     (
         "killed",
         "the authority started without a clean stop: it was killed, crashed or lost power",
@@ -192,7 +189,10 @@ impl Watch {
                 "log-trouble",
                 format!("found after a crash: {}", said("change")),
             ),
-            "restored" => say("recovery", format!("restored from backup {}", said("backup"))),
+            "restored" => say(
+                "recovery",
+                format!("restored from backup {}", said("backup")),
+            ),
             "ceremony-recover" => say(
                 "recovery",
                 format!("recovered on another HSM from backup {}", said("backup")),
@@ -214,10 +214,17 @@ impl Watch {
             "drill" if said("outcome") != "good" => {
                 say(
                     "drill",
-                    format!("the {} set's drill failed: {}", said("kind"), said("reason")),
+                    format!(
+                        "the {} set's drill failed: {}",
+                        said("kind"),
+                        said("reason")
+                    ),
                 );
             }
-            "drill-overdue" => say("drill", format!("the {} set's drill is overdue", said("kind"))),
+            "drill-overdue" => say(
+                "drill",
+                format!("the {} set's drill is overdue", said("kind")),
+            ),
             _ => {}
         }
         found

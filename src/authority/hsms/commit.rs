@@ -47,10 +47,7 @@ impl Desk {
             let told =
                 |detail, remedy| with_remedy(Problem::new(ProblemType::Conflict, detail), remedy);
             match desk.state.settle() {
-                Ok(()) => told(
-                    format!("{error}; the HSMs are unchanged"),
-                    error.remedy(),
-                ),
+                Ok(()) => told(format!("{error}; the HSMs are unchanged"), error.remedy()),
                 Err(doubt) => told(format!("{error}; {doubt}"), doubt.remedy()),
             }
         })?;

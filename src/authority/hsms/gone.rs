@@ -35,7 +35,8 @@ impl Desk {
         let mut in_force = desk.state.chain().current().hsm_keys.iter();
         if in_force.any(|key| key.hsm.as_str() == serial) {
             let detail = format!("HSM {serial} belongs to this D-TA");
-            let remedy = "remove it with `dta hsm remove` first; the HSM need not be reachable for that";
+            let remedy =
+                "remove it with `dta hsm remove` first; the HSM need not be reachable for that";
             let problem = Problem::new(ProblemType::Conflict, detail);
             return Err(with_remedy(problem, Some(remedy)));
         }
@@ -48,7 +49,8 @@ impl Desk {
         let chain = desk.state.chain();
         if self.owed_on(serial).is_empty() {
             let detail = format!("no seal key on HSM {serial} is waiting to be destroyed");
-            let remedy = "`dta status` lists the seal keys that are still to be destroyed, with their HSMs";
+            let remedy =
+                "`dta status` lists the seal keys that are still to be destroyed, with their HSMs";
             let problem = Problem::new(ProblemType::NotFound, detail);
             return Err(with_remedy(problem, Some(remedy)));
         }
@@ -74,11 +76,7 @@ impl Desk {
                 tried: tried.clone(),
                 operator,
             })?;
-            tracing::warn!(
-                hsm = serial,
-                operator,
-                "declared a removed HSM gone"
-            );
+            tracing::warn!(hsm = serial, operator, "declared a removed HSM gone");
         }
         Ok(HsmGoneReply {
             hsm: serial.to_owned(),

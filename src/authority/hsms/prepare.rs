@@ -93,7 +93,10 @@ impl Desk {
         let token = &self.equipment.token;
         token.compare(chain).map_err(|error| error.problem())?;
         let Some((client, found)) = checked.reached.clone() else {
-            let problem = Problem::new(ProblemType::Malformed, "no socket was specified for the new HSM");
+            let problem = Problem::new(
+                ProblemType::Malformed,
+                "no socket was specified for the new HSM",
+            );
             return Err(with_remedy(problem, Some("pass --hsm-socket")));
         };
         let serial: Name = name(&found.serial)?;
@@ -173,7 +176,8 @@ impl Desk {
             }
             let why = retired.left_on_removed.iter().map(Problem::detail);
             let why = why.collect::<Vec<_>>().join("; ");
-            let detail = format!("seal key {label} on HSM {serial} has not been destroyed yet: {why}");
+            let detail =
+                format!("seal key {label} on HSM {serial} has not been destroyed yet: {why}");
             let remedy = "fix that, destroy the key with `dta hsm remove --finish --hsm-socket SOCKET`, then add the HSM";
             let problem = Problem::new(ProblemType::Conflict, detail);
             return Err(with_remedy(problem, Some(remedy)));
@@ -330,7 +334,7 @@ fn refuse_foreign_anchor(
     let compared = AnchorObject::decode(&bytes).and_then(|anchor| anchor.compare(chain));
     compared.map(drop).map_err(|error: AnchorError| {
         let detail = format!(
-            "the anchor on HSM {}, token {}, does not fit this disk: {error}",
+            "the anchor on HSM {}, token {}, does not match this disk: {error}",
             token.serial, token.label
         );
         let remedy = error.remedy();

@@ -50,7 +50,10 @@ impl Desk {
                     with_remedy(Problem::new(ProblemType::Conflict, detail), remedy)
                 };
                 match desk.state.settle() {
-                    Ok(()) => told(format!("{error}; the old set is still in force"), error.remedy()),
+                    Ok(()) => told(
+                        format!("{error}; the old set is still in force"),
+                        error.remedy(),
+                    ),
                     Err(doubt) => told(format!("{error}; {doubt}"), doubt.remedy()),
                 }
             })?;

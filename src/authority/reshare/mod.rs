@@ -312,7 +312,8 @@ impl DeskState {
         if !steps.any(|step| was_one(&step[0].manifest, &step[1].manifest)) {
             return Problem::new(ProblemType::NotFound, never);
         }
-        let detail = "the transcript is not stored here: a restored or recovered state directory has none";
+        let detail =
+            "the transcript is not stored here: a restored or recovered state directory has none";
         let problem = Problem::new(ProblemType::NotFound, detail);
         with_remedy(
             problem,

@@ -136,11 +136,7 @@ pub(super) fn run(args: DrillArgs) -> CliResult {
     }
     if args.close {
         let report: StatusReport = args.socket.call(Op::DrillClose {})?;
-        return say(
-            &args,
-            &report,
-            "closed: the drill's shares were wiped",
-        );
+        return say(&args, &report, "closed: the drill's shares were wiped");
     }
     at_the_machine(&args)
 }
@@ -357,10 +353,7 @@ fn write_request(args: &DrillArgs, path: &Path) -> CliResult {
     }
     screens::print_wrapped(
         "",
-        &format!(
-            "Wrote {}; answers must arrive by {until}",
-            path.display()
-        ),
+        &format!("Wrote {}; answers must arrive by {until}", path.display()),
     );
     Ok(())
 }

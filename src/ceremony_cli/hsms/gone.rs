@@ -43,10 +43,7 @@ pub(super) fn run(args: &GoneArgs) -> CliResult {
         None => ask(&args.serial)?,
     };
     if typed.as_deref() != Some(&args.serial) {
-        let message = format!(
-            "you have not confirmed that HSM {} is gone",
-            args.serial
-        );
+        let message = format!("you have not confirmed that HSM {} is gone", args.serial);
         let remedy = "type its serial number when asked, or pass it a second time with --yes";
         return Err(CliError::new(Exit::Refused, message).with_remedy(Some(remedy)));
     }

@@ -77,7 +77,8 @@ pub(crate) struct AbortArgs {
 /// If everybody is at one terminal, one command does it all. For remote holders, open the change, send them its
 /// request, and submit their answers as they arrive. You can mix both ways.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Examples, everybody at one terminal:\n  dta hsm add hsm2.toml --hsm-socket \
+#[command(
+    after_help = "Examples, everybody at one terminal:\n  dta hsm add hsm2.toml --hsm-socket \
  /run/dta/hsm2.sock --out hsm2/ --holder-key alice.holder --holder-key bob.holder\n\
  \n\
  Remote holders:\n  dta hsm add hsm2.toml --open --hsm-socket /run/dta/hsm2.sock --minutes 1440\n  dta hsm add \
@@ -85,7 +86,8 @@ pub(crate) struct AbortArgs {
  --holder-key alice.holder --out alice.txt\n  dta hsm add --submit alice.txt\n  dta hsm add --show\n  dta hsm add \
  --commit --out hsm2/\n\
  \n\
- `dta hsm plan --add --hsm-socket /run/dta/hsm2.sock` writes the plan.")]
+ `dta hsm plan --add --hsm-socket /run/dta/hsm2.sock` writes the plan."
+)]
 pub(crate) struct AddArgs {
     #[command(flatten)]
     change: ChangeArgs,
@@ -95,7 +97,8 @@ pub(crate) struct AddArgs {
 ///
 /// It works like `dta hsm add`. You cannot remove the HSM that is in use.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Examples, everybody at one terminal:\n  dta hsm remove less.toml --hsm-socket \
+#[command(
+    after_help = "Examples, everybody at one terminal:\n  dta hsm remove less.toml --hsm-socket \
  /run/dta/hsm2.sock --out without/ --holder-key alice.holder --holder-key bob.holder\n\
  \n\
  Remote holders: see `dta hsm add --help`.\n\
@@ -103,7 +106,8 @@ pub(crate) struct AddArgs {
  To destroy the keys left on an HSM that was unreachable:\n  dta hsm remove --finish --hsm-socket \
  /run/dta/hsm2.sock\n\
  \n\
- `dta hsm plan --remove SERIAL` writes the plan.")]
+ `dta hsm plan --remove SERIAL` writes the plan."
+)]
 pub(crate) struct RemoveArgs {
     #[command(flatten)]
     change: ChangeArgs,

@@ -85,7 +85,8 @@ fn gather(
     let keys: Vec<_> = args.holder_keys.iter().cloned().zip(opened).collect();
     if alone && keys.len() < need {
         let message = format!("{} holders are present, but {need} are needed", keys.len());
-        let remedy = "pass --holder-key for each of M current holders; for remote holders, use --open first";
+        let remedy =
+            "pass --holder-key for each of M current holders; for remote holders, use --open first";
         return Err(CliError::new(Exit::Usage, message).with_remedy(Some(remedy)));
     }
     Ok(keys)
@@ -120,11 +121,10 @@ impl Ceremony<'_> {
                 commit(self.args, self.request, &paths)
             }
             Some(progress) => self.leave_open(&progress),
-            None => Err(CliError::new(
-                Exit::Usage,
-                "nobody present can sign this change",
-            )
-            .with_remedy(Some("pass --holder-key for a current holder"))),
+            None => Err(
+                CliError::new(Exit::Usage, "nobody present can sign this change")
+                    .with_remedy(Some("pass --holder-key for a current holder")),
+            ),
         }
     }
 

@@ -40,11 +40,13 @@ use crate::term::{CliError, CliResult, Exit, print_json};
 /// A signal ends the rehearsal and leaves nothing behind. If it is killed outright, the next rehearsal removes the
 /// leftovers.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Examples:\n  dta ceremony rehearse plan.toml\n  dta ceremony rehearse reshare.toml \
+#[command(
+    after_help = "Examples:\n  dta ceremony rehearse plan.toml\n  dta ceremony rehearse reshare.toml \
  --manifest manifest.json\n  dta ceremony rehearse recover.toml --for recover --manifest manifest.json\n\
  \n\
  Needs SoftHSM2 (libsofthsm2.so and softhsm2-util), but no other HSM, no holder's key and no approvals. Holders who \
- pass --holder-key rehearse with their own key.")]
+ pass --holder-key rehearse with their own key."
+)]
 pub(crate) struct RehearseArgs {
     /// The plan.
     plan: PathBuf,
@@ -151,8 +153,7 @@ impl RehearseArgs {
                 Err(CliError::new(Exit::Usage, message).with_remedy(Some(remedy)))
             }
             (Some(_), None) => {
-                let message =
-                    "the plan is for an existing D-TA, so --manifest is needed";
+                let message = "the plan is for an existing D-TA, so --manifest is needed";
                 Err(CliError::new(Exit::Usage, message).with_remedy(Some(
                     "pass --manifest with the last manifest.json or manifest-NUMBER.json",
                 )))

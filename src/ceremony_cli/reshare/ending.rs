@@ -114,9 +114,7 @@ impl Failed<'_> {
         let (exit, message, remedy) = match in_force {
             InForce::Old if screens::wall_clock() >= expires => (
                 Exit::Refused,
-                format!(
-                    "the reshare expired at {expires}; the old set is still current"
-                ),
+                format!("the reshare expired at {expires}; the old set is still current"),
                 "run it again; --minutes sets how long it stays open",
             ),
             InForce::Old => (
@@ -126,8 +124,7 @@ impl Failed<'_> {
             ),
             InForce::New => (
                 Exit::Conflict,
-                "another command completed the reshare; the new set is now current"
-                    .to_owned(),
+                "another command completed the reshare; the new set is now current".to_owned(),
                 "`dta ceremony reshare --papers --out DIR` writes its papers",
             ),
             InForce::Unknown => (

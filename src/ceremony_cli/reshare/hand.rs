@@ -139,8 +139,7 @@ impl<'a> Completion<'a> {
         let before = &self.request.chain;
         let wanted = &self.request.proposal.proposal.manifest;
         if chain.current() != wanted || chain.authority_id() != before.authority_id() {
-            let message =
-                "the authority switched to a manifest other than the one that was signed";
+            let message = "the authority switched to a manifest other than the one that was signed";
             return Err(CliError::new(Exit::Refused, message));
         }
         let transcript: SignedReshareTranscript = done.transcript;

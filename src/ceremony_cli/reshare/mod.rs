@@ -42,7 +42,8 @@ pub(super) use self::progress::{header, roster};
 /// If everybody is at one terminal, one command does it all. For remote holders, open the reshare, send them its
 /// request, and submit their answers as they arrive. You can mix both ways.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Examples, everybody at one terminal:\n  dta ceremony reshare plan.toml --out reshare/ \
+#[command(
+    after_help = "Examples, everybody at one terminal:\n  dta ceremony reshare plan.toml --out reshare/ \
  --share 5eed...-1-1-1.share --share 5eed...-1-2-1.share --holder-key alice.holder --holder-key bob.holder \
  --holder-key dave.holder\n\
  \n\
@@ -52,7 +53,8 @@ pub(super) use self::progress::{header, roster};
  ceremony reshare --show\n  dta ceremony reshare --commit --out reshare/\n\
  \n\
  The plan needs the line `succeeds = \"...\"` with the hash of the current manifest; `dta ceremony reshare --hash` \
- prints it.")]
+ prints it."
+)]
 pub(crate) struct ReshareArgs {
     /// The plan.
     plan: Option<PathBuf>,
@@ -172,9 +174,8 @@ impl ReshareArgs {
 
     fn out(&self) -> CliResult<&Path> {
         self.out.as_deref().ok_or_else(|| {
-            CliError::new(Exit::Usage, "--out is needed").with_remedy(Some(
-                "name the directory for the new shares and the papers",
-            ))
+            CliError::new(Exit::Usage, "--out is needed")
+                .with_remedy(Some("name the directory for the new shares and the papers"))
         })
     }
 }

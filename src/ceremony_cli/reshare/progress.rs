@@ -25,7 +25,9 @@ pub(super) fn say_progress(request: &ChangeRequest, progress: &ReshareProgress) 
     }
     match &progress.missing {
         Some(missing) => screens::print_wrapped("", missing),
-        None => println!("nobody is missing: finish with `dta ceremony reshare --commit --out DIR`"),
+        None => {
+            println!("nobody is missing: finish with `dta ceremony reshare --commit --out DIR`")
+        }
     }
 }
 

@@ -226,8 +226,7 @@ impl Ceremony<'_> {
             }
             Some(_) if nobody_spoke => {
                 let message = "nobody present has anything to add to this reshare";
-                let remedy =
-                    "pass --holder-key for a new holder, or --share and --holder-key for an old one";
+                let remedy = "pass --holder-key for a new holder, or --share and --holder-key for an old one";
                 Err(CliError::new(Exit::Usage, message).with_remedy(Some(remedy)))
             }
             Some(_) => self.leave_open(&progress),

@@ -74,11 +74,7 @@ impl Dialogue {
             console::say(&format!(
                 "  {}{}",
                 holder.name,
-                if self.has_come(holder) {
-                    " (done)"
-                } else {
-                    ""
-                }
+                if self.has_come(holder) { " (done)" } else { "" }
             ));
         }
         console::say("");

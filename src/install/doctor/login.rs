@@ -168,12 +168,7 @@ impl Visit<'_> {
             );
         }
         if counts.users == 0 {
-            self.say(
-                Level::Next,
-                "users",
-                "none yet",
-                "dta user add alice",
-            );
+            self.say(Level::Next, "users", "none yet", "dta user add alice");
         }
     }
 }

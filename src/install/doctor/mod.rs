@@ -72,8 +72,9 @@ pub(crate) fn doctor(args: &DoctorArgs) -> CliResult {
     match failures {
         0 => Ok(()),
         _ => Err(
-            failed(format!("{failures} of {} checks failed", findings.len()))
-                .with_remedy(Some("apply the suggested remedies, then run `dta doctor` again")),
+            failed(format!("{failures} of {} checks failed", findings.len())).with_remedy(Some(
+                "apply the suggested remedies, then run `dta doctor` again",
+            )),
         ),
     }
 }
@@ -92,7 +93,10 @@ fn chosen(args: &DoctorArgs) -> CliResult<Vec<(String, PathBuf)>> {
     let others: Vec<_> = others.into_iter().map(|(name, _)| name).collect();
     let what = match others.is_empty() {
         true => "no D-TA is set up on this machine".to_owned(),
-        false => format!("there is no D-TA with that name; found only: {}", others.join(", ")),
+        false => format!(
+            "there is no D-TA with that name; found only: {}",
+            others.join(", ")
+        ),
     };
     Err(failed(what).with_remedy(Some(
         "`dta setup NAME` sets one up; --config-dir checks files elsewhere",

@@ -45,9 +45,8 @@ pub(super) fn parse(bytes: &[u8]) -> Result<List, String> {
         }
     }
     named.extend((wrong > MOST_NAMED).then(|| format!("{wrong} such lines in total")));
-    list.notes.extend(
-        (doubles > 0).then(|| format!("skipped lines that repeat an identity: {doubles}")),
-    );
+    list.notes
+        .extend((doubles > 0).then(|| format!("skipped lines that repeat an identity: {doubles}")));
     if named.is_empty() {
         Ok(list)
     } else {
@@ -179,7 +178,9 @@ fn cause(cell: &str) -> String {
         _ if is_rounded(cell) => {
             "a spreadsheet has rounded it to a number, so its digits are lost".to_owned()
         }
-        _ if cell.contains('@') => "this is a user's name, not the SHA-256 of an mpin_id".to_owned(),
+        _ if cell.contains('@') => {
+            "this is a user's name, not the SHA-256 of an mpin_id".to_owned()
+        }
         Some(at) => format!("character {} is not a hexadecimal digit", at + 1),
         None if cell.len() > 64 && cell.starts_with("7b") => {
             "this is an mpin_id, not its SHA-256".to_owned()

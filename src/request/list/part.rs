@@ -189,8 +189,12 @@ impl Part {
         match &self.made {
             Some(before) if before == made => {}
             Some(_) => {
-                let error = format!("{} was started with different master keys", self.path.display());
-                let remedy = "select those keys with --key or --together, or delete the file to start over";
+                let error = format!(
+                    "{} was started with different master keys",
+                    self.path.display()
+                );
+                let remedy =
+                    "select those keys with --key or --together, or delete the file to start over";
                 return Err(CliError::new(Exit::Conflict, error).with_remedy(Some(remedy)));
             }
             None => {
@@ -306,7 +310,8 @@ fn read(text: &[u8], head: &Head, list: &[IdentityHex]) -> Result<(Option<Made>,
     let Some(first) = lines.next() else {
         return Ok((None, whole));
     };
-    let found: Head = serde_json::from_slice(first).map_err(|_| "the file is not a list of permits")?;
+    let found: Head =
+        serde_json::from_slice(first).map_err(|_| "the file is not a list of permits")?;
     if found != *head {
         return Err(format!(
             "the file was started for a different list, days or encoding: {} identities, {} days from {}, {}",
@@ -317,7 +322,8 @@ fn read(text: &[u8], head: &Head, list: &[IdentityHex]) -> Result<(Option<Made>,
     let Some(second) = lines.next() else {
         return Ok((None, whole));
     };
-    let made: Made = serde_json::from_slice(second).map_err(|_| "the second line does not list the keys")?;
+    let made: Made =
+        serde_json::from_slice(second).map_err(|_| "the second line does not list the keys")?;
     whole.length += second.len();
     let (mut days, mut length) = (0, whole.length);
     for (number, line) in (3..).zip(lines) {

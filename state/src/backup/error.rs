@@ -34,7 +34,9 @@ pub enum BackupError {
     NoAdminSet,
     #[error("it is not signed by node {0} of its manifest")]
     NotSigned(Name),
-    #[error("its registry does not have exactly the tables customer, signing_key, master_key, revocation")]
+    #[error(
+        "its registry does not have exactly the tables customer, signing_key, master_key, revocation"
+    )]
     Tables,
     /// Rows are out of order or duplicated.
     #[error("the rows of its table {0} are not sorted by key")]

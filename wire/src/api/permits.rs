@@ -76,7 +76,9 @@ impl TimePermitRequest {
         }
         let (first, chunks) = (request.first_chunk, request.chunk_count());
         if first >= chunks {
-            let reason = format!("there are {chunks} chunks, numbered from 0, so chunk {first} does not exist");
+            let reason = format!(
+                "there are {chunks} chunks, numbered from 0, so chunk {first} does not exist"
+            );
             return Err(FieldError::new("first_chunk", reason));
         }
         Ok(request)

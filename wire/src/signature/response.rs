@@ -214,7 +214,9 @@ pub enum ResponseError {
     #[error("the response's signature cannot be read: {0}")]
     Malformed(String),
     /// The signature does not have exactly the profile's components and parameters.
-    #[error("the response's signature does not cover the required parts of the response and this request")]
+    #[error(
+        "the response's signature does not cover the required parts of the response and this request"
+    )]
     Coverage,
     /// Signed by a key other than the certified one.
     #[error("the response is signed by key {found}, not by the certified response key {expected}")]
@@ -225,10 +227,12 @@ pub enum ResponseError {
         found: String,
     },
     /// The body does not match the signed digest.
-    #[error("the response's body does not fit its signed digest")]
+    #[error("the response's body does not match its signed digest")]
     Digest,
     /// The signature is invalid: the response was forged or altered, or answers another request.
-    #[error("the response's signature does not fit: the response was altered or answers another request")]
+    #[error(
+        "the response's signature is invalid: the response was altered or answers another request"
+    )]
     BadSignature,
     /// Signed too long ago, or in the future.
     #[error("this machine's clock is {} s {} the D-TA's: the response was signed at {created}, but it is {now} here",
@@ -246,7 +250,9 @@ impl ResponseError {
     /// What the user can do about this error.
     pub fn remedy(&self) -> Option<&'static str> {
         Some(match self {
-            ResponseError::Stale { .. } => "check your clock; it may differ from the D-TA's by at most 5 s",
+            ResponseError::Stale { .. } => {
+                "check your clock; it may differ from the D-TA's by at most 5 s"
+            }
             ResponseError::OtherKey { .. } => {
                 "try again; the authority may have been unlocked again in the meantime"
             }

@@ -172,7 +172,9 @@ pub(crate) fn check_target(parts: &RequestParts<'_>) -> Result<(), Problem> {
         return Err(malformed("the method must be upper-case letters"));
     }
     if !parts.path.starts_with('/') || !visible(parts.path) || parts.path.contains(['?', '#']) {
-        return Err(malformed("the path must be absolute and contain only visible ASCII"));
+        return Err(malformed(
+            "the path must be absolute and contain only visible ASCII",
+        ));
     }
     if parts
         .query

@@ -321,9 +321,7 @@ impl<'a> Reader<'a> {
                 },
                 Some(c @ ' '..='~') => text.to_mut().push(c),
                 Some(_) => {
-                    return Err(Unreadable(
-                        "a string with a non-ASCII character".into(),
-                    ));
+                    return Err(Unreadable("a string with a non-ASCII character".into()));
                 }
                 None => return Err(Unreadable("a string without its end".into())),
             }

@@ -109,7 +109,9 @@ pub fn verify_ticket(
     }
     check_time(ticket.expires, expected.now_unix)?;
     key.verify(jws.signed.as_bytes(), &jws.signature)
-        .map_err(|_| bad("the ticket's signature does not fit its key, header and claims".to_owned()))?;
+        .map_err(|_| {
+            bad("the ticket's signature does not fit its key, header and claims".to_owned())
+        })?;
     Ok(VerifiedTicket {
         keyid: jws.keyid,
         ticket: jws.ticket,
@@ -202,9 +204,7 @@ impl<'a> Jws<'a> {
     fn parse(text: &'a str) -> Result<Jws<'a>, Problem> {
         let parts: Vec<_> = text.split('.').collect();
         let [header, claims, signature] = parts[..] else {
-            return Err(malformed(
-                "a ticket has three parts, separated by dots",
-            ));
+            return Err(malformed("a ticket has three parts, separated by dots"));
         };
         let signed = &text[..header.len() + 1 + claims.len()];
         let (keyid, algorithm) = header_of(&decode("header", header)?)
