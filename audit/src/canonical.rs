@@ -325,7 +325,7 @@ mod tests {
         let cases = [
             ("", 0, "expected an object"),
             ("[]", 0, "expected an object"),
-            ("{} ", 2, "something follows the object"),
+            ("{} ", 2, "unexpected data after the object"),
             ("{ }", 1, "expected a key"),
             (r#"{"b":1,"a":2}"#, 10, "keys are not in ascending order"),
             (r#"{"a":1,"a":2}"#, 10, "keys are not in ascending order"),
@@ -337,7 +337,11 @@ mod tests {
                 "expected an object, array, string, boolean or integer",
             ),
             (r#"{"a":tru}"#, 5, "expected true or false"),
-            (r#"{"a":1.5}"#, 6, "expected a comma or the object's end"),
+            (
+                r#"{"a":1.5}"#,
+                6,
+                "expected a comma or the end of the object",
+            ),
             (
                 r#"{"a":01}"#,
                 7,
@@ -381,13 +385,17 @@ mod tests {
             (
                 "{\"a\":\"\n\"}",
                 6,
-                "a control character or the end inside a string",
+                "found a control character or the end of the entry inside a string",
             ),
-            (r#"{"é":1}"#, 2, "keys are printable ASCII without escapes"),
+            (
+                r#"{"é":1}"#,
+                2,
+                "keys must be printable ASCII without escapes",
+            ),
             (r#"{"a":[[[[[[[[[1]]]]]]]]]}"#, 13, "nested too deeply"),
         ];
         for (text, at, what) in cases {
-            let expected = format!("not canonical JSON at its byte {at}: {what}");
+            let expected = format!("not canonical JSON at byte {at} of the entry: {what}");
             assert_eq!(refusal(text), expected, "{text}");
         }
         assert_eq!(check(b"{\"a\":\"\xff\"}").unwrap_err().what, "not UTF-8");

@@ -443,7 +443,7 @@ mod tests {
             ),
             (
                 r#"{"event":"stop","index":0,"time":"2026-11-20","v":1}"#,
-                "it has no time such as 2026-11-20T18:48:00.123Z",
+                "it has no time in the form 2026-11-20T18:48:00.123Z",
             ),
             (
                 r#"{"event":"Stop","index":0,"time":"2026-11-20T18:48:00.123Z","v":1}"#,
@@ -451,7 +451,7 @@ mod tests {
             ),
             (
                 "{} ",
-                "not canonical JSON at its byte 2: something follows the object",
+                "not canonical JSON at byte 2 of the entry: unexpected data after the object",
             ),
         ];
         for (text, message) in cases {

@@ -146,11 +146,11 @@ fn a_verifier_key_that_was_changed_is_refused() {
     let said = |text: &str| VerifierKey::from_file(text).unwrap_err().to_string();
     assert_eq!(
         said(&GO_KEY.replace("Peter", "Petra")),
-        "the key id does not belong to name and key: the line was changed"
+        "the key id does not match the name and key: the line was changed"
     );
     assert_eq!(
         said("a b+00000000+ARpc2QcUPDhMQegwxbzhKqiBfsVkmqq/LDE4izWy10TW"),
-        "a key name has 1 to 255 bytes and neither spaces nor a plus"
+        "a key name must be 1 to 255 bytes long, without spaces or plus signs"
     );
     assert_eq!(
         said("a+00000000+BA=="),
@@ -158,7 +158,7 @@ fn a_verifier_key_that_was_changed_is_refused() {
     );
     assert_eq!(
         said("a+00000000+AQ=="),
-        "the bytes are no public key of that type"
+        "the bytes are not a public key of that type"
     );
     let form = "expected a line NAME+KEYID+BASE64, or a name and a PEM public key";
     for text in ["", "a", "a+00000000+***", "a\nb\n"] {
@@ -166,6 +166,6 @@ fn a_verifier_key_that_was_changed_is_refused() {
     }
     assert_eq!(
         said("-----BEGIN PUBLIC KEY-----\nMA==\n-----END PUBLIC KEY-----\n"),
-        "the PEM public key has no line with the log's name before it"
+        "the PEM public key must be preceded by a line with the log's name"
     );
 }

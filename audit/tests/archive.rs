@@ -135,7 +135,7 @@ fn what_is_in_the_archive_is_never_overwritten() {
     assert!(
         error
             .to_string()
-            .ends_with("holds something else than the shard")
+            .ends_with("already exists and is not a copy of the shard")
     );
     assert_eq!(fs::read(path.join("journal")).unwrap(), b"somebody else's");
     assert!(
@@ -204,7 +204,7 @@ fn a_shard_leaves_the_log_once_it_is_old_enough_and_its_entries_stay_provable() 
         error
             .remedy()
             .unwrap()
-            .ends_with("give its shard with --shard"),
+            .ends_with("pass its shard with --shard"),
         "{error}"
     );
 }
@@ -229,7 +229,7 @@ fn the_tiles_of_an_archived_log_are_to_be_kept_and_can_be_made_again_from_the_ar
         assert!(error.is_verdict());
         let remedy = error.remedy().unwrap();
         assert!(
-            remedy.starts_with("keep `tile`: it alone knows"),
+            remedy.starts_with("keep `tile`: it is the log's only record"),
             "{remedy}"
         );
         assert!(remedy.contains("restore that file from a copy"), "{remedy}");
@@ -240,7 +240,7 @@ fn the_tiles_of_an_archived_log_are_to_be_kept_and_can_be_made_again_from_the_ar
     let error = restore(&shards[1..]).unwrap_err().to_string();
     assert_eq!(
         error,
-        "the log begins with entry 700: the shards before it are needed, too"
+        "the log begins with entry 700; the earlier shards are needed too"
     );
     let (log, _) = place.open().unwrap();
     let error = restore(&shards).unwrap_err();

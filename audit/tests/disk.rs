@@ -67,7 +67,7 @@ fn a_full_disk_stops_issuing_takes_the_lock_event_and_goes_on_when_there_is_spac
         refused
             .remedy()
             .unwrap()
-            .starts_with("free space on the disk")
+            .starts_with("free up space on the audit log's disk")
     );
     assert_eq!(log.state(), LogState::DiskFull);
     log.append_blocking(locked()).unwrap();
@@ -111,7 +111,7 @@ fn a_disk_that_is_mounted_for_reading_only_opens_no_log_and_loses_nothing() {
     assert!(matches!(error, OpenError::Io { .. }), "{error}");
     assert_eq!(
         error.remedy(),
-        Some("check owner, permissions and the disk")
+        Some("check the owner, the permissions and the disk")
     );
     disk.again("rw");
     let report = verify(&place.dir(), &place.node.key, VerifyOptions::default()).unwrap();

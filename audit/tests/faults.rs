@@ -207,7 +207,7 @@ fn created() -> Place {
     place
 }
 
-const RESTART: &str = "try: see to the disk of the audit log, run `dta audit verify`, then `dta audit unblock`, and restart the authority";
+const RESTART: &str = "try: fix the audit log's disk, run `dta audit verify`, then `dta audit unblock`, and restart the authority";
 
 #[test]
 fn the_first_failed_sync_blocks_the_log_until_a_person_clears_it() {
@@ -239,7 +239,7 @@ fn the_first_failed_sync_blocks_the_log_until_a_person_clears_it() {
     assert!(
         error
             .to_string()
-            .contains("/blocked says: syncing entry 1 failed at 20"),
+            .contains("/blocked reports: syncing entry 1 failed at 20"),
         "{error}"
     );
     assert!(
@@ -389,8 +389,9 @@ fn a_full_disk_stops_issuing_and_still_takes_the_lock_event() {
     let mut faulty = Faulty::start(&place);
     assert_eq!(faulty.ask("issue"), "0 good");
     faulty.fail("n");
-    let said = "disk-full; the audit log is blocked: writing entry 1 failed: No space left on device \
-        (os error 28); try: free space on the disk of the audit log: it goes on by itself";
+    let said = "disk-full; the audit log is blocked: writing entry 1 failed: No space left on \
+                device (os error 28); try: free up space on the audit log's disk; the log then \
+                resumes automatically";
     assert_eq!(faulty.ask("issue"), said);
     assert!(!place.path("reserve").exists(), "its space was given back");
     assert_eq!(faulty.ask("lock"), "1 disk-full");
@@ -439,8 +440,8 @@ fn a_disk_that_hangs_is_waited_for_in_bounded_time() {
     let began = std::time::Instant::now();
     assert_eq!(
         faulty.ask("issue"),
-        "stalled; the audit log did not become durable within 3000 ms; try: look at the load and the \
-         health of the disk of the audit log"
+        "stalled; the audit entry did not reach the disk within 3000 ms; try: check the load and \
+         health of the audit log's disk"
     );
     assert!(began.elapsed() < Duration::from_secs(60));
     faulty.fail("-");

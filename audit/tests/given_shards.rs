@@ -42,7 +42,7 @@ fn is_refused_by_readers(place: &Place, shard: &Path, other: &str) {
     let all = Entries::open(&place.dir(), &shards).unwrap_err();
     for error in [signed, all] {
         let expected = format!(
-            "{} is not a shard of this log: {} holds other entries",
+            "{} is not a shard of this log: {} holds different entries",
             shard.join("journal").display(),
             place.path(other).display()
         );
@@ -67,7 +67,7 @@ fn a_shard_that_the_log_has_as_well_is_the_same_one() {
     rewrite(&archived.join("journal"), 7);
     let said = check(&place, &[&archived]).unwrap_err().to_string();
     let expected = format!(
-        "{} is not a shard of this log: {} holds other entries",
+        "{} is not a shard of this log: {} holds different entries",
         archived.join("journal").display(),
         place.path("shards/000000000000/journal").display()
     );
@@ -81,7 +81,7 @@ fn a_log_that_was_cut_below_a_signed_shard_is_shorter() {
     let cut = Place::filled(290, 0);
     let said = check(&cut, &[&archived]).unwrap_err().to_string();
     let expected = format!(
-        "the log ends after 290 entries, but {} was signed over 300: entry 290 is the first one missing",
+        "the log ends after 290 entries, but {} covers 300: entry 290 is the first one missing",
         archived.join("checkpoint").display()
     );
     assert_eq!(said, expected);
@@ -118,7 +118,7 @@ fn a_log_that_was_forked_before_the_end_of_a_signed_shard_is_another_one() {
     let is_another = |place: &Place| {
         let said = check(place, &[&archived]).unwrap_err().to_string();
         let expected = format!(
-            "entries 0 to 299 are well formed but are not those that {} was signed over: root ",
+            "entries 0 to 299 are well formed but do not match {}: their root is ",
             archived.join("checkpoint").display()
         );
         assert!(said.starts_with(&expected), "{said}");

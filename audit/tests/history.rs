@@ -136,7 +136,7 @@ fn a_share_that_had_to_be_refused_is_called_out() {
     only_the_last_is_impossible(std::slice::from_ref(&of_other), "does not exist");
     only_the_last_is_impossible(
         &[Event::CustomerAdded(customer_change("other", 2)), of_other],
-        "another customer's",
+        "belongs to another customer",
     );
     only_the_last_is_impossible(
         &[client_share(1), client_share(2), client_share(1)],
@@ -150,17 +150,17 @@ fn an_unlock_without_its_quorum_is_called_out() {
     let (alice, both) = (holders(&["alice"]), holders(&["alice", "bob"]));
     only_the_last_is_impossible(
         &[unlocked(Set { m: 1, ..set(1) }, alice.clone())],
-        "by 1 of the 2 holders",
+        "by only 1 of the 2 required holders",
     );
     only_the_last_is_impossible(
         &[unlocked(set(1), [alice.clone(), alice].concat())],
-        "by 1 of the 2 holders",
+        "by only 1 of the 2 required holders",
     );
     only_the_last_is_impossible(
         &[unlocked(set(1), holders(&["alice", "eve"]))],
         "\"eve\", who does not hold share 2",
     );
-    only_the_last_is_impossible(&[unlocked(set(2), both.clone())], "not the set in force");
+    only_the_last_is_impossible(&[unlocked(set(2), both.clone())], "not the current set");
     let confirmed = Event::ReshareConfirmed {
         session: "2f1c".to_owned(),
         slot: 2,

@@ -148,7 +148,11 @@ fn a_log_is_never_created_over_another_nor_recreated() {
         let sign = |text: &[u8]| place.node.sign(text);
         Log::create(&place.dir(), &place.node.key, Options::default(), sign).unwrap_err()
     };
-    assert!(again().to_string().contains("there is an audit log in"));
+    assert!(
+        again()
+            .to_string()
+            .contains("there is already an audit log in")
+    );
 
     fs::remove_file(place.path("journal")).unwrap();
     assert!(
@@ -176,7 +180,7 @@ fn the_log_of_another_authority_is_refused() {
     let (place, other) = (Place::filled(3, 0), Node::new(8));
     let error = Log::open(&place.dir(), &other.key, Options::default()).unwrap_err();
     assert!(
-        chain(&error).contains("it is of the log \"dta/0707"),
+        chain(&error).contains("it belongs to the log \"dta/0707"),
         "{}",
         chain(&error)
     );
@@ -191,13 +195,13 @@ fn the_log_of_another_authority_is_refused() {
     assert!(
         error
             .to_string()
-            .starts_with("the journal is of the log \"dta/0808"),
+            .starts_with("the journal belongs to the log \"dta/0808"),
         "{error}"
     );
     fs::write(place.path("journal"), "something else entirely").unwrap();
     let error = place.open().unwrap_err();
     assert!(
-        chain(&error).ends_with("it does not begin as a journal does"),
+        chain(&error).ends_with("it does not start with a journal header"),
         "{}",
         chain(&error)
     );
@@ -212,7 +216,7 @@ fn a_checkpoint_with_a_wrong_signature_is_neither_written_nor_believed() {
     let error = log.checkpoint(|text| other.sign(text)).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "the audit checkpoint's signature is not that of this log's node key"
+        "the audit checkpoint was not signed by this log's node key"
     );
     let error = log.checkpoint(|_| Err("token removed")).unwrap_err();
     assert_eq!(
@@ -340,7 +344,7 @@ fn a_cut_log_is_refused_by_its_checkpoint_and_by_its_anchor() {
     assert!(
         error
             .to_string()
-            .ends_with("was signed over 3: it was cut, or an older copy was put back"),
+            .ends_with("covers 3: the log was truncated, or replaced with an older copy"),
         "{error}"
     );
 
@@ -391,7 +395,7 @@ fn a_rewritten_log_is_refused_by_its_anchor() {
     assert!(
         error
             .to_string()
-            .starts_with("the first 2 entries of the audit log are not"),
+            .starts_with("the first 2 entries of the audit log do not match"),
         "{error}"
     );
 }
@@ -410,10 +414,13 @@ fn an_anchor_directory_is_said_once_and_missed_when_it_is_empty() {
     assert!(
         error
             .to_string()
-            .ends_with("is missing, though it was kept there"),
+            .ends_with("is missing, although it was stored there earlier"),
         "{error}"
     );
-    assert_eq!(error.remedy(), Some("mount the disk of `anchor_dir`"));
+    assert_eq!(
+        error.remedy(),
+        Some("mount the disk that holds `anchor_dir`")
+    );
 }
 
 #[test]
@@ -547,7 +554,7 @@ fn a_start_long_before_the_last_entry_stops_issuing_and_nothing_else() {
     let error = log.append_blocking(client_share(1)).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "the clock says 2026-11-20T18:38:00.123Z, which is before the last audit entry, \
+        "the clock reads 2026-11-20T18:38:00.123Z, which is before the last audit entry at \
          2026-11-20T18:48:00.123Z"
     );
     assert_eq!(log.state(), LogState::ClockFault);
@@ -613,7 +620,7 @@ fn an_entry_that_is_too_long_or_cannot_be_written_is_refused_alone() {
     let error = log.append_blocking(long).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "the entry has 70078 bytes, at most 65535 are allowed"
+        "the entry is 70078 bytes long; the limit is 65535"
     );
     let mut request = request(0);
     request.expires = 1 << 53;
@@ -622,7 +629,7 @@ fn an_entry_that_is_too_long_or_cannot_be_written_is_refused_alone() {
         .unwrap_err();
     assert_eq!(
         error.to_string(),
-        "the event holds a number that canonical JSON cannot carry"
+        "the event contains a number that canonical JSON cannot represent"
     );
     assert!(matches!(
         log.append_blocking(locked()),
@@ -639,7 +646,7 @@ fn a_full_queue_is_said_at_once() {
     let error = log.append_blocking(locked()).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "0 events are waiting for the audit log already"
+        "0 events are already waiting for the audit log"
     );
 }
 
@@ -694,7 +701,7 @@ fn a_copy_that_was_written_although_that_failed_is_known_again_and_one_that_is_g
     assert!(
         error
             .to_string()
-            .ends_with("is missing, though it was kept there"),
+            .ends_with("is missing, although it was stored there earlier"),
         "{error}"
     );
     fs::rename(&aside, &anchored).unwrap();

@@ -44,7 +44,8 @@ fn an_entry_that_no_checkpoint_covers_and_its_tile_are_both_kept() {
     let offset = entries(&place.dir())[120].offset;
     let error = check(&place, Vec::new()).unwrap_err();
     let expected = format!(
-        "entry 120 at byte {offset} of {} is not the one that {} has, and no checkpoint here covers it: the latest was signed over 100 entries",
+        "entry 120 at byte {offset} of {} does not match {}, and no available checkpoint covers \
+         it: the latest covers 100 entries",
         place.path("journal").display(),
         place.path("tile/entries/000.p/150").display()
     );
@@ -101,10 +102,10 @@ fn what_is_left_of_an_end_that_was_cut_off_is_kept() {
     assert!(
         error
             .to_string()
-            .ends_with("is no tile of a log of 100 entries"),
+            .ends_with("is not a valid tile for a log of 100 entries"),
         "{error}"
     );
-    assert!(error.remedy().unwrap().starts_with("keep it"));
+    assert!(error.remedy().unwrap().starts_with("keep the file:"));
 }
 
 /// A log of 400 entries, 300 of them in a closed shard, whose `checkpoint` covers only the first 10.
@@ -223,7 +224,7 @@ fn a_closed_shard_that_nobody_signed_is_refused() {
     fs::write(place.path("checkpoint"), older.note()).unwrap();
     let said = chain(&check(&place, Vec::new()).unwrap_err());
     let expected = format!(
-        "the checkpoint {} is refused: it is not signed by the key of dta/",
+        "the checkpoint {} was rejected: it is not signed by the key of dta/",
         place.path("shards/000000000000/checkpoint").display()
     );
     assert!(said.starts_with(&expected), "{said}");

@@ -69,7 +69,8 @@ fn a_restore_that_no_checkpoint_covers_is_refused() {
     );
     assert_eq!(
         error.to_string(),
-        "entry 1 of the audit log says that the state directory was restored, and no checkpoint covers it"
+        "entry 1 of the audit log records a restore of the state directory, but no checkpoint \
+         covers it"
     );
 }
 

@@ -26,7 +26,8 @@ fn is_named(place: &Place, index: u64, journal: &Path, tile: &str) {
         .offset;
     let error = check(place, &[]).unwrap_err();
     let said = format!(
-        "entry {index} at byte {offset} of {} is not the one that {} was signed over: it has another hash than in {}",
+        "entry {index} at byte {offset} of {} is not the one signed in {}: its hash differs from \
+         the one in {}",
         journal.display(),
         place.path("checkpoint").display(),
         place.path(tile).display()
@@ -73,7 +74,7 @@ fn a_rewritten_entry_of_a_closed_shard_is_named_and_not_the_next_shard() {
     let said = check(&copy, &[]).unwrap_err().to_string();
     let closing = copy.path("shards/000000000000/checkpoint");
     let expected = format!(
-        "entries 0 to 299 are well formed but are not those that {} was signed over: root ",
+        "entries 0 to 299 are well formed but do not match {}: their root is ",
         closing.display()
     );
     assert!(said.starts_with(&expected), "{said}");
@@ -102,7 +103,7 @@ fn an_entry_that_was_dropped_is_named_and_not_the_end_or_the_next_shard() {
         let said = check(&copy, &[]).unwrap_err().to_string();
         let expected = match first {
             0 => format!(
-                "{} ends before entry 299, but {} was signed over 300 entries",
+                "{} ends before entry 299, but {} covers 300 entries",
                 path.display(),
                 copy.path("shards/000000000000/checkpoint").display()
             ),
@@ -123,7 +124,7 @@ fn who_rewrites_the_tile_as_well_has_no_entry_named_for_him() {
     fs::write(place.path("tile/0/000"), forged).unwrap();
     let said = check(&place, &[]).unwrap_err().to_string();
     assert!(
-        said.starts_with("entries 0 to 399 are well formed but are not those that "),
+        said.starts_with("entries 0 to 399 are well formed but do not match "),
         "{said}"
     );
 }
@@ -139,7 +140,7 @@ fn a_tile_is_blamed_where_the_entries_are_the_signed_ones() {
     assert_eq!(
         error.to_string(),
         format!(
-            "the tile {} is not that of the log's entries",
+            "the tile {} does not match the log's entries",
             path.display()
         )
     );

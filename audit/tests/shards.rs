@@ -109,7 +109,7 @@ fn every_checkpoint_is_found_again_with_the_old_shards_and_without_them() {
     fs::remove_dir_all(place.path("tile")).unwrap();
     let said = with_seen(Vec::new()).unwrap_err().to_string();
     assert!(
-        said.ends_with("neither they nor their tiles are here, the log begins with entry 300"),
+        said.ends_with("neither they nor their tiles are available: the log begins with entry 300"),
         "{said}"
     );
     let said = verify(&place.dir(), &place.node.key, VerifyOptions::default());
@@ -123,7 +123,9 @@ fn every_checkpoint_is_found_again_with_the_old_shards_and_without_them() {
     fs::rename(shard(&place, 300), &away).unwrap();
     let said = chain(&with_seen(Vec::new()).unwrap_err());
     assert!(
-        said.contains("it begins with entry 310, but the shard before it ends before entry 300"),
+        said.contains(
+            "it begins with entry 310, but the previous shard ends just before entry 300"
+        ),
         "{said}"
     );
 }
@@ -286,9 +288,15 @@ fn an_entry_too_many_in_a_closed_shard_is_named_there() {
         renumber(&mut entries, 0);
         forge(&path, &entries);
         let said = verify(&place.dir(), &place.node.key, VerifyOptions::default()).unwrap_err();
-        let expected = format!("{} has an entry 300, but ", path.display());
+        let expected = format!(
+            "{} has an extra entry 300: its closing checkpoint ",
+            path.display()
+        );
         assert!(said.to_string().starts_with(&expected), "{said}");
-        assert!(said.to_string().ends_with("it is one too many"), "{said}");
+        assert!(
+            said.to_string().ends_with("covers only 300 entries"),
+            "{said}"
+        );
         let mut signed = audit::SignedEntries::open(&place.dir(), &place.node.key, &[]).unwrap();
         let read = loop {
             match signed.next_entry() {
@@ -334,7 +342,7 @@ fn a_shard_in_a_folder_of_another_name_is_told_at_the_start() {
     let error = place.open().unwrap_err();
     let said = error.to_string();
     assert!(
-        said.ends_with("begins with entry 300, so its folder should be called 000000000300"),
+        said.ends_with("begins with entry 300, so its folder should be named 000000000300"),
         "{said}"
     );
     assert!(error.remedy().unwrap().contains("12 digits"));
@@ -386,7 +394,8 @@ fn a_rotation_whose_checkpoint_is_not_signed_changes_nothing() {
         .unwrap_err();
     assert_eq!(
         chain(&error),
-        "the checkpoint that closes the shard was not made: the audit checkpoint could not be signed: the HSM is away"
+        "cannot create the shard's closing checkpoint: the audit checkpoint could not be signed: \
+         the HSM is away"
     );
     log.append_blocking(locked()).unwrap();
     let slow = |text: &[u8]| {
@@ -398,7 +407,10 @@ fn a_rotation_whose_checkpoint_is_not_signed_changes_nothing() {
         std::thread::sleep(Duration::from_millis(300));
         log.append_blocking(locked()).unwrap();
         let error = rotation.join().unwrap().unwrap_err();
-        assert_eq!(error.to_string(), "it took longer than 1000 ms");
+        assert_eq!(
+            error.to_string(),
+            "closing the shard took longer than 1000 ms"
+        );
     });
     assert!(!log.unsigned_for().is_zero(), "an entry came meanwhile");
     place.rotate(&log);
@@ -417,7 +429,7 @@ fn another_journal_where_the_shard_goes_is_not_overwritten() {
     assert!(
         error
             .to_string()
-            .ends_with("holds another journal than the one that is to be closed"),
+            .ends_with("already holds a different journal from the one being closed"),
         "{error}"
     );
     fs::remove_dir_all(shard(&place, 0)).unwrap();

@@ -72,7 +72,7 @@ fn a_checkpoint_shown_earlier_is_found_again_and_missed_in_a_rewritten_log() {
     assert!(
         error
             .to_string()
-            .starts_with("entries 0 to 4 are well formed but are not those"),
+            .starts_with("entries 0 to 4 are well formed but do not match"),
         "{error}"
     );
 }
@@ -148,7 +148,7 @@ fn entries_moved_with_good_checksums_are_noticed_and_named() {
     let mut swapped = good.clone();
     swapped.swap(3, 6);
     assert!(said(&swapped).starts_with("entry 3 at byte "), "swapped");
-    assert!(said(&swapped).ends_with(": it says index 6"));
+    assert!(said(&swapped).ends_with(": it has index 6"));
 
     let mut dropped = good.clone();
     dropped.remove(4);
@@ -156,7 +156,7 @@ fn entries_moved_with_good_checksums_are_noticed_and_named() {
     renumber(&mut dropped, 0);
     let message = said(&dropped);
     assert!(message.starts_with("entry 4 at byte "), "{message}");
-    assert!(message.contains(" is not the one that "), "{message}");
+    assert!(message.contains(" is not the one signed in "), "{message}");
 
     let mut duplicated = good.clone();
     duplicated.insert(5, good[5].clone());
@@ -166,7 +166,7 @@ fn entries_moved_with_good_checksums_are_noticed_and_named() {
     );
     renumber(&mut duplicated, 0);
     assert!(said(&duplicated).starts_with("entry 6 at byte "));
-    assert!(said(&duplicated).contains(" is not the one that "));
+    assert!(said(&duplicated).contains(" is not the one signed in "));
 
     let mut changed = good.clone();
     changed[2] = String::from_utf8(good[2].clone())
@@ -174,12 +174,15 @@ fn entries_moved_with_good_checksums_are_noticed_and_named() {
         .replace("acme", "evil")
         .into_bytes();
     assert!(said(&changed).starts_with("entry 2 at byte "), "changed");
-    assert!(said(&changed).contains(" is not the one that "), "changed");
+    assert!(
+        said(&changed).contains(" is not the one signed in "),
+        "changed"
+    );
 
     let mut spaced = good.clone();
     spaced[2].push(b' ');
     assert!(
-        said(&spaced).ends_with("something follows the object"),
+        said(&spaced).ends_with("unexpected data after the object"),
         "not canonical"
     );
 
@@ -191,7 +194,7 @@ fn entries_moved_with_good_checksums_are_noticed_and_named() {
     let message = said(&older);
     assert!(message.starts_with("entry 7 at byte "), "{message}");
     assert!(
-        message.contains("its time 2020-01-01T00:00:00.000Z is before that"),
+        message.contains("its time 2020-01-01T00:00:00.000Z is earlier than the previous entry's"),
         "{message}"
     );
 
@@ -330,7 +333,8 @@ fn damage_in_a_synced_entry_is_never_repaired_away() {
     assert_eq!(
         error.to_string(),
         format!(
-            "the audit log was changed or damaged: entry 2 at byte {offset} of {}: the file ends inside it",
+            "the audit log was changed or damaged: entry 2 at byte {offset} of {}: the file ends \
+             in the middle of the record",
             place.path("journal").display()
         )
     );
@@ -355,7 +359,9 @@ fn the_last_signed_entry_is_never_repaired_away() {
     let error = place.open().unwrap_err();
     assert!(error.to_string().contains("entry 3 at byte "), "{error}");
     assert!(
-        error.to_string().ends_with("the file ends inside it"),
+        error
+            .to_string()
+            .ends_with("the file ends in the middle of the record"),
         "{error}"
     );
 }

@@ -162,9 +162,9 @@ fn tiles_that_are_missing_or_changed_are_named_and_made_again_at_the_next_start(
         let mut changed = good.clone();
         changed[good.len() / 2] ^= 4;
         fs::write(&path, changed).unwrap();
-        named(check(&copy), "is not that of the log's entries");
+        named(check(&copy), "does not match the log's entries");
         fs::write(&path, &good[..good.len() - 1]).unwrap();
-        named(check(&copy), "is not that of the log's entries");
+        named(check(&copy), "does not match the log's entries");
         fs::remove_file(&path).unwrap();
         // The tile can be derived, so its absence is not a sign of tampering.
         let report = check(&copy).unwrap();
@@ -197,7 +197,9 @@ fn a_file_of_a_larger_log_is_named() {
         fs::write(&path, "x").unwrap();
         let said = check(&place).unwrap_err().to_string();
         assert!(
-            said.ends_with(&format!("{stray} is no tile of a log of 300 entries")),
+            said.ends_with(&format!(
+                "{stray} is not a valid tile for a log of 300 entries"
+            )),
             "{said}"
         );
         fs::remove_file(&path).unwrap();
@@ -296,7 +298,7 @@ fn every_entry_has_a_proof_and_every_proof_says_what_it_proves() {
             let proof = ConsistencyProof::make(&place.dir(), old, new);
             if old.head().size > new.head().size {
                 let said = proof.unwrap_err().to_string();
-                assert!(said.contains("does not grow into one of"), "{said}");
+                assert!(said.contains("cannot grow into one of"), "{said}");
                 continue;
             }
             let proof = proof.unwrap();
@@ -359,11 +361,11 @@ fn a_proof_of_another_place_or_another_log_is_refused_and_the_reason_said() {
     };
     assert_eq!(
         said(&text.replace("index 4", "index 5")),
-        "it does not show that the entry is number 5 of the 10 that were signed"
+        "it does not prove that the entry is number 5 of the 10 signed entries"
     );
     assert_eq!(
         said(&text.replace("index 4", "index 10")),
-        "it does not show that the entry is number 10 of the 10 that were signed"
+        "it does not prove that the entry is number 10 of the 10 signed entries"
     );
     let error = InclusionProof::parse(&text)
         .unwrap()
@@ -372,14 +374,14 @@ fn a_proof_of_another_place_or_another_log_is_refused_and_the_reason_said() {
     assert!(
         error
             .to_string()
-            .starts_with("its checkpoint is refused: it is of the log"),
+            .starts_with("its checkpoint was rejected: it belongs to the log"),
         "{error}"
     );
     assert_eq!(
         InclusionProof::parse("hello\n\nthere")
             .unwrap_err()
             .to_string(),
-        "it is not a proof: expected its first line"
+        "it is not a proof: expected a valid first line"
     );
 
     let (other, others) = grown(&[9, 10, 12]);
@@ -399,14 +401,15 @@ fn a_proof_of_another_place_or_another_log_is_refused_and_the_reason_said() {
         .unwrap_err();
     assert_eq!(
         error.to_string(),
-        "it does not show that the log of 12 entries begins with the 9 of the earlier checkpoint"
+        "it does not prove that the log of 12 entries begins with the 9 entries of the earlier \
+         checkpoint"
     );
     let error = proof
         .check(checkpoints[1].head(), &place.node.key)
         .unwrap_err();
     assert_eq!(
         error.to_string(),
-        "it begins at 9 entries, the earlier checkpoint has 10"
+        "it starts from 9 entries, but the earlier checkpoint covers 10"
     );
     assert_eq!(checkpoint(&place), checkpoints[1]);
 }

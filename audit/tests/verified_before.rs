@@ -45,7 +45,8 @@ fn a_log_that_was_cut_since_is_shorter() {
         let place = Place::filled(size, 0);
         let said = check(&place, &kept).unwrap_err().to_string();
         let expected = format!(
-            "the log ends after {size} entries, but {} was signed over 400: entry {size} is the first one missing",
+            "the log ends after {size} entries, but {} covers 400: entry {size} is the first one \
+             missing",
             kept.display()
         );
         assert_eq!(said, expected);
@@ -59,7 +60,7 @@ fn a_log_that_was_forked_since_is_another_one() {
         let place = forked(after, size);
         let error = check(&place, &kept).unwrap_err();
         let expected = format!(
-            "entries 0 to 399 are well formed but are not those that {} was signed over: root ",
+            "entries 0 to 399 are well formed but do not match {}: their root is ",
             kept.display()
         );
         assert!(error.to_string().starts_with(&expected), "{error}");
@@ -103,7 +104,7 @@ fn tiles_that_lead_elsewhere_are_done_without() {
     fs::write(&tile, wrong).unwrap();
     let said = check(&place, &kept).unwrap_err().to_string();
     assert!(
-        said.ends_with("tile/0/000 is not that of the log's entries"),
+        said.ends_with("tile/0/000 does not match the log's entries"),
         "{said}"
     );
     fs::remove_file(&tile).unwrap();

@@ -87,16 +87,20 @@ fn a_cut_a_forked_and_an_unproven_log_are_not_cosigned() {
     };
     let said = refused(&first, None, noon(6));
     assert_eq!(said, WitnessError::Smaller { last: 5, new: 3 });
-    assert!(said.remedy().unwrap().contains("they are evidence"));
+    assert!(
+        said.remedy()
+            .unwrap()
+            .contains("keep both checkpoints as evidence")
+    );
     let said = refused(&third, None, noon(6)).to_string();
     assert_eq!(
         said,
-        "there is no proof that the log of 300 entries begins with the 5 that were cosigned"
+        "there is no proof that the log of 300 entries begins with the 5 already cosigned"
     );
     let from_first = ConsistencyProof::make(&place.dir(), &first, &third).unwrap();
     let said = chain(&refused(&third, Some(&from_first), noon(6)));
     assert!(
-        said.contains("it begins at 3 entries, the earlier checkpoint has 5"),
+        said.contains("it starts from 3 entries, but the earlier checkpoint covers 5"),
         "{said}"
     );
     let good = ConsistencyProof::make(&place.dir(), &second, &third).unwrap();
@@ -125,7 +129,7 @@ fn a_cut_a_forked_and_an_unproven_log_are_not_cosigned() {
     let own = ConsistencyProof::make(&fork.dir(), &forked[0], &forked[1]).unwrap();
     let said = chain(&refused(&forked[1], Some(&own), noon(6)));
     assert!(
-        said.contains("it does not show that the log of 300 entries begins with the 5"),
+        said.contains("it does not prove that the log of 300 entries begins with the 5"),
         "{said}"
     );
     let said = refused(&forked[1], Some(&good), noon(6));
@@ -147,7 +151,7 @@ fn a_cosignature_that_was_changed_or_is_anothers_does_not_count() {
     let said = stranger.public().cosigned(&cosigned).unwrap_err();
     assert_eq!(
         said.to_string(),
-        "it has no cosignature of the witness witness.example/one"
+        "it has no cosignature from the witness witness.example/one"
     );
     assert_eq!(
         secret.public().cosigned(&first),

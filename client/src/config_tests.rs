@@ -106,7 +106,7 @@ fn a_value_that_does_not_fit_is_refused_and_named() {
         (
             "node_key",
             "node_key_p256",
-            "`dta alpha: node_key_p256`: not PEM",
+            "`dta alpha: node_key_p256`: expected exactly one PEM",
         ),
         (
             "\"RO\"",
@@ -162,7 +162,7 @@ fn a_signing_key_that_others_can_read_is_refused() {
     assert!(
         error
             .to_string()
-            .ends_with("can be read by others than its owner"),
+            .ends_with("is readable by users other than its owner"),
         "{error}"
     );
     assert_eq!(

@@ -149,7 +149,7 @@ mod tests {
         );
         assert_eq!(
             message(MpinId::new("a\nb")),
-            "a user's name must hold no control characters"
+            "a user's name must not contain control characters"
         );
         for text in [
             "alice",

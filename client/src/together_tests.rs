@@ -82,11 +82,11 @@ fn a_table_with_a_mistake_is_refused_and_the_place_named() {
     for (text, expected) in [
         (
             "[a]\nalpha = \"k1\"",
-            "`together.a.beta`: expected one master key of each D-TA",
+            "`together.a.beta`: expected one master key for each D-TA",
         ),
         (
             "[a]\nalpha = \"k1\"\nbeta = \"k1\"\ngamma = \"k1\"",
-            "`together.a.gamma`: no such D-TA; there are alpha, beta",
+            "`together.a.gamma`: no such D-TA; the configured D-TAs are alpha, beta",
         ),
         (
             "[a]\nalpha = \"k3\"\nbeta = \"k1\"",
@@ -98,7 +98,7 @@ fn a_table_with_a_mistake_is_refused_and_the_place_named() {
         ),
         (
             "[a]\nalpha = \"k2\"\nbeta = \"k1\"",
-            "`together.a.beta`: k1 has suite RO, and another key of the table NU",
+            "`together.a.beta`: k1 has suite RO, but another key in the table has suite NU",
         ),
     ] {
         let error = together(text, &dtas).unwrap_err();

@@ -126,7 +126,7 @@ mod tests {
     fn an_identity_that_is_not_hex_is_refused() {
         let error = Identity::from_hex(&"g".repeat(64)).unwrap_err();
         assert_eq!(error, IdentityError::NotHex);
-        assert!(error.to_string().contains("another character"));
+        assert!(error.to_string().contains("a non-hexadecimal character"));
     }
 
     #[test]

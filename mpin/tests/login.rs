@@ -145,7 +145,7 @@ fn a_login_without_a_day_is_refused_where_permits_are_required<C: Curve>() {
     assert!(matches!(error, LoginError::PermitRequired));
     assert_eq!(
         error.to_string(),
-        "a time permit is required, and the login names no day"
+        "a time permit is required, but the login names no day"
     );
     assert_eq!(
         error.remedy(),
@@ -165,7 +165,7 @@ fn a_login_that_names_another_day_is_refused<C: Curve>() {
     assert_eq!(
         error.to_string(),
         format!(
-            "the login names day {}, today is day {}",
+            "the login is for day {}, but today is day {}",
             today().number(),
             tomorrow.number()
         )

@@ -110,7 +110,7 @@ fn a_one_pass_login_outside_its_time_is_refused<C: Curve>() {
     assert!(matches!(error, LoginError::TooEarly { by: 2 }));
     assert_eq!(
         error.remedy(),
-        Some("set the device's clock and log in again")
+        Some("correct the device's clock and log in again")
     );
 }
 
@@ -125,7 +125,7 @@ fn a_one_pass_login_is_accepted_once<C: Curve>() {
     assert_eq!(decide(&login, NOW).unwrap(), Login::Accepted);
     let error = decide(&login, NOW + 59).unwrap_err();
     assert!(matches!(error, LoginError::Replayed));
-    assert_eq!(error.to_string(), "the login was used before");
+    assert_eq!(error.to_string(), "the login has already been used");
     let next = device.one_pass(NOW as u32, b"pay").unwrap();
     assert_eq!(decide(&next, NOW).unwrap(), Login::Accepted);
 }
@@ -162,7 +162,7 @@ fn a_full_replay_cache_refuses_and_empties_with_time<C: Curve>() {
     assert!(matches!(error, LoginError::CacheFull));
     assert_eq!(
         error.to_string(),
-        "too many logins at once, none can be remembered"
+        "too many logins at once: the replay cache is full"
     );
     assert_eq!(decide(NOW + 61).unwrap(), Login::Accepted);
     assert_eq!(cache.len(), 1);

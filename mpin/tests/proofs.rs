@@ -52,7 +52,7 @@ fn assert_refused(result: Result<(), ProofError>) {
     assert!(matches!(error, ProofError::Refused));
     assert_eq!(
         error.to_string(),
-        "the proof does not hold for this commitment, context and shares"
+        "the proof is not valid for this commitment, context and shares"
     );
     assert!(error.remedy().unwrap().contains("pinned commitment"));
 }

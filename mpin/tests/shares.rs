@@ -63,7 +63,7 @@ fn a_server_share_belongs_to_its_own_commitment_only<C: Curve>() {
     let error = other.server_share().verify(&mine.commitment()).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "the share does not belong to the pinned commitment"
+        "the share does not match the pinned commitment"
     );
     assert!(error.remedy().unwrap().contains("rotated"));
 }

@@ -251,7 +251,7 @@ mod tests {
     fn private_halves_other_curves_and_other_files_are_refused_and_named() {
         let message = |bytes: &[u8]| import_public_key(bytes).unwrap_err().to_string();
         let private = SigningKey::generate(Algorithm::Ed25519).unwrap();
-        let only_public = "it holds a private key; only the public half belongs here";
+        let only_public = "it contains a private key, but only the public key is needed here";
         assert_eq!(message(private.to_pem().unwrap().as_bytes()), only_public);
         let jwk = r#"{"kty":"OKP","crv":"Ed25519","x":"11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo","d":"AA"}"#;
         assert_eq!(message(jwk.as_bytes()), only_public);
@@ -265,10 +265,10 @@ mod tests {
         );
         assert_eq!(
             message(br#"{"keys":[{"kty":"OKP"}]}"#),
-            "the JWK is a set of keys; give one key of it"
+            "the JWK is a key set; pass a single key from it"
         );
         let neither = "it is neither PEM nor a JWK, nor 32 or 65 raw bytes or their hex digits";
-        assert_eq!(message(b"ssh-ed25519 AAAA"), "its text was changed or cut");
+        assert_eq!(message(b"ssh-ed25519 AAAA"), "it was altered or truncated");
         assert_eq!(message(&[0xff; 40]), neither);
         assert_eq!(
             message(&[b'a'; 9000]),

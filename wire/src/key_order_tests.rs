@@ -78,9 +78,7 @@ fn whatever_is_written_otherwise_is_refused_and_its_line_named() {
     let key = pair();
     let text = order(key.verifying_key()).to_text();
     let message = |text: &str| KeyOrder::parse(text.as_bytes()).unwrap_err().to_string();
-    let line = |name: &str| {
-        format!("the line {name:?} of the key order is missing, or holds something else")
-    };
+    let line = |name: &str| format!("the key order's {name:?} line is missing or invalid");
     let other = pair().verifying_key().keyid();
     let keyid = key.verifying_key().keyid();
     for (from, to, name) in [
@@ -97,7 +95,7 @@ fn whatever_is_written_otherwise_is_refused_and_its_line_named() {
     ] {
         assert_eq!(message(&text.replacen(from, to, 1)), line(name), "{to}");
     }
-    let form = "the key order is written in another way than it must be, or goes on after its end";
+    let form = "the key order is not in canonical form, or has extra text at the end";
     for (from, to) in [
         ("enrol,permit", "permit,enrol"),
         ("enrol,permit", "enrol,enrol,permit"),
@@ -110,10 +108,10 @@ fn whatever_is_written_otherwise_is_refused_and_its_line_named() {
     }
     assert_eq!(message(&format!("{text}more\n")), form);
     assert_eq!(message(text.trim_end()), form);
-    let header = "it is no key order: the first line is not \"dta key order v1\"";
+    let header = "it is not a key order: the first line is not \"dta key order v1\"";
     assert_eq!(message(&text.replace("v1", "v2")), header);
     assert_eq!(message(""), header);
-    let life = "the key order is not for between 1 second and 7 days";
+    let life = "the key order's lifetime is not between 1 second and 7 days";
     for expires in [NOW, NOW - 1, NOW + LIFE_SECONDS + 1] {
         let text = text.replace("expires 1795204080", &format!("expires {expires}"));
         assert_eq!(message(&text), life);

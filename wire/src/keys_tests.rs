@@ -80,25 +80,25 @@ fn bad_public_keys_are_refused_and_the_reason_said() {
     let cases: Vec<(Result<VerifyingKey, KeyError>, &str)> = vec![
         (
             VerifyingKey::from_pem("nonsense"),
-            "not PEM of one `PUBLIC KEY` block",
+            "expected exactly one PEM `PUBLIC KEY` block",
         ),
         (
             VerifyingKey::from_pem(RFC_PRIVATE),
-            "not PEM of one `PUBLIC KEY` block",
+            "expected exactly one PEM `PUBLIC KEY` block",
         ),
         (
             VerifyingKey::from_pem(&format!("{RFC_PUBLIC}{RFC_PUBLIC}")),
-            "not PEM of one",
+            "expected exactly one PEM",
         ),
         (
             VerifyingKey::from_spki_der(&[0; 44]),
             "not a SubjectPublicKeyInfo",
         ),
-        (VerifyingKey::from_raw(&[4; 65]), "not a point of the curve"),
-        (VerifyingKey::from_raw(&[2; 65]), "not a point of the curve"),
+        (VerifyingKey::from_raw(&[4; 65]), "not a point on the curve"),
+        (VerifyingKey::from_raw(&[2; 65]), "not a point on the curve"),
         (
             VerifyingKey::from_raw(&[1; 33]),
-            "expected 32 bytes (Ed25519) or 65 (P-256), got 33",
+            "expected a raw public key of 32 bytes (Ed25519) or 65 (P-256), got 33",
         ),
         (VerifyingKey::from_raw(&[0; 32]), "small order"),
         (VerifyingKey::from_raw(&small), "small order"),
@@ -127,7 +127,10 @@ fn the_listed_points_accept_what_nobody_signed_which_is_why_they_are_refused() {
 #[test]
 fn private_keys_of_other_kinds_are_refused() {
     let error = SigningKey::from_pem(RFC_PUBLIC).unwrap_err();
-    assert_eq!(error.to_string(), "not PEM of one `PRIVATE KEY` block");
+    assert_eq!(
+        error.to_string(),
+        "expected exactly one PEM `PRIVATE KEY` block"
+    );
     let rsa = "-----BEGIN PRIVATE KEY-----\nMAA=\n-----END PRIVATE KEY-----";
     let error = SigningKey::from_pem(rsa).unwrap_err();
     assert_eq!(

@@ -56,7 +56,7 @@ fn a_recipient_of_small_order_is_not_sealed_to() {
     }
     assert_eq!(
         Problem::from(CannotSeal).detail(),
-        "field `recipient`: nothing can be sealed to this key, a point of small order"
+        "field `recipient`: cannot seal to this key because it is a point of small order"
     );
 }
 

@@ -87,7 +87,7 @@ async fn a_stream_that_is_cut_short_again_and_again_is_given_up_and_said_to_be_c
     assert_eq!(chunks, 1);
     assert_eq!(
         error.to_string(),
-        "its reply was cut short: it ends before chunk 1 of 2, counted from 0"
+        "its reply was cut short before chunk 1 of 2 (counting from 0)"
     );
 }
 
@@ -96,10 +96,7 @@ async fn a_chunk_that_is_called_the_last_or_stands_elsewhere_is_refused() {
     for trick in [Trick::EarlyLast, Trick::Swapped] {
         let (chunks, error) = under(trick).await;
         assert_eq!(chunks, 0, "{trick:?}");
-        assert_eq!(
-            error.to_string(),
-            "its permits are not those that were asked for"
-        );
+        assert_eq!(error.to_string(), "its permits do not match the request");
     }
 }
 
@@ -108,8 +105,8 @@ async fn a_stream_that_breaks_with_a_reason_passes_it_on_without_believing_it() 
     let (_, error) = under(Trick::Broken).await;
     assert_eq!(
         error.to_string(),
-        "its reply was cut short before chunk 0; it says, without proof of being the D-TA, \
-         suspended: acme is suspended"
+        "its reply was cut short before chunk 0, with this unauthenticated reason: suspended: \
+         acme is suspended"
     );
 }
 

@@ -60,7 +60,8 @@ async fn a_log_that_was_cut_is_noticed_by_the_same_client_and_by_the_next() {
         let error = log_error(ask(&client).await);
         assert_eq!(
             error.to_string(),
-            "its audit log has 39 entries, but had 40 before: it was cut, or an old state was put back"
+            "its audit log has 39 entries, but had 40 before: the log was truncated, or an old \
+             state was restored"
         );
         assert!(error.remedy().contains("tell the operators"), "{error:?}");
     }
@@ -88,7 +89,7 @@ async fn another_log_of_the_same_size_is_noticed() {
     let error = log_error(ask(&client).await);
     assert_eq!(
         error.to_string(),
-        "its audit log of 40 entries has another root than before: it was changed"
+        "its audit log still has 40 entries, but a different root: the log was altered"
     );
 }
 
@@ -101,7 +102,7 @@ async fn a_checkpoint_that_no_pinned_node_key_has_signed_is_refused() {
     let error = log_error(ask(&client).await);
     assert_eq!(
         error.to_string(),
-        "the audit checkpoint in its reply cannot be believed"
+        "the audit checkpoint in its reply failed verification"
     );
     assert!(error.remedy().contains("more_node_keys"));
     assert!(!customer.seen(&alpha).exists());
@@ -123,7 +124,7 @@ async fn a_checkpoint_that_cannot_be_kept_or_read_stops_the_client() {
     assert!(
         error
             .to_string()
-            .contains("holds no checkpoint of this D-TA")
+            .contains("does not contain a checkpoint of this D-TA")
     );
 }
 

@@ -177,7 +177,7 @@ async fn a_commitment_without_knowledge_of_its_secret_is_refused() {
         let error = dta_error(client.authorities(Source::All).await);
         assert_eq!(
             error.to_string(),
-            "it does not prove to know the secret behind its commitment of master key k1"
+            "it failed to prove that it knows the secret behind the commitment of master key k1"
         );
     }
 }
@@ -193,7 +193,7 @@ async fn an_unsigned_reply_is_a_failure() {
             ..
         }
     ));
-    assert_eq!(error.to_string(), "its reply cannot be believed");
+    assert_eq!(error.to_string(), "its reply cannot be trusted");
 }
 
 #[tokio::test]
@@ -326,7 +326,8 @@ async fn an_authority_that_was_unlocked_anew_is_believed_and_an_older_key_is_not
         let error = dta_error(client.client_share(&ALICE, None, Source::All).await);
         assert!(matches!(error, DtaError::ResponseKey(_)), "{error:?}");
         assert!(
-            error.to_string().contains("older than one seen before"),
+            error.to_string().contains("but a newer one, created at ")
+                && error.to_string().contains("was seen before"),
             "{error}"
         );
         let remedy = error.remedy().unwrap();
@@ -364,7 +365,7 @@ async fn a_kept_response_key_counts_only_under_a_pinned_node_key_and_a_damaged_o
     assert!(
         error
             .to_string()
-            .contains("holds no certificate of a response key"),
+            .contains("does not contain a response key certificate"),
         "{error}"
     );
     assert!(error.remedy().unwrap().contains("move"), "{error:?}");
@@ -376,7 +377,7 @@ async fn a_share_that_does_not_belong_to_the_pinned_commitment_is_refused() {
         let error = client_share_under(trick).await;
         assert_eq!(
             error.to_string(),
-            "the share does not belong to the pinned commitment of master key k1"
+            "the share does not match the pinned commitment of master key k1"
         );
         assert!(error.remedy().unwrap().contains("rotated"));
     }
@@ -395,7 +396,7 @@ async fn a_share_without_its_proof_is_refused() {
     let error = client_share_under(Trick::NoProof).await;
     assert_eq!(
         error.to_string(),
-        "the share comes without the proof that was asked for"
+        "the share arrived without the requested proof"
     );
 }
 
@@ -405,7 +406,7 @@ async fn an_unpinned_commitment_or_key_version_is_refused() {
     assert_eq!(
         error.to_string(),
         format!(
-            "master key k1: it names commitment {}, not the pinned one",
+            "master key k1: the reply has commitment {}, which is not the pinned one",
             "09".repeat(48)
         )
     );
@@ -418,7 +419,7 @@ async fn a_share_that_is_no_point_is_refused() {
     let error = client_share_under(Trick::NoPoint).await;
     assert_eq!(
         error.to_string(),
-        "the share is not a point of the right group"
+        "the share is not a point in the expected group"
     );
 }
 
@@ -431,17 +432,17 @@ async fn permits_that_were_not_asked_for_are_refused() {
         let client = customer.client(&[&alpha]);
         let permits = client.time_permits(&[ALICE], two_days(), None, Source::All);
         let error = dta_error(permits.await);
-        assert_eq!(
-            error.to_string(),
-            "its permits are not those that were asked for"
-        );
+        assert_eq!(error.to_string(), "its permits do not match the request");
     }
 }
 
 #[tokio::test]
 async fn a_reply_of_another_form_is_refused() {
     let error = client_share_under(Trick::OtherForm).await;
-    assert_eq!(error.to_string(), "its reply has not the documented form");
+    assert_eq!(
+        error.to_string(),
+        "its reply does not have the documented form"
+    );
 }
 
 #[tokio::test]

@@ -105,8 +105,8 @@ async fn an_unknown_dta_is_refused_and_the_known_ones_listed() {
         .server_share(None, Source::One("gamma"))
         .await
         .unwrap_err();
-    assert_eq!(error.to_string(), "no D-TA \"gamma\" is configured");
-    assert_eq!(error.remedy().unwrap(), "configured are: alpha");
+    assert_eq!(error.to_string(), "no D-TA named \"gamma\" is configured");
+    assert_eq!(error.remedy().unwrap(), "the configured D-TAs are: alpha");
 }
 
 fn scalar(number: u8) -> MasterSecret {

@@ -22,15 +22,15 @@ fn a_bad_list_is_refused_by_line() {
     for (text, mistake) in [
         ("", "must name the columns"),
         ("ann,ann@example.com\n", "must name the columns"),
-        ("name\n", "names nobody"),
+        ("name\n", "contains no users"),
         (
             "name,email\nann,a@b\nAnn,c@d\n",
-            "line 3: Ann stands in line 2",
+            "line 3: Ann also appears on line 2",
         ),
-        ("name,email\nann,\"a@b\nBcc: c@d\"\n", "no mail address"),
-        ("name,groups\nann,a,b\n", "line 2: it has more cells"),
+        ("name,email\nann,\"a@b\nBcc: c@d\"\n", "not a mail address"),
+        ("name,groups\nann,a,b\n", "line 2: this line has more cells"),
         ("name,note\nann,\"open\nbob,\n", "not closed"),
-        ("name\nan\x1bn\n", "is no name"),
+        ("name\nan\x1bn\n", "is not a valid name"),
     ] {
         let said = parse(text).unwrap_err().concat();
         assert!(said.contains(mistake), "{text}: {said}");

@@ -85,7 +85,7 @@ fn a_request_that_goes_on_counts_what_is_left_and_never_begins_behind_the_end() 
         TimePermitRequest::parse(&asked.to_json())
             .unwrap_err()
             .to_string(),
-        "field `first_chunk`: there are 2 chunks, from 0 on, so there is no 2"
+        "field `first_chunk`: there are 2 chunks, numbered from 0, so chunk 2 does not exist"
     );
     for bad in ["-1", "1.5", "4294967296", "\"1\"", "null"] {
         asked.first_chunk = 1;
@@ -94,7 +94,7 @@ fn a_request_that_goes_on_counts_what_is_left_and_never_begins_behind_the_end() 
         let error = TimePermitRequest::parse(body.as_bytes()).unwrap_err();
         let message = error.to_string();
         assert!(
-            message.contains("`first_chunk`: expected an integer from 0 on"),
+            message.contains("`first_chunk`: expected a non-negative integer"),
             "{message}"
         );
     }

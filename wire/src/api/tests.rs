@@ -55,7 +55,7 @@ fn a_malformed_client_share_request_is_refused_and_the_field_named() {
         ),
         (
             format!(r#"{{"identity":"{}"}}"#, IDENTITY.replace("99", "9g")),
-            "but position 19 holds none",
+            "but the character at position 19 is not a hex digit",
         ),
         (
             format!("{{{good},{good}}}"),
@@ -153,7 +153,7 @@ fn a_malformed_time_permit_request_is_refused_and_the_field_named() {
         ),
         (
             body(&format!(r#"["{IDENTITY}","{IDENTITY}"]"#), day, "1"),
-            "field `identities[1]`: was listed before",
+            "field `identities[1]`: is a duplicate",
         ),
         (
             body(&one, r#""2026-02-29""#, "1"),
@@ -162,7 +162,7 @@ fn a_malformed_time_permit_request_is_refused_and_the_field_named() {
         (body(&one, r#""2026-2-9""#, "1"), "field `from`"),
         (
             body(&one, r#""1969-12-31""#, "1"),
-            "from 1970-01-01 on, got \"1969-12-31\"",
+            "1970-01-01 or later, got \"1969-12-31\"",
         ),
         (
             body(&one, "20777", "1"),
@@ -177,7 +177,7 @@ fn a_malformed_time_permit_request_is_refused_and_the_field_named() {
         (body(&one, day, "-1"), "field `days`"),
         (
             body(&one, r#""9999-12-31""#, "2"),
-            "field `days`: reaches beyond the year 9999",
+            "field `days`: extends past the year 9999",
         ),
     ];
     for (text, expected) in cases {

@@ -157,12 +157,12 @@ fn a_body_that_asks_for_something_else_than_the_ticket_is_refused_and_the_part_n
     for identities in [&[other][..], &[subject, other], &[]] {
         assert_eq!(
             refusal(share, identities, Some(&device)),
-            denied("the ticket is for its own identity, and for no other")
+            denied("the ticket is valid only for the identity that it names")
         );
     }
     assert_eq!(
         refusal(share, &[subject], Some(&RecipientHex::from_bytes([8; 32]))),
-        denied("the ticket is for another key than `recipient`")
+        denied("the ticket is for a key other than `recipient`")
     );
     assert_eq!(refusal(share, &[subject], None).0, "recipient-required");
 
