@@ -82,7 +82,9 @@ fn setup_and_the_steps_that_it_names_lead_to_a_share() {
         fs::read_to_string(root.join("ceremony/authority.vkey")).unwrap()
     );
     crate::common::process::wait_for("the doctor", || {
-        typed(root, "doctor --root .").stdout.contains("it issues")
+        typed(root, "doctor --root .")
+            .stdout
+            .contains("it is issuing")
     });
 }
 
@@ -109,7 +111,7 @@ fn setup_finishes_what_was_interrupted_and_overwrites_nothing() {
     assert!(
         setup(root, 8444)
             .failed(6)
-            .contains("authority.toml exists and says something else")
+            .contains("authority.toml already exists with different content")
     );
     assert_eq!(pin(), first);
     assert_eq!(
@@ -137,12 +139,12 @@ fn the_doctor_names_each_mistake_with_what_to_do() {
         (
             "sed -i s/1:8443/1:9443/ proxy.toml",
             "socket unit",
-            "`listen` says 127.0.0.1:9443",
+            "`listen` is 127.0.0.1:9443",
         ),
         (
             "sed -i s/localhost/dta.example/ *.toml",
             "certificate",
-            "is not for the name dta.example",
+            "is not valid for the name dta.example",
         ),
         ("chmod 644 tls.key", "certificate", "chmod 600"),
         ("echo 12345678 >pin", "hsm", "PIN"),

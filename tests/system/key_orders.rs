@@ -51,7 +51,10 @@ fn a_customers_key_signs_for_a_further_one_which_has_the_roles_of_the_order() {
     // An operator alone cannot add a key.
     let said = dta.operator(&["customer", "key", "add", "acme", "--key", &public]);
     let said = said.failed(4);
-    assert!(said.contains("an operator alone adds none"), "{said}");
+    assert!(
+        said.contains("an operator cannot add a key alone"),
+        "{said}"
+    );
     assert!(
         said.contains("try: have the customer run `dta request sign-key`"),
         "{said}"
@@ -107,16 +110,16 @@ fn an_order_that_the_customer_did_not_give_is_refused_and_the_reason_said() {
         assert!(said.contains("try: "), "{said}");
     };
 
-    refused(&permit().to_text(), "nobody has signed the order");
-    refused(&signed(permit(), &stranger.key), "is no key of acme");
-    refused(&signed(permit(), &new), "is no key of acme");
+    refused(&permit().to_text(), "the order is not signed");
+    refused(&signed(permit(), &stranger.key), "is not a key of acme");
+    refused(&signed(permit(), &new), "is not a key of acme");
     let good = signed(permit(), &customer.key);
     let altered = good.replace("roles permit", "roles enrol,permit");
-    refused(&altered, "it was changed after it was signed");
+    refused(&altered, "the order was changed after it was signed");
     let lift = order(&dta, &new, &[Role::Permit, Role::Lift]);
     refused(
         &signed(lift, &customer.key),
-        "the order is for the role lift, which",
+        "the order grants the role lift, which",
     );
     let expired = KeyOrder {
         created: now() - 7_200,
@@ -129,14 +132,14 @@ fn an_order_that_the_customer_did_not_give_is_refused_and_the_reason_said() {
         expires: now() + 10_800,
         ..permit()
     };
-    refused(&signed(early, &customer.key), "was made in the future");
+    refused(&signed(early, &customer.key), "is dated in the future");
     let elsewhere = KeyOrder {
         authority: AuthorityIdHex::from_bytes([7; 32]),
         ..permit()
     };
     refused(
         &signed(elsewhere, &customer.key),
-        "the order is for the D-TA 0707",
+        "the order is for D-TA 0707",
     );
     let other = KeyOrder {
         customer: "beta".to_owned(),
@@ -144,9 +147,9 @@ fn an_order_that_the_customer_did_not_give_is_refused_and_the_reason_said() {
     };
     refused(
         &signed(other, &customer.key),
-        "the order is for the customer beta, and not for acme",
+        "the order is for customer beta, not acme",
     );
-    refused("dta key order v2\n", "it is no key order");
+    refused("dta key order v2\n", "it is not a key order");
 
     // The ticket role grants no more than the roles for shares and permits.
     let ticket = order(&dta, &new_key(), &[Role::Ticket]);
@@ -156,13 +159,13 @@ fn an_order_that_the_customer_did_not_give_is_refused_and_the_reason_said() {
     let enrol = order(&dta, &new_key(), &[Role::Enrol]);
     refused(
         &signed(enrol, &new),
-        "the order is for the role enrol, which",
+        "the order grants the role enrol, which",
     );
     let next = order(&dta, &new_key(), &[Role::Permit]);
     let keyid = new.verifying_key().keyid();
     dta.operator(&["customer", "key", "revoke", "acme", &keyid])
         .ok();
-    refused(&signed(next, &new), "which signs the order, was revoked");
+    refused(&signed(next, &new), ", which was revoked");
 }
 
 #[test]
@@ -221,23 +224,23 @@ fn two_approvers_of_the_plan_give_a_key_its_roles_and_one_of_them_does_not() {
     let (plan, transcript) = ("plan.toml", "out/transcript.json");
     refused(
         add(&[&xena], plan, transcript),
-        "needs 2 approvals of exactly this file and has 1 (xena)",
+        "needs 2 approvals of this exact file but has 1 (xena)",
     );
     refused(
         add(&[&xena, &xena], plan, transcript),
-        "xena has approved already; two approvals of one person count once",
+        "xena has already approved; each approver counts only once",
     );
     // The founding's approvals cover the plan, not this order.
     refused(
         add(&[&xena, &dta.arg(&approvals[1])], plan, transcript),
-        "yves approved another plan",
+        "yves approved a different plan",
     );
     // A plan with other approvers is not the one that was carried out. Neither is another D-TA's transcript.
     let text = std::fs::read_to_string(dta.path(plan)).unwrap();
     std::fs::write(dta.path("other.toml"), format!("{text}\n# another\n")).unwrap();
     refused(
         add(&[&xena, &yves], "other.toml", transcript),
-        "and the transcript names",
+        "but the transcript names",
     );
     let text = std::fs::read_to_string(dta.path(transcript)).unwrap();
     std::fs::write(
@@ -247,7 +250,7 @@ fn two_approvers_of_the_plan_give_a_key_its_roles_and_one_of_them_does_not() {
     .unwrap();
     refused(
         add(&[&xena, &yves], plan, "other.json"),
-        "the audit log names",
+        "but the latest one in the audit log is",
     );
     let mut unsigned: serde_json::Value = serde_json::from_str(&text).unwrap();
     unsigned["signature"] = "00".repeat(64).into();
@@ -264,7 +267,7 @@ fn two_approvers_of_the_plan_give_a_key_its_roles_and_one_of_them_does_not() {
     let elsewhere = approve("yves", "changed.key-order", "elsewhere");
     refused(
         add(&[&xena, &elsewhere], plan, transcript),
-        "yves approved another plan",
+        "yves approved a different plan",
     );
 
     let shown = add(&[&xena, &yves], plan, transcript).ok();
@@ -308,6 +311,6 @@ fn a_d_ta_without_approvers_says_that_only_the_customer_can_sign() {
     let reply: serde_json::Value = serde_json::from_slice(&line).unwrap();
     assert_eq!(
         reply["problem"]["detail"],
-        "the plan of this D-TA names no approvers"
+        "this D-TA's plan names no approvers"
     );
 }

@@ -84,11 +84,11 @@ fn a_policy_is_shown_as_the_file_that_sets_it_and_is_logged_and_there_after_a_re
     );
     let said = complaint("permit_window_days = 32", 2);
     assert!(
-        said.contains("a permit window has 1 to 31 days, not 32"),
+        said.contains("a permit window must be 1 to 31 days, not 32"),
         "{said}"
     );
     let said = complaint("suites = [\"MILAGRO\"]", 4);
-    assert!(said.contains("not among those"), "{said}");
+    assert!(said.contains("manifest does not allow suite"), "{said}");
 
     let kept = policy(&dta);
     dta.authority.as_mut().unwrap().kill();

@@ -25,7 +25,7 @@ fn milagro_is_given_with_a_warning_and_a_revocation_says_what_it_cannot_keep_out
     };
     let refused = rotate(&[]).failed(4);
     assert!(
-        refused.contains("its revocation is not enforceable"),
+        refused.contains("revocation cannot be enforced"),
         "{refused}"
     );
     assert!(refused.contains("--accept-milagro-risk"), "{refused}");

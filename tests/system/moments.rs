@@ -186,7 +186,7 @@ fn a_change_whose_entry_a_slow_disk_takes_late_is_logged_once_and_served() {
     disk("h");
     let said = dta.operator(&["customer", "suspend", "acme"]);
     assert_eq!(said.code, 7, "{said:?}");
-    assert!(said.stderr.contains("the change is made"), "{said:?}");
+    assert!(said.stderr.contains("the change was made"), "{said:?}");
     disk("-");
     dta.operator(&["customer", "suspend", "other"]).ok();
     let shown = dta.operator(&["customer", "show", "acme"]).ok();
@@ -258,7 +258,7 @@ fn a_tool_whose_output_fills_the_disk_says_so() {
     let output = command.args(words).stdout(full.unwrap()).output().unwrap();
     assert_eq!(output.status.code(), Some(1), "{output:?}");
     let said = String::from_utf8_lossy(&output.stderr);
-    let expected = "error: standard output cannot be written: No space left on device";
+    let expected = "error: cannot write to standard output: No space left on device";
     assert!(said.starts_with(expected), "{said}");
 }
 

@@ -15,7 +15,7 @@ fn names_the_flag(dta: &Dta, words: &[&str], flag: &str) {
     assert_eq!(code, 2, "{words:?}: {stdout}");
     // The terminal may wrap lines anywhere.
     let flat = stdout.split_whitespace().collect::<Vec<_>>().join(" ");
-    for said in ["--non-interactive forbids", flag] {
+    for said in ["--non-interactive turns prompts off", flag] {
         assert!(flat.contains(said), "{words:?}: {stdout}");
     }
 }
@@ -246,8 +246,9 @@ fn with_non_interactive_nothing_is_asked_and_the_missing_flag_is_named() {
         };
         let Ran { code, stdout, .. } = quiet(&words);
         assert_eq!(code, 2, "{words:?}: {stdout}");
+        let flat = stdout.split_whitespace().collect::<Vec<_>>().join(" ");
         assert!(
-            stdout.contains("--non-interactive forbids"),
+            flat.contains("--non-interactive turns prompts off"),
             "{words:?}: {stdout}"
         );
         assert!(

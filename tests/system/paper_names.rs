@@ -11,10 +11,10 @@ fn assert_refused_at_once(dta: &Dta, words: &[&str], file: &str) {
     let words = [words, &["--socket", &socket]].concat();
     let shown = dta.on_terminal("vt100", &words).end();
     assert_eq!(shown.code, 6, "{}", shown.stdout);
-    let wanted = format!("{file} exists already");
+    let wanted = format!("{file} already exists");
     let said = shown.stdout.split_whitespace().collect::<Vec<_>>();
     assert!(said.join(" ").contains(&wanted), "{}", shown.stdout);
-    for prompt in ["Key file", "Passphrase", "Go on?"] {
+    for prompt in ["Key file", "Passphrase", "Continue?"] {
         assert!(!shown.stdout.contains(prompt), "{}", shown.stdout);
     }
 }
@@ -95,7 +95,7 @@ fn papers_of_hsms_and_of_holders_lie_in_one_directory_and_what_is_there_is_refus
     let again = |directory: &str| dta.operator(&[&papers[..], &[&dta.arg(directory)]].concat());
     let said = again("papers").failed(6);
     assert!(
-        said.contains("papers/transcript-4.json exists already"),
+        said.contains("papers/transcript-4.json already exists"),
         "{said}"
     );
     assert!(!dta.path("papers/manifest-4.json").exists());

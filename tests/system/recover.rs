@@ -223,11 +223,11 @@ fn a_d_ta_that_lost_its_hsm_issues_the_same_shares_from_another_token() {
     assert!(said.contains("or --without-pins"), "{said}");
     let said = red.recover(&wrong, &["--without-pins"]).failed(4);
     assert!(
-        said.contains("the key of red-holder-1 belongs to no holder of this domain set"),
+        said.contains("the key of red-holder-1 does not belong to any holder of this domain set"),
         "{said}"
     );
     assert!(
-        said.contains("1 of the 2 domain shares needed are there"),
+        said.contains("only 1 of the 2 domain shares needed were entered"),
         "{said}"
     );
     assert!(!red.dta.path("state").exists() && !red.dta.path("recovery").exists());

@@ -69,14 +69,14 @@ impl Red {
     fn come_up_to_the_second(&self, terminal: &mut Pty) {
         for (holder, index) in [("fred", 1), ("hans", 3)] {
             let share = self.share("domain", index);
-            terminal.answer("Share file, or paper (Enter: nobody else comes): ", &share);
+            terminal.answer("Share file, or paper (Enter: no more holders): ", &share);
             terminal.answer("Key file: ", &format!("{holder}.holder"));
             terminal.answer("Passphrase for", PASSPHRASE);
-            terminal.answer("Press Enter when you have left the keyboard.", "");
+            terminal.answer("Press Enter, then leave the keyboard.", "");
         }
         sit_down(terminal, &self.dta, 1);
-        terminal.answer("Press Enter when you have left the keyboard.", "");
-        terminal.expect("It is the turn of");
+        terminal.answer("Press Enter, then leave the keyboard.", "");
+        terminal.expect("'s turn.");
     }
 }
 
@@ -152,8 +152,8 @@ fn a_recovery_that_stops_says_what_is_left_and_where_and_a_second_try_by_the_com
         "removed: key dta-seal-",
         "removed: key dta-node-",
         &token,
-        "Nothing has changed, and nothing of it is in the way. When what is said below is mended, go on with the same command, from the beginning:",
-        "error: broken off at the keyboard",
+        "Nothing has changed, and nothing was left behind. Fix the error below, then start again with the same command:",
+        "error: interrupted at the keyboard",
     ] {
         assert!(flat(&stdout).contains(wanted), "{wanted}: {stdout}");
     }
@@ -175,7 +175,7 @@ fn a_recovery_that_stops_says_what_is_left_and_where_and_a_second_try_by_the_com
     for key in ["left: key dta-seal-", "left: key dta-node-"] {
         assert!(said.contains(key), "{stdout}");
     }
-    let wanted = "it opens nothing and is in nobody's way, remove it with the vendor's tool";
+    let wanted = "it opens nothing and blocks nothing, so remove it with the vendor's tool";
     assert!(said.contains(wanted) && said.contains(&token), "{stdout}");
     golden(
         "recover-stopped.txt",
@@ -191,8 +191,8 @@ fn a_recovery_that_stops_says_what_is_left_and_where_and_a_second_try_by_the_com
     assert_eq!(code, 6, "{stdout}");
     let said = flat(&stdout);
     for wanted in [
-        "What a ceremony has left that was killed half way opens nothing and can be removed by hand",
-        "-2-1-1.share exists already",
+        "Files left by a killed ceremony open nothing, and you can remove them by hand",
+        "-2-1-1.share already exists",
     ] {
         assert!(said.contains(wanted), "{wanted}: {stdout}");
     }

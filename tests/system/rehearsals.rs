@@ -38,13 +38,13 @@ fn a_rehearsal_that_a_signal_ends_leaves_nothing_behind_and_says_so() {
     let dta = planned("signalled");
     let temporary = tempfile::tempdir().unwrap();
     // While the token is created, in the dry pass, and between two holders.
-    for moment in [".", "[ 5/21]", "turn of signalled-holder-2"] {
+    for moment in [".", "[ 5/21]", "signalled-holder-2's turn"] {
         let mut rehearsal = Rehearsal::begin(&dta, temporary.path());
         rehearsal.wait_for(moment);
         rehearsal.signal(Signal::TERM);
         let said = rehearsal.end().failed(1);
-        assert!(said.contains("error: ended by a signal"), "{said}");
-        assert!(said.contains("try: run it again"), "{said}");
+        assert!(said.contains("error: stopped by a signal"), "{said}");
+        assert!(said.contains("try: run this command again"), "{said}");
         assert_nothing_is_left(temporary.path());
     }
 }
@@ -56,10 +56,10 @@ fn the_interrupt_key_and_a_dead_line_end_a_rehearsal_and_nothing_is_left() {
     let place = temporary.path().display().to_string();
     let arguments = [&REHEARSE[..], &["--non-interactive"]].concat();
     let begin = || dta.on_terminal_with("vt100", &arguments, &[("TMPDIR", &place)]);
-    for moment in ["REHEARSAL. Nothing", "[ 7/21]", "turn of keyed-holder-3"] {
+    for moment in ["REHEARSAL. Nothing", "[ 7/21]", "keyed-holder-3's turn"] {
         let mut terminal = begin();
         terminal.expect(moment).press(CTRL_C);
-        terminal.expect("error: ended by a signal");
+        terminal.expect("error: stopped by a signal");
         let Ran { code, stdout, .. } = terminal.end();
         assert_eq!(code, 1, "{stdout}");
         assert_nothing_is_left(temporary.path());
@@ -81,7 +81,7 @@ fn a_signal_after_a_passphrase_was_typed_ends_a_rehearsal_and_nothing_is_left() 
     let mut terminal = dta.on_terminal_with("vt100", &arguments, &[("TMPDIR", &place)]);
     terminal.answer("Passphrase for", PASSPHRASE);
     terminal.expect("[ 7/").signal(Signal::TERM);
-    terminal.expect("error: ended by a signal");
+    terminal.expect("error: stopped by a signal");
     let Ran { code, stdout, .. } = terminal.end();
     assert_eq!(code, 1, "{stdout}");
     assert_nothing_is_left(temporary.path());
@@ -107,7 +107,7 @@ fn what_a_killed_rehearsal_left_is_removed_by_the_next_and_what_is_in_use_is_not
     // The running rehearsal has removed what the killed one left, and does the same for the next.
     let said = living.stderr();
     let wanted = format!(
-        "note: {}, which a rehearsal that was killed has left, is removed",
+        "note: removed {}, left over from a killed rehearsal",
         left.display()
     );
     assert!(said.contains(&wanted), "{said}");

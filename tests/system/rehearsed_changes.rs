@@ -147,9 +147,9 @@ fn holders_practise_a_reshare_at_the_terminal_and_the_drill_asks_for_their_pins(
             &format!("practising-holder-{number}.share"),
         );
         if number == 1 {
-            terminal.answer("PIN:", PIN).answer("The same again:", PIN);
+            terminal.answer("PIN:", PIN).answer("Type it again:", PIN);
         }
-        terminal.answer("Press Enter when you have left the keyboard.", "");
+        terminal.answer("Press Enter, then leave the keyboard.", "");
     }
     terminal.answer("Key file:", "practising-new-2.holder");
     terminal.answer("Passphrase for", "rehearsal");

@@ -270,7 +270,7 @@ fn both_sides_say_why_they_do_not_accept_each_other() {
         let read = |path: &Path| std::fs::read_to_string(path).unwrap_or_default();
         let before = read(&log).len();
         let mut running = start(Command::new(dta()), "proxy", &config);
-        let expected = format!("do not accept each other: {proxy_says}");
+        let expected = format!("the authority and this proxy failed: {proxy_says}");
         running.wait_until(proxy_says, || {
             read(&config.with_extension("log")).contains(&expected)
         });
@@ -282,21 +282,21 @@ fn both_sides_say_why_they_do_not_accept_each_other() {
 
     with_certificate("authority");
     let (another, ours_another) = (
-        "its certificate is of another CA than ours",
-        "it says that our certificate is of another CA than its own",
+        "its certificate comes from a different CA than ours",
+        "it reports that our certificate comes from a different CA than its own",
     );
     refused((&other, "proxy"), &good, another, ours_another);
     refused((&good, "proxy"), &other, ours_another, another);
     let (expired, ours_expired) = (
         "its certificate has expired",
-        "it says that our certificate has expired or is not valid yet",
+        "it reports that our certificate has expired or is not valid yet",
     );
     refused((&good, "proxy-expired"), &good, expired, ours_expired);
     refused(
         (&good, "proxy-swapped"),
         &good,
         "its certificate is for another purpose",
-        "it says that our certificate is for another purpose",
+        "it reports that our certificate is for another purpose",
     );
     // A client without any certificate. The real proxy always sends one.
     let mut openssl = Command::new("openssl");
@@ -322,7 +322,10 @@ fn both_sides_say_why_they_do_not_accept_each_other() {
     let said = String::from_utf8_lossy(&said);
     assert!(said.contains("certificate required"), "{said}");
     let log = std::fs::read_to_string(d_ta.path("authority.log")).unwrap();
-    assert!(log.contains("refused: it showed no certificate"), "{log}");
+    assert!(
+        log.contains("refused: it presented no certificate"),
+        "{log}"
+    );
 
     with_certificate("authority-expired");
     refused((&good, "proxy"), &good, ours_expired, expired);
@@ -331,7 +334,7 @@ fn both_sides_say_why_they_do_not_accept_each_other() {
         (&good, "proxy"),
         &good,
         "it does not accept our certificate",
-        "its certificate is for other names",
+        "its certificate does not cover the expected name",
     );
 }
 
@@ -359,7 +362,7 @@ fn a_way_to_the_authority_that_is_named_in_part_or_twice_is_refused_and_the_key_
     );
     let bare = said("proxy", format!("{alone}{address}"));
     assert!(
-        bare.contains("`authority_address` is set and `authority_ca` is not"),
+        bare.contains("`authority_address` is set but `authority_ca` is not"),
         "{bare}"
     );
     let bare = said(
@@ -367,12 +370,12 @@ fn a_way_to_the_authority_that_is_named_in_part_or_twice_is_refused_and_the_key_
         format!("{authority}proxy_listen = \"127.0.0.1:0\"\n"),
     );
     assert!(
-        bare.contains("`proxy_listen` is set and `proxy_tls_cert` is not"),
+        bare.contains("`proxy_listen` is set, but `proxy_tls_cert` is not"),
         "{bare}"
     );
     let bare = said("authority", format!("{authority}proxy_ca = \"ca.pem\"\n"));
     assert!(
-        bare.contains("`proxy_ca` is set and `proxy_listen` is not"),
+        bare.contains("`proxy_ca` is set, but `proxy_listen` is not"),
         "{bare}"
     );
 }
@@ -445,7 +448,7 @@ fn a_proxys_connection_ends_with_its_certificate_even_if_the_proxy_does_nothing_
         let id = Pid::from_raw(i32::try_from(proxy.id()).unwrap()).unwrap();
         kill_process(id, Signal::STOP).unwrap();
         wait_for("the end of the connection", || {
-            said("a proxy's connection ends, so that it shows its certificate anew") > 0
+            said("closing a proxy connection, so that the proxy presents its certificate again") > 0
         });
         kill_process(id, Signal::CONT).unwrap();
         wait_for("the refusal", || {
@@ -472,7 +475,7 @@ fn whoever_shows_no_certificate_takes_no_place_of_a_proxy() {
         let log = link.authority.log();
         let at = |words: &str| log.find(words).unwrap_or(usize::MAX);
         drop((silent, proxy));
-        if at("a proxy has connected") < at("it took too long") {
+        if at("a proxy has connected") < at("the handshake timed out") {
             return;
         }
     }

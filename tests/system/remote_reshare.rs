@@ -122,10 +122,10 @@ fn holders_far_apart_reshare_by_text_that_anybody_may_carry() {
     for wanted in [
         "afar asks for: reshare",
         "1 afar-holder-1 <- you",
-        "unlock set: 2 of 3 as before; comes: afar-new-2, afar-new-3; goes: afar-holder-2, afar-holder-3",
-        "You show the old share and sign the new manifest.",
+        "unlock set: 2 of 3 as before; joining: afar-new-2, afar-new-3; leaving: afar-holder-2, afar-holder-3",
+        "You present your old share and sign the new manifest.",
         "You take new share 1 and confirm it.",
-        "is your new share: read back and opened; keep it",
+        "is your new share. It was read back and opens; keep it",
     ] {
         assert!(unwrapped(&said).contains(wanted), "{wanted}: {said}");
     }
@@ -149,7 +149,7 @@ fn holders_far_apart_reshare_by_text_that_anybody_may_carry() {
         "- afar-holder-2",
         "confirmed afar-holder-1",
         "- afar-new-3",
-        "1 more holder of the set in force must consent",
+        "1 more holder of the current set must consent",
     ] {
         assert!(unwrapped(&shown).contains(wanted), "{wanted}: {shown}");
     }
@@ -168,7 +168,7 @@ fn holders_far_apart_reshare_by_text_that_anybody_may_carry() {
         .at_the_desk(&["--commit", "--out", &dta.arg("done")])
         .ok();
     assert!(
-        said.contains("From now on 2 of 3 holders open it"),
+        said.contains("From now on 2 of 3 holders unlock it"),
         "{said}"
     );
 
@@ -176,7 +176,7 @@ fn holders_far_apart_reshare_by_text_that_anybody_may_carry() {
     for wanted in [
         "signed by afar-holder-1, afar-holder-2",
         "3 of 3 new holders have confirmed their shares",
-        "authority.vkey is the node key of the manifest",
+        "authority.vkey matches the manifest's node key",
     ] {
         assert!(unwrapped(&said).contains(wanted), "{wanted}: {said}");
     }
@@ -221,12 +221,12 @@ fn answers_from_elsewhere_and_holders_at_the_terminal_make_one_reshare() {
     let arguments = plan.arguments();
     let said = dta.dta(&arguments).ok();
     assert!(
-        said.contains("From now on 2 of 3 holders open it"),
+        said.contains("From now on 2 of 3 holders unlock it"),
         "{said}"
     );
     let proven = unwrapped(&plan.verify("reshare").ok());
     assert!(
-        proven.contains("mixed-new-3 has not, and the old holders mixed-holder-1, mixed-holder-2 signed for that"),
+        proven.contains("mixed-new-3 has not confirmed; the old holders mixed-holder-1, mixed-holder-2 signed a waiver"),
         "{proven}"
     );
     let transcript = std::fs::read(dta.path("reshare/transcript-2.json")).unwrap();
@@ -247,7 +247,7 @@ fn answers_from_elsewhere_and_holders_at_the_terminal_make_one_reshare() {
     let said = plan
         .answer(&request, &key, "late", &["--share", &share])
         .failed(4);
-    assert!(said.contains("an old state was put back"), "{said}");
+    assert!(said.contains("its state was rolled back"), "{said}");
 }
 
 #[test]
@@ -295,7 +295,7 @@ fn those_at_the_terminal_are_not_enough_and_the_reshare_stays_open_for_the_other
     let said = unwrapped(&dta.dta(&arguments).ok());
     assert!(
         said.contains(
-            "1 more holder of the set in force must consent; not confirmed by partly-new-2"
+            "1 more holder of the current set must consent; not confirmed by partly-new-2"
         ),
         "{said}"
     );
@@ -332,7 +332,7 @@ fn a_plan_that_names_approvers_is_refused_by_command_authority_and_holders_until
 
     let said = plan.open().failed(4);
     assert!(
-        said.contains("the plan needs 2 approvals of exactly this file and has 0"),
+        said.contains("the plan needs 2 approvals of this exact file but has 0"),
         "{said}"
     );
     // The authority also refuses a caller that bypasses the command.
@@ -370,10 +370,7 @@ fn a_plan_that_names_approvers_is_refused_by_command_authority_and_holders_until
         plan.at_the_desk(&arguments)
     };
     let said = open(&[&files[0], &files[0]]).failed(4);
-    assert!(
-        said.contains("two approvals of one person count once"),
-        "{said}"
-    );
+    assert!(said.contains("each approver counts only once"), "{said}");
     open(&[&files[0], &files[1]]).ok();
     plan.at_the_desk(&["--request", "--out", &dta.arg("request.txt")])
         .ok();
@@ -426,7 +423,7 @@ fn a_holder_elsewhere_refuses_what_must_not_be_answered_and_says_why() {
     );
     let said = plan.answer_of_old(&request, 1).failed(4);
     assert!(
-        said.contains("the authority was given another plan than this one: line "),
+        said.contains("the authority has a different plan: the first difference is on line "),
         "{said}"
     );
     plan.edit(
@@ -452,7 +449,7 @@ fn a_holder_elsewhere_refuses_what_must_not_be_answered_and_says_why() {
         1,
     );
     assert!(
-        said.contains("the request's manifest chain does not hold"),
+        said.contains("the request's manifest chain does not verify"),
         "{said}"
     );
     let said = refused(
@@ -475,7 +472,10 @@ fn a_holder_elsewhere_refuses_what_must_not_be_answered_and_says_why() {
     let said = plan
         .answer(&request, &dta.holder_key(3), "nobody", &[])
         .failed(4);
-    assert!(said.contains("trust-holder-3 is no new holder"), "{said}");
+    assert!(
+        said.contains("trust-holder-3 is not a new holder"),
+        "{said}"
+    );
 
     // A session that the right node signed for another purpose.
     plan.at_the_desk(&["--abort"]).ok();
@@ -495,7 +495,7 @@ fn a_holder_elsewhere_refuses_what_must_not_be_answered_and_says_why() {
     );
     let said = plan.answer_of_old(&dta.arg("unlock.txt"), 1).failed(4);
     assert!(
-        said.contains("this is a request, where a request of a reshare is expected"),
+        said.contains("this is a request, but a reshare request is expected"),
         "{said}"
     );
 
@@ -562,7 +562,7 @@ fn locking_ends_an_open_reshare_and_answers_to_it_are_worth_nothing_in_the_next(
     let plan = Reshare::new(&dta, 1, 1);
     let request = plan.request("request.txt");
     let said = plan.open().failed(6);
-    assert!(said.contains("a reshare is open already"), "{said}");
+    assert!(said.contains("a reshare is already open"), "{said}");
     plan.answer_of_old(&request, 1).ok();
     dta.operator(&["lock"]).ok();
     plan.submit("old-1").failed(3);
@@ -572,7 +572,7 @@ fn locking_ends_an_open_reshare_and_answers_to_it_are_worth_nothing_in_the_next(
     plan.open().ok();
     let said = plan.submit("old-1").failed(4);
     assert!(
-        said.contains("this answers another reshare than the one that is open"),
+        said.contains("this answer is not for the reshare that is open"),
         "{said}"
     );
     plan.at_the_desk(&["--abort"]).ok();
@@ -598,7 +598,7 @@ fn a_reshare_gives_the_escrow_new_holders_and_every_secret_is_escrowed_to_them()
         // A domain share cannot be waived, and the other holders are at the terminal.
         let said = dta.dta(&plan.arguments()).ok();
         assert!(
-            said.contains("From now on 1 of 1 holders open it"),
+            said.contains("From now on 1 of 1 holders unlock it"),
             "{said}"
         );
         let proven = unwrapped(&plan.verify("reshare").ok());

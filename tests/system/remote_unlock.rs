@@ -153,11 +153,11 @@ fn text_that_was_mangled_on_its_way_is_noticed_and_said() {
     let flipped = if &text[at..=at] == "A" { "B" } else { "A" };
     let mangled = format!("{}{flipped}{}", &text[..at], &text[at + 1..]);
     for (damaged, said) in [
-        (mangled.as_str(), "its checksum does not fit"),
+        (mangled.as_str(), "its checksum does not match"),
         (&text[..text.len() / 2], "it was cut off"),
         (
             "hello",
-            "there is no line `-----BEGIN DTA SESSION REQUEST-----`",
+            "the line `-----BEGIN DTA SESSION REQUEST-----` is missing",
         ),
     ] {
         std::fs::write(dta.path("bad.txt"), damaged).unwrap();
@@ -171,7 +171,7 @@ fn text_that_was_mangled_on_its_way_is_noticed_and_said() {
     assert!(
         refused
             .failed(4)
-            .contains("this is a request, where an answer is expected")
+            .contains("this is a request, but an answer is expected")
     );
     let answer = std::fs::read_to_string(dta.path("answer.txt")).unwrap();
     std::fs::write(dta.path("bad.txt"), answer.replacen('A', "", 1)).unwrap();
@@ -222,7 +222,7 @@ fn a_made_up_d_ta_is_refused_and_the_reason_said() {
     });
     std::fs::write(dta.path("copied.txt"), copied).unwrap();
     let said = dta.answer(1, &dta.path("copied.txt"), &out).failed(4);
-    assert!(said.contains("manifest chain does not hold"), "{said}");
+    assert!(said.contains("manifest chain does not verify"), "{said}");
     assert!(said.contains("do not answer"), "{said}");
 
     // The real manifest, and a session that another node key signed.
@@ -232,7 +232,7 @@ fn a_made_up_d_ta_is_refused_and_the_reason_said() {
     std::fs::write(dta.path("borrowed.txt"), borrowed).unwrap();
     let said = dta.answer(1, &dta.path("borrowed.txt"), &out).failed(4);
     assert!(
-        said.contains("the session names another authority"),
+        said.contains("the session's authority does not match"),
         "{said}"
     );
     assert!(!out.exists());
@@ -307,13 +307,13 @@ fn nobody_replaces_a_session_and_only_the_operators_word_ends_it() {
     assert!((5_390..=5_400).contains(&left), "{left}");
     dta.enter_share(1, &dta.share(1)).ok();
     let said = dta.operator(&["session", "open"]).failed(6);
-    assert!(said.contains("an unlock session is open already"), "{said}");
+    assert!(said.contains("an unlock session is already open"), "{said}");
     assert_eq!(dta.status()["session"]["id"], opened["session"]["session"]);
     assert_eq!(dta.status()["accepted"].as_array().unwrap().len(), 1);
     dta.operator(&["session", "request", "--out", &dta.arg("old.txt")])
         .ok();
     let said = dta.operator(&["session", "close"]).ok();
-    assert_eq!(said, "closed: the shares that the session held are wiped\n");
+    assert_eq!(said, "closed: the session's shares were wiped\n");
     assert_eq!(dta.status()["state"], "sealed");
     assert_eq!(
         dta.session_events(),
@@ -328,7 +328,10 @@ fn nobody_replaces_a_session_and_only_the_operators_word_ends_it() {
         .ok();
     dta.operator(&["session", "open"]).ok();
     let said = dta.operator(&["session", "submit", &dta.arg("old-answer.txt")]);
-    assert!(said.failed(4).contains("this answers another session"));
+    assert!(
+        said.failed(4)
+            .contains("this answer is not for the open session")
+    );
     let said = dta.operator(&["session", "open", "--minutes", "0"]);
     assert_eq!(said.code, 2, "{said:?}");
 }
@@ -362,9 +365,9 @@ fn strangers_cannot_fill_poison_or_silence_a_session() {
     huge.ciphertext = vec![7; 20_000];
     write_private(&dta.path("huge.txt"), &huge.to_armour());
     let said = dta.operator(&["session", "submit", &dta.arg("huge.txt")]);
-    assert!(said.failed(4).contains("at most 16384 are read"));
+    assert!(said.failed(4).contains("the limit is 16384"));
     assert_eq!(dta.audit_entries().len(), entries, "junk is not logged");
-    let warned = dta.authority_log().matches("an answer is refused").count();
+    let warned = dta.authority_log().matches("refused an answer").count();
     assert!(warned <= 7, "{warned} lines for 40 refusals");
     assert_eq!(dta.status()["accepted"].as_array().unwrap().len(), 1);
     let said = dta.operator(&["session", "submit", &dta.arg("answer.txt")]);
@@ -396,7 +399,7 @@ fn every_holder_sees_the_others_come_and_the_end() {
     until("Ctrl-C ends only this display");
     let line = until("1 of 2");
     assert!(
-        line.ends_with("may come: watch-holder-2, watch-holder-3"),
+        line.ends_with("waiting for: watch-holder-2, watch-holder-3"),
         "{line}"
     );
     assert!(line.len() <= 80 && !line.contains('\u{1b}'), "{line}");
@@ -490,7 +493,10 @@ fn a_session_that_expires_wipes_what_was_pending_and_the_log_says_so() {
         .failed(4);
     dta.operator(&["session", "open"]).ok();
     let said = dta.operator(&["session", "submit", &dta.arg("late.txt")]);
-    assert!(said.failed(4).contains("this answers another session"));
+    assert!(
+        said.failed(4)
+            .contains("this answer is not for the open session")
+    );
     // By the holders' clocks this session is not open yet, and the message gives the difference.
     let said = dta.enter_share(1, &dta.share(1)).failed(4);
     assert!(said.contains("s earlier"), "{said}");

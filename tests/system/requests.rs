@@ -345,7 +345,10 @@ fn a_key_is_valid_between_its_times_and_the_next_beside_it() {
     refused(&ask(&later), 401, "unknown-key");
     refused(&ask(&over), 401, "unknown-key");
     let (_, never) = add("never", &[("--not-before", now), ("--not-after", now)]);
-    assert!(never.stderr.contains("ends before it begins"), "{never:?}");
+    assert!(
+        never.stderr.contains("expires before it becomes valid"),
+        "{never:?}"
+    );
     assert_ne!(never.code, 0);
     let added = world.dta.audit_entries().into_iter();
     let added: Vec<_> = added

@@ -46,10 +46,10 @@ fn new_holders_open_it_with_the_same_secrets_and_the_old_shares_are_stale() {
     for wanted in [
         "[ 1/10]",
         "unlock set: 3 of 4 instead of 2 of 3",
-        "comes: handover-new-2, handover-new-3, handover-new-4; goes: handover-holder-2, handover-holder-3",
-        "handover-new-4 has confirmed it",
-        "is destroyed on the HSM, and it is gone",
-        "From now on 3 of 4 holders open it; the old shares open nothing.",
+        "joining: handover-new-2, handover-new-3, handover-new-4; leaving: handover-holder-2, handover-holder-3",
+        "handover-new-4 confirmed it",
+        "destroyed on the HSM and confirmed gone",
+        "From now on 3 of 4 holders unlock it; the old shares no longer work.",
     ] {
         let flat = said.split_whitespace().collect::<Vec<_>>().join(" ");
         assert!(flat.contains(wanted), "{wanted}: {said}");
@@ -108,7 +108,7 @@ fn what_is_missing_is_said_before_anything_is_opened() {
     plan.old = vec![1];
     let said = plan.run().failed(2);
     assert!(
-        said.contains("1 shares of the set in force are given; it takes 2"),
+        said.contains("you passed 1 shares of the current set, but 2 are needed"),
         "{said}"
     );
     plan.old = vec![1, 2];
@@ -116,7 +116,7 @@ fn what_is_missing_is_said_before_anything_is_opened() {
     arguments.truncate(arguments.len() - 4);
     let said = dta.dta(&arguments).failed(2);
     assert!(
-        said.contains("the key of new holder missing-new-3 is not among those given"),
+        said.contains("you did not pass the key of new holder missing-new-3"),
         "{said}"
     );
     assert_eq!(count(&dta, "reshare-opened"), 0);
@@ -124,7 +124,7 @@ fn what_is_missing_is_said_before_anything_is_opened() {
     // The same plan again is refused: it follows a different manifest.
     let said = dta.dta(&plan.arguments()).failed(6);
     assert!(
-        said.contains("the plan succeeds another manifest"),
+        said.contains("the plan does not succeed the current manifest"),
         "{said}"
     );
 }
@@ -258,7 +258,7 @@ const STEPS: [&str; 10] = [
     "reshare: committing",
     "reshare: committed",
     "reshare: the token's anchor is at the new epoch",
-    "a seal key is destroyed",
+    "destroyed a seal key",
     "reshare: done",
 ];
 
@@ -273,9 +273,9 @@ fn killed_at_any_step_a_reshare_is_not_done_or_done_and_leaves_one_seal_key() {
         if let (2, Some(said)) = (epoch, said) {
             let said = said.split_whitespace().collect::<Vec<_>>().join(" ");
             for wanted in [
-                "whether it was done is not known",
-                "keep the old shares and the new ones",
-                "if `dta status` says epoch 2, it is done",
+                "the change may or may not have been made",
+                "keep both the old and the new shares",
+                "if `dta status` shows epoch 2, the reshare is done",
             ] {
                 assert!(said.contains(wanted), "{step}: {said}");
             }

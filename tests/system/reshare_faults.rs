@@ -405,7 +405,7 @@ fn killed_at_any_step_a_reshare_with_two_hsms_is_not_done_or_done_on_both() {
     let later = [
         "reshare: the new seal key is noted",
         "reshare: the new seal key is made",
-        "a seal key is destroyed",
+        "destroyed a seal key",
     ];
     let later = later.map(|step| format!("{step} hsm={serial}"));
     let first = STEPS.iter().map(|step| (*step).to_owned());
@@ -455,7 +455,7 @@ fn a_commit_that_is_written_and_not_synced_costs_no_seal_key() {
         let ran = Ran::from(command.output().unwrap());
         assert_ne!(ran.code, 0, "{ran:?}");
         let said = ran.stderr.split_whitespace().collect::<Vec<_>>().join(" ");
-        assert!(said.contains("only the next start shows"), "{said}");
+        assert!(said.contains("only a restart will show"), "{said}");
         if restarts_unsynced {
             solo.dta.authority.as_mut().unwrap().kill();
             std::fs::remove_file(&control).unwrap();
@@ -503,7 +503,7 @@ fn a_disk_that_is_full_at_any_write_leaves_the_old_set_or_the_new_one() {
         failed += usize::from(after == before);
         solo.check(&format!("write {limit}"));
         // Far beyond the last write of a reshare nothing fails any more.
-        if ran.code == 0 && !ran.stdout.contains("not destroyed yet") {
+        if ran.code == 0 && !ran.stdout.contains("not been destroyed yet") {
             break;
         }
         limit += stride;

@@ -115,7 +115,7 @@ fn a_reshare_shows_the_golden_screens_at_the_terminal_and_elsewhere() {
         ];
         let answers = [
             ("Passphrase for", PASSPHRASE),
-            ("Go on? [y/N]", "y"),
+            ("Continue? [y/N]", "y"),
             ("PIN: ", ""),
         ];
         said += &at_a_terminal(&dta, &[&reshare[..], &remote].concat(), &answers);

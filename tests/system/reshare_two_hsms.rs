@@ -133,7 +133,7 @@ fn after_a_reshare_with_two_hsms_each_opens_the_new_set_and_neither_the_old_one(
     assert!(said.contains("[10/10]"), "{said}");
     for hsm in [&pair.dta.hsm, &pair.second] {
         let serial = hsm.client().token_info().unwrap().serial;
-        let wanted = format!("is destroyed on HSM {serial}, and it is gone");
+        let wanted = format!("destroyed on HSM {serial} and confirmed gone");
         assert!(flat(&said).contains(&wanted), "{said}");
         let refused = try_to_open(&pair.dta, &backup, hsm).unwrap_err();
         assert!(refused.contains("seal key"), "{refused}");
@@ -160,13 +160,10 @@ fn a_second_hsm_that_is_away_is_named_and_nothing_is_changed() {
     pair.second.kill();
     let refused = |ran: Ran| {
         let said = flat(&ran.failed(5));
-        let wanted = format!(
-            "HSM {}, serial {serial}, is not reached",
-            pair.second.label()
-        );
+        let wanted = format!("cannot reach HSM {}, serial {serial}", pair.second.label());
         assert!(said.contains(&wanted), "{said}");
         assert!(
-            said.contains("take the HSM out with `dta hsm remove`"),
+            said.contains("remove the HSM with `dta hsm remove`"),
             "{said}"
         );
     };
@@ -184,10 +181,11 @@ fn a_second_hsm_that_is_away_is_named_and_nothing_is_changed() {
         .ok();
     assert_eq!(seal_keys(&pair.second), 2);
     pair.second.kill();
+    let label = pair.second.label().to_owned();
     let refused = |ran: Ran| {
         let said = flat(&ran.failed(5));
         assert!(
-            said.contains(&format!("serial {serial}, is not reached")),
+            said.contains(&format!("cannot reach HSM {label}, serial {serial}")),
             "{said}"
         );
     };
@@ -247,11 +245,11 @@ fn what_a_second_hsm_missed_is_owed_and_said_until_it_is_back() {
     let (serial, label) = (pair.serial(), pair.second.label().to_owned());
     let said = flat(&Reshare::new(&pair.dta, 2, 3).run().ok());
     assert!(
-        said.contains("the old seal key is not destroyed yet"),
+        said.contains("the old seal key has not been destroyed yet"),
         "{said}"
     );
     assert!(
-        said.contains("From now on 2 of 3 holders open it"),
+        said.contains("From now on 2 of 3 holders unlock it"),
         "{said}"
     );
     assert_eq!((seal_keys(&pair.dta.hsm), seal_keys(&pair.second)), (1, 2));
@@ -315,7 +313,7 @@ fn a_stranger_with_the_label_and_serial_number_of_the_second_hsm_is_refused_and_
     client.create_node_key(&node).unwrap();
     let said = flat(&Reshare::new(&pair.dta, 2, 3).run().failed(5));
     let wanted = format!(
-        "what answers on {} as HSM {}, serial {serial}, does not have its node key",
+        "the token on {} claims to be HSM {}, serial {serial}, but lacks its node key",
         pair.second.socket().display(),
         pair.second.label()
     );
@@ -335,7 +333,7 @@ fn a_d_ta_whose_hsm_is_away_at_the_start_finds_out_later_which_node_it_is() {
     assert!(
         pair.dta
             .authority_log()
-            .contains("the HSM in use says which node this is")
+            .contains("identified this node from the HSM in use")
     );
     let list = pair.dta.operator(&["hsm", "list", "--json"]).ok();
     let list: serde_json::Value = serde_json::from_str(&list).unwrap();

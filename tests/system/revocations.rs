@@ -88,7 +88,7 @@ fn a_revoked_identity_gets_no_permits_from_the_day_after_the_last_that_was_issue
         (403, "revoked")
     );
     assert_eq!(refused.json()["revoked"], json!([lost]));
-    let expected = format!("identity {lost} is revoked from {} on", day(1));
+    let expected = format!("identity {lost} is revoked as of {}", day(1));
     assert_eq!(refused.json()["detail"], expected);
     assert_eq!(
         permit(&dta, &customer, &[&fresh], 1, 1).problem(),
@@ -133,9 +133,9 @@ fn a_revocation_survives_a_kill_a_rotation_and_a_reload_and_is_lifted_by_its_rol
     assert!(shown.contains(&lost), "{shown}");
 
     let said = customer.request(&["lift", "--identity", &lost]).failed(4);
-    assert!(said.contains("has not the role lift"), "{said}");
+    assert!(said.contains("does not have the role lift"), "{said}");
     let said = second(&customer, &["revoke", "--identity", &lost]).failed(4);
-    assert!(said.contains("has not the role revoke"), "{said}");
+    assert!(said.contains("does not have the role revoke"), "{said}");
     let said = second(&customer, &["lift", "--identity", &lost]).ok();
     assert!(said.contains("lifted"), "{said}");
     let body = json!({ "identities": [lost], "from": day(0), "days": 1, "key": "k1" });
@@ -194,7 +194,7 @@ fn identities_that_were_revoked_after_the_backup_stay_revoked_when_it_is_restore
     let audit = dta.arg("saved");
     let said = restore(&dta, "one.backup", &["--audit", &audit, "--accept-older"]).ok();
     assert!(said.contains("identity-revoked acme"), "{said}");
-    let promise = "\nRevoked identities: those of the lost changes above stay revoked.";
+    let promise = "\nRevoked identities: the revocations among the lost changes above still apply.";
     assert!(said.contains(promise), "{said}");
     dta.start_authority();
     dta.unlock(&[1, 2]);

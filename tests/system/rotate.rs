@@ -129,7 +129,7 @@ fn old_and_new_keys_are_served_side_by_side_until_the_old_one_is_retired() {
     let answer = customer.client_share(&left, &new_identity());
     assert_eq!(answer.json()["type"], "/problems/key-required");
     let detail = answer.json()["detail"].clone();
-    assert_eq!(detail, "name one of the master keys k1, k2 in `key`");
+    assert_eq!(detail, "set `key` to one of the master keys k1, k2");
 
     customer.pin_again(&[&left, &right], TOGETHER);
     let said = customer.request(&["server-share"]).failed(4);
@@ -151,7 +151,7 @@ fn old_and_new_keys_are_served_side_by_side_until_the_old_one_is_retired() {
     for more in [&[][..], &["--non-interactive"], &["--yes", "k2"]] {
         let said = left.operator(&[&retire[..], more].concat()).failed(2);
         let missing = if more.contains(&"k2") {
-            "k1 is to be retired, but --yes names k2"
+            "you asked to retire k1, but --yes names k2"
         } else {
             "try: pass --yes KEY"
         };
@@ -167,7 +167,7 @@ fn old_and_new_keys_are_served_side_by_side_until_the_old_one_is_retired() {
     let screens = format!("{screens}$ dta customer retire acme k1 --yes k1\n{shown}");
     golden("rotate.txt", &without_keys_and_ports(&screens));
     let said = alice.login(&old_server, &old).failed(4);
-    let gone = "there is no master key k1; there are k2";
+    let gone = "there is no master key k1; available keys: k2";
     assert!(said.contains(gone), "{said}");
     bob.login(&new_server, &new).ok();
     let said = left

@@ -169,15 +169,16 @@ fn assert_says_so(ran: &Ran, done: bool, what: &str) {
     let (code, wanted) = match done {
         true => (
             7,
-            "the change is made, but the audit log did not take its entry",
+            "the change was made, but could not be written to the audit log",
         ),
         false => (
             1,
-            "the disk is full: changing the registry in state.db did not happen",
+            "the disk is full: changing the registry in state.db failed",
         ),
     };
     assert_eq!(ran.code, code, "{what}");
-    let is_unsigned = ran.code == 7 && said.contains("it is done, but no checkpoint covers");
+    let is_unsigned =
+        ran.code == 7 && said.contains("the operation succeeded, but no checkpoint covers");
     assert!(said.contains(wanted) || is_unsigned, "{what}");
     assert!(said.contains("try: "), "{what}");
 }
