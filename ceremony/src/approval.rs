@@ -425,10 +425,10 @@ mod tests {
         assert_eq!(
             error.to_string(),
             format!(
-                "the plan needs 2 approvals of exactly this file and has 1 (x); file-2: y approved another plan, {}; \
-                 file-3: the signature of y does not verify: it was changed after it was signed; \
-                 file-4: x is not an approver whom the plan names, or signs with another key; \
-                 file-5: x has approved already; two approvals of one person count once",
+                "the plan needs 2 approvals of this exact file but has 1 (x); file-2: y approved a different \
+                 plan, {}; file-3: the signature of y does not verify: the approval was changed after signing; \
+                 file-4: x is not an approver in this plan, or signed with a different key; file-5: x has \
+                 already approved; each approver counts only once",
                 other.hash
             )
         );
@@ -449,7 +449,7 @@ mod tests {
         );
         assert_eq!(
             error.unwrap_err().to_string(),
-            "the key of x is not that of an approver whom this plan names"
+            "the key of x does not belong to any approver in this plan"
         );
         let none = plan(&[]);
         let error =

@@ -269,19 +269,19 @@ mod tests {
         let text = Armoured::Request.write(&[9; 200]);
         assert_eq!(
             refusal(""),
-            "there is no line `-----BEGIN DTA SESSION REQUEST-----`"
+            "the line `-----BEGIN DTA SESSION REQUEST-----` is missing"
         );
         assert_eq!(
             refusal(&Armoured::ReshareAnswer.write(b"x")),
-            "this is an answer to a reshare, where a request is expected"
+            "this is a reshare answer, but a request is expected"
         );
         assert_eq!(
             refusal("-----BEGIN DTA LUNCH-----\n"),
-            "this is something else, where a request is expected"
+            "this is something else, but a request is expected"
         );
         assert_eq!(
             refusal(&Armoured::Answer.write(b"x")),
-            "this is an answer, where a request is expected"
+            "this is an answer, but a request is expected"
         );
         assert_eq!(
             refusal(&text[..text.len() - 40]),
@@ -293,11 +293,11 @@ mod tests {
         );
         assert_eq!(
             refusal(&text.replacen("CQkJ", "CQ=J", 1)),
-            "the block was changed on its way: its checksum does not fit"
+            "the block was changed in transit: its checksum does not match"
         );
         assert_eq!(
             refusal(&text.replacen("CQkJ", "CQ\u{2019}J", 1)),
-            "line 2 is damaged: it has a character that does not belong there"
+            "line 2 is damaged: it contains an invalid character"
         );
         let without: String = text
             .lines()
@@ -310,7 +310,7 @@ mod tests {
         );
         assert_eq!(
             refusal(&" ".repeat(LONGEST_ARMOUR + 1)),
-            "the text has 2097153 bytes; at most 2097152 are read"
+            "the text is 2097153 bytes long; the limit is 2097152"
         );
     }
 

@@ -266,7 +266,7 @@ mod tests {
         assert!(
             error
                 .to_string()
-                .ends_with("x.share exists already and is left as it is"),
+                .ends_with("x.share already exists and was not changed"),
             "{error}"
         );
         assert_eq!(std::fs::read(&path).unwrap(), b"first");
@@ -307,7 +307,7 @@ mod tests {
         create(&path, b"secret", Privacy::Public).unwrap();
         let error = read_secret(&path, 100).unwrap_err();
         assert!(error.to_string().contains("has mode 644"), "{error}");
-        assert_eq!(error.remedy(), Some("chmod 600 the file"));
+        assert_eq!(error.remedy(), Some("run chmod 600 on the file"));
     }
 
     #[test]
@@ -319,7 +319,7 @@ mod tests {
             read(&path, 10)
                 .unwrap_err()
                 .to_string()
-                .ends_with("has more than 10 bytes")
+                .ends_with("is larger than 10 bytes")
         );
         assert_eq!(read(&path, 11).unwrap().len(), 11);
     }

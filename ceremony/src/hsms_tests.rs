@@ -237,14 +237,14 @@ fn a_manifest_that_changes_anything_else_is_not_signed() {
     // Valid in itself, but different from the plan.
     assert!(
         refused(|next| next.hsm_keys[1].token_label = "other".parse().unwrap())
-            .contains("what the plan says: token label differs")
+            .contains("does not match the plan: token label differs")
     );
     let other: fn(&mut Manifest) = |next| {
         next.hsm_keys[1].hsm = "9999".parse().unwrap();
         let node = "dta-node-9999".parse().unwrap();
         next.node_keys[1] = NodeKey::new(node, NodeAlgorithm::Ed25519, vec![9; 32]).unwrap();
     };
-    assert!(refused(other).contains("what the plan says: token serial differs"));
+    assert!(refused(other).contains("does not match the plan: token serial differs"));
 }
 
 #[test]
@@ -283,7 +283,7 @@ fn without_the_approvals_that_the_plan_asks_for_nobody_signs() {
     let approve = |key| SignedApproval::sign(&room.plan, key, now()).unwrap();
     let approvals: Vec<_> = approvers.iter().map(approve).collect();
     room.approvals = vec![approvals[0].clone(), approvals[0].clone()];
-    assert!(room.refusal().to_string().contains("has approved already"));
+    assert!(room.refusal().to_string().contains("has already approved"));
     room.approvals = approvals;
     examine(room.candidate()).unwrap();
     // A holder may approve only if the plan says so.
@@ -292,7 +292,7 @@ fn without_the_approvals_that_the_plan_asks_for_nobody_signs() {
     let text = plan_text(dealt, &people);
     let error = check_plan(&check_hsm(&text).unwrap(), dealt.chain.current()).unwrap_err();
     assert!(
-        error.to_string().contains("a person in two rosters"),
+        error.to_string().contains("one person is in two rosters"),
         "{error}"
     );
     let said = format!(
@@ -340,7 +340,7 @@ fn a_request_and_an_answer_survive_the_mail_and_nothing_else_is_taken_for_them()
     assert!(error.remedy().is_some());
     let other = crate::armour::Armoured::HsmAnswer.write(b"{}");
     let error = HsmAnswer::from_armour(other.as_bytes()).unwrap_err();
-    assert_eq!(error.to_string(), "not an answer to a change of HSMs");
+    assert_eq!(error.to_string(), "not an answer to an HSM change");
 }
 
 #[test]
@@ -361,10 +361,10 @@ fn the_papers_of_a_change_are_verified_and_whatever_was_changed_in_them_is_named
     for expected in [
         "2 manifests of",
         "HSM 8a4b, token",
-        "came with seal key",
+        "was added with seal key",
         "node dta-node-8a4b",
         "the plan names no approvers",
-        "every step of such a change, 8 in all, by dta 0",
+        "every step of such a change, 8 in all, run by dta 0",
     ] {
         assert!(proven.contains(expected), "{expected}: {proven}");
     }
@@ -372,7 +372,7 @@ fn the_papers_of_a_change_are_verified_and_whatever_was_changed_in_them_is_named
     unsigned.transcript.operator = 8;
     let error = verify(&unsigned, &room.plan).unwrap_err().to_string();
     assert!(
-        error.contains("it was changed after it was signed"),
+        error.contains("the transcript was changed after signing"),
         "{error}"
     );
     let changed = |change: fn(&mut HsmTranscript)| {
@@ -403,7 +403,7 @@ fn the_papers_of_a_change_are_verified_and_whatever_was_changed_in_them_is_named
         "{steps}"
     );
     let kind = changed(|told| told.ceremony = crate::transcript::CeremonyKind::HsmRemove);
-    assert!(kind.contains("later ceremony"), "{kind}");
+    assert!(kind.contains("a ceremony after the founding"), "{kind}");
     let other = check_hsm(&format!("{}# another\n", room.text)).unwrap();
     let error = verify(&transcript, &other).unwrap_err().to_string();
     assert!(error.starts_with("plan: the transcript says"), "{error}");

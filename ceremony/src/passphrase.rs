@@ -191,11 +191,11 @@ mod tests {
         );
         assert_eq!(
             refusal("aaaaaaaaaaaaaab"),
-            "the passphrase repeats 2 characters; at least 6 different ones are needed"
+            "the passphrase has only 2 different characters; at least 6 are needed"
         );
         assert_eq!(
             refusal("Alice-Alice-1"),
-            "the passphrase is little more than the holder's name"
+            "the passphrase is too similar to the holder's name"
         );
         assert_eq!(refusal(""), "the passphrase is empty");
         assert!(Passphrase::chosen("correct horse battery".into(), "alice").is_ok());

@@ -316,10 +316,10 @@ mod tests {
         for good in ["0000", &"7".repeat(48), "eleven otters row"] {
             assert!(SharePin::chosen(good.into(), "alice").is_ok(), "{good}");
         }
-        assert_eq!(refusal("123"), "the PIN has 3 digits; it may have 4 to 48");
+        assert_eq!(refusal("123"), "the PIN has 3 digits; it must have 4 to 48");
         assert_eq!(
             refusal(&"1".repeat(49)),
-            "the PIN has 49 digits; it may have 4 to 48"
+            "the PIN has 49 digits; it must have 4 to 48"
         );
         assert_eq!(
             refusal("hunter2"),
@@ -368,12 +368,12 @@ mod tests {
         layer[1..5].copy_from_slice(&u32::MAX.to_be_bytes());
         assert_eq!(
             PinnedShare::parse(&layer).unwrap_err().to_string(),
-            "the layer under the PIN asks for 4294967295 KiB, 1 passes and 1 lanes of Argon2id"
+            "the share's PIN protection has unsupported parameters: 4294967295 KiB, 1 passes and 1 lanes of Argon2id"
         );
         layer[0] = 2;
         assert_eq!(
             PinnedShare::parse(&layer).unwrap_err().to_string(),
-            "the layer under the PIN asks for function 2"
+            "the share's PIN protection has unsupported parameters: function 2"
         );
     }
 

@@ -131,7 +131,7 @@ mod tests {
         );
         assert_eq!(
             to_hash("abandon art").unwrap_err().to_string(),
-            "2 words; a hash of 32 bytes has 24"
+            "found 2 words, but a 32-byte hash has 24"
         );
         let swapped = format!("{}abandon", "zoo ".repeat(23));
         assert_eq!(to_hash(&swapped), Err(BadWords::Checksum));

@@ -69,7 +69,7 @@ fn a_plan_with_an_admin_set_is_not_carried_out_without_the_so_pin() {
     let failure = room.found_without_officer().unwrap_err();
     assert_eq!(
         failure.error().to_string(),
-        "the plan has an admin set, and the SO PIN that the token has now is not given"
+        "the plan has an admin set, but the token's current SO PIN was not given"
     );
     assert!(failure.error().remedy().unwrap().contains("--so-pin-file"));
     room.machine.assert_clean(&failure, "dta");
@@ -93,11 +93,11 @@ fn a_renewal_replaces_the_set_and_old_shares_are_refused_before_the_hsm_sees_a_p
     let error = room.use_with(&["ann", "bea"], "dta", "three").unwrap_err();
     assert_eq!(
         error.to_string(),
-        "0 of the 2 shares of admin set 2 are there; no HSM has seen a PIN"
+        "only 0 of the 2 shares needed for admin set 2 were entered; no PIN was sent to any HSM"
     );
     assert_eq!(
         room.judged(),
-        ["this share is of epoch 1, which epoch 2 has replaced"; 2]
+        ["this share is from epoch 1, which epoch 2 has replaced"; 2]
     );
     assert_eq!(room.log_text().matches("admin-pin-used").count(), entries);
     assert_eq!(
@@ -123,7 +123,7 @@ fn a_wrong_share_is_named_and_the_others_are_kept() {
     assert_eq!(judged[0], "share 1 of ann is accepted");
     assert_eq!(
         judged[1],
-        "share 1 of ann was entered before and counts once"
+        "share 1 of ann was already entered and counts only once"
     );
     assert_eq!(judged[2], "share 2 of bea is accepted");
 }
@@ -136,7 +136,7 @@ fn a_holder_of_another_set_is_told_that_the_key_is_not_of_this_one() {
     assert!(matches!(error, AdminError::TooFewShares { have: 0, .. }));
     assert_eq!(
         room.judged(),
-        ["the key of uma belongs to no holder of this admin set"]
+        ["the key of uma does not belong to any holder of this admin set"]
     );
 }
 
@@ -176,7 +176,7 @@ fn a_new_set_whose_holders_are_not_here_is_not_put_in_force() {
     };
     assert_eq!(
         source.to_string(),
-        "0 holders of the new admin set opened their shares, 2 have to"
+        "only 0 holders of the new admin set opened their shares; 2 are needed"
     );
     let left = std::fs::read_dir(room.path("two")).unwrap().count();
     assert_eq!(left, 0, "the shares that were written are removed");
@@ -230,7 +230,7 @@ fn what_was_interrupted_is_refused_for_use_and_finished_with_the_shares_of_both_
     let error = room.finish(&["ann", "bea"], &["three"]).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "0 of the 2 shares of admin set 2 are there, whose SO PIN is to be replaced; nothing was changed"
+        "only 0 of the 2 shares needed for admin set 2 were entered, so its SO PIN cannot be replaced; nothing was changed"
     );
     room.finish(&["ann", "bea"], &["three", "two"]).unwrap();
     assert_eq!(room.in_force(), 3);
@@ -320,13 +320,13 @@ fn a_disk_that_fails_while_the_record_is_kept_leaves_the_shares_that_finish_it()
     let error = room.renew_on_a_failing_disk("two").unwrap_err();
     assert_eq!(
         error.to_string(),
-        "the new admin set is dealt, but whether its record was kept is not known; no HSM was changed"
+        "the new admin set was dealt, but its record may not have been stored; no HSM was changed"
     );
     assert!(
         error
             .remedy()
             .unwrap()
-            .contains("keep the shares of the new set")
+            .contains("keep the shares of both the new and the previous set")
     );
     let left = admin_room::share_files(&room.path("two")).len();
     assert_eq!(left, 3, "they would be needed if it was kept");
@@ -352,8 +352,8 @@ fn an_admin_set_of_people_who_unlock_as_well_is_refused() {
     let error = error.unwrap_err();
     assert_eq!(
         error.to_string(),
-        "1 of the planned admin holders are in the unlock set: with M = 1 there and M = 1 here they open both alone; \
-         nobody may"
+        "1 of the planned admin holders are in the unlock set: with unlock M = 1 and admin M = 1 they could open \
+         both sets alone, which is never allowed"
     );
     assert!(error.remedy().unwrap().contains("higher M"));
     assert_eq!(room.judged().len(), 0, "nobody was asked for a share");
@@ -373,8 +373,8 @@ fn an_unlock_set_of_people_who_have_the_so_pin_is_refused_and_of_an_hsm_that_was
         let checked = keep_from_admin(&unlock, &room.state());
         checked.map_err(|error| error.to_string())
     };
-    let of_set_one = "2 of the planned unlock holders are in admin set 1, which has the SO PIN: with M = 2 here and M = 2 there \
-                      they open both alone; nobody may";
+    let of_set_one = "2 of the planned unlock holders are in admin set 1, which holds the SO PIN: with unlock M \
+                      = 2 and admin M = 2 they could open both sets alone, which is never allowed";
     assert_eq!(refused(["bea", "cleo"]).unwrap_err(), of_set_one);
     refused(["uma", "cleo"]).unwrap();
 
@@ -409,7 +409,7 @@ fn who_holds_the_so_pin_now_approves_only_if_the_plan_says_so() {
         let checked = keep_from_approvers(Some(&approval), &room.state());
         checked.map_err(|error| error.to_string())
     };
-    let cleo = "cleo is an approver of this plan and a holder of the admin set in force";
+    let cleo = "cleo is both an approver of this plan and a holder of the current admin set";
     assert_eq!(approved_by(["uma", "cleo"], false).unwrap_err(), cleo);
     approved_by(["uma", "cleo"], true).unwrap();
     // The SO PIN now belongs to another set, which no manifest lists.

@@ -129,33 +129,36 @@ fn a_report_counts_with_the_signatures_of_m_domain_holders_over_what_they_proved
     };
     assert_eq!(
         refused(|signed| signed.report.generation += 1),
-        "the signature of fred on the report does not count"
+        "the signature of fred on the report is invalid or repeated"
     );
     assert_eq!(
         refused(|signed| signed.signatures[1] = signed.signatures[0].clone()),
-        "the signature of fred on the report does not count"
+        "the signature of fred on the report is invalid or repeated"
     );
     assert_eq!(
         refused(|signed| signed.signatures.truncate(1)),
-        "the report has 1 signatures of domain holders; it takes 2"
+        "the report has 1 signatures from domain holders but needs 2"
     );
     assert_eq!(
         refused(|signed| signed.signatures[0].name = "emil".parse().unwrap()),
-        "the signature of emil on the report does not count"
+        "the signature of emil on the report is invalid or repeated"
     );
     assert!(
         refused(|signed| signed.report.domain_set = "00".repeat(16).parse().unwrap())
-            .contains("is not the one in force")
+            .contains("is not the current one")
     );
     let other = founded();
     let error = signed.check(&other.chain).unwrap_err().to_string();
     assert_eq!(
         error,
-        format!("the report is of authority {}", world.chain.authority_id())
+        format!(
+            "the report is for a different authority, {}",
+            world.chain.authority_id()
+        )
     );
     for bytes in ["", "{}", "[]", r#"{"report":{},"signatures":[]}"#] {
         let error = SignedReport::parse(bytes.as_bytes()).unwrap_err();
-        assert!(error.to_string().starts_with("not the report of a drill: "));
+        assert!(error.to_string().starts_with("not a drill report: "));
         assert!(error.remedy().is_some());
     }
 }
@@ -165,19 +168,19 @@ fn too_few_shares_of_another_set_or_twice_the_same_prove_nothing() {
     let world = founded();
     assert_eq!(
         world.drill(&["dora"], world.domain()).unwrap_err(),
-        "1 of the 2 shares needed are there"
+        "1 of the 2 shares needed have been entered"
     );
     let (drill, said) = world.held(&["dora", "dora"], world.domain());
     assert_eq!(
         said[1].to_string(),
-        "share 1 of dora was entered before and counts once"
+        "share 1 of dora was already entered and counts only once"
     );
     assert!(drill.finish(wall_clock()).is_err());
     let unlock = &world.chain.current().unlock;
     let (drill, said) = world.held(&["anna", "bert"], unlock);
     assert_eq!(
         said[0].to_string(),
-        "the key of anna belongs to no holder of this domain set"
+        "the key of anna does not belong to any holder of this domain set"
     );
     assert_eq!(drill.have(), 0);
 }
@@ -192,7 +195,7 @@ fn a_share_that_is_refused_is_forgotten_and_those_accepted_stay() {
     let refused = drill.offer(world.machine.key("fred"), &wrong);
     assert_eq!(
         refused.to_string(),
-        "share 2 belongs to emil, not to who entered it"
+        "share 2 belongs to emil, not to the holder who entered it"
     );
     assert!(!drill.is_complete());
     let right = share(&world.machine, world.domain(), "fred");

@@ -169,15 +169,13 @@ fn a_second_run_into_the_same_directories_is_refused_and_changes_nothing() {
     assert!(
         failure
             .to_string()
-            .ends_with("already, and a ceremony never writes over anything"),
+            .ends_with("already contains a D-TA, and a ceremony never overwrites anything"),
         "{failure}"
     );
     assert!(
-        failure
-            .error()
-            .remedy()
-            .unwrap()
-            .contains("if the ceremony that founded this one was killed at its end, it is whole")
+        failure.error().remedy().unwrap().contains(
+            "if the founding of this one was killed at its last step, the D-TA is complete"
+        )
     );
     assert!(failure.aftermath().is_empty());
     assert_eq!(
@@ -216,7 +214,7 @@ fn another_token_than_the_plans_is_refused_before_anything_is_made() {
     assert!(
         failure
             .to_string()
-            .contains("(serial 0000000000000000), but hsm.toml leads to"),
+            .contains("(serial 0000000000000000), but hsm.toml points to"),
         "{failure}"
     );
     machine.assert_clean(&failure, "a");
@@ -229,7 +227,7 @@ fn a_state_directory_that_others_may_enter_is_refused_at_the_start() {
     fs::create_dir(&state).unwrap();
     fs::set_permissions(&state, fs::Permissions::from_mode(0o755)).unwrap();
     let failure = machine.run("a").unwrap_err();
-    assert_eq!(failure.to_string(), "the state directory cannot be made");
+    assert_eq!(failure.to_string(), "cannot create the state directory");
     fs::set_permissions(&state, fs::Permissions::from_mode(0o700)).unwrap();
     machine.run("a").unwrap();
 }

@@ -28,10 +28,7 @@ fn a_missing_holder_ends_the_ceremony_and_everything_is_taken_back() {
     keys.remove(1);
     let mut desk = KeysAtHand::new(keys, wall_clock, |_, _| {});
     let absent = desk.suffices_for(&machine.plan.unlock).unwrap_err();
-    assert_eq!(
-        absent.to_string(),
-        "the key of holder-2 is not among those given"
-    );
+    assert_eq!(absent.to_string(), "no key was passed for holder-2");
     let failure = machine.run_at(&mut desk, "a").unwrap_err();
     assert_eq!(failure.to_string(), absent.to_string());
     let aftermath = failure.aftermath();
@@ -64,7 +61,7 @@ fn a_share_that_does_not_read_back_ends_the_ceremony() {
     let failure = machine.run_plan(&plan, &mut desk, "a").unwrap_err();
     assert_eq!(
         failure.to_string(),
-        "share 2 was written, but what was read back does not open"
+        "share 2 was written, but does not open when read back"
     );
     let cause = std::error::Error::source(failure.error())
         .unwrap()
@@ -86,7 +83,7 @@ fn the_medium_that_vanishes_half_way_is_named() {
         event: || fs::remove_dir_all(&out).unwrap(),
     };
     let failure = machine.run_at(&mut desk, "a").unwrap_err();
-    assert_eq!(failure.to_string(), "a share cannot be written");
+    assert_eq!(failure.to_string(), "cannot write a share");
     machine.assert_clean(&failure, "a");
 }
 
@@ -238,7 +235,7 @@ fn killed_at_any_step_there_is_no_d_ta_or_a_whole_one_and_a_fresh_run_works() {
             // Leftovers may be removed, but an existing D-TA must be inspected first.
             let expected = match at {
                 LAST => "dta ceremony admin status",
-                _ => "killed half way",
+                _ => "killed halfway",
             };
             let error = again.unwrap_err();
             assert!(

@@ -131,12 +131,12 @@ fn a_wrong_share_is_named_and_the_others_are_kept() {
         assert_eq!(said[0], "share 1 of fred is accepted");
         assert_eq!(
             said[1],
-            "share 1 of fred was entered before and counts once"
+            "share 1 of fred was already entered and counts only once"
         );
-        assert!(said[2].contains("the unlock set"), "{said:#?}");
+        assert!(said[2].contains("this authority's unlock set"), "{said:#?}");
         assert_eq!(
             said[3],
-            "the key of dora belongs to no holder of this domain set"
+            "the key of dora does not belong to any holder of this domain set"
         );
         assert_eq!(said[4], "share 2 of anna is accepted");
     });
@@ -150,7 +150,7 @@ fn too_few_domain_holders_recover_nothing_and_everything_is_taken_back() {
         .unwrap_err();
     assert_eq!(
         failure.to_string(),
-        "1 of the 2 domain shares needed are there"
+        "only 1 of the 2 domain shares needed were entered"
     );
     assert_taken_back(&lost, &failure);
     lost.recover("b").unwrap();
@@ -172,7 +172,7 @@ fn a_plan_that_does_not_fit_the_backup_is_refused_before_anything_is_asked() {
     let founding = plan_text(2, holders, &token_of(&lost.spare.client()));
     assert_eq!(
         refused(&plan::check(&founding).unwrap()),
-        "the plan has no `succeeds`: it founds a D-TA, it recovers none"
+        "the plan has no `succeeds`, so it is for a founding, not a recovery"
     );
     let hash = lost.backup.chain().current().hash().to_string();
     let other = plan_for(&lost.backup, holders, &lost.spare, |text| {
@@ -184,10 +184,10 @@ fn a_plan_that_does_not_fit_the_backup_is_refused_before_anything_is_asked() {
     });
     assert_eq!(
         refused(&name),
-        "the plan is for Other, the backup is of Test D-TA"
+        "the plan is for Other, but the backup is from Test D-TA"
     );
     let same = plan_for(&lost.backup, holders, &lost.machine.hsm, |text| text);
-    assert!(refused(&same).ends_with("is one that the D-TA in the backup lives on"));
+    assert!(refused(&same).starts_with("the D-TA in the backup already uses token "));
 }
 
 #[test]
@@ -209,13 +209,13 @@ fn a_token_on_which_the_d_ta_lives_by_a_change_that_the_backup_does_not_know_is_
     };
     let serial = token_of(&client).serial;
     // It was added after the backup.
-    let said = format!("token {serial} belongs to this D-TA: it knows a manifest, of epoch");
-    assert!(refused(&anchor(1)).starts_with(&format!("{said} 1, ")));
+    let said = format!("token {serial} belongs to this D-TA: it records a manifest of epoch");
+    assert!(refused(&anchor(1)).starts_with(&format!("{said} 1 that ")));
     // A later reshare then moved its anchor.
     let node = node_name(&authority, &serial.parse().unwrap()).unwrap();
     client.create_node_key(node.as_str()).unwrap();
-    assert!(refused(&anchor(2)).starts_with(&format!("{said} 2, ")));
-    assert!(refused("?").contains("cannot be used"));
+    assert!(refused(&anchor(2)).starts_with(&format!("{said} 2 that ")));
+    assert!(refused("?").contains("has an unusable anchor"));
     // The leftovers of an interrupted recovery do not block the next one.
     client.destroy_key(node.as_str()).unwrap();
     client.put_data(&label, anchor(2).as_bytes()).unwrap();
@@ -234,8 +234,8 @@ fn a_recovery_to_people_who_have_the_so_pin_is_refused() {
     assert_taken_back(&lost, &failure);
     assert_eq!(
         failure.to_string(),
-        "1 of the planned unlock holders are in admin set 1, which has the SO PIN: with M = 1 here and M = 1 there they open both \
-         alone; nobody may"
+        "1 of the planned unlock holders are in admin set 1, which holds the SO PIN: with unlock M = 1 and admin \
+         M = 1 they could open both sets alone, which is never allowed"
     );
 }
 
@@ -254,7 +254,7 @@ fn nobody_gets_shares_of_two_sets_by_a_later_plan_unless_it_says_so() {
         text.replacen("plan = 1\n", &head, 1)
     };
     let in_force = lost.backup.chain().current();
-    let said = "gina of the planned unlock set is in the domain set in force: a person in two sets";
+    let said = "gina would be in two sets: the planned unlock set and the current domain set";
     let gina = plan_with("gina", |text| text);
     let error = check_plan(&gina, in_force).unwrap_err();
     assert_eq!(error.to_string(), said);
@@ -274,7 +274,7 @@ fn nobody_gets_shares_of_two_sets_by_a_later_plan_unless_it_says_so() {
     assert_taken_back(&lost, &failure);
     assert_eq!(
         failure.to_string(),
-        "dora of the planned unlock set is in the admin set in force: a person in two sets"
+        "dora would be in two sets: the planned unlock set and the current admin set"
     );
     recover_to(plan_with("dora", say_so), "b").unwrap();
 }
@@ -301,7 +301,7 @@ fn a_holder_in_force_approves_a_recovery_only_if_its_plan_says_so() {
     let error = check_plan(&with(""), in_force).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "gina is an approver of this plan and a holder in force by the backup"
+        "gina is both an approver of this plan and a current holder in the backup"
     );
     assert!(error.remedy().unwrap().contains("`holders_approve`"));
     let word = format!("holders_approve = {HOLDERS_APPROVE:?}");
@@ -342,7 +342,7 @@ fn pins_and_checkpoints_that_do_not_fit_stop_a_recovery() {
         .unwrap_err();
     assert_eq!(
         failure.to_string(),
-        "the checkpoint given is not one of this D-TA's audit log"
+        "the checkpoint you passed does not belong to this D-TA's audit log"
     );
     let own = lost.backup.checkpoint();
     let recovered = lost
@@ -388,7 +388,7 @@ fn the_pin_of_a_retired_key_vouches_for_nothing_alone() {
     let failure = recover(&retired).unwrap_err();
     assert_eq!(
         failure.to_string(),
-        "the backup has no secret of any key that the customers have pinned: all of these are retired in it"
+        "every key that the customers have pinned is retired in the backup, so it has none of their secrets"
     );
     assert_taken_back(&lost, &failure);
     recover(&both).unwrap();
@@ -414,7 +414,7 @@ fn the_papers_of_a_recovery_fit_and_what_does_not_is_named() {
         proven[0].ends_with("is signed for its domain set, 2 of 3, by fred, gina"),
         "{proven:#?}"
     );
-    assert!(proven[4].ends_with("was opened and is under its commitment, 3 in all"));
+    assert!(proven[4].ends_with("was opened and matches its commitment, 3 in all"));
 
     let misfit = |change: fn(&mut Transcript)| {
         let mut changed = good.clone();
@@ -433,11 +433,11 @@ fn the_papers_of_a_recovery_fit_and_what_does_not_is_named() {
     );
     assert!(
         misfit(|t| drop(t.recovery.as_mut().unwrap().confirmations.pop()))
-            .ends_with("every holder of the unlock set")
+            .ends_with("at least one holder of the unlock set")
     );
     assert_eq!(
         misfit(|t| t.recovery = None),
-        "transcript or manifest are not those of a recovery"
+        "the transcript or the manifest is not from a recovery"
     );
     assert!(misfit(|t| drop(t.steps.pop())).contains("a ceremony for this plan has"));
     let mut unsigned = good.clone();
@@ -455,10 +455,7 @@ fn a_new_holder_who_is_missing_ends_a_recovery_and_everything_is_taken_back() {
     let mut lost = Lost::new();
     lost.new_holders[1] = holder("otto");
     let failure = lost.recover("b").unwrap_err();
-    assert_eq!(
-        failure.to_string(),
-        "the key of otto is not among those given"
-    );
+    assert_eq!(failure.to_string(), "no key was passed for otto");
     assert_taken_back(&lost, &failure);
 }
 
@@ -470,10 +467,11 @@ fn nothing_is_recovered_over_anything() {
     assert!(
         failure
             .to_string()
-            .ends_with("already, and a ceremony never writes over anything"),
+            .ends_with("already contains a D-TA, and a ceremony never overwrites anything"),
         "{failure}"
     );
-    assert!(failure.to_string().starts_with("a D-TA stands in "));
+    let founded = format!("{} already contains a D-TA", lost.path("b-state").display());
+    assert!(failure.to_string().starts_with(&founded), "{failure}");
     assert_eq!(lost.opened("b"), lost.commitments);
 }
 

@@ -80,9 +80,10 @@ fn every_set_is_dealt_handed_out_and_opens_and_no_share_counts_in_another_set() 
     let verdict = unlock.offer(share.share().index(), share.encoded());
     assert_eq!(verdict.as_str(), "other-set");
     assert!(
-        verdict
-            .to_string()
-            .contains(&format!("the domain set {}", domain.set.set_id())),
+        verdict.to_string().contains(&format!(
+            "this authority's domain set {}",
+            domain.set.set_id()
+        )),
         "{verdict}"
     );
     assert!(
@@ -108,7 +109,7 @@ fn the_papers_of_a_ceremony_with_three_sets_fit_and_what_does_not_is_named() {
     let proven = check(&good).unwrap().0;
     assert_eq!(
         proven[2],
-        "the domain set is 2 of 3, and each of its holders has signed that their share opened: fred, anna, gina"
+        "the domain set is 2 of 3, and each of its holders has confirmed that their share opens: fred, anna, gina"
     );
 
     let misfit = |change: fn(&mut Transcript)| {
@@ -128,7 +129,7 @@ fn the_papers_of_a_ceremony_with_three_sets_fit_and_what_does_not_is_named() {
         "sets: the transcript says unlock, admin, the manifest says unlock, admin, domain"
     );
     let unconfirmed =
-        "the transcript does not have a good confirmation of every holder of the domain set";
+        "the transcript lacks a valid confirmation from at least one holder of the domain set";
     assert_eq!(misfit(|t| drop(t.sets[1].confirmations.pop())), unconfirmed);
     assert_eq!(
         misfit(|t| {
@@ -139,7 +140,7 @@ fn the_papers_of_a_ceremony_with_three_sets_fit_and_what_does_not_is_named() {
     );
     assert!(
         misfit(|t| t.sets[0].confirmations = t.sets[1].confirmations[..2].to_vec())
-            .ends_with("every holder of the admin set")
+            .ends_with("at least one holder of the admin set")
     );
     // One holder more than was planned and approved.
     let mut smaller = machine.plan.clone();

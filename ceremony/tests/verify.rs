@@ -72,9 +72,9 @@ fn the_papers_of_a_ceremony_fit_and_the_first_thing_that_does_not_is_named() {
     let proven = held.verify(&held.transcript, &held.machine.plan).unwrap().0;
     assert_eq!(
         proven[0],
-        "the manifest is the genesis of Test D-TA and signed by holder-1, holder-2, holder-3"
+        "the manifest is the genesis of Test D-TA and is signed by holder-1, holder-2, holder-3"
     );
-    assert!(proven[4].starts_with("it has every step of a ceremony for this plan, 15 in all"));
+    assert!(proven[4].starts_with("it records every step of a ceremony for this plan, 15 in all"));
 
     let mut unsigned = held.transcript.clone();
     unsigned.transcript.steps[0].detail.push('x');
@@ -103,11 +103,11 @@ fn the_papers_of_a_ceremony_fit_and_the_first_thing_that_does_not_is_named() {
     );
     assert_eq!(
         held.misfit(|t| t.ceremony = CeremonyKind::Rehearsal),
-        "the transcript is of a rehearsal: no D-TA came of it"
+        "the transcript records a rehearsal, which created no D-TA"
     );
     assert!(
         held.misfit(|t| t.node = "other".parse().unwrap())
-            .contains("node other, which the manifest does not name")
+            .contains("node other, which is not listed in the manifest")
     );
 }
 

@@ -95,10 +95,13 @@ fn sets_follow_one_another_and_their_shares_say_which_is_in_force() {
     assert_eq!(stale.as_str(), "stale-epoch");
     assert_eq!(
         stale.to_string(),
-        "this share is of epoch 1, which epoch 2 has replaced"
+        "this share is from epoch 1, which epoch 2 has replaced"
     );
     let other = collector.offer(first, unlock.share(1));
-    assert!(other.to_string().contains("the unlock set"), "{other}");
+    assert!(
+        other.to_string().contains("this authority's unlock set"),
+        "{other}"
+    );
     assert_eq!(collector.have(), 1, "what was accepted stays");
     let second_index = ShareIndex::new(2).unwrap();
     assert!(collector.offer(second_index, second.share(2)).is_accepted());
@@ -117,25 +120,25 @@ fn a_record_that_does_not_follow_is_refused_with_the_reason() {
 
     let mut other = good(rng);
     other.authority = AuthorityId::from_bytes([9; 32]);
-    assert!(refuse(other).starts_with("admin record 2 does not hold: it is of authority 0909"));
+    assert!(refuse(other).starts_with("admin record 2 is invalid: it belongs to authority 0909"));
     let mut later = chain.clone();
     let record = signed(good(rng), chain.current());
     later.append(record.clone()).unwrap();
     assert_eq!(
         refused(signed(next(&later, rng).1, chain.current())),
-        "admin record 2 does not hold: its set is number 3, expected 2"
+        "admin record 2 is invalid: its set is number 3, expected 2"
     );
     let mut elsewhere = good(rng);
     elsewhere.predecessor = AdminHash::from_bytes([1; 32]);
     assert_eq!(
         refuse(elsewhere),
-        "admin record 2 does not hold: it does not follow the record before it"
+        "admin record 2 is invalid: it does not follow the previous record"
     );
     let mut nowhere = good(rng);
     nowhere.hsms.clear();
     assert_eq!(
         refuse(nowhere),
-        "admin record 2 does not hold: it names no HSM"
+        "admin record 2 is invalid: it names no HSM"
     );
     let mut again = good(rng);
     let known = unlock.set.set_id();
@@ -163,7 +166,7 @@ fn a_record_needs_m_good_signatures_and_every_holder_confirmed_or_waived() {
     };
     assert_eq!(
         refused(&|s| drop(s.signatures.pop())),
-        "it has 1 of the 2 signatures it needs of the set before"
+        "it has 1 of the 2 signatures it needs from the previous set"
     );
     assert_eq!(
         refused(&|s| s.signatures[1] = s.signatures[0].clone()),
@@ -171,7 +174,7 @@ fn a_record_needs_m_good_signatures_and_every_holder_confirmed_or_waived() {
     );
     assert_eq!(
         refused(&|s| s.signatures[1].name = "Mallory".parse().unwrap()),
-        "Mallory signed and is no holder of that set"
+        "Mallory signed but is not a holder of that set"
     );
     // A confirmation does not count as a signature, and vice versa.
     assert_eq!(
@@ -184,7 +187,7 @@ fn a_record_needs_m_good_signatures_and_every_holder_confirmed_or_waived() {
     );
     assert_eq!(
         refused(&|s| drop(s.confirmations.pop())),
-        "the holders it waives are not those who did not confirm"
+        "its list of waived holders does not match the holders who did not confirm"
     );
     let (_, mut alone) = next(&chain, rng);
     alone.waived = vec![ShareIndex::new(2).unwrap(), ShareIndex::new(3).unwrap()];
@@ -192,7 +195,7 @@ fn a_record_needs_m_good_signatures_and_every_holder_confirmed_or_waived() {
     alone.confirmations.pop();
     assert_eq!(
         chain.clone().append(alone).unwrap_err().fault.to_string(),
-        "1 holders of the new set confirmed their shares, 2 are needed"
+        "1 holders of the new set confirmed their shares, but 2 are needed"
     );
 }
 
@@ -215,8 +218,7 @@ fn what_the_disk_lost_comes_back_from_the_token_and_two_histories_are_refused() 
     let error = other.extend(long.records().to_vec()).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "admin record 2 does not hold: there is another record of this number: two histories of the \
-         admin set exist"
+        "admin record 2 is invalid: a different record has the same number: the admin set's history has forked"
     );
     let mut gap = chain.clone();
     let error = gap.extend(long.records()[1..].to_vec()).unwrap_err();

@@ -104,21 +104,21 @@ fn what_may_not_happen_to_the_further_sets_is_refused_and_named() {
     dropped.domain = None;
     assert_eq!(
         world.refused(dropped),
-        "manifest 2 does not hold: it has no domain set, but the manifest before has one"
+        "manifest 2 is invalid: it has no domain set, but the previous manifest has one"
     );
 
     let mut of_old_epoch = world.next(rng);
     of_old_epoch.domain = Some(domain_set(&TestSet::new(2, 2, rng)));
     assert_eq!(
         world.refused(of_old_epoch),
-        "manifest 2 does not hold: its new domain set is of epoch 1, not of its own epoch 2"
+        "manifest 2 is invalid: its new domain set has epoch 1, but the manifest has epoch 2"
     );
 
     let mut admin = world.next(rng);
     admin.admin = Some(TestSet::new(2, 2, rng).set);
     assert_eq!(
         world.refused(admin),
-        "manifest 2 does not hold: it changes the admin set, which only stands in genesis and has a chain of its own"
+        "manifest 2 is invalid: it changes the admin set; manifests must keep the one from genesis, because admin sets have their own chain"
     );
 
     let mut within = world.chain.current().clone();
@@ -126,14 +126,14 @@ fn what_may_not_happen_to_the_further_sets_is_refused_and_named() {
     within.domain = Some(domain_set(&TestSet::new(2, 2, rng)));
     assert_eq!(
         world.refused(within),
-        "manifest 2 does not hold: it changes the domain set but not the epoch"
+        "manifest 2 is invalid: it changes the domain set but not the epoch"
     );
 
     let mut one_id = world.next(rng);
     one_id.admin = Some(one_id.domain.clone().unwrap().set);
     assert_eq!(
         world.refused(one_id),
-        "manifest 2 does not hold: its domain set and its admin set have one set id"
+        "manifest 2 is invalid: its domain set and its admin set have the same set id"
     );
 
     let mut exchanged_key = world.next(rng);
@@ -142,7 +142,7 @@ fn what_may_not_happen_to_the_further_sets_is_refused_and_named() {
     assert!(
         world
             .refused(exchanged_key)
-            .contains("its new domain set is of epoch 1"),
+            .contains("its new domain set has epoch 1"),
         "another key for the same set is another set"
     );
 }
@@ -163,14 +163,14 @@ fn a_recovery_is_signed_by_the_domain_holders_and_by_nobody_else() {
     let too_few = signed_by(next.clone(), domain, [3]);
     assert_eq!(
         world.chain.clone().append(too_few).unwrap_err().to_string(),
-        "manifest 2 does not hold: it has 1 of the 2 signatures it needs; not signed by holder 1, holder 2"
+        "manifest 2 is invalid: it has 1 of the 2 signatures it needs; not signed by holder 1, holder 2"
     );
     let mut forged = signed_by(next.clone(), domain, [1, 2]);
     let hash = next.hash();
     forged.signatures[1].signature = signing_key(9).sign(Purpose::MANIFEST, hash.as_bytes());
     assert_eq!(
         world.chain.clone().append(forged).unwrap_err().to_string(),
-        "manifest 2 does not hold: the signature of holder 2 does not verify"
+        "manifest 2 is invalid: the signature of holder 2 does not verify"
     );
 
     let mut within = world.chain.current().clone();
@@ -178,13 +178,13 @@ fn a_recovery_is_signed_by_the_domain_holders_and_by_nobody_else() {
     within.authorised_by = Some(SetKind::Domain);
     assert_eq!(
         world.refused(within),
-        "manifest 2 does not hold: a recovery begins a new epoch, and it keeps epoch 1"
+        "manifest 2 is invalid: a recovery must begin a new epoch, but this one keeps epoch 1"
     );
     let mut by_admin = world.next(rng);
     by_admin.authorised_by = Some(SetKind::Admin);
     assert_eq!(
         world.refused(by_admin),
-        "manifest 2 does not hold: it claims to be authorised by the admin set; only the domain set is ever named there"
+        "manifest 2 is invalid: it claims to be authorised by the admin set, but only the domain set may be named there"
     );
 }
 
@@ -200,7 +200,7 @@ fn without_a_domain_set_nobody_recovers_and_genesis_is_no_recovery() {
     let signed = signed_by(next, &chain.current().unlock, [1, 2]);
     assert_eq!(
         chain.clone().append(signed).unwrap_err().to_string(),
-        "manifest 2 does not hold: it says that a domain set authorised it, but the manifest before has none"
+        "manifest 2 is invalid: it claims that a domain set authorised it, but the previous manifest has none"
     );
     let set = TestSet::new(2, 2, rng).set;
     let mut genesis = manifest_of(&set);
@@ -209,7 +209,7 @@ fn without_a_domain_set_nobody_recovers_and_genesis_is_no_recovery() {
         ManifestChain::verify(vec![signed_by(genesis, &set, [1, 2])])
             .unwrap_err()
             .to_string(),
-        "manifest 1 does not hold: a genesis manifest is signed by its own holders, not by a domain set before it"
+        "manifest 1 is invalid: a genesis manifest must be signed by its own holders, not by an earlier domain set"
     );
 }
 
@@ -225,8 +225,7 @@ fn a_share_of_another_kind_of_set_is_refused_and_said_of_which() {
         assert_eq!(
             verdict.to_string(),
             format!(
-                "this share belongs to another set: the {kind} set {} of this authority, where the unlock set is \
-                 asked for",
+                "this share belongs to another set: this authority's {kind} set {}, but the unlock set is needed",
                 set.set.set_id()
             )
         );
@@ -234,14 +233,17 @@ fn a_share_of_another_kind_of_set_is_refused_and_said_of_which() {
             verdict
                 .remedy()
                 .unwrap()
-                .contains("enter one of the set that is asked for")
+                .contains("enter a share from the set that is needed")
         );
     }
     assert_eq!(unlock.have(), 1, "what was accepted stays");
 
     let mut domain = Collector::of_kind(&world.chain, SetKind::Domain).unwrap();
     let verdict = domain.offer(first, world.unlock.share(1));
-    assert!(verdict.to_string().contains("the unlock set"), "{verdict}");
+    assert!(
+        verdict.to_string().contains("this authority's unlock set"),
+        "{verdict}"
+    );
     for number in [1, 3] {
         let index = ShareIndex::new(number).unwrap();
         assert!(
@@ -281,6 +283,6 @@ fn a_domain_share_that_a_reshare_has_replaced_is_of_a_stale_epoch() {
     assert_eq!(verdict.as_str(), "stale-epoch");
     assert_eq!(
         verdict.to_string(),
-        "this share is of epoch 1, which epoch 2 has replaced"
+        "this share is from epoch 1, which epoch 2 has replaced"
     );
 }

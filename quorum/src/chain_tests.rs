@@ -60,12 +60,12 @@ fn an_empty_chain_is_refused() {
 fn genesis_without_the_signature_of_every_holder_is_refused_and_names_who_is_missing() {
     assert_eq!(
         refused(vec![changed_genesis([1, 3], |_| {})]),
-        "manifest 1 does not hold: it has 2 of the 3 signatures it needs; not signed by holder 2"
+        "manifest 1 is invalid: it has 2 of the 3 signatures it needs; not signed by holder 2"
     );
     assert_eq!(
         refused(vec![changed_genesis([], |_| {})]),
-        "manifest 1 does not hold: it has 0 of the 3 signatures it needs; \
-         not signed by holder 1, holder 2, holder 3"
+        "manifest 1 is invalid: it has 0 of the 3 signatures it needs; not signed by holder 1, holder 2, holder \
+         3"
     );
 }
 
@@ -73,7 +73,7 @@ fn genesis_without_the_signature_of_every_holder_is_refused_and_names_who_is_mis
 fn one_holder_signing_twice_is_refused() {
     assert_eq!(
         refused(vec![changed_genesis([1, 2, 2], |_| {})]),
-        "manifest 1 does not hold: it carries two signatures of holder 2"
+        "manifest 1 is invalid: holder 2 signed it twice"
     );
 }
 
@@ -84,7 +84,7 @@ fn a_signature_of_another_key_is_refused() {
     signed.signatures[1].signature = signing_key(9).sign(Purpose::MANIFEST, hash.as_bytes());
     assert_eq!(
         refused(vec![signed]),
-        "manifest 1 does not hold: the signature of holder 2 does not verify"
+        "manifest 1 is invalid: the signature of holder 2 does not verify"
     );
 }
 
@@ -96,7 +96,7 @@ fn a_signature_for_another_purpose_is_refused() {
     signed.signatures[0].signature = signing_key(1).sign(session, hash.as_bytes());
     assert_eq!(
         refused(vec![signed]),
-        "manifest 1 does not hold: the signature of holder 1 does not verify"
+        "manifest 1 is invalid: the signature of holder 1 does not verify"
     );
 }
 
@@ -109,7 +109,7 @@ fn an_extra_signature_of_a_stranger_is_refused_even_when_enough_are_good() {
     signed.signatures.push(extra);
     assert_eq!(
         refused(vec![signed]),
-        "manifest 1 does not hold: it is signed by mallory with index 4, who may not sign it"
+        "manifest 1 is invalid: it is signed by mallory with index 4, who is not entitled to sign it"
     );
 }
 
@@ -119,7 +119,7 @@ fn a_signature_under_another_holders_name_is_refused() {
     signed.signatures[0].name = "holder 2".parse().unwrap();
     assert_eq!(
         refused(vec![signed]),
-        "manifest 1 does not hold: it is signed by holder 2 with index 1, who may not sign it"
+        "manifest 1 is invalid: it is signed by holder 2 with index 1, who is not entitled to sign it"
     );
 }
 
@@ -138,7 +138,7 @@ fn any_changed_field_breaks_every_signature() {
         change(&mut signed.manifest);
         assert_eq!(
             refused(vec![signed]),
-            "manifest 1 does not hold: the signature of holder 1 does not verify"
+            "manifest 1 is invalid: the signature of holder 1 does not verify"
         );
     }
 }
@@ -148,7 +148,7 @@ fn genesis_has_epoch_one_and_no_predecessor() {
     let hash = good_genesis().manifest.hash();
     assert_eq!(
         refused(vec![changed_genesis(1..=3, |m| m.predecessor = Some(hash))]),
-        "manifest 1 does not hold: a genesis manifest has no predecessor"
+        "manifest 1 is invalid: a genesis manifest must not have a predecessor"
     );
     let (chain, _) = genesis(2, 3, &mut rng(1));
     let mut late = successor(&chain, 2);
@@ -156,7 +156,7 @@ fn genesis_has_epoch_one_and_no_predecessor() {
     let signed = signed_by(late.clone(), &late.unlock, 1..=3);
     assert_eq!(
         refused(vec![signed]),
-        "manifest 1 does not hold: a genesis manifest has epoch 1, not 2"
+        "manifest 1 is invalid: a genesis manifest must have epoch 1, not 2"
     );
 }
 
@@ -165,30 +165,30 @@ fn a_manifest_without_keys_or_with_two_for_one_place_is_refused() {
     let message = |change: fn(&mut Manifest)| refused(vec![changed_genesis(1..=3, change)]);
     assert_eq!(
         message(|m| m.hsm_keys.clear()),
-        "manifest 1 does not hold: it names no HSM key"
+        "manifest 1 is invalid: it names no HSM key"
     );
     assert_eq!(
         message(|m| m.node_keys.clear()),
-        "manifest 1 does not hold: it names no node key"
+        "manifest 1 is invalid: it names no node key"
     );
     assert_eq!(
         message(|m| m.hsm_keys.push(m.hsm_keys[0].clone())),
-        "manifest 1 does not hold: it names two keys on HSM 7f3a9b2c"
+        "manifest 1 is invalid: it names two keys on HSM 7f3a9b2c"
     );
     assert_eq!(
         message(|m| m.node_keys.push(m.node_keys[0].clone())),
-        "manifest 1 does not hold: it names two keys of node node-1"
+        "manifest 1 is invalid: it names two keys for node node-1"
     );
     fn suites(names: &[&str]) -> Option<Vec<Name>> {
         Some(names.iter().map(|name| name.parse().unwrap()).collect())
     }
     assert_eq!(
         message(|m| m.suites = suites(&[])),
-        "manifest 1 does not hold: it allows no suite at all"
+        "manifest 1 is invalid: it allows no suite at all"
     );
     assert_eq!(
         message(|m| m.suites = suites(&["RO", "NU", "RO"])),
-        "manifest 1 does not hold: it allows suite RO twice"
+        "manifest 1 is invalid: it lists suite RO twice"
     );
 }
 
@@ -200,8 +200,7 @@ fn a_successor_signed_by_fewer_than_m_of_the_predecessor_is_refused() {
     let signed = signed_by(next, &chain.current().unlock, [2]);
     assert_eq!(
         chain.append(signed).unwrap_err().to_string(),
-        "manifest 2 does not hold: it has 1 of the 2 signatures it needs; \
-         not signed by holder 1, holder 3"
+        "manifest 2 is invalid: it has 1 of the 2 signatures it needs; not signed by holder 1, holder 3"
     );
     assert_eq!(chain, before);
 }
@@ -223,7 +222,7 @@ fn a_successor_signed_by_its_own_holders_instead_of_the_predecessors_is_refused(
     let signed = signed_by(next.clone(), &next.unlock, 11..=13);
     assert_eq!(
         chain.append(signed).unwrap_err().to_string(),
-        "manifest 2 does not hold: the signature of holder 1 does not verify"
+        "manifest 2 is invalid: the signature of holder 1 does not verify"
     );
 }
 
@@ -237,7 +236,7 @@ fn broken_links_are_refused_and_named() {
         chain.clone().append(signed).unwrap_err().to_string()
     };
     let hash = chain.current().hash();
-    let follow = format!("manifest 2 does not hold: it does not follow manifest {hash}");
+    let follow = format!("manifest 2 is invalid: it does not follow manifest {hash}");
     assert_eq!(message(&|m| m.predecessor = None), follow);
     assert_eq!(
         message(&|m| m.predecessor = Some(ManifestHash::from_bytes([0; 32]))),
@@ -245,20 +244,20 @@ fn broken_links_are_refused_and_named() {
     );
     assert_eq!(
         message(&|m| m.authority = "Another".parse().unwrap()),
-        "manifest 2 does not hold: it is of authority Another, the chain is of Test D-TA"
+        "manifest 2 is invalid: it belongs to authority Another, but the chain belongs to Test D-TA"
     );
     let id = chain.authority_id();
     let far = TestSet::deal(2, 3, Epoch::new(3), |_| id, &mut rng(3)).set;
     assert_eq!(
         message(&|m| m.unlock = far.clone()),
-        "manifest 2 does not hold: epoch 3 cannot follow epoch 1"
+        "manifest 2 is invalid: epoch 3 cannot follow epoch 1"
     );
     let mut again = serde_json::to_value(&successor(&chain, 2).unlock).unwrap();
     let used = chain.current().unlock.set_id();
     again["set_id"] = used.to_string().into();
     assert_eq!(
         message(&|m| m.unlock = serde_json::from_value(again.clone()).unwrap()),
-        format!("manifest 2 does not hold: it uses set id {used} again")
+        format!("manifest 2 is invalid: it reuses set id {used}")
     );
 }
 
@@ -272,8 +271,8 @@ fn within_an_epoch_only_keys_may_change() {
         let signed = signed_by(next, &chain.current().unlock, [1, 2]);
         chain.append(signed)
     };
-    let changed = "manifest 2 does not hold: it changes the unlock set or the check value but not \
-                   the epoch";
+    let changed =
+        "manifest 2 is invalid: it changes the unlock set or the check value but not the epoch";
     let check_value = CheckValue::from_bytes([9; 32]);
     let refused = append(&mut chain, &|m| m.check_value = check_value);
     assert_eq!(refused.unwrap_err().to_string(), changed);
@@ -303,12 +302,12 @@ fn a_node_signature_is_optional_but_must_be_good() {
     assert!(node_signature("node-1", good).is_ok());
     assert_eq!(
         node_signature("node-2", good).unwrap_err().to_string(),
-        "manifest 1 does not hold: the signature of node node-2 does not verify"
+        "manifest 1 is invalid: the signature of node node-2 does not verify"
     );
     let bad = signing_key(201).sign(Purpose::MANIFEST, hash.as_bytes());
     assert_eq!(
         node_signature("node-1", bad).unwrap_err().to_string(),
-        "manifest 1 does not hold: the signature of node node-1 does not verify"
+        "manifest 1 is invalid: the signature of node node-1 does not verify"
     );
 }
 
@@ -373,23 +372,23 @@ fn unknown_fields_versions_and_shapes_are_refused() {
     };
     begins(
         message(|m| m["manifest"]["version"] = 2.into()),
-        "version 2 is not known to this program, only 1",
+        "version 2 is not supported; this program reads only version 1",
     );
     begins(
         message(|m| m["manifest"]["unlock"]["m"] = 0.into()),
-        "0 of 3 is no threshold: at least one holder must be needed",
+        "0 of 3 is not a valid threshold: M must be at least 1",
     );
     begins(
         message(|m| m["manifest"]["unlock"]["roster"][0]["index"] = 0.into()),
-        "0 is no share index: indexes go from 1 to 16",
+        "0 is not a valid share index: indexes run from 1 to 16",
     );
     begins(
         message(|m| m["manifest"]["node_keys"][0]["public_key"] = "00".into()),
-        "the key of node node-1 is no ed25519 public key",
+        "the key of node node-1 is not a valid ed25519 public key",
     );
     begins(
         message(|m| m["manifest"]["check_value"] = "XY".into()),
-        "a check value is 32 bytes",
+        "a check value must be 32 bytes",
     );
     assert!(
         ManifestChain::from_json(b"{}")

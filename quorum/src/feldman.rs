@@ -351,7 +351,9 @@ mod tests {
                 Commitments::from_compressed(&points)
                     .unwrap_err()
                     .to_string(),
-                format!("a set has 1 to 16 commitments, one for each holder needed, not {count}")
+                format!(
+                    "a set must have 1 to 16 commitments, one for each holder needed, not {count}"
+                )
             );
         }
     }

@@ -296,7 +296,7 @@ mod tests {
         let message = |m, n| Threshold::new(m, n).unwrap_err().to_string();
         assert_eq!(
             message(0, 3),
-            "0 of 3 is no threshold: at least one holder must be needed"
+            "0 of 3 is not a valid threshold: M must be at least 1"
         );
         assert_eq!(
             message(4, 3),
@@ -314,7 +314,7 @@ mod tests {
             let error = ShareIndex::new(index).unwrap_err();
             assert_eq!(
                 error.to_string(),
-                format!("{index} is no share index: indexes go from 1 to 16")
+                format!("{index} is not a valid share index: indexes run from 1 to 16")
             );
         }
         assert!(serde_json::from_str::<ShareIndex>("0").is_err());
@@ -337,7 +337,7 @@ mod tests {
         ] {
             assert_eq!(
                 bad.parse::<SetId>().unwrap_err().to_string(),
-                "a set id is 16 bytes as 32 lower-case hex digits"
+                "a set id must be 16 bytes, written as 32 lower-case hex digits"
             );
         }
     }

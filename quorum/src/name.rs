@@ -264,15 +264,15 @@ mod tests {
         assert_eq!(message(""), "a name must not be empty");
         assert_eq!(
             message(" alice"),
-            "a name has single spaces, and none at its ends"
+            "a name must not begin or end with a space, or have two spaces in a row"
         );
         assert_eq!(
             message("alice  b"),
-            "a name has single spaces, and none at its ends"
+            "a name must not begin or end with a space, or have two spaces in a row"
         );
         assert_eq!(
             message(&"a".repeat(65)),
-            "a name has at most 64 bytes, this one has 65"
+            "a name may have at most 64 bytes, but this one has 65"
         );
         for bad in ["a\nb", "a\u{202e}b", "a\u{200b}b", "a\0"] {
             assert!(
@@ -309,7 +309,7 @@ mod tests {
         ] {
             assert_eq!(
                 bad.parse::<Timestamp>().unwrap_err().to_string(),
-                "a time is written YYYY-MM-DDTHH:MM:SSZ, in UTC",
+                "a time must be written as YYYY-MM-DDTHH:MM:SSZ, in UTC",
                 "{bad}"
             );
         }

@@ -247,7 +247,7 @@ mod tests {
             let error = DomainPublicKey::try_from(bad).unwrap_err();
             assert_eq!(
                 error.to_string(),
-                "the public key of a domain set is 32 bytes as 64 lower-case hex digits"
+                "the public key of a domain set must be 32 bytes, written as 64 lower-case hex digits"
             );
         }
     }

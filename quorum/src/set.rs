@@ -287,7 +287,7 @@ mod tests {
         );
         assert_eq!(
             rebuilt(|set| set.roster.swap(0, 1)),
-            "holder 2 has index 2 at place 1 of the roster"
+            "holder 2 has index 2 but is at position 1 in the roster"
         );
         assert_eq!(
             rebuilt(|set| set.m = 3),

@@ -279,7 +279,7 @@ mod tests {
             let expected = match bit / 8 {
                 0..=7 => "this is not a share: it does not begin with DTASHARE".to_owned(),
                 8 => format!(
-                    "this share has version {}, this program knows version 1",
+                    "this share has version {}, but this program reads only version 1",
                     bytes[8]
                 ),
                 _ => "the checksum of the share does not match its content".to_owned(),
@@ -299,7 +299,7 @@ mod tests {
         let have = longer.len();
         assert_eq!(
             refused(&resummed(longer)),
-            format!("a share of {have} bytes has not the length its fields say")
+            format!("the share is {have} bytes long, which does not match its fields")
         );
         assert_eq!(
             refused(b"DTASHARE\x01"),
@@ -314,22 +314,19 @@ mod tests {
             bytes[at] = byte;
             refused(&resummed(bytes))
         };
-        assert_eq!(with(61, 0), "the index in this share is impossible");
-        assert_eq!(with(61, 4), "the index in this share is impossible");
-        assert_eq!(with(62, 0), "the threshold in this share is impossible");
-        assert_eq!(with(63, 17), "the threshold in this share is impossible");
-        assert_eq!(with(65, 0x0a), "the name in this share is impossible");
-        assert_eq!(with(65, 0xff), "the name in this share is impossible");
+        assert_eq!(with(61, 0), "the index in this share is invalid");
+        assert_eq!(with(61, 4), "the index in this share is invalid");
+        assert_eq!(with(62, 0), "the threshold in this share is invalid");
+        assert_eq!(with(63, 17), "the threshold in this share is invalid");
+        assert_eq!(with(65, 0x0a), "the name in this share is invalid");
+        assert_eq!(with(65, 0xff), "the name in this share is invalid");
         let name = "holder 1".len();
-        assert_eq!(
-            with(65 + name, 0xff),
-            "the value in this share is impossible"
-        );
+        assert_eq!(with(65 + name, 0xff), "the value in this share is invalid");
         let mut zero = sample();
         zero[65 + name..97 + name].fill(0);
         assert_eq!(
             refused(&resummed(zero)),
-            "the value in this share is impossible"
+            "the value in this share is invalid"
         );
     }
 

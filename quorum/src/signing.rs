@@ -327,7 +327,7 @@ mod tests {
                 let error = HolderKey::from_bytes(bytes).unwrap_err();
                 assert_eq!(
                     error.to_string(),
-                    "this Ed25519 key is not canonical or of small order, so it proves nothing"
+                    "this Ed25519 key is non-canonical or has small order, so its signatures prove nothing"
                 );
             }
         }
@@ -345,7 +345,7 @@ mod tests {
                 .parse::<HolderKey>()
                 .unwrap_err()
                 .to_string(),
-            "a holder's signing key is 32 bytes as 64 lower-case hex digits"
+            "a holder's signing key must be 32 bytes, written as 64 lower-case hex digits"
         );
     }
 }

@@ -42,7 +42,7 @@ fn shares_are_accepted_until_m_are_there_and_then_combine() {
     for (have, at) in [(0, 4), (1, 1), (2, 5)] {
         assert_eq!(
             collector.combine().unwrap_err().to_string(),
-            format!("{have} of the 3 shares needed are there")
+            format!("{have} of the 3 shares needed have been entered")
         );
         let verdict = collector.offer(index(at), set.share(at));
         assert_eq!(
@@ -71,9 +71,12 @@ fn the_same_share_twice_is_a_duplicate_and_counts_once() {
         assert_eq!(verdict.as_str(), "duplicate");
         assert_eq!(
             verdict.to_string(),
-            "share 2 of holder 2 was entered before and counts once"
+            "share 2 of holder 2 was already entered and counts only once"
         );
-        assert_eq!(verdict.remedy(), Some("let another holder enter a share"));
+        assert_eq!(
+            verdict.remedy(),
+            Some("ask another holder to enter a share")
+        );
     }
     assert_eq!(collector.have(), 1);
     assert_eq!(
@@ -118,7 +121,7 @@ fn a_share_from_before_a_reshare_is_stale_and_the_new_one_is_accepted() {
     assert_eq!(verdict.as_str(), "stale-epoch");
     assert_eq!(
         verdict.to_string(),
-        "this share is of epoch 1, which epoch 2 has replaced"
+        "this share is from epoch 1, which epoch 2 has replaced"
     );
     assert!(collector.offer(index(1), new.share(1)).is_accepted());
 }
@@ -140,7 +143,7 @@ fn a_colleagues_share_is_refused_with_the_colleagues_name() {
     assert_eq!(verdict.as_str(), "wrong-holder");
     assert_eq!(
         verdict.to_string(),
-        "share 2 belongs to holder 2, not to who entered it"
+        "share 2 belongs to holder 2, not to the holder who entered it"
     );
     assert_eq!(collector.have(), 0);
     assert!(collector.offer(index(2), set.share(2)).is_accepted());
@@ -155,7 +158,7 @@ fn damage_is_named_by_what_is_wrong() {
         assert_eq!(verdict.as_str(), "damaged");
         assert_eq!(
             verdict.remedy(),
-            Some("use another copy of this share, or let another holder enter one")
+            Some("use another copy of this share, or ask another holder to enter one")
         );
         verdict.to_string()
     };
@@ -171,7 +174,7 @@ fn damage_is_named_by_what_is_wrong() {
         "this share is damaged: this is not a share: it does not begin with DTASHARE"
     );
     let with = |change: fn(&mut Share)| altered(&set, 1, change);
-    let header = |what| format!("this share is damaged: its {what} is not that of the manifest");
+    let header = |what| format!("this share is damaged: its {what} does not match the manifest");
     let threshold = with(|share| share.threshold = Threshold::new(1, 3).unwrap());
     assert_eq!(message(&threshold), header("threshold"));
     assert_eq!(
@@ -186,7 +189,7 @@ fn damage_is_named_by_what_is_wrong() {
     let value = altered(&set, 1, |share| share.value = foreign.value);
     assert_eq!(
         message(&value),
-        "this share is damaged: its value does not fit the commitments of the manifest"
+        "this share is damaged: its value does not match the manifest's commitments"
     );
 }
 

@@ -96,7 +96,7 @@ fn other_files_are_told_apart_from_key_files() {
     assert!(
         error
             .to_string()
-            .ends_with("is damaged: the line `age` is missing"),
+            .ends_with("is damaged: the `age` line is missing"),
         "{error}"
     );
 }

@@ -169,7 +169,7 @@ mod tests {
         ] {
             let error = bad.parse::<HolderName>().unwrap_err();
             assert!(
-                error.to_string().contains("is not a holder's name: "),
+                error.to_string().contains("is not a valid holder name: "),
                 "{error}"
             );
         }
@@ -210,7 +210,7 @@ mod tests {
         let error = HolderPublic::parse(value.to_string().as_bytes()).unwrap_err();
         assert_eq!(
             error.to_string(),
-            "version 2 of the .holder.pub file is not known here; version 1 is"
+            "the .holder.pub file has version 2; this dta supports only version 1"
         );
         value["v"] = 1.into();
         value.as_object_mut().unwrap().remove("signature");

@@ -39,7 +39,7 @@ fn a_share_read_back_from_another_slot_or_set_is_refused() {
     let error = genesis.confirm(mine, opened, &holders[0]).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "share 1 was read back and is not the share that was written"
+        "share 1 was read back and differs from the share that was written"
     );
 
     let other = Dealt::new(2, 2);
@@ -60,6 +60,6 @@ fn a_colleagues_key_does_not_confirm() {
     let error = genesis.confirm(first(), opened, &holders[1]).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "the key of holder-2 signs with another key than the plan names for holder 1"
+        "the signing key of holder-2 is not the one that the plan lists for holder 1"
     );
 }

@@ -138,17 +138,17 @@ fn missing_repeated_and_foreign_lines_are_named() {
     );
     let mut twice = lines.clone();
     twice.insert(3, lines[2].clone());
-    assert_eq!(refusal(&twice), "line 3 is there twice");
+    assert_eq!(refusal(&twice), "line 3 appears twice");
     let (_, other, _) = printed();
     let mut mixed = lines.clone();
     mixed[5] = numbered(&other)[5].clone();
     assert_eq!(
         refusal(&mixed),
-        "every line is right, but they are not the lines of one page"
+        "every line is valid, but the lines are not all from the same page"
     );
     assert_eq!(
         refusal(&["hello".to_owned()]),
-        "there are no lines of words here, nor the text of a QR code"
+        "found neither lines of words nor the text of a QR code"
     );
     let cut = page.qr_text()[..60].to_owned();
     assert_eq!(refusal(&[cut]), "the text of the QR code is damaged");

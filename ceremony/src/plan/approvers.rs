@@ -214,7 +214,7 @@ mod tests {
         let error = try_written(&people(&["a", "b"]), &people(&["x"])).unwrap_err();
         assert_eq!(
             error.to_string(),
-            "one approver is named; nobody approves alone"
+            "only one approver is named; nobody may approve alone"
         );
     }
 
@@ -225,7 +225,7 @@ mod tests {
         assert_eq!(mistakes(&alone).len(), 1);
         assert!(
             mistakes(&alone)[0]
-                .ends_with("`approval.m` is 1; nobody approves alone: M is at least 2")
+                .ends_with("`approval.m` is 1; nobody may approve alone, so M must be at least 2")
         );
         let three = text.replace("[approval]\nm = 2", "[approval]\nm = 3");
         assert!(
@@ -247,17 +247,17 @@ mod tests {
         let found = mistakes(&text);
         assert_eq!(found.len(), 2, "{found:#?}");
         assert!(found[0].contains(
-            "`approval.approvers[1].sign_key` is that of holder 1 (alice): a person in two rosters"
+            "`approval.approvers[1].sign_key` is the same as for holder 1 (alice), so one person is in two rosters"
         ));
-        assert!(found[1].contains("`approval.approvers[2].name` is that of holder 2 (bob)"));
+        assert!(
+            found[1].contains("`approval.approvers[2].name` is the same as for holder 2 (bob)")
+        );
         let said = format!("[approval]\nholders_approve = {HOLDERS_APPROVE:?}");
         check(&text.replace("[approval]", &said)).unwrap();
         let wrong = text.replace("[approval]", "[approval]\nholders_approve = \"yes\"");
         assert!(mistakes(&wrong)[0].contains("`approval.holders_approve` must read exactly"));
         let needless = written(&holders, &people(&["x", "y"])).replace("[approval]", &said);
-        assert!(
-            mistakes(&needless)[0].contains("belongs only to a plan in which a holder approves")
-        );
+        assert!(mistakes(&needless)[0].contains("is allowed only if a holder is also an approver"));
     }
 
     #[test]
@@ -272,7 +272,7 @@ mod tests {
             .replace("\"y\"", "\"X\"");
         let found = mistakes(&bad);
         assert_eq!(found.len(), 2, "{found:#?}");
-        assert!(found[0].contains("`approval.approvers[2].name` is that of approver 1 (x) too"));
+        assert!(found[0].contains("`approval.approvers[2].name` is the same as for approver 1 (x); each approver needs their own"));
         let odd = text.replace("[approval]\nm = 2", "[approval]\nn = 2");
         let found = mistakes(&odd);
         assert!(
@@ -282,7 +282,7 @@ mod tests {
         assert!(
             found
                 .iter()
-                .any(|m| m.contains("`approval.n` is not a key of a plan"))
+                .any(|m| m.contains("`approval.n` is not a known key"))
         );
     }
 }

@@ -63,11 +63,11 @@ fn every_mistake_is_named_by_field_and_line() {
         .replace("authority", "autority");
     let found = mistakes(&text);
     for expected in [
-        "`autority` is not a key of a plan; did you mean `authority`?",
+        "`autority` is not a known key; did you mean `authority`?",
         "`authority` is missing",
         "`change` is \"swap\"; expected \"add\" or \"remove\"",
         "`hsm.token_serial` must have 1 to 64 characters",
-        "`hsm.pin` belongs to hsm.toml",
+        "`hsm.pin` belongs in hsm.toml",
     ] {
         assert!(
             found.iter().any(|mistake| mistake.contains(expected)),
@@ -75,9 +75,9 @@ fn every_mistake_is_named_by_field_and_line() {
         );
     }
     let unlock = format!("{}\n[unlock]\nm = 1\n", written(&[]));
-    assert!(mistakes(&unlock)[0].contains("`unlock` is not a key of a plan"));
+    assert!(mistakes(&unlock)[0].contains("`unlock` is not a known key"));
     let later = written(&[]).replace("plan = 1\n", "plan = 2\n");
-    assert!(mistakes(&later)[0].contains("is version 2; this tool knows version 1"));
+    assert!(mistakes(&later)[0].contains("is version 2; this tool supports only version 1"));
 }
 
 #[test]

@@ -84,11 +84,11 @@ fn every_mistake_in_a_further_set_is_named_by_line_and_field() {
                 line("[admin]", 1)
             ),
             format!(
-                "line {}: `domain.m` is 1 of 3: say so with one_alone = \"any one holder opens this alone\", or raise m",
+                "line {}: `domain.m` is 1 of 3: confirm this with one_alone = \"any one holder opens this alone\", or raise m",
                 line("[domain]", 1)
             ),
             format!(
-                "line {}: `domain.copys` is not a key of a plan; did you mean `copies`?",
+                "line {}: `domain.copys` is not a known key; did you mean `copies`?",
                 line("[domain]", 2)
             ),
         ]
@@ -112,10 +112,10 @@ fn a_person_in_two_sets_is_named_unless_the_plan_says_so() {
     let found = mistakes(&text);
     assert_eq!(found.len(), 2, "{found:#?}");
     assert!(found[0].contains(
-        "`admin.holders[2].name` is that of holder 2 (b): a person in two sets; name somebody else, or say some_hold_two"
+        "`admin.holders[2].name` is the same as for holder 2 (b), so one person is in two sets; name somebody else, or add some_hold_two"
     ));
     assert!(
-        found[1].contains("`domain.holders[1].name` is that of admin holder 1 (d)"),
+        found[1].contains("`domain.holders[1].name` is the same as for admin holder 1 (d)"),
         "{found:#?}"
     );
     check(&with_word(&text)).unwrap();
@@ -123,7 +123,7 @@ fn a_person_in_two_sets_is_named_unless_the_plan_says_so() {
     assert!(mistakes(&other_word)[0].contains("`some_hold_two` must read exactly"));
     admin[1] = people(&["e"]).remove(0);
     let needless = with_word(&written(&unlock, &admin, &people(&["f", "g"])));
-    assert!(mistakes(&needless)[0].contains("belongs only to a plan in which a person is in two"));
+    assert!(mistakes(&needless)[0].contains("is allowed only if a person is in two"));
 }
 
 #[test]
@@ -133,7 +133,7 @@ fn one_key_under_two_names_in_two_sets_is_one_person() {
     domain[1].sign_key = unlock[2].sign_key;
     let found = mistakes(&written(&unlock, &people(&["d", "e"]), &domain));
     assert_eq!(found.len(), 1, "{found:#?}");
-    assert!(found[0].contains("`domain.holders[2].sign_key` is that of holder 3 (c)"));
+    assert!(found[0].contains("`domain.holders[2].sign_key` is the same as for holder 3 (c)"));
 }
 
 #[test]
@@ -148,7 +148,7 @@ fn those_who_could_open_both_the_unlock_and_the_admin_set_are_refused_whatever_i
     let found = mistakes(&with_word(&written(&unlock, &admin, &domain)));
     assert_eq!(found.len(), 1, "{found:#?}");
     assert!(found[0].contains(
-        "`admin.holders` has 2 holders of the unlock set: with M = 2 there and M = 2 here they open both alone"
+        "`admin.holders` has 2 holders of the unlock set: with unlock M = 2 and admin M = 2 they could open both sets alone"
     ));
     let three = try_written([(2, &unlock), (3, &admin), (2, &domain)]).unwrap();
     check(&with_word(&three)).unwrap();
@@ -167,7 +167,7 @@ fn a_later_plan_deals_no_admin_set() {
     );
     let found = mistakes(&later);
     assert_eq!(found.len(), 1, "{found:#?}");
-    assert!(found[0].contains("`admin` belongs only to a plan that founds a D-TA"));
+    assert!(found[0].contains("`admin` is allowed only in a plan that founds a D-TA"));
 }
 
 #[test]
@@ -179,5 +179,7 @@ fn an_approver_who_holds_a_share_of_any_set_is_named() {
     );
     let found = mistakes(&text);
     assert_eq!(found.len(), 1, "{found:#?}");
-    assert!(found[0].contains("`approval.approvers[1].name` is that of domain holder 1 (x)"));
+    assert!(
+        found[0].contains("`approval.approvers[1].name` is the same as for domain holder 1 (x)")
+    );
 }

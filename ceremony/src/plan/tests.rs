@@ -59,7 +59,7 @@ fn a_template_is_a_plan_without_mistakes() {
     };
     assert_eq!(
         no_domain,
-        "No domain set: if the HSM is lost, nothing recovers this authority."
+        "No domain set: if the HSM is lost, this authority cannot be recovered."
     );
     assert!(no_approvers.starts_with("No approvers are named"));
     use sha2::Digest;
@@ -82,7 +82,7 @@ fn every_mistake_is_named_at_once_by_line_and_field() {
         mistakes(&bad),
         [
             format!(
-                "line {}: `suites` names \"XX\", which is unknown; there are RO, NU and MILAGRO",
+                "line {}: `suites` names the unknown suite \"XX\"; expected RO, NU or MILAGRO",
                 line(&bad, "suites =")
             ),
             format!("line {}: `suites` names RO twice", line(&bad, "suites =")),
@@ -91,14 +91,14 @@ fn every_mistake_is_named_at_once_by_line_and_field() {
                 line(&bad, "m = 4")
             ),
             format!(
-                "line {second}: `unlock.holders[2].name` is refused: \"holder/2\" is not a holder's name: it has the character U+002F; allowed are letters, digits, spaces and . _ - @ '"
+                "line {second}: `unlock.holders[2].name` is not valid: \"holder/2\" is not a valid holder name: it contains the character U+002F; use only letters, digits, spaces and . _ - @ '"
             ),
             format!(
                 "line {}: `hsm.token_serial` is missing; expected a string",
                 line(&bad, "[hsm]")
             ),
             format!(
-                "line {}: `hsm.token_seriel` is not a key of a plan; did you mean `token_serial`?",
+                "line {}: `hsm.token_seriel` is not a known key; did you mean `token_serial`?",
                 line(&bad, "token_seriel")
             ),
         ]
@@ -118,9 +118,9 @@ fn two_holders_with_one_name_key_or_recipient_are_named() {
         .replace("holder-3", "Holder-1");
     let found = mistakes(&bad);
     assert_eq!(found.len(), 3, "{found:#?}");
-    assert!(found[0].ends_with("`unlock.holders[2].sign_key` is that of holder 1 (holder-1) too; each holder needs an own one"));
-    assert!(found[1].contains("`unlock.holders[3].name` is that of holder 1"));
-    assert!(found[2].contains("`unlock.holders[3].recipient` is that of holder 1"));
+    assert!(found[0].ends_with("`unlock.holders[2].sign_key` is the same as for holder 1 (holder-1); each holder needs their own"));
+    assert!(found[1].contains("`unlock.holders[3].name` is the same as for holder 1"));
+    assert!(found[2].contains("`unlock.holders[3].recipient` is the same as for holder 1"));
 }
 
 #[test]
@@ -129,7 +129,7 @@ fn one_of_several_needs_an_explicit_word() {
     let plan = check(&text).unwrap();
     assert_eq!(
         plan.notices()[0],
-        "M = 1: any one of the 3 holders opens this authority alone."
+        "M = 1: any one of the 3 holders can open this authority alone."
     );
     let without: String = text
         .lines()
@@ -138,14 +138,16 @@ fn one_of_several_needs_an_explicit_word() {
         .collect();
     let found = mistakes(&without);
     assert_eq!(found.len(), 1);
-    assert!(found[0].ends_with("`unlock.m` is 1 of 3: say so with one_alone = \"any one holder opens this alone\", or raise m"));
+    assert!(found[0].ends_with("`unlock.m` is 1 of 3: confirm this with one_alone = \"any one holder opens this alone\", or raise m"));
     let wrong = text.replace(ONE_ALONE, "yes");
     assert!(mistakes(&wrong)[0].contains("`unlock.one_alone` must read exactly"));
     let needless = written(2, 3).replace(
         "n = 3",
         "n = 3\none_alone = \"any one holder opens this alone\"",
     );
-    assert!(mistakes(&needless)[0].contains("belongs only to M = 1 with several holders"));
+    assert!(
+        mistakes(&needless)[0].contains("is allowed only if M = 1 and there are several holders")
+    );
 }
 
 #[test]
@@ -153,7 +155,7 @@ fn one_of_one_is_a_plan_and_is_said_plainly() {
     let plan = check(&written(1, 1)).unwrap();
     assert!(
         plan.notices()[0]
-            .starts_with("M = N = 1: the unlock secret is not split. holder-1 alone opens")
+            .starts_with("M = N = 1: the unlock secret is not split. holder-1 alone can open")
     );
 }
 
@@ -164,7 +166,7 @@ fn thresholds_out_of_bounds_are_named() {
     assert!(
         found
             .iter()
-            .any(|m| m.ends_with("`unlock.n` is 17; N is 1 to 16")),
+            .any(|m| m.ends_with("`unlock.n` is 17; N must be 1 to 16")),
         "{found:#?}"
     );
     assert!(
@@ -173,9 +175,11 @@ fn thresholds_out_of_bounds_are_named() {
             .any(|m| m.ends_with("`unlock.n` is 17, but 16 holders are listed"))
     );
     let zero = written(2, 3).replace("m = 2", "m = 0");
-    assert!(mistakes(&zero)[0].ends_with("`unlock.m` is 0; at least one holder must be needed"));
+    assert!(mistakes(&zero)[0].ends_with("`unlock.m` is 0; M must be at least 1"));
     let negative = written(2, 3).replace("m = 2", "m = -2");
-    assert!(mistakes(&negative)[0].ends_with("`unlock.m` is -2; expected a whole number from 0"));
+    assert!(
+        mistakes(&negative)[0].ends_with("`unlock.m` is -2; expected a whole number, 0 or more")
+    );
     let authority = "x".parse().unwrap();
     let token = TokenChoice {
         label: "l".into(),
@@ -204,7 +208,7 @@ fn slot_module_and_pin_have_no_place_in_a_plan() {
     let found = mistakes(&text);
     assert_eq!(found.len(), 2);
     assert!(found[0].ends_with(
-        "`hsm.pin` belongs to hsm.toml on the machine, never to a plan that people review"
+        "`hsm.pin` belongs in hsm.toml on the machine, never in a plan that people review"
     ));
 }
 
@@ -223,7 +227,9 @@ fn what_is_not_toml_is_named_by_line() {
     assert!(found[0].contains("extra `=`"), "{found:#?}");
     assert!(!found.iter().any(|m| m.contains("unlock.m")), "{found:#?}");
     assert!(mistakes("").len() >= 5);
-    assert!(mistakes("plan = 2")[0].contains("`plan` is version 2; this tool knows version 1"));
+    assert!(
+        mistakes("plan = 2")[0].contains("`plan` is version 2; this tool supports only version 1")
+    );
     let wrong = mistakes("plan = \"1\"\nauthority = 5\nsuites = \"RO\"\nunlock = 1\nhsm = []\n");
     assert_eq!(
         wrong[1],
@@ -262,6 +268,6 @@ fn a_plan_for_a_later_admin_set_names_the_one_in_force() {
     let said = mistakes(&with("follows = \"5eed\"", &founding));
     assert!(said[0].contains("`follows` "), "{said:?}");
     let said = mistakes(&with(&follows, &written(2, 2)));
-    let wanted = "`follows` names the admin set that [admin] follows, and there is no [admin]";
+    let wanted = "`follows` names the admin set that [admin] follows, but the plan has no [admin]";
     assert!(said[0].ends_with(wanted), "{said:?}");
 }

@@ -183,7 +183,7 @@ mod tests {
                 .unwrap_err()
                 .to_string()
         };
-        assert!(refused("[").starts_with("it is not TOML: "));
+        assert!(refused("[").starts_with("the file is not valid TOML: "));
         assert_eq!(refused("x = 1"), "dta is missing; expected [[dta]] tables");
         assert_eq!(
             refused("[[dta]]\nauthority = \"zz\""),
@@ -195,7 +195,7 @@ mod tests {
         );
         for bad in [pin("x1", "aa"), pin("k1", "a"), pin("k1", "zz")] {
             let said = refused(&text(authority(1), &bad));
-            assert!(said.ends_with("is no pinned key"), "{said}");
+            assert!(said.ends_with("is not a valid pinned key"), "{said}");
         }
     }
 }

@@ -165,8 +165,8 @@ mod tests {
         assert_eq!(
             said(&dealt, &text),
             [
-                "unlock set: 1 of 2 instead of 2 of 3; comes: dave; goes: holder-2, holder-3",
-                "domain set: 1 of 1, and there was none; comes: gina; goes: nobody"
+                "unlock set: 1 of 2 instead of 2 of 3; joining: dave; leaving: holder-2, holder-3",
+                "domain set: 1 of 1, newly created; joining: gina; leaving: nobody"
             ]
         );
     }
@@ -177,7 +177,9 @@ mod tests {
         let both = [dealt.holders[0].twin(), holder("holder-2")];
         assert_eq!(
             said(&dealt, &plan_text(&dealt, 2, &both)),
-            ["unlock set: 2 of 2 as before; comes: holder-2 (new key); goes: holder-2 (old key)"]
+            [
+                "unlock set: 2 of 2 as before; joining: holder-2 (new key); leaving: holder-2 (old key)"
+            ]
         );
     }
 }

@@ -75,9 +75,7 @@ fn a_plan_that_was_changed_is_refused_with_the_line() {
         .unwrap_err();
     assert_eq!(
         error.to_string(),
-        format!(
-            "the authority was given another plan than this one: line {line} is the first that differs"
-        )
+        format!("the authority has a different plan: the first difference is on line {line}")
     );
     assert!(error.remedy().unwrap().contains("byte for byte"));
     let longer = format!("{}# one more\n", room.text);
@@ -112,7 +110,7 @@ fn who_has_no_share_still_recognises_an_old_state_and_another_purpose() {
     );
     seen.remember(id, quorum::Epoch::new(2), hash);
     let error = ask(&seen, SessionPurpose::Reshare).unwrap_err();
-    assert!(error.contains("an old state was put back"), "{error}");
+    assert!(error.contains("its state was rolled back"), "{error}");
 }
 
 #[test]
@@ -151,12 +149,12 @@ fn what_is_no_request_and_no_answer_is_refused_and_named() {
     let error = ChangeRequest::from_armour(Armoured::ChangeRequest.write(b"{}").as_bytes());
     assert_eq!(
         error.unwrap_err().to_string(),
-        "not a request of a reshare or of a change of HSMs"
+        "not a request for a reshare or an HSM change"
     );
     let error = ChangeRequest::from_armour(answer_of(&room, 1).to_armour().as_bytes());
     assert_eq!(
         error.unwrap_err().to_string(),
-        "this is an answer to a reshare, where a request of a reshare is expected"
+        "this is a reshare answer, but a reshare request is expected"
     );
     let mut fewer = request.clone();
     fewer.shares.pop();
@@ -173,7 +171,7 @@ fn what_is_no_request_and_no_answer_is_refused_and_named() {
     let error = ChangeRequest::from_armour(cut.as_bytes()).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "the block was changed on its way: its checksum does not fit"
+        "the block was changed in transit: its checksum does not match"
     );
     assert!(error.remedy().is_some());
 
@@ -182,13 +180,13 @@ fn what_is_no_request_and_no_answer_is_refused_and_named() {
     let error = ReshareAnswer::from_armour(empty.as_bytes()).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "the answer says nothing: no consent, no confirmation, no waiver"
+        "the answer is empty: it contains no consent, confirmation or waiver"
     );
     let long = Armoured::ReshareAnswer.write(&vec![b' '; LONGEST_RESHARE_ANSWER + 1]);
     let error = ReshareAnswer::from_armour(long.as_bytes()).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "the answer has 65537 bytes; at most 65536 are read"
+        "the answer is 65537 bytes long; the limit is 65536"
     );
 }
 

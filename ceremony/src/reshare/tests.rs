@@ -58,8 +58,8 @@ fn nothing_is_finished_while_somebody_is_missing_and_who_is_named() {
     room.reshare.confirm(&confirmation).unwrap();
     assert_eq!(
         room.reshare.finish(room.opened).unwrap_err().to_string(),
-        "the reshare is not complete; 1 more holder of the set in force must consent; \
-         not confirmed by new-1, new-3"
+        "the reshare is not complete; 1 more holder of the current set must consent; not confirmed by new-1, \
+         new-3"
     );
 }
 
@@ -89,7 +89,7 @@ fn a_waiver_needs_m_old_holders_and_m_new_ones_must_still_confirm() {
     }
     assert_eq!(
         room.reshare.finish(room.opened).unwrap_err().to_string(),
-        "the reshare is not complete; 1 more of the new holders must confirm themselves"
+        "the reshare is not complete; 1 more of the new holders must confirm their own shares"
     );
     let confirmation = room.confirmation_of(3);
     room.reshare.confirm(&confirmation).unwrap();
@@ -113,7 +113,7 @@ fn a_consent_without_the_own_share_or_the_own_signature_does_not_count() {
         .unwrap_err();
     assert_eq!(
         error.to_string(),
-        "the consent of holder-1 is not a signature over the proposed manifest"
+        "the consent of holder-1 is not a valid signature on the proposed manifest"
     );
     let mut stolen = first.clone();
     stolen.index = quorum::ShareIndex::new(2).unwrap();
@@ -140,13 +140,13 @@ fn a_confirmation_of_another_proposal_or_by_another_key_does_not_count() {
     let error = room.reshare.confirm(&first).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "this is for another proposal than the open one"
+        "this answer is not for the open proposal"
     );
     room.reshare = before;
     let mut forged = room.confirmation_of(2);
     forged.signature = first.signature;
     let error = room.reshare.confirm(&forged).unwrap_err();
-    assert_eq!(error.to_string(), "this is not signed by new-2");
+    assert_eq!(error.to_string(), "this answer is not signed by new-2");
     assert_eq!(room.reshare.missing().unwrap().confirmations.len(), 2);
 }
 
@@ -162,7 +162,7 @@ fn an_expired_reshare_takes_no_share_any_more() {
         .unwrap_err();
     assert_eq!(
         error.to_string(),
-        "the session has expired, and the shares it held are wiped"
+        "the session has expired, and its shares have been wiped"
     );
 }
 
@@ -180,7 +180,7 @@ fn a_proposal_that_is_not_the_plan_or_not_of_this_authority_is_not_signed() {
             plan: &plan,
             ..room.candidate()
         }),
-        "the proposal does not do what the plan says: plan differs"
+        "the proposal does not match the plan: plan differs"
     );
     let fewer = plan_for(&room.old, 1, &room.new[..1]);
     let unplanned = propose(&room.old, &fewer, room.opened);
@@ -194,7 +194,7 @@ fn a_proposal_that_is_not_the_plan_or_not_of_this_authority_is_not_signed() {
             proposal: &swapped,
             ..room.candidate()
         }),
-        "the proposal does not do what the plan says: M of N differs"
+        "the proposal does not match the plan: M of N differs"
     );
     swapped.proposal.plan = base::Hex([0; 32]);
     assert_eq!(
@@ -209,7 +209,7 @@ fn a_proposal_that_is_not_the_plan_or_not_of_this_authority_is_not_signed() {
             session: unplanned.session().document(),
             ..room.candidate()
         }),
-        "the proposal belongs to another session"
+        "the proposal belongs to a different session"
     );
 }
 
@@ -222,7 +222,7 @@ fn a_share_that_is_not_the_own_new_one_is_not_confirmed() {
         .unwrap_err();
     assert_eq!(
         error.to_string(),
-        "the new share is not the one that the new manifest describes for new-1: its index differs"
+        "the new share of new-1 does not match the new manifest: its index differs"
     );
     let other = propose(&room.old, &room.plan, room.opened);
     let path = room.directory.path().join("other.share");
@@ -265,7 +265,7 @@ fn a_new_domain_set_needs_the_word_of_all_its_holders_and_its_shares_give_the_ke
     let mut forged = words[0].clone();
     forged.signature = words[1].signature;
     let error = room.reshare.confirm_domain(&forged).unwrap_err();
-    assert_eq!(error.to_string(), "this is not signed by dora");
+    assert_eq!(error.to_string(), "this answer is not signed by dora");
     for word in &words {
         assert!(room.reshare.confirm_domain(word).unwrap().first);
         assert!(!room.reshare.confirm_domain(word).unwrap().first);
@@ -360,7 +360,7 @@ fn a_holder_in_force_approves_a_reshare_only_if_its_plan_says_so() {
     assert!(
         error
             .to_string()
-            .ends_with("is an approver of this plan and a holder in force")
+            .ends_with("is both an approver of this plan and a current holder")
     );
     assert!(error.remedy().unwrap().contains("`holders_approve`"));
     let word = format!("holders_approve = {:?}", crate::plan::HOLDERS_APPROVE);

@@ -322,7 +322,7 @@ mod tests {
         let error = open_key(Path::new("alice.holder"), None).unwrap_err();
         assert_eq!(
             error.to_string(),
-            "there is no terminal to ask for a passphrase on"
+            "cannot ask for a passphrase without a terminal"
         );
         assert!(error.remedy().unwrap().contains("--passphrase-file"));
     }

@@ -86,15 +86,15 @@ fn a_script_with_three_sets_names_every_holder_and_what_the_sets_are_for() {
     let words: Vec<_> = text.split_whitespace().collect();
     let flat = words.join(" ").replace("[______] ", "");
     for part in [
-        "All 2 holders of the admin set must be here too.",
+        "All 2 holders of the admin set must attend too.",
         "any 2 of them together recover it",
         "emil comes to the keyboard alone",
-        "a fresh domain key is dealt 2 of 3",
+        "dealt a new domain key 2 of 3",
         "hans has taken domain share 3",
         "command: dta ceremony admin status --state-dir DIR --hsm-config hsm.toml - it says: follows it",
-        "every note and file of the SO PIN that the HSM had before is destroyed",
-        "If it exists, the SO PIN is not handed over: keep the present one; dta ceremony admin finish --so-pin-file FILE",
-        "the SO PIN may still be the present one, so keep that: dta ceremony admin finish --so-pin-file FILE",
+        "every note and file containing the HSM's old SO PIN is destroyed",
+        "If it exists, the SO PIN has not been handed over, so keep the current one. Run dta ceremony admin finish --so-pin-file FILE",
+        "the SO PIN may be unchanged, so keep it. Run dta ceremony admin finish --so-pin-file FILE",
     ] {
         assert!(flat.contains(part), "{part}: {text}");
     }

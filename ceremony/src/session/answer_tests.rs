@@ -44,11 +44,11 @@ fn any_changed_field_of_a_session_is_noticed() {
     };
     assert_eq!(
         change(|d| d.manifest_hash = ManifestHash::from_bytes([0; 32])),
-        "the session names another manifest than the manifest that came with it"
+        "the session's manifest does not match the manifest that came with it"
     );
     assert_eq!(
         change(|d| d.epoch = Epoch::new(2)),
-        "the session names another set than the manifest that came with it"
+        "the session's set does not match the manifest that came with it"
     );
     let unsigned = "the session is not signed by a node of this authority";
     assert_eq!(change(|d| d.hpke_key = base::Hex([9; 32])), unsigned);
@@ -123,13 +123,13 @@ fn an_epoch_or_manifest_that_contradicts_what_the_holder_saw_is_refused() {
     newer.remember(authority, Epoch::new(2), ManifestHash::from_bytes([1; 32]));
     assert_eq!(
         attempt(&newer).unwrap_err().to_string(),
-        "the authority shows epoch 1, but this holder has seen epoch 2: an old state was put back"
+        "the authority shows epoch 1, but this holder has seen epoch 2: its state was rolled back"
     );
     let mut fork = Seen::default();
     fork.remember(authority, Epoch::new(1), ManifestHash::from_bytes([1; 32]));
     assert_eq!(
         attempt(&fork).unwrap_err().to_string(),
-        "the authority shows another manifest of epoch 1 than this holder has seen"
+        "the authority's manifest for epoch 1 differs from the one this holder has seen"
     );
     let (notice, seen) = attempt(&Seen::default()).unwrap();
     assert!(
@@ -183,7 +183,7 @@ fn a_manifest_that_follows_within_its_epoch_is_newer_and_the_one_before_it_is_th
     room.dealt.chain = before;
     assert_eq!(
         attempt(&room, second).unwrap_err(),
-        "the authority shows another manifest of epoch 1 than this holder has seen"
+        "the authority's manifest for epoch 1 differs from the one this holder has seen"
     );
 }
 
@@ -240,7 +240,7 @@ fn who_came_and_who_went_since_the_holder_answered_last_is_said_by_name() {
     assert!(
         error
             .to_string()
-            .starts_with("the authority's manifests do not lead over 0909"),
+            .starts_with("the authority's manifest chain does not include 0909"),
         "{error}"
     );
     assert!(error.remedy().unwrap().contains("do not answer"));
@@ -284,7 +284,7 @@ fn clocks_that_disagree_are_said() {
     assert!(
         error
             .to_string()
-            .ends_with("this machine's clock says 2026-11-20T18:45:59Z, 121 s earlier"),
+            .ends_with("this machine's clock shows 2026-11-20T18:45:59Z, 121 s earlier"),
         "{error}"
     );
     assert!(error.remedy().unwrap().contains("clock"));
@@ -312,7 +312,7 @@ fn another_holders_key_with_this_share_is_refused() {
     );
     assert_eq!(
         with(room.holder(2)),
-        "share 1 belongs to holder-1, not to who entered it"
+        "share 1 belongs to holder-1, not to the holder who entered it"
     );
 }
 
@@ -381,8 +381,8 @@ fn a_log_that_was_cut_since_the_holder_saw_it_is_not_answered() {
     let error = attempt(Checkpoint { size: 4, root }).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "the authority shows an audit log of 3 entries, but this holder was shown 4: it was cut, or an old state was put \
-         back"
+        "the authority shows an audit log of 3 entries, but this holder has seen 4: the log was truncated or \
+         rolled back"
     );
     assert!(error.remedy().unwrap().contains("do not answer"));
     let other = base::Hex([6; 32]);

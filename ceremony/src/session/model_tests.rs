@@ -337,7 +337,7 @@ fn a_holder_may_err_often_but_not_without_end() {
     let refused = session.accept(&model.own(1, &session), model.room.later(1));
     assert_eq!(
         refused.unwrap_err().to_string(),
-        "holder-1 has sent 16 answers to this session; no more are judged"
+        "holder-1 has already sent 16 answers to this session, which is the limit"
     );
     // Other holders are not blocked, and strangers' answers count against nobody.
     for _ in 0..=MOST_ANSWERS {

@@ -365,7 +365,7 @@ mod tests {
         let error = Seen::load(&path).unwrap_err();
         assert_eq!(
             error.to_string(),
-            "the file that remembers the epochs seen is damaged"
+            "the file that records the epochs you have seen is damaged"
         );
     }
 }

@@ -113,8 +113,8 @@ mod tests {
         assert_eq!(
             error,
             format!(
-                "the authority shows an audit log of 3 entries with root {two}, but this holder was shown root {one}: it was \
-                 changed"
+                "the authority shows an audit log of 3 entries with root {two}, but this holder has seen root \
+                 {one}: the log was changed"
             )
         );
     }

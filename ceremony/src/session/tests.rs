@@ -61,7 +61,7 @@ fn fewer_than_m_shares_give_nothing() {
         .unwrap();
     assert_eq!(
         session.combine().unwrap_err().to_string(),
-        "2 of the 3 shares needed are there"
+        "2 of the 3 shares needed have been entered"
     );
 }
 
@@ -77,7 +77,7 @@ fn a_duplicate_is_named_and_counts_once() {
         .unwrap();
     assert_eq!(
         verdict.to_string(),
-        "share 1 of holder-1 was entered before and counts once"
+        "share 1 of holder-1 was already entered and counts only once"
     );
     assert_eq!(session.accepted().count(), 1);
 }
@@ -166,7 +166,7 @@ fn a_roster_holders_undecryptable_answer_is_named() {
     let refused = session.accept(&envelope, room.later(1)).unwrap_err();
     assert_eq!(
         refused.to_string(),
-        "the answer of holder-1 does not open with the key of this session"
+        "cannot decrypt the answer of holder-1 with this session's key"
     );
 }
 
@@ -182,7 +182,7 @@ fn wrong_holder_damaged_and_foreign_shares_get_their_verdicts_and_others_are_kep
     let verdict = session.accept(&colleagues, room.later(1)).unwrap();
     assert_eq!(
         verdict.to_string(),
-        "share 2 belongs to holder-2, not to who entered it"
+        "share 2 belongs to holder-2, not to the holder who entered it"
     );
 
     let mut bytes = room.share(1).encoded().to_vec();
@@ -226,7 +226,7 @@ fn an_expired_session_wipes_what_it_held() {
     );
     assert_eq!(
         session.combine().unwrap_err().to_string(),
-        "0 of the 2 shares needed are there"
+        "0 of the 2 shares needed have been entered"
     );
 }
 
@@ -253,7 +253,7 @@ fn a_node_that_is_not_in_the_manifest_cannot_open_a_session() {
     .unwrap_err();
     assert_eq!(
         error.to_string(),
-        "the signature of node node-1 does not verify under the manifest in force"
+        "the signature of node node-1 does not verify against the current manifest"
     );
     let opening = Opening {
         lifetime: Duration::ZERO,
@@ -266,7 +266,7 @@ fn a_node_that_is_not_in_the_manifest_cannot_open_a_session() {
     assert!(
         error
             .to_string()
-            .starts_with("a session lives 1 second to 24 hours")
+            .starts_with("a session must last between 1 second and 24 hours")
     );
 }
 

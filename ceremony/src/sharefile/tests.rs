@@ -32,7 +32,7 @@ fn a_colleagues_share_is_refused_and_named() {
     );
     assert_eq!(
         error.remedy(),
-        Some("use your own share; each holder enters only that")
+        Some("use your own share; a holder cannot enter somebody else's")
     );
     assert_eq!(error.verdict(), Some("wrong-holder"));
 }
@@ -75,11 +75,12 @@ fn damage_and_other_files_are_told_apart() {
     let recipient = &dealt.holders[0].public().recipient;
     let sealed = |plain: &[u8]| recipient.seal(plain).unwrap().into_bytes();
     assert!(
-        attempt("newer", &sealed(b"dta share file v1 pon\nx")).ends_with("does not know: v1 pon")
+        attempt("newer", &sealed(b"dta share file v1 pon\nx"))
+            .ends_with("does not support: v1 pon")
     );
     assert!(
         attempt("not", &sealed(b"dta share file v1 plain\nx"))
-            .ends_with("what is in it is not a share")
+            .ends_with("does not contain a share")
     );
 }
 
@@ -102,7 +103,7 @@ fn a_share_under_a_pin_opens_with_it_alone_and_is_unharmed_by_another() {
     assert!(
         error
             .to_string()
-            .ends_with("is under a PIN, and no PIN was given")
+            .ends_with("needs a PIN, but none was given")
     );
     let before = std::fs::read(&path).unwrap();
     let unsealed = unseal(&path, holder).unwrap();
@@ -157,7 +158,7 @@ fn share_file_names_have_one_spelling() {
     ] {
         assert_eq!(
             bad.parse::<ShareFileName>().unwrap_err().to_string(),
-            "not the name of a share file: SETID-EPOCH-INDEX-COPY.share"
+            "not a share file name; expected SETID-EPOCH-INDEX-COPY.share"
         );
     }
 }

@@ -53,13 +53,13 @@ fn the_papers_of_a_reshare_prove_who_consented_confirmed_and_waived() {
     .unwrap();
     let said = proven.0.join("\n");
     for wanted in [
-        "lead from genesis to epoch 2, signed by holder-1, holder-3",
-        "unlock set: 2 of 3 as before; comes: new-1, new-2, new-3; goes: holder-1, holder-2, holder-3",
+        "form a chain from genesis to epoch 2, signed by holder-1, holder-3",
+        "unlock set: 2 of 3 as before; joining: new-1, new-2, new-3; leaving: holder-1, holder-2, holder-3",
         "2 of 3 new holders have confirmed their shares",
-        "new-3 has not, and the old holders holder-1, holder-3 signed for that",
+        "new-3 has not confirmed; the old holders holder-1, holder-3 signed a waiver",
         "token dta, serial 7f3a, firmware 1.0",
         "seal key seal-1 on HSM 7f3a is superseded",
-        "authority.vkey is the node key of the manifest",
+        "authority.vkey matches the manifest's node key",
     ] {
         assert!(said.contains(wanted), "{wanted}: {said}");
     }
@@ -99,8 +99,9 @@ fn whatever_is_changed_in_the_account_is_named() {
         refusal(&mut room, |t| {
             t.changes[0].leaving.pop();
         }),
-        "changes: the transcript says unlock set: 2 of 3 as before; comes: new-1, new-2, new-3; goes: holder-1, holder-2, the \
-         manifest says unlock set: 2 of 3 as before; comes: new-1, new-2, new-3; goes: holder-1, holder-2, holder-3"
+        "changes: the transcript says unlock set: 2 of 3 as before; joining: new-1, new-2, new-3; leaving: \
+         holder-1, holder-2, the manifest says unlock set: 2 of 3 as before; joining: new-1, new-2, new-3; \
+         leaving: holder-1, holder-2, holder-3"
     );
     assert!(refusal(&mut room, |t| t.changes.clear()).starts_with("changes: "));
     assert!(refusal(&mut room, |t| t.m = 1).starts_with("m: the transcript says 1"));
@@ -134,10 +135,10 @@ fn the_chain_must_lead_to_the_manifest_of_the_transcript() {
         verifier: None,
     })
     .unwrap_err();
+    let said = error.to_string();
     assert!(
-        error
-            .to_string()
-            .starts_with("none of the 1 manifests given is "),
+        said.starts_with("the transcript names ")
+            && said.ends_with(" as its result, but that is not among the 1 manifests passed"),
         "{error}"
     );
 }

@@ -72,8 +72,8 @@ fn a_later_checkpoint_counts_but_nothing_shows_that_it_is_of_the_same_log() {
     assert_eq!(recovered.before.size, 4);
     assert_eq!(
         compared(&recovered),
-        "compared with no pins of customers; the last checkpoint known of the lost log says 4 entries; without a copy of \
-         the log nothing shows that the backup's is an earlier one of the same"
+        "compared with no pins of customers; the last known checkpoint shows 4 entries in the lost log; only a \
+         copy of the log could prove that it extends the backup's checkpoint"
     );
 }
 
@@ -86,8 +86,8 @@ fn a_copy_of_the_log_shows_that_every_checkpoint_is_of_it_and_its_own_may_be_the
     assert_eq!(recovered.before, head);
     assert_eq!(
         compared(&recovered),
-        "compared with no pins of customers; a copy of the lost log, entry by entry, which every checkpoint is of; the \
-         last known says 7 entries"
+        "compared with no pins of customers; a copy of the lost log, which matches every checkpoint; the last \
+         known one shows 7 entries"
     );
 }
 
@@ -112,7 +112,7 @@ fn a_checkpoint_that_the_node_key_signed_over_another_history_is_found_by_a_copy
     );
     assert!(
         said.ends_with(
-            "does not fit: the log ends after 2 entries, but the checkpoint given was signed over 3: entry 2 is the first one missing"
+            "is damaged or does not match the known checkpoints: the log ends after 2 entries, but the checkpoint that you passed covers 3: entry 2 is the first one missing"
         ),
         "{said}"
     );
@@ -124,7 +124,7 @@ fn a_checkpoint_that_the_node_key_signed_over_another_history_is_found_by_a_copy
     let failure = recover(&lost, "b", Some(&made_up), Some(&directory)).unwrap_err();
     let why = std::error::Error::source(&failure).unwrap().to_string();
     assert!(
-        why.starts_with("entries 0 to 2 are well formed but are not those that"),
+        why.starts_with("entries 0 to 2 are well formed but do not match"),
         "{why}"
     );
     crate::assert_taken_back(&lost, &failure);
@@ -149,10 +149,7 @@ fn the_script_of_a_recovery_numbers_its_steps_as_the_screen_does_and_names_the_d
     for name in ["fred", "anna", "gina"] {
         assert!(text.contains(name), "{text}");
     }
-    assert!(
-        text.contains("domain holder 2 of the 2 that are needed"),
-        "{text}"
-    );
+    assert!(text.contains("domain holder 2 of 2 comes"), "{text}");
     assert!(
         text.lines().all(|line| line.chars().count() <= 80),
         "{text}"
