@@ -179,15 +179,15 @@ fn a_locked_out_user_is_let_in_again_by_the_admin_set_and_the_d_ta_unlocks_as_be
 
     // It never overwrites a file, and never accepts shares of the previous set.
     let said = admin(&dta, "reset-pin", &[&flags[..], &words(&people)].concat()).failed(6);
-    assert!(said.contains("new-pin exists already"), "{said}");
+    assert!(said.contains("new-pin already exists"), "{said}");
     let again = ["--out", &dta.arg("admin-3")];
     let said = admin(&dta, "renew", &[&again[..], &words(&people)].concat()).failed(4);
     assert!(
-        said.contains("this share is of epoch 1, which epoch 2 has replaced"),
+        said.contains("this share is from epoch 1, which epoch 2 has replaced"),
         "{said}"
     );
     assert!(
-        said.contains("0 of the 2 shares of admin set 2 are there"),
+        said.contains("only 0 of the 2 shares needed for admin set 2 were entered"),
         "{said}"
     );
 
@@ -252,7 +252,9 @@ fn the_set_goes_to_other_holders_by_a_plan() {
     };
     let said = renewed(&format!("ann:2={pin}")).failed(2);
     assert!(
-        said.contains("there is a PIN for copy 2 of a share for ann, and no such copy"),
+        said.contains(
+            "a PIN was given for copy 2 of the share for ann, but the new set has no such copy"
+        ),
         "{said}"
     );
     let said = renewed(&format!("ann:1={pin}")).ok();
@@ -322,16 +324,16 @@ fn a_plan_for_the_next_admin_set_needs_its_approvers_and_is_good_for_one_set() {
     let approvals = ["xena", "yves"].map(approve);
     let said = renew(&approvals).failed(6);
     assert!(
-        said.contains("the plan does not follow the admin set in force"),
+        said.contains("the plan does not follow the current admin set"),
         "{said}"
     );
     follow_the_set_in_force(&dta, "next.toml");
     let said = renew(&approvals).failed(4);
-    assert!(said.contains("xena approved another plan"), "{said}");
+    assert!(said.contains("xena approved a different plan"), "{said}");
     let approvals = ["xena", "yves"].map(approve);
     let said = renew(&approvals[..1]).failed(4);
     assert!(
-        said.contains("the plan needs 2 approvals of exactly this file and has 1 (xena)"),
+        said.contains("the plan needs 2 approvals of this exact file but has 1 (xena)"),
         "{said}"
     );
     let reset = [
@@ -363,14 +365,14 @@ fn a_plan_for_the_next_admin_set_needs_its_approvers_and_is_good_for_one_set() {
     // The approved plan was valid for one set only.
     let said = renew(&approvals).failed(6);
     assert!(
-        said.contains("the plan does not follow the admin set in force"),
+        said.contains("the plan does not follow the current admin set"),
         "{said}"
     );
     // It cannot found a D-TA either.
     let mut found = dta.ceremony_arguments();
     found[2] = plan.clone();
     let said = dta.dta(&found).failed(4);
-    assert!(said.contains("approvals of exactly this file"), "{said}");
+    assert!(said.contains("approvals of this exact file"), "{said}");
 }
 
 #[test]
@@ -406,8 +408,8 @@ fn a_reshare_to_people_who_have_the_so_pin_is_refused_by_check_and_by_the_author
 
     // Checking the plan alone does not consult the admin set.
     dta.dta(&["ceremony", "check", &both]).ok();
-    let wanted = "2 of the planned unlock holders are in admin set 1, which has the SO PIN: with M = 2 here and M = 2 there they \
-                  open both alone; nobody may";
+    let wanted = "2 of the planned unlock holders are in admin set 1, which holds the SO PIN: with unlock M = 2 and \
+                  admin M = 2 they could open both sets alone, which is never allowed";
     let flat = |said: String| said.split_whitespace().collect::<Vec<_>>().join(" ");
     let said = flat(dta.operator(&["ceremony", "check", &both]).failed(6));
     assert!(said.contains(wanted), "{said}");
@@ -416,7 +418,7 @@ fn a_reshare_to_people_who_have_the_so_pin_is_refused_by_check_and_by_the_author
     let said = flat(said.failed(6));
     assert!(said.contains(wanted), "{said}");
     let said = flat(dta.operator(&["ceremony", "check", &one]).failed(6));
-    let wanted = "ann of the planned unlock set is in the admin set in force: a person in two sets";
+    let wanted = "ann would be in two sets: the planned unlock set and the current admin set";
     assert!(said.contains(wanted), "{said}");
     let plan = std::fs::read_to_string(&one).unwrap();
     let meant = "plan = 1\nsome_hold_two = \"some people hold shares of two sets\"\n";
@@ -436,7 +438,8 @@ fn a_rehearsal_ends_with_a_login_by_the_so_pin_of_the_admin_set() {
         .dta(&["ceremony", "rehearse", &dta.arg("plan.toml")])
         .ok();
     let said = said.split_whitespace().collect::<Vec<_>>().join(" ");
-    let wanted = "2 admin holders opened their share files again, and the SO PIN that they have together logs in";
+    let wanted =
+        "2 admin holders opened their share files again, and the SO PIN from their shares logs in";
     assert!(said.contains(wanted), "{said}");
     assert!(said.contains("REHEARSAL passed"), "{said}");
 }
@@ -479,7 +482,7 @@ fn a_renewed_share_is_made_on_paper_and_renews_the_set_again() {
     assert!(
         renew("cleo:1")
             .failed(2)
-            .contains("the key of cleo is not among")
+            .contains("no key was passed for cleo")
     );
     let written = |end: &str| {
         let files = std::fs::read_dir(dta.path("admin-2")).ok()?;

@@ -131,7 +131,7 @@ impl Office {
         let became = match self.status() {
             (1, true) => {
                 assert_ne!(ran.code, 0, "{what}");
-                let unsure = said.contains("whether its record was kept is not known");
+                let unsure = said.contains("its record may not have been stored");
                 let left = std::fs::read_dir(self.dta.path("admin-2")).map_or(0, Iterator::count);
                 assert!(left == 0 || unsure, "{what}: {left} shares are left");
                 Became::NotDone

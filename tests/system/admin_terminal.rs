@@ -16,7 +16,7 @@ fn a_reset_of_the_user_pin_at_the_terminal_shows_the_golden_screens() {
     // A share presented twice counts once, and does not abort the ceremony.
     come_with_shares(&mut terminal, &dta, &["ann", "ann", "bea"], "admin-1");
     for prompt in ["PIN: ", "PIN: ", "Key file:"] {
-        terminal.answer("Press Enter when you have left", "");
+        terminal.answer("Press Enter, then leave", "");
         terminal.answer(prompt, "");
     }
     let said = shown(&words, terminal);
@@ -36,10 +36,10 @@ fn a_renewal_for_another_holder_and_its_end_on_an_older_disk_show_the_golden_scr
     let mut terminal = at_the_terminal(&dta, &words);
     come_with_shares(&mut terminal, &dta, &["ann", "bea"], "admin-1");
     for _ in 0..2 {
-        terminal.answer("Press Enter when you have left", "");
+        terminal.answer("Press Enter, then leave", "");
         terminal.answer("PIN: ", "");
     }
-    terminal.answer("Press Enter when you have left", "");
+    terminal.answer("Press Enter, then leave", "");
     terminal.answer("Key file:", "zoe.holder");
     terminal.answer("Passphrase for", PASSPHRASE);
     terminal.answer("PIN: ", "");
@@ -71,10 +71,10 @@ fn a_so_pin_that_was_put_together_and_no_set_dealt_is_still_in_force_and_to_be_r
     let (serial, number) = settled(&dta);
     assert_eq!(number, 1);
     let state = format!(
-        "the SO PIN of admin set 1 was put together, but no new set is dealt: HSM {serial} still has that SO PIN, and nothing \
-         on it was changed"
+        "the SO PIN of admin set 1 was reconstructed, but no new set was dealt: HSM {serial} is unchanged and still has \
+         that SO PIN"
     );
-    let remedy = "mend what is named as the cause, and run dta ceremony admin renew with M shares of that set before anything else";
+    let remedy = "fix the cause, then run dta ceremony admin renew with M shares of that set before anything else";
     let assert_said = |said: &str, cause: &str| {
         let said = said.split_whitespace().collect::<Vec<_>>().join(" ");
         for wanted in [
@@ -94,7 +94,7 @@ fn a_so_pin_that_was_put_together_and_no_set_dealt_is_still_in_force_and_to_be_r
     let said = admin(&dta, "renew", &[&flags[..], &words(&people)].concat()).failed(4);
     assert_said(
         &said,
-        "0 holders of the new admin set opened their shares, 2 have to",
+        "only 0 holders of the new admin set opened their shares; 2 are needed",
     );
     assert_eq!(std::fs::read_dir(&out).unwrap().count(), 0);
 
@@ -102,11 +102,11 @@ fn a_so_pin_that_was_put_together_and_no_set_dealt_is_still_in_force_and_to_be_r
     let reset = ["reset-pin", "--user-pin-out", "new-pin", "--out", "admin-2"];
     let mut terminal = at_the_terminal(&dta, &reset);
     come_with_shares(&mut terminal, &dta, &["ann", "bea"], "admin-1");
-    terminal.answer("Press Enter when you have left", "");
+    terminal.answer("Press Enter, then leave", "");
     terminal.expect("PIN: ").break_off();
     let screen = terminal.end();
     assert_eq!(screen.code, 1, "{}", screen.stdout);
-    assert_said(&screen.stdout, "broken off at the keyboard");
+    assert_said(&screen.stdout, "interrupted at the keyboard");
     assert_eq!(std::fs::read_dir(&out).unwrap().count(), 0);
     assert!(!dta.path("new-pin").exists(), "no HSM has this user PIN");
 
@@ -170,14 +170,14 @@ fn come_with_shares(terminal: &mut Pty, dta: &Dta, holders: &[&str], directory: 
         let share = share_of(dta, holder, directory);
         let share = share.strip_prefix(dta.path("")).unwrap();
         terminal.answer(
-            "Share file, or paper (Enter: nobody else comes):",
+            "Share file, or paper (Enter: no more holders):",
             &share.display().to_string(),
         );
         terminal.answer("Key file:", &format!("{holder}.holder"));
         terminal.answer("Passphrase for", PASSPHRASE);
         // After a new share is accepted, the screen is cleared for the next holder.
         if at + 1 < holders.len() && !holders[..at].contains(holder) {
-            terminal.answer("Press Enter when you have left", "");
+            terminal.answer("Press Enter, then leave", "");
         }
     }
 }

@@ -44,7 +44,7 @@ fn a_missing_or_other_purpose_is_refused_before_a_key_is_opened() {
         (
             &["--purpose", "drill"],
             4,
-            "is for unlock, and you were told drill",
+            "is for unlock, but you were told drill",
         ),
         (
             &["--purpose", "unlock", "--plan", "plan.toml"],

@@ -108,6 +108,11 @@ fn a_file_that_is_not_what_it_should_be_is_named_at_once_and_the_log_is_not_blam
         format!("{cosign} --checkpoint kept --proof BAD"),
     ] {
         for (name, said) in bad {
+            // The log key is a secret, so a different function reads it.
+            let said = match name {
+                "a-huge-one" if command.contains("--key BAD") => "is larger than",
+                _ => said,
+            };
             let ran = desk.audit(&command.replace("BAD", name));
             assert_eq!(ran.stdout, "", "{command} {name}");
             let error = ran.failed(1);
@@ -144,7 +149,7 @@ fn a_checkpoint_to_compare_with_that_was_changed_is_told_from_a_log_that_was() {
         ),
         (
             kept.replacen("dta/07", "dta/08", 1),
-            "it is of the log \"dta/08",
+            "it belongs to the log \"dta/08",
         ),
         (
             kept.replacen("\n\n", "\n", 1),
@@ -157,11 +162,11 @@ fn a_checkpoint_to_compare_with_that_was_changed_is_told_from_a_log_that_was() {
             .audit("verify --log log --vkey vkey --seen seen")
             .failed(1);
         assert!(
-            error.contains("seen is no checkpoint to compare this log with: "),
+            error.contains("seen is not a usable checkpoint for this log: "),
             "{error}"
         );
         assert!(
-            error.contains(said) && error.contains("nothing was said of the log"),
+            error.contains(said) && error.contains("the log was not checked"),
             "{error}"
         );
     }
@@ -170,7 +175,7 @@ fn a_checkpoint_to_compare_with_that_was_changed_is_told_from_a_log_that_was() {
         .audit("verify --log log --vkey vkey --seen seen")
         .failed(1);
     assert!(
-        error.contains("is not what a holder's tool writes"),
+        error.contains("was not written by a holder's tool"),
         "{error}"
     );
     std::fs::write(desk.path("seen"), "{\"v\":1,\"authorities\":{}}").unwrap();
@@ -178,7 +183,7 @@ fn a_checkpoint_to_compare_with_that_was_changed_is_told_from_a_log_that_was() {
         .audit("verify --log log --vkey vkey --seen seen")
         .failed(1);
     assert!(
-        error.contains("remembers no audit log of dta/07"),
+        error.contains("has no record of the audit log of dta/07"),
         "{error}"
     );
 }
@@ -201,9 +206,9 @@ fn a_directory_that_holds_no_log_is_no_log_that_is_wrong() {
         "witness cosign --witness witness --vkey vkey --begin --log LOG --out out",
     ] {
         for (name, said) in [
-            ("nowhere", "cannot be read: No such file"),
-            ("kept", "it is no directory"),
-            ("empty", "neither `journal` nor `checkpoint` is there"),
+            ("nowhere", "cannot read nowhere: No such file"),
+            ("kept", "it is not a directory"),
+            ("empty", "it has neither `journal` nor `checkpoint`"),
         ] {
             let ran = desk.audit(&command.replace("LOG", name));
             assert_eq!(ran.stdout, "", "{command} {name}");
@@ -237,15 +242,12 @@ fn a_shard_of_another_log_or_a_missing_one_says_nothing_of_the_log() {
     for command in ["verify", "export --out out", report] {
         let said = desk.audit(&format!("{command} --log log --vkey vkey --shard other"));
         let said = said.failed(1);
-        assert!(
-            said.contains("other is a shard of the log dta/0808"),
-            "{said}"
-        );
-        assert!(said.contains("nothing was said of the log"), "{said}");
+        assert!(said.contains("other is a shard of log dta/0808"), "{said}");
+        assert!(said.contains("the log was not checked"), "{said}");
         let given = "--log three --vkey three-vkey --shard away/000000000000";
         let said = desk.audit(&format!("{command} {given}")).failed(1);
         assert!(
-            said.contains("give the directories of the missing shards"),
+            said.contains("pass the directories of the missing shards"),
             "{said}"
         );
         assert!(!desk.path("out").exists());
@@ -258,10 +260,7 @@ fn a_period_that_ends_before_it_begins_is_none() {
     for command in ["show --log log", "export --log log --vkey vkey --out out"] {
         let period = "--since 2026-12-24 --until 2026-12-23";
         let said = desk.audit(&format!("{command} {period}")).failed(2);
-        assert!(
-            said.contains("give the earlier time with --since"),
-            "{said}"
-        );
+        assert!(said.contains("pass the earlier time to --since"), "{said}");
     }
     assert!(!desk.path("out").exists());
 }
@@ -351,9 +350,9 @@ fn an_older_checkpoint_in_the_log_is_said_and_no_later_entry_is_called_signed() 
     std::fs::remove_dir_all(desk.path("two/tile")).unwrap();
     let said = desk.audit(verify).ok();
     for expected in [
-        "two/tile is not derived yet; the first 4 entries are the signed ones",
+        "two/tile is not derived yet; the first 4 entries match what was signed",
         "signed:   4 entries, root ",
-        "OLDER:    `checkpoint` covers 1 entry, two/shards/000000000000/checkpoint is of 4",
+        "OLDER:    `checkpoint` covers 1 entry, but two/shards/000000000000/checkpoint covers 4",
         "unsigned: the last 2 entries have no checkpoint yet",
     ] {
         assert!(said.contains(expected), "{expected}: {said}");

@@ -149,21 +149,21 @@ fn a_proof_is_made_from_the_log_and_checked_without_it() {
     let said = prove(&["--entry", &index], &proof).failed(6);
     assert!(said.contains("nothing is ever overwritten"), "{said}");
     let said = prove(&["--entry", "99999"], &dta.arg("none")).failed(4);
-    assert!(said.contains("so entry 99999 is not among them"), "{said}");
+    assert!(said.contains("which do not include entry 99999"), "{said}");
 
     let (since, grown) = (old.display().to_string(), dta.arg("grown"));
     prove(&["--since", &since], &grown).ok();
     let said = check(&["--proof", &grown, "--since", &since]).ok();
     assert!(said.starts_with("proved: the log of "), "{said}");
     let said = check(&["--proof", &proof, "--checkpoint", &since]).failed(4);
-    assert!(said.contains("the proof leads to a log of"), "{said}");
+    assert!(said.contains("the proof is for a log of"), "{said}");
     let changed = std::fs::read_to_string(&proof)
         .unwrap()
         .replace("index ", "index 1");
     std::fs::write(&proof, changed).unwrap();
     let said = check(&["--proof", &proof]).failed(4);
     assert!(
-        said.contains("it does not show that the entry is number 1"),
+        said.contains("it does not prove that the entry is number 1"),
         "{said}"
     );
 }

@@ -180,7 +180,7 @@ fn who_follows_a_log_is_told_of_an_older_checkpoint_that_is_put_there() {
         .read_to_string(&mut said)
         .unwrap();
     assert!(
-        said.contains("`checkpoint` covers 2 entries now, and before it covered 3 entries"),
+        said.contains("`checkpoint` now covers 2 entries, but it covered 3 entries before"),
         "{said}"
     );
 }
@@ -218,7 +218,7 @@ fn what_cannot_be_printed_is_an_error_and_a_bad_log_stays_one() {
     ] {
         let said = full(what).failed(1);
         assert!(
-            said.starts_with("error: standard output cannot be written: No space"),
+            said.starts_with("error: cannot write to standard output: No space"),
             "{said}"
         );
     }

@@ -164,7 +164,7 @@ fn what_was_signed_is_exported_whole_and_nothing_else_is() {
         .mode();
     assert_eq!(mode & 0o777, 0o600);
     let said = export(&dta, "all.ndjson", &[]).failed(6);
-    assert!(said.contains("exists already"), "{said}");
+    assert!(said.contains("already exists"), "{said}");
 
     let csv = ["--format", "csv", "--customer", "acme", "--json"];
     let said: Value = serde_json::from_str(&export(&dta, "acme.csv", &csv).ok()).unwrap();
@@ -236,7 +236,7 @@ fn who_has_the_log_key_finds_an_identity_in_the_log_and_nobody_else_does() {
     let key = dta.arg("east.logkey");
     let ask = |yes: &str| dta.operator(&["audit", "export-key", "--out", &key, "--yes", yes]);
     let said = ask("another").failed(2);
-    assert!(said.contains("nothing was handed out"), "{said}");
+    assert!(said.contains("nothing was exported"), "{said}");
     assert!(show(&dta, &["--event", "log-key-exported"]).is_empty());
     let said = dta
         .operator(&["--non-interactive", "audit", "export-key", "--out", &key])
@@ -249,7 +249,7 @@ fn who_has_the_log_key_finds_an_identity_in_the_log_and_nobody_else_does() {
     let secret: Value = serde_json::from_str(&std::fs::read_to_string(&key).unwrap()).unwrap();
     let secret = secret["key"].as_str().unwrap().to_owned();
     let said = ask("searched").failed(6);
-    assert!(said.contains("exists already"), "{said}");
+    assert!(said.contains("already exists"), "{said}");
     // The key crosses the socket sealed.
     let reply = asked_on_the_socket(&dta);
     assert!(reply.contains("\"ciphertext\""), "{reply}");
@@ -272,7 +272,7 @@ fn who_has_the_log_key_finds_an_identity_in_the_log_and_nobody_else_does() {
     let from_file = dta.arg("identity");
     let said = find(&key, &["--identity-file", &from_file]).ok();
     assert!(said.contains("yes: 2 client shares were issued"), "{said}");
-    assert!(said.contains("key:      is that of this log"), "{said}");
+    assert!(said.contains("key:      matches this log"), "{said}");
     assert!(!said.contains(&identity), "{said}");
     assert!(
         said.contains("1 entry with time permits, 0 requests"),
@@ -280,7 +280,7 @@ fn who_has_the_log_key_finds_an_identity_in_the_log_and_nobody_else_does() {
     );
     let said = find(&key, &["--identity", &lost]).ok();
     let left_out =
-        "0 entries with time permits, 1 request refused as it was revoked\nrevoked:  now by acme\n";
+        "0 entries with time permits, 1 request refused as revoked\nrevoked:  now by acme\n";
     assert!(said.contains(left_out), "{said}");
     let said = find(&key, &["--identity", &stranger, "--json"]).ok();
     let said: Value = serde_json::from_str(&said).unwrap();
@@ -296,18 +296,21 @@ fn who_has_the_log_key_finds_an_identity_in_the_log_and_nobody_else_does() {
     let ran = find(&dta.arg("wrong.logkey"), &["--identity-file", &from_file]);
     assert_eq!(ran.stdout, "");
     let said = ran.failed(4);
-    assert!(said.contains("is not the log key of this log"), "{said}");
+    assert!(said.contains("is not this log's key"), "{said}");
     write_private(
         &dta.path("of-another"),
         &text.replace(dta.authority_id(), &"07".repeat(32)),
     );
     let said = find(&dta.arg("of-another"), &["--identity-file", &from_file]).failed(4);
-    assert!(said.contains("is the key of the log dta/0707"), "{said}");
+    assert!(said.contains("is the key for log dta/0707"), "{said}");
     write_private(&dta.path("no-key"), "{}");
     let said = find(&dta.arg("no-key"), &["--identity-file", &from_file]).failed(1);
-    assert!(said.contains("is no log key: expected one line"), "{said}");
+    assert!(
+        said.contains("is not a log key: expected one line"),
+        "{said}"
+    );
     let said = find(&key, &["--identity", "abcd"]).failed(2);
-    assert!(said.contains("this is no identity"), "{said}");
+    assert!(said.contains("this is not an identity"), "{said}");
     let said = find(&key, &["--non-interactive"]).failed(2);
     assert!(said.contains("--identity-file"), "{said}");
 }

@@ -88,10 +88,10 @@ fn the_page_of_a_period_says_what_happened_and_whether_the_log_verifies() {
     assert!(section(&page, "ceremonies").contains(">ceremony-init</td>"));
     assert!(section(&page, "changes").contains(">customer-suspended</td>"));
     let gaps = section(&page, "gaps");
-    assert!(gaps.contains("down without a stop"), "{gaps}");
+    assert!(gaps.contains("down without a clean stop"), "{gaps}");
 
     let said = report(&dta, "state/audit", "month.html", &period).failed(6);
-    assert!(said.contains("exists already"), "{said}");
+    assert!(said.contains("already exists"), "{said}");
     let said = report(
         &dta,
         "state/audit",
@@ -99,7 +99,7 @@ fn the_page_of_a_period_says_what_happened_and_whether_the_log_verifies() {
         &["--from", &last, "--to", "2020-01-01"],
     )
     .failed(2);
-    assert!(said.contains("a report is of 1 to 366 days"), "{said}");
+    assert!(said.contains("a report must cover 1 to 366 days"), "{said}");
 
     // A log that does not verify gets a page too. Both the page and the exit code report the failure.
     copy_directory(&dta.path("state/audit"), &dta.path("changed"));

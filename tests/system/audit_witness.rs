@@ -44,7 +44,7 @@ fn a_witness_cosigns_what_grew_by_log_and_by_file_and_verify_demands_it() {
 
     let log = dta.arg("state/audit");
     let said = cosign(&dta, "first", &["--log", &log]).failed(6);
-    assert!(said.contains("has cosigned nothing of this log"), "{said}");
+    assert!(said.contains("has never cosigned this log"), "{said}");
     let said = cosign(&dta, "first", &["--log", &log, "--begin"]).ok();
     assert!(said.contains("this is the first checkpoint"), "{said}");
     cosign(&dta, "first", &["--log", &log]).failed(6);
@@ -76,13 +76,13 @@ fn a_witness_cosigns_what_grew_by_log_and_by_file_and_verify_demands_it() {
         &["--checkpoint", &checkpoint, "--proof", &proof],
     )
     .ok();
-    assert!(said.contains("entries, which it begins with"), "{said}");
+    assert!(said.contains("entries, all unchanged"), "{said}");
 
     // An earlier copy of the log counts as truncated.
     let cut = before.display().to_string();
     let said = cosign(&dta, "third", &["--log", &cut]).failed(4);
     assert!(
-        said.contains("it is an older one, or the log was cut"),
+        said.contains("the checkpoint is old, or the log was truncated"),
         "{said}"
     );
     assert!(!dta.path("third").exists());
@@ -112,7 +112,7 @@ fn a_witness_cosigns_what_grew_by_log_and_by_file_and_verify_demands_it() {
     );
     let said = verify(&[&checkpoint]).failed(4);
     assert!(
-        said.contains("it has no cosignature of the witness"),
+        said.contains("it has no cosignature from the witness"),
         "{said}"
     );
     verify(&[]).failed(2);
@@ -123,7 +123,7 @@ fn a_witness_cosigns_what_grew_by_log_and_by_file_and_verify_demands_it() {
     std::fs::write(dta.path("changed"), changed).unwrap();
     let said = verify(&[&dta.arg("changed")]).failed(4);
     assert!(
-        said.contains("the cosignature of the witness is wrong"),
+        said.contains("the witness's cosignature is invalid"),
         "{said}"
     );
 }

@@ -202,7 +202,7 @@ fn a_lost_log_is_begun_anew_and_its_first_entry_commits_to_the_lost_one() {
     let anchored = std::fs::read_dir(dta.path("anchor")).unwrap().next();
     let anchored = std::fs::read_to_string(anchored.unwrap().unwrap().path()).unwrap();
     let said = restore(&dta, "one.backup", &["--log-is-lost"]).ok();
-    assert!(said.contains("a new audit log is begun"), "{said}");
+    assert!(said.contains("started a new audit log"), "{said}");
     dta.start_authority();
     // The operators have told the holders that the log they were shown is lost.
     for number in [1, 2] {
@@ -246,7 +246,10 @@ fn without_log_or_word_of_it_or_with_anothers_nothing_is_restored() {
     arguments[at.unwrap() + 1] = hsm;
     let pair = (name.to_str().unwrap(), value.to_str().unwrap());
     let said = crate::common::process::run(&arguments, &[pair]).failed(4);
-    assert!(said.contains("is none of those"), "{said}");
+    assert!(
+        said.contains("is not listed in the backup's manifest"),
+        "{said}"
+    );
     assert!(!dta.path("state").exists());
 }
 
@@ -262,7 +265,7 @@ fn a_backup_from_before_a_reshare_is_refused_and_one_after_it_restored() {
     std::fs::rename(dta.path("state"), dta.path("lost")).unwrap();
     let said = restore(&dta, "before.backup", &["--log-is-lost"]).failed(4);
     for wanted in [
-        "the backup is of epoch 1, and the token knows epoch 2",
+        "the backup is from epoch 1, but the token is at epoch 2",
         "made before a reshare",
         "after the last reshare",
     ] {

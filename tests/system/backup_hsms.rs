@@ -48,7 +48,7 @@ fn a_d_ta_whose_disk_and_hsm_burn_is_restored_with_its_second_hsm() {
     let second = started_hsm();
     let said = dta.add_hsm(&second.socket(), "hsm2", &[1, 3]).ok();
     let said = said.split_whitespace().collect::<Vec<_>>().join(" ");
-    let wanted = "`dta backup --out FILE` now; no earlier backup can be restored any more";
+    let wanted = "run `dta backup --out FILE` now; earlier backups can no longer be restored";
     assert!(said.contains(wanted), "{said}");
     // The node key of the first HSM signs the backup and every checkpoint so far.
     backup(&dta);
@@ -84,7 +84,7 @@ fn a_log_that_the_second_hsm_signed_is_taken_over_and_begun_anew_with_the_first(
     restore(&dta, &dta.hsm, &["--audit", &audit]).ok();
     std::fs::remove_dir_all(dta.path("state")).unwrap();
     let said = restore(&dta, &dta.hsm, &["--log-is-lost"]).ok();
-    assert!(said.contains("a new audit log is begun"), "{said}");
+    assert!(said.contains("started a new audit log"), "{said}");
     let socket = dta.hsm.socket();
     dta.use_hsm(&socket);
     dta.start_authority();

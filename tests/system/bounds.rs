@@ -213,7 +213,7 @@ fn one_address_gets_its_part_of_the_connections_and_another_is_served() {
     assert!(opened([127, 0, 0, 5]).is_some());
     let log = std::fs::read_to_string(dta.path("proxy.log")).unwrap();
     let said = log
-        .matches("connections are refused: there are too many")
+        .matches("refused connections: too many are open")
         .count();
     assert!(
         (1..5).contains(&said),

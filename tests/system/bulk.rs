@@ -87,7 +87,7 @@ fn a_list_that_was_interrupted_is_gone_on_with_and_nothing_is_overwritten() {
     let said = fetch().failed(4);
     assert!(said.contains("rate-limited"), "{said}");
     assert!(
-        said.contains("it goes on behind identity 256 of 300"),
+        said.contains("it resumes after identity 256 of 300"),
         "{said}"
     );
     assert!(!customer.path("permits.ndjson").exists());
@@ -95,7 +95,7 @@ fn a_list_that_was_interrupted_is_gone_on_with_and_nothing_is_overwritten() {
     allow(&beta, &customer, "max_batch = 1000\n");
     let said = fetch().ok();
     assert!(
-        said.contains("going on behind identity 256 of 300"),
+        said.contains("resuming after identity 256 of 300"),
         "{said}"
     );
     assert!(said.contains("permits: 300, for 300 identities"), "{said}");

@@ -122,7 +122,7 @@ fn a_plan_with_approvers_is_run_only_with_enough_approvals_of_exactly_this_plan(
     let dta = planned("flow");
     let said = run(&dta, &[]).failed(4);
     assert!(
-        said.contains("the plan needs 2 approvals of exactly this file and has 0"),
+        said.contains("the plan needs 2 approvals of this exact file but has 0"),
         "{said}"
     );
 
@@ -131,7 +131,7 @@ fn a_plan_with_approvers_is_run_only_with_enough_approvals_of_exactly_this_plan(
     let said = run(&dta, &[&xena, &xena]).failed(4);
     assert!(said.contains("has 1 (xena)"), "{said}");
     assert!(
-        said.contains("xena has approved already; two approvals of one person count once"),
+        said.contains("xena has already approved; each approver counts only once"),
         "{said}"
     );
 
@@ -151,7 +151,7 @@ fn a_plan_with_approvers_is_run_only_with_enough_approvals_of_exactly_this_plan(
     )
     .failed(4);
     assert!(
-        said.contains("is not that of an approver whom this plan names"),
+        said.contains("does not belong to any approver in this plan"),
         "{said}"
     );
     let plan = std::fs::read_to_string(dta.path("plan.toml")).unwrap();
@@ -161,14 +161,14 @@ fn a_plan_with_approvers_is_run_only_with_enough_approvals_of_exactly_this_plan(
     std::fs::write(dta.path("plan.toml"), &plan).unwrap();
     let said = run(&dta, &[&xena, &other]).failed(4);
     assert!(
-        said.contains(&format!("{other}: yves approved another plan")),
+        said.contains(&format!("{other}: yves approved a different plan")),
         "{said}"
     );
     assert!(!dta.path("state").exists());
 
     approve(&dta, "yves").ok();
     let yves = approval_of(&dta, "yves");
-    assert!(approve(&dta, "yves").failed(6).contains("exists already"));
+    assert!(approve(&dta, "yves").failed(6).contains("already exists"));
     run(&dta, &[&xena, &yves]).ok();
     verify(&dta, "plan.toml").ok();
     std::fs::write(dta.path("other.toml"), format!("{plan}\n# a comment\n")).unwrap();
@@ -217,10 +217,10 @@ fn a_suite_that_the_plan_does_not_name_is_given_to_no_customer() {
     };
     let said = add("legacy", &["--suite", "MILAGRO", "--accept-milagro-risk"]).failed(4);
     assert!(
-        said.contains("suite MILAGRO is not among those that this D-TA's manifest allows: RO, NU"),
+        said.contains("this D-TA's manifest does not allow suite MILAGRO; it allows: RO, NU"),
         "{said}"
     );
-    assert!(said.contains("try: choose one of them"), "{said}");
+    assert!(said.contains("try: choose one of these suites"), "{said}");
     add("core", &["--suite", "NU"]).ok();
     let entries = dta.audit_entries();
     assert!(
@@ -259,7 +259,7 @@ fn the_script_is_printed_and_words_go_both_ways() {
     assert_eq!(back, said);
     let wrong = here(&dta, &["ceremony", "words", "legal winner"]).failed(4);
     assert!(
-        wrong.contains("2 words; a hash of 32 bytes has 24"),
+        wrong.contains("found 2 words, but a 32-byte hash has 24"),
         "{wrong}"
     );
 }

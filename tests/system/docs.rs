@@ -138,15 +138,15 @@ fn the_ceremony_guide_can_be_followed_from_the_first_key_to_an_unlocked_d_ta() {
     assert!(said.contains("state     unlocked"), "{said}");
     assert!(said.contains("number 1, 2 of 3\n  share 1  ann"), "{said}");
     assert!(
-        said.contains("the user PIN and the SO PIN are set anew"),
+        said.contains("changed the user PIN and the SO PIN"),
         "{said}"
     );
     assert!(said.contains("number 3, 2 of 3"), "{said}");
     assert!(
-        said.contains("From now on 2 of 3 holders open it"),
+        said.contains("From now on 2 of 3 holders unlock it"),
         "{said}"
     );
-    assert!(said.contains("east: one HSM more"), "{said}");
+    assert!(said.contains("east: add one HSM"), "{said}");
     assert!(said.contains("without/transcript-5.json"), "{said}");
     // The domain set: its drill, and a recovery onto another HSM.
     assert!(

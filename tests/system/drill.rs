@@ -170,7 +170,7 @@ fn a_drill_in_which_nobody_is_is_closed_by_the_command_that_opened_it_and_status
     words.extend(["--socket".to_owned(), dta.arg("operator.sock")]);
     let said = dta.dta(&words).failed(4);
     assert!(
-        said.contains("note: the drill that was opened is closed again"),
+        said.contains("note: the drill that this command opened is now closed"),
         "{said}"
     );
     assert_eq!(dta.status()["drilling"], Value::Null);
@@ -180,12 +180,12 @@ fn a_drill_in_which_nobody_is_is_closed_by_the_command_that_opened_it_and_status
     let said = dta.operator(&["status"]).ok();
     assert!(said.contains("drill     open, 1 of 2 shares, "), "{said}");
     let said = drill(&dta, &with, &[2]).failed(6);
-    assert!(said.contains("a drill is open already"), "{said}");
+    assert!(said.contains("a drill is already open"), "{said}");
     assert!(
         said.contains("try: leave out --backup to join it"),
         "{said}"
     );
-    assert!(!said.contains("closed again"), "{said}");
+    assert!(!said.contains("is now closed"), "{said}");
     drill(&dta, &["--close"], &[]).ok();
     assert_eq!(dta.status()["drilling"], Value::Null);
     // One share is accepted, and the next is refused.
@@ -196,7 +196,7 @@ fn a_drill_in_which_nobody_is_is_closed_by_the_command_that_opened_it_and_status
     words.extend(["--socket".to_owned(), dta.arg("operator.sock")]);
     let said = dta.dta(&words).failed(4);
     assert!(
-        said.contains("note: the drill stays open, with 1 of 2 shares: go on without --backup"),
+        said.contains("note: the drill stays open with 1 of 2 shares: continue without --backup"),
         "{said}"
     );
     let said = drill(&dta, &[], &[3]).ok();
@@ -223,7 +223,7 @@ fn what_does_not_open_fails_the_drill_and_is_logged_as_failed() {
     dta.dta(&["backup", "inspect", &file]).ok();
     let said = drill(&dta, &["--backup", &file], &[1, 2]).failed(6);
     assert!(
-        said.contains("no unlocked authority of this D-TA has made it"),
+        said.contains("it was not made by an unlocked authority of this D-TA"),
         "{said}"
     );
     let entry = &logged(&dta, "drill")[0];
@@ -234,7 +234,7 @@ fn what_does_not_open_fails_the_drill_and_is_logged_as_failed() {
     let other = Dta::unlocked("stranger");
     backup(&other, "other.backup");
     let said = drill(&dta, &["--backup", &other.arg("other.backup")], &[1]).failed(6);
-    assert!(said.contains("of another authority"), "{said}");
+    assert!(said.contains("belongs to another authority"), "{said}");
     let said = drill(&dta, &[], &[1]).failed(4);
     assert!(said.contains("no drill is open"), "{said}");
 }
@@ -246,7 +246,7 @@ fn a_lock_wipes_what_a_drill_holds_and_an_unlock_session_comes_first() {
     let file = dta.arg("one.backup");
     drill(&dta, &["--backup", &file], &[1]).ok();
     let said = drill(&dta, &["--backup", &file], &[]).failed(6);
-    assert!(said.contains("a drill is open already"), "{said}");
+    assert!(said.contains("a drill is already open"), "{said}");
     dta.operator(&["lock"]).ok();
     drill(&dta, &[], &[2]).failed(4);
     drill(&dta, &["--backup", &file], &[1]).ok();
@@ -270,7 +270,7 @@ fn a_backup_from_before_a_reshare_is_no_longer_drilled() {
     plan.run().ok();
     let said = drill(&dta, &["--backup", &dta.arg("before.backup")], &[]).failed(6);
     assert!(
-        said.contains("the backup is of epoch 1, and epoch 2 is in force"),
+        said.contains("the backup is from epoch 1, but the current epoch is 2"),
         "{said}"
     );
 }
@@ -398,7 +398,7 @@ fn the_domain_set_opens_every_key_version_without_the_hsm_and_its_report_is_reco
     let stray: Vec<_> = stray.iter().map(String::as_str).collect();
     let ran = world.drill(&[3, 1], &stray);
     let refused = format!(
-        "error: {}, opened by realm-holder-1: the key of realm-holder-1 belongs to no holder of this domain set",
+        "error: {}, opened by realm-holder-1: the key of realm-holder-1 does not belong to any holder of this domain set",
         unlock.display()
     );
     assert!(ran.stderr.contains(&refused), "{ran:?}");
@@ -407,9 +407,9 @@ fn the_domain_set_opens_every_key_version_without_the_hsm_and_its_report_is_reco
     assert_plain(&said);
     // The line with the report's path wraps differently depending on the test directory.
     let here = said.replace(&world.dta.arg(""), "");
-    let (opened, report) = here.split_once("report.json is the report").unwrap();
+    let (opened, report) = here.split_once("Wrote the report to").unwrap();
     let report: Vec<_> = report.split_whitespace().collect();
-    let here = format!("{opened}report.json is the report{}\n", report.join(" "));
+    let here = format!("{opened}Wrote the report to {}\n", report.join(" "));
     let screens = format!(
         "$ dta ceremony drill --domain --backup one.backup --out report.json --share 3.share --holder-key 3.holder \
          --share 1.share --holder-key 1.holder\n{here}\n"
@@ -427,13 +427,13 @@ fn the_domain_set_opens_every_key_version_without_the_hsm_and_its_report_is_reco
         &text.replace("\"customer\":\"shop\"", "\"customer\":\"none\""),
     );
     let said = world.record("changed.json").failed(4);
-    assert!(said.contains("does not count"), "{said}");
+    assert!(said.contains("is invalid or repeated"), "{said}");
     assert_eq!(world.dta.status()["drills"][1]["last"], Value::Null);
     let recorded = world.record("report.json").ok();
     let screens = format!("{screens}$ dta ceremony drill --record report.json\n{recorded}");
     golden("drill-domain.txt", &screens);
     let said = world.record("report.json").failed(6);
-    assert!(said.contains("recorded already"), "{said}");
+    assert!(said.contains("is already recorded"), "{said}");
     let status = world.dta.status();
     assert_eq!(status["drills"][1]["kind"], "domain");
     assert!(status["drills"][1]["last"].as_u64().is_some(), "{status}");

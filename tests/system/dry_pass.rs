@@ -11,15 +11,15 @@ use crate::common::process::Ran;
 #[track_caller]
 fn assert_ended_there(dta: &Dta, ran: Ran, (code, cause): (i32, &str)) {
     let Ran { stdout, .. } = &ran;
-    for real in ["is made on the token", "is dealt", "confirmed"] {
+    for real in ["] created ", "dealt a new", "confirmed"] {
         let after = stdout.lines().filter(|line| !line.contains("dry pass"));
         assert!(after.clone().all(|line| !line.contains(real)), "{stdout}");
     }
     let said = ran.failed(code);
     let flat = said.split_whitespace().collect::<Vec<_>>().join(" ");
     let wanted = match code {
-        5 => "error: this HSM will not do: ",
-        _ => "error: the dry pass failed, and nothing real was made caused by: ",
+        5 => "error: this HSM is not suitable: ",
+        _ => "error: the dry pass failed; no real keys or shares were created caused by: ",
     };
     assert!(flat.contains(wanted), "{said}");
     assert!(flat.contains(cause), "{cause}: {said}");
@@ -45,7 +45,7 @@ fn an_hsm_that_refuses_any_function_of_the_ceremony_fails_its_trial_and_keeps_no
         let ran = hsm.run(Fault::Refuses(function), &dta.ceremony_arguments(), &[]);
         // The ceremony uses the key itself to tell a bad ciphertext from an HSM that decrypts nothing.
         let cause = match function {
-            "C_Decrypt" => "it does not open what it has just sealed".to_owned(),
+            "C_Decrypt" => "it cannot open what it has just sealed".to_owned(),
             _ => format!("{function} returned CKR_FUNCTION_REJECTED"),
         };
         assert_ended_there(&dta, ran, (5, &cause));
@@ -92,7 +92,7 @@ fn a_holder_for_whom_no_share_can_be_sealed_fails_the_dry_pass() {
         ran,
         (
             4,
-            "the age plugin of the holder's key failed: age-plugin-test: ",
+            "the age plugin for the holder's key failed: age-plugin-test: ",
         ),
     );
     std::fs::write(dta.path("plan.toml"), plan).unwrap();

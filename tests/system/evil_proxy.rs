@@ -189,6 +189,6 @@ fn a_proxy_in_other_hands_answers_no_request_with_the_reply_to_another() {
     evil.begin(Mischief::AnswerWith(refusal));
     let said = ask(&one);
     assert_eq!((said.code, said.stdout.as_str()), (4, ""), "{said:?}");
-    let unproven = "says, without proof of being the D-TA, not-permitted";
+    let unproven = "an unauthenticated reply says: not-permitted";
     assert!(said.stderr.contains(unproven), "{said:?}");
 }

@@ -101,8 +101,14 @@ fn a_made_up_shard_opened_brings_neither_an_older_registry_nor_other_approvers()
                 "generation": generation, "transcript": transcript,
             }),
         );
-        assert_refuses(&dta, "`shard-opened`, which only begins a shard");
-        assert_says(&dta.audit_verify().failed(4), "which only begins a shard");
+        assert_refuses(
+            &dta,
+            "a `shard-opened` entry, but is not at the start of a shard",
+        );
+        assert_says(
+            &dta.audit_verify().failed(4),
+            "but is not at the start of a shard",
+        );
         fs::write(dta.path("state/audit/journal"), &journal).unwrap();
         fs::copy(dta.path("older/state/state.db"), dta.path("state/state.db")).unwrap();
     }
@@ -115,9 +121,9 @@ fn an_entry_after_a_stop_is_refused_and_the_remedy_works() {
     stop(&mut dta);
     let journal = fs::read(dta.path("state/audit/journal")).unwrap();
     forge(&dta, json!({ "event": "log-key-exported", "operator": 0 }));
-    assert_refuses(&dta, "it stands after `stop`");
+    assert_refuses(&dta, "it comes after `stop`");
     assert_says(&dta.authority_log(), &format!("byte {}", journal.len()));
-    assert_says(&dta.audit_verify().failed(4), "it stands after `stop`");
+    assert_says(&dta.audit_verify().failed(4), "it comes after `stop`");
     fs::write(dta.path("state/audit/journal"), &journal).unwrap();
     restart(&mut dta);
     stop(&mut dta);
@@ -180,7 +186,7 @@ fn the_registry_of_a_lost_disk_is_refused_although_its_number_fits() {
     fs::copy(dta.path("lost/state.db"), dta.path("state/state.db")).unwrap();
     assert_refuses(
         &dta,
-        "holds another registry than the one that the audit log knows",
+        "its registry has diverged from the one that the audit log records",
     );
 
     // That disk's backup does not pass for the latest either.

@@ -185,7 +185,7 @@ fn a_commit_of_hsms_that_is_written_and_not_synced_is_said_and_costs_no_key() {
         let ran = Ran::from(command.output().unwrap());
         assert_ne!(ran.code, 0, "{ran:?}");
         let said = ran.stderr.split_whitespace().collect::<Vec<_>>().join(" ");
-        assert!(said.contains("only the next start shows"), "{said}");
+        assert!(said.contains("only a restart will show"), "{said}");
         if restarts_unsynced {
             pair.solo.dta.authority.as_mut().unwrap().kill();
             std::fs::remove_file(&control).unwrap();

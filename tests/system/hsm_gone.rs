@@ -61,10 +61,11 @@ fn an_hsm_that_is_declared_gone_is_owed_no_longer_and_the_log_says_who_said_so()
 
     // Refused without confirmation, after a typing mistake, and for an HSM that owes nothing.
     let said = flat(&dta.operator(&["hsm", "gone", &serial]).failed(4));
-    assert!(said.contains("nobody has confirmed it"), "{said}");
+    let wanted = format!("you have not confirmed that HSM {serial} is gone");
+    assert!(said.contains(&wanted), "{said}");
     gone(&dta, &serial, "another").failed(4);
     let said = flat(&gone(&dta, "another", "another").failed(4));
-    let wanted = "no seal key is owed on an HSM another";
+    let wanted = "no seal key on HSM another is waiting to be destroyed";
     assert!(said.contains(wanted), "{said}");
     assert_eq!(dta.status()["owed"][0]["hsm"], serial.as_str());
 
@@ -80,7 +81,10 @@ fn an_hsm_that_is_declared_gone_is_owed_no_longer_and_the_log_says_who_said_so()
     ];
     let said = flat(&dta.operator(&sought).ok());
     assert!(said.contains("is declared gone"), "{said}");
-    assert!(said.contains("was not seen to be destroyed"), "{said}");
+    assert!(
+        said.contains("Nobody could confirm that its seal key"),
+        "{said}"
+    );
     assert!(dta.status()["owed"].is_null());
     gone(&dta, &serial, &serial).failed(4);
     assert_eq!(count(&dta, "seal-key-destroyed"), 0);
@@ -163,7 +167,10 @@ fn an_hsm_that_still_has_the_seal_key_and_not_its_node_key_is_not_declared_gone(
     // The HSM can no longer prove its identity, but the seal key is still visible.
     second.client().destroy_key(&node).unwrap();
     let said = flat(&dta.operator(&sought).failed(6));
-    assert!(said.contains("it answers, and has the seal key"), "{said}");
+    assert!(
+        said.contains("it answers, and still has the seal key"),
+        "{said}"
+    );
     assert_eq!(dta.status()["owed"][0]["hsm"], serial.as_str());
     assert_eq!(count(&dta, "hsm-declared-gone"), 0);
 }

@@ -108,7 +108,7 @@ fn an_hsm_that_comes_and_goes_shows_the_golden_screens() {
     for (key, number, answer) in [(&two, 2, "two.txt"), (&three, 3, "three.txt")] {
         let remote = ["hsm", "remove", "less.toml", "--remote", "request.txt"];
         let with = ["--holder-key", key, "--answer", answer];
-        let answers = [asked(number), ("Go on? [y/N]", "y")];
+        let answers = [asked(number), ("Continue? [y/N]", "y")];
         said += &at_a_terminal(&dta, &[&remote[..], &with].concat(), &answers);
     }
     said += &desk(&["remove", "--submit", "two.txt"]);
@@ -141,14 +141,8 @@ fn the_holders_who_sign_for_an_hsm_are_called_one_after_another() {
     ];
     let said = at_a_terminal(&dta, &[&add[..], &["--socket", &socket]].concat(), &answers);
     let said = said.split_whitespace().collect::<Vec<_>>().join(" ");
-    assert!(
-        said.contains("Signature 2 of the 2 that are needed"),
-        "{said}"
-    );
-    assert!(
-        said.contains("it is none that is waited for here"),
-        "{said}"
-    );
+    assert!(said.contains("Signature 2 of the 2 needed"), "{said}");
+    assert!(said.contains("that holder is not expected now"), "{said}");
     assert_eq!(dta.hsms().len(), 2);
 }
 
@@ -168,7 +162,9 @@ fn a_change_of_hsms_asks_nothing_with_non_interactive() {
     let shown = quiet(&[]);
     assert_eq!(shown.code, 2, "{}", shown.stdout);
     assert!(
-        shown.stdout.contains("0 holders are here; it takes 2"),
+        shown
+            .stdout
+            .contains("0 holders are present, but 2 are needed"),
         "{}",
         shown.stdout
     );

@@ -60,7 +60,7 @@ fn restarts_with_a_wrong_pin_never_spend_the_last_try() {
         says(
             &rig.run(command),
             5,
-            &["was not offered", "--spend-last-try"],
+            &["so the PIN was not tried", "--spend-last-try"],
         );
     }
     assert_eq!(rig.read("hsm/wrong").len(), 2);
@@ -75,7 +75,7 @@ fn an_expired_pin_has_a_remedy_of_its_own() {
     says(
         &rig.run(&[CHECK]),
         5,
-        &["CKR_PIN_EXPIRED", "the token wants a new PIN"],
+        &["CKR_PIN_EXPIRED", "the token requires a new PIN"],
     );
 }
 

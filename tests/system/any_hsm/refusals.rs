@@ -53,7 +53,11 @@ fn sha1_is_refused_where_the_token_has_something_better() {
     let rig = Rig::softhsm();
     let plan = rig.read("plan.toml");
     rig.write("plan.toml", &format!("{plan}seal = \"rsa-oaep-sha1\"\n"));
-    says(&rig.run(&[FOUND, HOLDERS]), 5, &["this one has aes-gcm"]);
+    says(
+        &rig.run(&[FOUND, HOLDERS]),
+        5,
+        &["this token supports aes-gcm"],
+    );
     rig.write("plan.toml", &format!("{plan}seal = \"rsa\"\n"));
     says(
         &rig.run(&["ceremony check plan.toml"]),

@@ -100,7 +100,7 @@ fn found(rig: &Rig, way: SealWay, admin: AdminSet) {
     assert_eq!(checked["seal"], way.as_str(), "{checked:#}");
     let officer = rig.run(&[CHECK, OFFICER]);
     if admin == AdminSet::With {
-        says(&officer, 0, &["ok admin set", "This HSM will do."]);
+        says(&officer, 0, &["ok admin set", "This HSM is suitable."]);
         rig.plan(ADMIN_SET);
         rig.run(&[FOUND, HOLDERS, ADMIN, OFFICER]).ok();
     } else {
@@ -119,7 +119,7 @@ fn found(rig: &Rig, way: SealWay, admin: AdminSet) {
     says(
         &rig.run(&["ceremony rehearse plan.toml --non-interactive"]),
         0,
-        &["The real HSM was not tried"],
+        &["The real HSM was not tested"],
     );
     rig.run(&["ceremony verify --transcript out/transcript.json --manifest out/manifest.json --plan plan.toml"]).ok();
 }
@@ -201,7 +201,7 @@ fn an_hsm_of_another_kind_is_added_and_another_is_recovered_onto() {
             &[
                 "RSA-OAEP with SHA-1",
                 "An older dta refuses",
-                "keeps no data objects",
+                "cannot store data objects",
             ],
         );
         rig.write("add.toml", &planned.stdout);

@@ -102,14 +102,14 @@ fn a_key_of_any_form_is_taken_or_the_suggested_command_mends_it() {
     says(
         dta.sh("openssl ecparam -name secp384r1 -genkey -out key; dta request key")
             .failed(2),
-        "no conversion helps",
+        "it cannot be converted",
     );
     let order = |end: &str| {
         dta.sh(&format!(
             "dta customer key order c0 --key key.pub --out order --not-after {end}"
         ))
     };
-    says(order("2020-01-01").failed(2), "has passed");
+    says(order("2020-01-01").failed(2), "is in the past");
     says(order("2999-01-01").ok(), "not-after 2999-01-01T00:00:00Z\n");
 }
 
@@ -140,7 +140,7 @@ fn the_nightly_command_works_on_the_next_day_and_after_an_interruption() {
         customer
             .sh(&format!("head -n 3 permits >permits.part; {next}"))
             .ok(),
-        "going on behind identity 1 of 2",
+        "resuming after identity 1 of 2",
     );
     says(
         customer
@@ -160,7 +160,7 @@ fn the_check_up_reports_each_d_ta_its_clock_and_a_wrong_name() {
         "east: FAILS: D-TA east: cannot be reached",
         "west: acme (active)",
         "clock        yours is ",
-        "calls you acme, not acne",
+        "knows you as acme, not acne",
     ] {
         says(&ran.stdout, part);
     }

@@ -65,12 +65,12 @@ fn approvals_count_out_of_a_directory_and_a_mail_and_for_a_plan_that_windows_sav
         dta ceremony approve plan.toml $KEY2
         sed -i 's/$/\r/' plan.toml"#).ok();
     let checked = dta.sh("dta ceremony check plan.toml").ok();
-    says(&checked, "Windows line ends");
+    says(&checked, "Windows line endings");
     says(&checked, &dta.sh("sha256sum plan.toml").ok()[..64]);
     let run = "dta ceremony run plan.toml --approval . --state-dir state --hsm-config $HSM --out out $KEY1";
     says(
         dta.sh(run).failed(4),
-        "needs 2 approvals of exactly this file and has 1",
+        "needs 2 approvals of this exact file but has 1",
     );
     dta.sh("dta ceremony approve plan.toml --tidy $KEY3; sed -i 's/^/> /' *.approval")
         .ok();
@@ -126,13 +126,13 @@ fn a_pin_file_that_an_editor_changed_is_not_offered_to_the_token() {
     let dta = Dta::before_the_ceremony("pin", 1, 1);
     for (pin, cause) in [
         ("\u{feff}13579246", "a byte-order mark"),
-        ("13579246 \n", "a blank"),
+        ("13579246 \n", "whitespace before or after the PIN"),
         ("\n13579246", "more than one line"),
     ] {
         write_private(&dta.path("pin"), pin);
         let ran = dta.sh(r#"sed 's/^pin_file.*/pin_file = "pin"/' $HSM >edited.toml
             dta ceremony run plan.toml --state-dir state --hsm-config edited.toml --out out $KEY1"#);
-        says(&ran.stderr, "not offered to the token");
+        says(&ran.stderr, "so the PIN was not tried");
         says(ran.failed(5), cause);
     }
 }

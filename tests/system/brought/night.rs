@@ -22,11 +22,14 @@ fn unlock_without_flags_says_who_asks_and_offers_the_files_at_home() {
     );
     terminal
         .expect("The D-TA night is sealed")
-        .expect("night-holder-1 (has come)");
+        .expect("night-holder-1 (done)");
     terminal
         .answer("[1]:", "2")
         .answer("Passphrase for", PASSPHRASE)
-        .expect("is there already");
+        // The message wraps near its end.
+        .expect("that holder's share was")
+        .expect("already")
+        .expect("accepted");
     terminal
         .answer("[1]:", "")
         .answer("Passphrase for", "a slip")
@@ -73,7 +76,7 @@ fn an_extended_session_keeps_its_shares_and_takes_answers_to_the_earlier_request
     );
     says(
         dta.sh("dta lock; dta session submit answer").failed(4),
-        "all must answer again",
+        "must all answer again",
     );
 }
 
