@@ -94,13 +94,10 @@ fn a_script_that_cannot_be_is_refused_and_says_what_is_missing() {
         here(&dta, &[&["ceremony", "script"][..], arguments].concat()).failed(code)
     };
     let refusals: [(&[&str], &str); 4] = [
-        (
-            &["--for", "reset-pin"],
-            "this ceremony has a plan, and it is not named",
-        ),
+        (&["--for", "reset-pin"], "this ceremony needs a plan"),
         (
             &["--for", "drill"],
-            "--manifest does not say which people and HSMs it has",
+            "--manifest is needed to list its holders and HSMs",
         ),
         (
             &["plan.toml", "--for", "restore"],
@@ -108,7 +105,7 @@ fn a_script_that_cannot_be_is_refused_and_says_what_is_missing() {
         ),
         (
             &["plan.toml", "--for", "hsm"],
-            "is a plan of holders, not of this ceremony",
+            "is a plan for holders, not for this ceremony",
         ),
     ];
     for (arguments, says) in refusals {

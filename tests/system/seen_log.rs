@@ -73,7 +73,8 @@ fn a_log_that_was_rolled_back_is_noticed_by_a_holder_who_saw_more_of_it() {
     assert!(said.contains("holder.seen"), "{said}");
     let said = dta.enter_share(1, &dta.share(1)).failed(4);
     // Holders see the last checkpoint. It may cover as many entries as before, but different ones.
-    let is_noticed = |said: &str| said.contains("it was cut") || said.contains("it was changed");
+    let is_noticed =
+        |said: &str| said.contains("the log was truncated") || said.contains("the log was changed");
     assert!(is_noticed(&said), "{said}");
     assert!(said.contains("call the other holders"), "{said}");
     let request = dta.path("request.txt").display().to_string();
@@ -105,7 +106,7 @@ fn a_log_that_was_rolled_back_is_noticed_by_a_holder_who_saw_more_of_it() {
     let said = dta.dta(&forget).ok();
     assert!(said.starts_with("forgotten: "), "{said}");
     let said = dta.dta(&forget).failed(4);
-    assert!(said.contains("remembers no audit log"), "{said}");
+    assert!(said.contains("has no record of the audit log"), "{said}");
     dta.enter_share(1, &dta.share(1)).ok();
     assert_eq!(dta.status()["accepted"][0]["index"], 1);
 }
@@ -166,7 +167,7 @@ fn a_log_that_was_rolled_back_is_noticed_by_a_customer_and_by_whoever_gets_its_c
     dta.unlock(&[1, 3]);
     let said = customer.request(&["server-share"]).failed(4);
     assert!(said.contains("D-TA shown"), "{said}");
-    assert!(said.contains("it was cut"), "{said}");
+    assert!(said.contains("the log was truncated"), "{said}");
     assert!(
         said.contains("tell the operators and their auditors"),
         "{said}"

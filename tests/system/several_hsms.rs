@@ -98,14 +98,17 @@ fn a_second_hsm_opens_the_same_d_ta_and_then_the_first_can_go() {
     let before = customer.client_share(&dta, &identity).json()["share"].clone();
     let second = started_hsm();
     let said = dta.add_hsm(&second.socket(), "hsm2", &[1]).failed(2);
-    assert!(said.contains("1 holders are here; it takes 2"), "{said}");
+    assert!(
+        said.contains("1 holders are present, but 2 are needed"),
+        "{said}"
+    );
     let said = dta.add_hsm(&second.socket(), "hsm2", &[1, 3]).ok();
     assert!(
         said.contains("second-holder-3 has signed the new manifest"),
         "{said}"
     );
     let said = dta.add_hsm(&second.socket(), "again", &[1, 3]).failed(6);
-    assert!(said.contains("belongs to this D-TA already"), "{said}");
+    assert!(said.contains("already belongs to this D-TA"), "{said}");
     let hsms = dta.hsms();
     assert_eq!(hsms.len(), 2);
     assert_eq!(
@@ -167,7 +170,8 @@ fn a_second_hsm_opens_the_same_d_ta_and_then_the_first_can_go() {
     ]);
     verify.push(dta.arg("without/transcript-3.json"));
     let proven = dta.dta(&verify).ok();
-    assert!(proven.contains("went with seal key"), "{proven}");
+    let proven = proven.split_whitespace().collect::<Vec<_>>().join(" ");
+    assert!(proven.contains("was removed with seal key"), "{proven}");
     // The papers can be written again.
     dta.operator(&["hsm", "remove", "--papers", "--out", &dta.arg("again")])
         .ok();
@@ -180,7 +184,7 @@ fn a_second_hsm_opens_the_same_d_ta_and_then_the_first_can_go() {
         said.split_whitespace()
             .collect::<Vec<_>>()
             .join(" ")
-            .contains(&format!("key {seal_key} is destroyed")),
+            .contains(&format!("destroyed seal key {seal_key}")),
         "{said}"
     );
     let client = HsmClient::connect(&dta.hsm.socket()).unwrap();
@@ -232,8 +236,8 @@ fn a_change_of_hsms_that_nobody_signs_leaves_nothing_on_the_new_one() {
         arguments.extend(["--holder-key", key, "--passphrase-file", &passphrase]);
     }
     let said = dta.dta(&arguments).failed(4);
-    assert!(said.contains("the manifest cannot be signed"), "{said}");
-    assert!(said.contains("ended without effect"), "{said}");
+    assert!(said.contains("cannot sign the manifest"), "{said}");
+    assert!(said.contains("The change was aborted"), "{said}");
     let client = HsmClient::connect(&second.socket()).unwrap();
     let hsms = dta.hsms();
     assert_eq!(hsms.len(), 1);
@@ -314,7 +318,10 @@ fn nothing_is_wrapped_by_a_new_hsm_before_m_holders_have_signed_for_it() {
         operate(json!({"v": 1, "id": 1, "op": "hsm-open", "plan": plan, "socket": socket}));
     assert_eq!(proposed["ok"]["progress"]["missing"], 2, "{proposed}");
     let refused = operate(json!({"v": 1, "id": 2, "op": "hsm-commit"}));
-    assert!(refused.to_string().contains("2 more holders"), "{refused}");
+    assert!(
+        refused.to_string().contains("2 more current holders"),
+        "{refused}"
+    );
     assert!(at("create-seal-key").is_some());
     assert_eq!(at("seal"), None, "the operator alone has seen k_hsm");
     operate(json!({"v": 1, "id": 3, "op": "hsm-abort"}));
@@ -419,7 +426,7 @@ fn holders_elsewhere_sign_for_an_hsm_and_each_of_them_refuses_what_was_changed()
     std::fs::write(&other, format!("{text}# more\n")).unwrap();
     let said = remote(&other, 1, &request, "no.txt").failed(4);
     assert!(
-        said.contains("the authority was given another plan"),
+        said.contains("the authority has a different plan"),
         "{said}"
     );
     // A request with one letter changed.
@@ -467,25 +474,22 @@ fn holders_elsewhere_sign_for_an_hsm_and_each_of_them_refuses_what_was_changed()
     let said = dta
         .dta(&[&add[..], &["--passphrase-file", &passphrase]].concat())
         .failed(4);
-    assert!(said.contains("the manifest cannot be signed"), "{said}");
+    assert!(said.contains("cannot sign the manifest"), "{said}");
 
     remote(&plan, 1, &request, "one.txt").ok();
     remote(&plan, 3, &request, "three.txt").ok();
     let said = dta
         .operator(&["hsm", "add", "--submit", &dta.arg("one.txt")])
         .ok();
-    assert!(said.contains("one more holder of"), "{said}");
+    assert!(said.contains("one more current holder"), "{said}");
     // An answer submitted twice counts once.
     let said = dta
         .operator(&["hsm", "add", "--submit", &dta.arg("one.txt")])
         .ok();
-    assert!(said.contains("one more holder of"), "{said}");
+    assert!(said.contains("one more current holder"), "{said}");
     let (out, commit) = (dta.arg("hsm2"), ["hsm", "add", "--commit", "--out"]);
     let said = dta.operator(&[&commit[..], &[&out]].concat()).failed(6);
-    assert!(
-        said.contains("one more holder of the set in force must sign"),
-        "{said}"
-    );
+    assert!(said.contains("one more current holder must sign"), "{said}");
     dta.operator(&["hsm", "add", "--submit", &dta.arg("three.txt")])
         .ok();
     let said = dta.operator(&["hsm", "add", "--show"]).ok();
@@ -498,7 +502,7 @@ fn holders_elsewhere_sign_for_an_hsm_and_each_of_them_refuses_what_was_changed()
     let said = dta
         .operator(&["hsm", "add", "--submit", &dta.arg("three.txt")])
         .failed(4);
-    assert!(said.contains("no change of the HSMs is open"), "{said}");
+    assert!(said.contains("no change of HSMs is open"), "{said}");
     let verify = [
         "ceremony",
         "verify",
@@ -518,7 +522,7 @@ fn holders_elsewhere_sign_for_an_hsm_and_each_of_them_refuses_what_was_changed()
     for expected in [
         "signed by afar-holder-1, afar-holder-3",
         "2 of 2 approvers have signed the plan",
-        "came with seal key",
+        "was added with seal key",
         "every step of such a change, 9 in all",
     ] {
         assert!(proven.contains(expected), "{expected}: {proven}");
@@ -553,7 +557,7 @@ fn keys_of_an_hsm_that_was_removed_while_it_was_away_are_owed_until_they_are_des
         let said = said.split_whitespace().collect::<Vec<_>>().join(" ");
         assert!(said.contains("not everything is done"), "{said}");
         assert!(
-            said.contains("M shares and the disk still open this epoch"),
+            said.contains("M shares and the disk can still open this epoch"),
             "{said}"
         );
         assert_eq!(dta.hsms().len(), 1);
@@ -561,7 +565,7 @@ fn keys_of_an_hsm_that_was_removed_while_it_was_away_are_owed_until_they_are_des
         assert_eq!(owed[0]["hsm"], serial.as_str(), "{owed}");
         assert_eq!(owed[0]["label"], label.as_str(), "{owed}");
         let said = finish(&dta).failed(5);
-        assert!(said.contains("is not reached"), "{said}");
+        assert!(said.contains("cannot reach HSM"), "{said}");
         second.start_with(process::dta()).unwrap();
         assert_eq!(seal_keys(&second), 1);
         if by_the_clock {
@@ -576,13 +580,14 @@ fn keys_of_an_hsm_that_was_removed_while_it_was_away_are_owed_until_they_are_des
             let named = ["hsm", "remove", "--finish", "--hsm-socket", &path];
             let said = dta.operator(&named).ok();
             let said = said.split_whitespace().collect::<Vec<_>>().join(" ");
-            let wanted = format!("is destroyed on HSM {serial}, and it is gone");
+            assert!(said.contains("destroyed seal key "), "{said}");
+            let wanted = format!("on HSM {serial}; the key is gone");
             assert!(said.contains(&wanted), "{said}");
         }
         assert_eq!(seal_keys(&second), 0);
         assert!(dta.status()["owed"].is_null());
         let said = finish(&dta).ok();
-        assert!(said.contains("nothing is owed"), "{said}");
+        assert!(said.contains("no keys are left to destroy"), "{said}");
     }
     // The HSM is not forgotten either when an attempt to add it back fails.
     dta.add_hsm(&socket, "once-more", &[1, 3]).ok();

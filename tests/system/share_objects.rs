@@ -117,7 +117,7 @@ fn a_duplicate_set_has_pins_of_its_own_and_counts_once() {
     assert!(said.contains("wrong PIN for"), "{said}");
     let said = unlock(&dta, 1, &flags(&[("--share", text(&second))])).failed(4);
     assert!(
-        said.contains("is under a PIN") && said.contains("--pin-file"),
+        said.contains("needs a PIN") && said.contains("--pin-file"),
         "{said}"
     );
     assert_eq!(std::fs::read(&second).unwrap(), before);
@@ -264,7 +264,7 @@ fn a_holder_with_a_hardware_key_gets_and_opens_a_share_through_an_age_plugin() {
     );
     let said = dta_on(&with_plugin, &words(&inspect)).ok();
     assert!(
-        said.contains("share 1 of 1, 1 open\nholder    dora"),
+        said.contains("share 1 of 1, 1 needed\nholder    dora"),
         "{said}"
     );
 }
@@ -313,7 +313,7 @@ fn a_new_share_is_taken_on_paper_and_a_page_that_reads_wrong_confirms_nothing() 
         .dta(&[plan.arguments(), onto.clone()].concat())
         .failed(2);
     assert!(
-        said.contains("nobody reads copy 1 of leaf-new-2 back from its print"),
+        said.contains("nobody can read back the printout of copy 1 for leaf-new-2"),
         "{said}"
     );
     let scanned = |mangle| {
@@ -326,7 +326,7 @@ fn a_new_share_is_taken_on_paper_and_a_page_that_reads_wrong_confirms_nothing() 
         said.contains("line 2, word 1: \"horsey\" is not on the word list"),
         "{said}"
     );
-    assert!(said.contains("the old set is in force"), "{said}");
+    assert!(said.contains("the old set is still current"), "{said}");
     assert!(
         !dta.path("reshare").exists(),
         "a page that did not come back is no copy, and nothing else is left"
@@ -359,7 +359,7 @@ fn a_scripted_ceremony_puts_a_copy_on_paper_and_reads_it_back_from_a_scan() {
     // A request that is bound to fail later is refused at once.
     let said = run(&onto).failed(2);
     assert!(
-        said.contains("nobody reads copy 1 of scanned-holder-1 back from its print"),
+        said.contains("nobody can read back the printout of copy 1 for scanned-holder-1"),
         "{said}"
     );
     let stray = flags(&[
@@ -367,7 +367,10 @@ fn a_scripted_ceremony_puts_a_copy_on_paper_and_reads_it_back_from_a_scan() {
         ("--paper-readback", format!("{first}:1=scan.txt")),
     ]);
     let said = run(&stray).failed(2);
-    assert!(said.contains("is of a copy that is not on paper"), "{said}");
+    assert!(
+        said.contains("refers to a copy that is not on paper"),
+        "{said}"
+    );
     let said = run(&flags(&[("--onto", "nobody:1=paper".to_owned())])).failed(2);
     assert!(
         said.contains("the plan has no copy 1 of a share for nobody"),

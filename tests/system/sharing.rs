@@ -50,7 +50,7 @@ fn fill(dta: &Dta, head: impl Fn(usize) -> String, more: impl Fn() -> Answer) ->
 #[track_caller]
 fn overloaded(answer: &Answer) {
     refused(answer, 503, "overloaded");
-    assert_eq!(answer.json()["detail"], "too many requests are in work");
+    assert_eq!(answer.json()["detail"], "too many requests are in progress");
     assert_eq!(answer.header("retry-after"), Some("1"));
 }
 

@@ -9,7 +9,7 @@ fn a_second_ceremony_into_the_same_directory_is_refused() {
     let manifest = std::fs::read(dta.path("out/manifest.json")).unwrap();
     let said = dta.run_ceremony();
     assert_eq!(said.code, 6, "{said:?}");
-    assert!(said.stderr.contains("a D-TA stands in "), "{said:?}");
+    assert!(said.stderr.contains("already contains a D-TA"), "{said:?}");
     assert_eq!(
         std::fs::read(dta.path("out/manifest.json")).unwrap(),
         manifest
@@ -132,13 +132,10 @@ fn a_manifest_whose_seal_key_the_log_calls_destroyed_is_refused_at_start() {
     let said = refused.log();
     let said = said.split_whitespace().collect::<Vec<_>>().join(" ");
     let wanted = format!(
-        "seal key {key} on HSM {hsm} is in force by the manifest on the disk, and the audit log says that it was destroyed"
+        "its manifest uses seal key {key} on HSM {hsm}, which the audit log records as destroyed"
     );
     assert!(said.contains(&wanted), "{said}");
-    assert!(
-        said.contains("put the newest state.db in its place"),
-        "{said}"
-    );
+    assert!(said.contains("put the newest state.db back"), "{said}");
     let entries = dta.audit_entries();
     assert_eq!(entries.last().unwrap()["event"], "start-refused");
 }

@@ -159,7 +159,7 @@ fn a_domain_share_is_refused_at_an_unlock_and_said_of_which_set_it_is() {
     let share = dta.path(&domain_share(&dta, 1));
     let said = dta.enter_share(1, &share).failed(4);
     assert!(
-        said.contains("other-set") && said.contains("the domain set"),
+        said.contains("other-set") && said.contains("this authority's domain set"),
         "{said}"
     );
     assert_ne!(dta.status()["state"], "unlocked");

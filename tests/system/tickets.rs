@@ -136,7 +136,7 @@ fn a_device_without_any_signing_key_gets_the_share_that_its_customer_would_get()
     );
     let said = said.failed(4);
     assert!(
-        said.contains("the ticket is for its own identity"),
+        said.contains("the ticket is valid only for the identity that it names"),
         "{said}"
     );
 }

@@ -58,7 +58,8 @@ fn what_a_token_says_is_in_the_making_is_destroyed_only_if_it_is_a_seal_key() {
     dta.authority.as_mut().unwrap().kill();
     dta.start_authority();
     wait_until("said", || {
-        dta.authority_log().contains("that is no seal key's label")
+        dta.authority_log()
+            .contains("that is not a seal key's label")
     });
     client.find_node_key(&node).unwrap();
     dta.unlock(&[1, 2]);
@@ -66,7 +67,7 @@ fn what_a_token_says_is_in_the_making_is_destroyed_only_if_it_is_a_seal_key() {
     // A reshare does not start alongside it either.
     let said = flat(&Reshare::new(&dta, 2, 3).run().failed(5));
     assert!(
-        said.contains(&format!("a seal key {node} is in the making")),
+        said.contains(&format!("lists {node} as a pending seal key")),
         "{said}"
     );
 }
@@ -96,7 +97,7 @@ fn an_hsm_that_still_owes_a_key_does_not_come_back_and_stays_known_by_its_node_k
     let plan = dta.hsm_plan(&["--add", "--hsm-socket", &path]);
     let open = ["hsm", "add", &plan, "--open", "--hsm-socket", &path];
     let said = flat(&dta.operator(&open).failed(6));
-    let wanted = format!("seal key {first} is still owed on HSM {serial}: ");
+    let wanted = format!("seal key {first} on HSM {serial} has not been destroyed yet: ");
     assert!(said.contains(&wanted), "{said}");
     assert!(said.contains("dta hsm remove --finish"), "{said}");
     let client = HsmClient::connect(&second.socket()).unwrap();

@@ -62,7 +62,10 @@ fn a_colleagues_share_is_refused_and_the_others_are_kept() {
     // The share of holder 3 is sealed to holder 3; holder 2 cannot open it.
     let said = dta.enter_share(2, &dta.share(3)).failed(4);
     assert!(said.contains(&dta.holder(2)), "{said}");
-    let owner = format!("by its name that of {}", dta.holder(3));
+    let owner = format!(
+        "its file name suggests that it belongs to {}",
+        dta.holder(3)
+    );
     let said = said.split_whitespace().collect::<Vec<_>>().join(" ");
     assert!(said.contains(&owner), "{said}");
     dta.unlock(&[2]);
@@ -184,7 +187,7 @@ fn another_configuration_than_the_holder_was_shown_last_is_said_and_needs_a_word
     assert_eq!(said["reported"]["config"], digest(&config), "{said}");
     let screen = screen.split_whitespace().collect::<Vec<_>>().join(" ");
     assert!(
-        screen.contains("is another one than when you answered last"),
+        screen.contains("has changed since your last answer"),
         "{screen}"
     );
     dta.operator(&["lock"]).ok();

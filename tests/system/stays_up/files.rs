@@ -107,8 +107,11 @@ fn after_a_full_disk_it_goes_on_without_its_holders_and_says_so_once() {
     });
     fs::write(site.dta.path("full"), "1").unwrap();
     assert!((0..20).all(|_| site.ask() == 503));
-    assert!(site.is_blocked("disk-full").contains("goes on by itself"));
-    let said = "issuing is blocked: the disk of the audit log is full";
+    assert!(
+        site.is_blocked("disk-full")
+            .contains("resumes automatically")
+    );
+    let said = "issuing is blocked: the audit log's disk is full";
     wait_for("the line", || site.dta.authority_log().contains(said));
     fs::remove_file(site.dta.path("full")).unwrap();
     site.issues();

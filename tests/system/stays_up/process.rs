@@ -98,7 +98,7 @@ fn limits_that_are_too_low_are_said_at_the_start() {
     });
     let log = site.dta.authority_log();
     assert!(
-        log.contains("too few open files") && log.contains("limit=300"),
+        log.contains("the open file limit is too low") && log.contains("limit=300"),
         "{log}"
     );
     assert_eq!(
@@ -121,7 +121,7 @@ fn a_status_ends_although_the_authority_or_its_hsm_is_frozen() {
     site.authority().signal(Signal::STOP);
     wait_for("its refusal", || {
         let ran = status();
-        ran.code == 1 && ran.stderr.contains("it is frozen")
+        ran.code == 1 && ran.stderr.contains("the authority is frozen")
     });
     site.authority().signal(Signal::CONT);
     let hsm = Pid::from_raw(site.dta.hsm.server().id().cast_signed()).unwrap();

@@ -30,11 +30,11 @@ fn a_new_certificate_is_taken_together_with_its_key_and_no_connection_is_dropped
     open.exchange(GREETING, &[]).unwrap();
     let (ca, certificate, key) = pki::certificates();
     write_private(&site.dta.path("tls.pem"), &certificate);
-    logs(&site, "the old certificate stays in use");
+    logs(&site, "keeping the old certificate");
     site.issues();
     assert_eq!(site.metric("dta_reload_failed{file=\"tls_cert\""), [1.0]);
     write_private(&site.dta.path("tls.key"), &key);
-    logs(&site, "the new certificate is in use");
+    logs(&site, "loaded the new certificate");
     assert_eq!(open.exchange(GREETING, &[]).unwrap().status, 200);
     site.dta.ca_pem = ca;
     site.issues();
@@ -55,7 +55,7 @@ fn a_certificate_that_ends_has_ended_or_names_another_host_is_said() {
         (
             "other.example",
             Validity::Now,
-            "is not for the name localhost",
+            "is not valid for the name localhost",
             0.0,
         ),
     ] {

@@ -5,7 +5,7 @@ use super::*;
 use crate::admin;
 use crate::recover::Red;
 
-const CALL: &str = "Share file, or paper (Enter: nobody else comes):";
+const CALL: &str = "Share file, or paper (Enter: no more holders):";
 
 /// One holder's turn: share and key, and the passphrase as often as it is asked for.
 fn come(terminal: &mut Pty, share: &str, key: &str, passphrases: &[&str]) {
@@ -17,11 +17,11 @@ fn come(terminal: &mut Pty, share: &str, key: &str, passphrases: &[&str]) {
 
 /// One holder has forgotten the passphrase, and another's files are missing.
 fn two_fail(terminal: &mut Pty, share: &str, key: &str) {
-    terminal.expect("The next holder, please.");
+    terminal.expect("Next holder, please.");
     come(terminal, share, key, &[WRONG, WRONG, WRONG, WRONG, ""]);
     for _ in 0..5 {
         come(terminal, "nowhere.share", "nowhere.holder", &[]);
-        terminal.expect("error: the key of nowhere.holder cannot be opened");
+        terminal.expect("error: cannot open the key of nowhere.holder");
     }
 }
 
@@ -50,13 +50,13 @@ fn a_domain_holder_who_fails_ends_neither_a_recovery_nor_a_drill() {
     let (unlock, key) = (red.share("unlock", 1), dta.key_name(1));
     come(&mut terminal, &share(2), "gina.holder", &[PASSPHRASE]);
     terminal.expect("share 2 of gina is accepted");
-    terminal.answer("Press Enter when you have left the keyboard.", "");
-    terminal.expect("1 of 2 shares are there");
+    terminal.answer("Press Enter, then leave the keyboard.", "");
+    terminal.expect("1 of 2 shares accepted");
     terminal
         .answer(CALL, "")
         .answer("the operator types end:", "");
     come(&mut terminal, &unlock, &key, &[PASSPHRASE]);
-    terminal.expect("error: the key of passed-holder-1 belongs to no holder of this");
+    terminal.expect("error: the key of passed-holder-1 does not belong to any holder of this");
     come(&mut terminal, &share(3), "hans.holder", &[PASSPHRASE]);
     let Ran { code, stdout, .. } = terminal.end();
     assert_eq!(code, 0, "{stdout}");
@@ -84,9 +84,9 @@ fn a_domain_holder_who_fails_ends_neither_a_recovery_nor_a_drill() {
     let mut terminal = dta.on_terminal_with("vt100", &arguments, &[spare]);
     two_fail(&mut terminal, &share(1), "fred.holder");
     come(&mut terminal, &share(2), "gina.holder", &[PASSPHRASE]);
-    terminal.answer("Press Enter when you have left the keyboard.", "");
+    terminal.answer("Press Enter, then leave the keyboard.", "");
     come(&mut terminal, &share(3), "hans.holder", &[PASSPHRASE]);
-    terminal.answer("Press Enter when you have left the keyboard.", "");
+    terminal.answer("Press Enter, then leave the keyboard.", "");
     sit_down(&mut terminal, dta, 1);
     terminal.answer("Press Enter", "");
     sit_down(&mut terminal, dta, 2);
@@ -119,7 +119,7 @@ fn an_admin_holder_who_fails_does_not_end_a_use_of_the_so_pin() {
     let mut terminal = dta.on_terminal("vt100", &arguments);
     two_fail(&mut terminal, &share("ann"), "ann.holder");
     come(&mut terminal, &share("bea"), "bea.holder", &[PASSPHRASE]);
-    terminal.answer("Press Enter when you have left the keyboard.", "");
+    terminal.answer("Press Enter, then leave the keyboard.", "");
     come(&mut terminal, &share("cleo"), "cleo.holder", &[PASSPHRASE]);
     // Ann is not here for her new share; the others take theirs without a PIN.
     terminal.answer("Press Enter", "").answer("Key file:", "");
@@ -134,7 +134,7 @@ fn an_admin_holder_who_fails_does_not_end_a_use_of_the_so_pin() {
 #[track_caller]
 fn assert_cleared(screen: &str) {
     assert_no_secret(screen);
-    let (_, after) = screen.split_once("left the keyboard.").unwrap();
+    let (_, after) = screen.split_once("leave the keyboard.").unwrap();
     assert!(
         after.trim_start_matches(' ').starts_with(&"\n".repeat(24)),
         "{after:?}"

@@ -22,7 +22,7 @@ fn with_json_a_ceremony_at_the_terminal_prints_one_object_and_shows_its_steps_to
     arguments.extend(["--hsm-config", &hsm, "--out", "out", "--json"]);
     let mut terminal = dta.on_terminal_into_a_file(&arguments);
     terminal.expect("[ 1/17] plan for piped checked");
-    terminal.expect("It is the turn of piped-holder-1.");
+    terminal.expect("It is piped-holder-1's turn.");
     sit_down(&mut terminal, &dta, 1);
     terminal.answer("Press Enter", "");
     // The terminal's screen is cleared, without touching standard output.
@@ -42,7 +42,7 @@ fn with_json_the_admin_set_is_asked_at_the_terminal_and_one_object_is_printed() 
     let mut terminal = dta.on_terminal_into_a_file(&arguments);
     for holder in ["ann", "bea"] {
         let share = admin::share_of(&dta, holder, "admin-1");
-        terminal.answer("(Enter: nobody else comes):", &share.display().to_string());
+        terminal.answer("(Enter: no more holders):", &share.display().to_string());
         terminal.answer("Key file:", &format!("{holder}.holder"));
         terminal.answer("Passphrase for", PASSPHRASE);
         if holder == "ann" {

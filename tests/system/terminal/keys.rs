@@ -19,7 +19,7 @@ fn ctrl_d_and_bytes_that_are_no_text_cost_nobody_a_ceremony() {
     terminal.type_line(rest);
     terminal.expect("Passphrase for").expect_quiet();
     terminal.press(CTRL_D).press(b"f\xfcnf\r");
-    terminal.expect("error: what was typed is not UTF-8 text");
+    terminal.expect("error: the input is not UTF-8 text");
     terminal.expect("try: set the terminal to UTF-8, or type ASCII");
     // The prompt repeats, and no try is spent.
     terminal.expect("Passphrase for").press(CTRL_D);
@@ -31,8 +31,8 @@ fn ctrl_d_and_bytes_that_are_no_text_cost_nobody_a_ceremony() {
         terminal.expect("not UTF-8");
     }
     terminal.answer("PIN:", PIN);
-    terminal.expect("The same again:").press(b"\xe4\r");
-    terminal.expect("not UTF-8").answer("The same again:", PIN);
+    terminal.expect("Type it again:").press(b"\xe4\r");
+    terminal.expect("not UTF-8").answer("Type it again:", PIN);
     let Ran { code, stdout, .. } = terminal.end();
     assert_eq!(code, 0, "{stdout}");
     assert!(stdout.contains("1 of 1 holders can open it"), "{stdout}");
@@ -48,8 +48,8 @@ fn a_signal_at_a_question_takes_back_what_was_begun_and_the_terminal_is_as_befor
         terminal.expect("Passphrase for").expect_quiet();
         terminal.press(b"half a wo").signal(signal);
         terminal.expect("removed: key dta-seal-");
-        terminal.expect("error: ended by a signal");
-        terminal.expect("try: run it again");
+        terminal.expect("error: stopped by a signal");
+        terminal.expect("try: run this command again");
         assert!(terminal.is_as_before(), "{signal:?}");
         let Ran { code, stdout, .. } = terminal.end();
         assert_eq!(code, 1, "{stdout}");
@@ -58,8 +58,10 @@ fn a_signal_at_a_question_takes_back_what_was_begun_and_the_terminal_is_as_befor
     }
     // A signal between two prompts takes effect at the next one.
     let mut terminal = dta.ceremony("vt100");
-    terminal.expect("dry pass: two keys").signal(Signal::TERM);
-    terminal.expect("error: ended by a signal");
+    terminal
+        .expect("dry pass: created two keys")
+        .signal(Signal::TERM);
+    terminal.expect("error: stopped by a signal");
     assert_eq!(terminal.end().code, 1);
     dta.assert_nothing_was_founded();
     dta.run_ceremony().ok();
@@ -77,7 +79,7 @@ fn a_signal_at_a_question_of_an_unlock_gives_nothing_and_one_after_it_ends_the_d
             terminal.answer("Passphrase for", PASSPHRASE);
         }
         terminal.expect(question).signal(Signal::TERM);
-        terminal.expect("error: ended by a signal");
+        terminal.expect("error: stopped by a signal");
         assert!(terminal.is_as_before());
         assert_eq!(terminal.end().code, 1);
     }
@@ -86,7 +88,7 @@ fn a_signal_at_a_question_of_an_unlock_gives_nothing_and_one_after_it_ends_the_d
     terminal.answer("Passphrase for", PASSPHRASE);
     terminal.answer("Give your share? [y/N]", "y");
     terminal
-        .expect("may come: halted-holder-2")
+        .expect("waiting for: halted-holder-2")
         .signal(Signal::TERM);
     // The signal itself ends the process, as if there had been no prompt.
     assert_eq!(terminal.end().code, -1);

@@ -109,29 +109,29 @@ fn assert_no_secret(screen: &str) {
 fn a_ceremony_at_a_serial_console_asks_again_and_shows_no_secret() {
     let mut dta = Dta::before_the_ceremony("serial", 2, 2);
     let mut terminal = dta.ceremony("vt100");
-    terminal.expect("It is the turn of serial-holder-1.");
+    terminal.expect("It is serial-holder-1's turn.");
     // A wrong path, someone else's key, a wrong passphrase, and input typed ahead while the passphrase is checked.
     terminal.answer("Key file [serial-holder-1.holder]:", "nowhere.holder");
-    terminal.expect("error: the key of nowhere.holder cannot be opened");
+    terminal.expect("error: cannot open the key of nowhere.holder");
     terminal.answer("Key file [", &dta.key_name(2));
     terminal.answer("Passphrase for", PASSPHRASE);
-    terminal.expect("error: this is a key of serial-holder-2, but not the key that the plan");
+    terminal.expect("error: this key belongs to serial-holder-2; it is not the key that the plan");
     terminal.answer("Key file [", &dta.key_name(1));
     terminal.expect("Passphrase for").expect_quiet();
     terminal.type_line(WRONG).type_line(PASSPHRASE);
     terminal.expect("try: enter it again");
     terminal.answer("a file, or on paper? [file]:", "stone");
-    terminal.expect("error: \"stone\" is nothing that a copy can be made of");
+    terminal.expect("error: \"stone\" is not a valid medium for a copy");
     terminal.answer("a file, or on paper? [file]:", "file");
     terminal.expect("4 to 48 digits or a passphrase");
     terminal.expect("PIN:").expect_quiet();
     terminal.type_line("12").expect("error: ");
     terminal.answer("PIN:", PIN);
-    terminal.answer("The same again:", WRONG);
-    terminal.expect("the two entries of the PIN differ");
-    terminal.answer("PIN:", PIN).answer("The same again:", PIN);
-    terminal.expect("serial-holder-1 has signed");
-    terminal.answer("Press Enter when you have left the keyboard.", "");
+    terminal.answer("Type it again:", WRONG);
+    terminal.expect("the two PIN entries differ");
+    terminal.answer("PIN:", PIN).answer("Type it again:", PIN);
+    terminal.expect("serial-holder-1 signed");
+    terminal.answer("Press Enter, then leave the keyboard.", "");
     sit_down(&mut terminal, &dta, 2);
     let Ran { code, stdout, .. } = terminal.end();
     assert_eq!(code, 0, "{stdout}");
@@ -148,7 +148,7 @@ fn a_ceremony_at_a_serial_console_asks_again_and_shows_no_secret() {
     ] {
         assert!(stdout.contains(&shown), "{shown:?}: {stdout}");
     }
-    let (first, second) = stdout.split_once("left the keyboard.").unwrap();
+    let (first, second) = stdout.split_once("leave the keyboard.").unwrap();
     assert!(
         second.trim_start_matches(' ').starts_with(&"\n".repeat(24)),
         "{second:?}"
@@ -195,8 +195,8 @@ fn between_two_holders_the_screen_and_what_can_be_scrolled_back_to_are_cleared()
     terminal.answer("Key file [", &dta.key_name(1));
     terminal.answer("Passphrase for", PASSPHRASE);
     terminal.answer("a file, or on paper? [file]:", "");
-    terminal.answer("PIN:", PIN).answer("The same again:", PIN);
-    terminal.answer("Press Enter when you have left the keyboard.", "");
+    terminal.answer("PIN:", PIN).answer("Type it again:", PIN);
+    terminal.answer("Press Enter, then leave the keyboard.", "");
     terminal.expect(CLEARED);
     terminal.answer("Key file [", &dta.key_name(2));
     terminal.answer("Passphrase for", PASSPHRASE);
@@ -257,11 +257,11 @@ fn the_interrupt_key_at_any_question_takes_back_what_was_begun_and_the_terminal_
             terminal.answer(prompt, &answer.replace("KEY", &dta.key_name(1)));
         }
         terminal.expect(last.0).press(b"half a wo").press(CTRL_C);
-        terminal.expect("error: broken off at the keyboard");
+        terminal.expect("error: interrupted at the keyboard");
         assert!(terminal.is_as_before() || last.0.is_empty());
         let Ran { code, stdout, .. } = terminal.end();
         assert_eq!(code, 1, "{stdout}");
-        assert!(stdout.contains("try: run it again"), "{stdout}");
+        assert!(stdout.contains("try: run this command again"), "{stdout}");
         assert!(!stdout.contains("left: key"), "{stdout}");
         dta.assert_nothing_was_founded();
     }
@@ -337,7 +337,7 @@ fn a_new_key_is_made_at_the_terminal_with_a_passphrase_that_is_never_shown() {
     terminal.answer("New passphrase for the key of alice:", "short");
     terminal.expect("error: the passphrase has 5 characters");
     terminal.answer("New passphrase", PASSPHRASE);
-    terminal.answer("The same again:", WRONG);
+    terminal.answer("Type it again:", WRONG);
     terminal.expect("error: the two entries differ");
     // Both are typed ahead.
     terminal.expect("New passphrase").expect_quiet();

@@ -45,7 +45,7 @@ fn a_holder_takes_the_share_on_paper_at_the_ceremony_and_a_mangled_word_is_named
     terminal.answer("Passphrase for", PASSPHRASE);
     terminal.answer("on paper? [file]:", "paper");
     terminal.answer("PIN:", "");
-    terminal.expect("Print one of these, then read it back from the print:");
+    terminal.expect("Print one of these, then read the printout back:");
     let page = page_in(&dta.path("out"));
     terminal.answer("Enter to type the words:", "no-such-scan.txt");
     terminal.expect("error: ");
@@ -57,7 +57,7 @@ fn a_holder_takes_the_share_on_paper_at_the_ceremony_and_a_mangled_word_is_named
     for (number, line) in lines.iter().enumerate() {
         terminal.answer(&format!("line {}", number + 1), line);
     }
-    terminal.expect("papered-holder-1 has signed");
+    terminal.expect("papered-holder-1 signed");
     terminal.answer("Press Enter", "");
     sit_down(&mut terminal, &dta, 2);
     let Ran { code, stdout, .. } = terminal.end();
@@ -105,7 +105,7 @@ fn a_copy_on_paper_is_typed_back_at_the_terminal() {
     for (number, line) in lines.iter().enumerate() {
         terminal.answer(&format!("line {}", number + 1), line);
     }
-    terminal.expect("copy 2 of share 1 is read back");
+    terminal.expect("read back copy 2 of share 1");
     let Ran { code, stdout, .. } = terminal.end();
     assert_eq!(code, 0, "{stdout}");
     assert_plain(&stdout);

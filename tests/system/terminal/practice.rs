@@ -11,8 +11,8 @@ fn practise(terminal: &mut Pty, medium: &str, pin: &str) {
     terminal.answer("Key file [", "");
     terminal.answer("Passphrase for", THROW_AWAY);
     terminal.answer("a file, or on paper? [file]:", medium);
-    terminal.expect("take a throw-away PIN, not that of the day");
-    terminal.answer("PIN:", pin).answer("The same again:", pin);
+    terminal.expect("use a throw-away PIN, not your real one");
+    terminal.answer("PIN:", pin).answer("Type it again:", pin);
 }
 
 /// The drill turn of a holder whose copy has this PIN.
@@ -33,14 +33,14 @@ fn holders_practise_at_the_terminal_with_throw_away_keys_and_the_drill_asks_for_
     let mut terminal = dta.on_terminal_with("xterm", &words, &[("TMPDIR", &place)]);
 
     // Out of habit, a holder types their own key file and passphrase. No file is opened, and the passphrase is refused.
-    terminal.expect("It is the turn of practised-holder-1.");
+    terminal.expect("It is practised-holder-1's turn.");
     terminal.answer("Key file [practised-holder-1.holder]:", &dta.key_name(1));
     terminal.answer("Passphrase for", PASSPHRASE);
-    terminal.expect("error: this does not open the throw-away key");
+    terminal.expect("error: this passphrase does not open the throw-away key");
     terminal.answer("Passphrase for", THROW_AWAY);
     terminal.answer("a file, or on paper? [file]:", "paper");
-    terminal.answer("PIN:", PIN).answer("The same again:", PIN);
-    terminal.expect("Print one of these, then read it back from the print:\n".trim_end());
+    terminal.answer("PIN:", PIN).answer("Type it again:", PIN);
+    terminal.expect("Print one of these, then read the printout back:\n".trim_end());
     terminal.expect("Enter to type the words:");
     let screen = terminal.screen();
     let page = screen.lines().find(|line| line.ends_with(".paper.txt"));
@@ -53,23 +53,23 @@ fn holders_practise_at_the_terminal_with_throw_away_keys_and_the_drill_asks_for_
     for (number, line) in lines_of_words(page).iter().enumerate() {
         terminal.answer(&format!("line {}", number + 1), line);
     }
-    terminal.expect("practised-holder-1 has signed");
+    terminal.expect("practised-holder-1 signed");
     for _ in 2..=3 {
-        terminal.answer("Press Enter when you have left the keyboard.", "");
+        terminal.answer("Press Enter, then leave the keyboard.", "");
         practise(&mut terminal, "", PIN);
     }
 
     // The drill: one holder has forgotten the PIN, so another steps in, as in a real ceremony.
-    terminal.answer("Press Enter when you have left the keyboard.", "");
-    terminal.expect("It is the turn of practised-holder-3");
+    terminal.answer("Press Enter, then leave the keyboard.", "");
+    terminal.expect("It is practised-holder-3's turn");
     open_again(&mut terminal, "0000");
     terminal.answer("PIN of this copy:", "0000");
     terminal.answer("PIN of this copy:", "0000");
     terminal.expect("wrong PIN").answer("PIN of this copy:", "");
-    terminal.expect("another holder takes this place");
+    terminal.expect("another holder would take over");
     for number in [2, 1] {
-        terminal.answer("Press Enter when you have left the keyboard.", "");
-        terminal.expect(&format!("It is the turn of practised-holder-{number}"));
+        terminal.answer("Press Enter, then leave the keyboard.", "");
+        terminal.expect(&format!("It is practised-holder-{number}'s turn"));
         open_again(&mut terminal, PIN);
     }
     let Ran { code, stdout, .. } = terminal.end();
@@ -80,7 +80,7 @@ fn holders_practise_at_the_terminal_with_throw_away_keys_and_the_drill_asks_for_
     let screens: Vec<_> = stdout.split(CLEARED).collect();
     assert_eq!(screens.len(), 6, "{stdout}");
     for screen in &screens {
-        assert!(screen.contains("REHEARSAL: nothing of this is kept"));
+        assert!(screen.contains("REHEARSAL: nothing here is kept"));
         assert_plain(screen);
     }
     assert_eq!(std::fs::read_dir(temporary.path()).unwrap().count(), 0);
@@ -140,7 +140,7 @@ fn a_rehearsal_is_broken_off_at_any_question_and_leaves_nothing() {
         let Ran { code, stdout, .. } = terminal.end();
         assert_eq!(code, 1, "{stdout}");
         assert!(
-            stdout.contains("error: broken off at the keyboard"),
+            stdout.contains("error: interrupted at the keyboard"),
             "{stdout}"
         );
         assert_eq!(std::fs::read_dir(temporary.path()).unwrap().count(), 0);

@@ -43,7 +43,7 @@ fn a_reshare_at_the_terminal_calls_its_holders_one_after_another() {
     let old = |terminal: &mut Pty, number: u8| old_holder(terminal, &dta, number);
     // The interrupt key, before and after anything is opened: the old set stays current.
     let mut terminal = dta.on_terminal("vt100", &arguments);
-    terminal.expect("Old share 1 of the 2 that are needed.");
+    terminal.expect("Old share 1 of the 2 needed.");
     terminal.expect("Key file:").press(CTRL_C);
     assert_eq!(terminal.end().code, 1);
     let on_paper = ["--onto".to_owned(), "golden-new-2:1=paper".to_owned()];
@@ -55,14 +55,14 @@ fn a_reshare_at_the_terminal_calls_its_holders_one_after_another() {
     terminal.answer("Key file:", &name(reshare.key(2)));
     terminal.answer("Passphrase for", PASSPHRASE);
     terminal.answer("PIN:", "").answer("Press Enter", "");
-    terminal.expect("It is the turn of golden-new-2.");
+    terminal.expect("It is golden-new-2's turn.");
     terminal.expect("Enter to type the words:").break_off();
     let given_up = terminal.end();
     assert_eq!(given_up.code, 1, "{}", given_up.stdout);
     assert!(
         given_up
             .stdout
-            .contains("ended without effect; the old set is in force"),
+            .contains("was aborted; the old set is still current"),
         "{}",
         given_up.stdout
     );
@@ -74,24 +74,25 @@ fn a_reshare_at_the_terminal_calls_its_holders_one_after_another() {
     assert!(!dta.path("reshare").exists(), "shares of no set are left");
 
     let mut terminal = dta.on_terminal("vt100", &arguments);
-    terminal.expect("unlock set: 2 of 2 instead of 2 of 3; comes: golden-new-2;");
+    terminal.expect("unlock set: 2 of 2 instead of 2 of 3; joining: golden-new-2;");
     old(&mut terminal, 1);
     terminal.expect("New unlock share 1 is for golden-holder-1.");
     terminal.answer("PIN:", "").answer("Press Enter", "");
     // Each holder sees the changes on a cleared screen.
-    terminal.expect("unlock set: 2 of 2 instead of 2 of 3; comes: golden-new-2;");
-    terminal.expect("Old share 2 of the 2 that are needed.");
+    terminal.expect("unlock set: 2 of 2 instead of 2 of 3; joining: golden-new-2;");
+    terminal.expect("Old share 2 of the 2 needed.");
     // A holder who has already had a turn, and a wrong share.
     terminal.answer("Key file:", &dta.key_name(1));
     terminal.answer("Passphrase for", PASSPHRASE);
-    terminal.expect("error: the key of golden-holder-1 was opened, but it is none");
+    terminal
+        .expect("error: the key of golden-holder-1 was opened, but that holder is not expected");
     terminal.answer("Key file:", &dta.key_name(2));
     terminal.answer("Passphrase for", PASSPHRASE);
     terminal.answer("Share file, or paper:", &name(dta.share(3)));
     terminal.expect("is not sealed to the key of golden-holder-2");
     terminal.answer("Share file, or paper:", &name(dta.share(2)));
     terminal.answer("Press Enter", "");
-    terminal.expect("It is the turn of golden-new-2.");
+    terminal.expect("It is golden-new-2's turn.");
     terminal.answer("Key file:", &name(reshare.key(2)));
     terminal.answer("Passphrase for", PASSPHRASE);
     terminal.answer("PIN:", "");

@@ -12,8 +12,8 @@ fn a_reshare_at_the_terminal_calls_the_holders_of_a_new_domain_set_too() {
     let mut terminal = dta.on_terminal("vt100", &arguments(&dta));
     // Before consenting, each holder sees who joins and leaves each set.
     for number in [1, 2] {
-        terminal.expect("unlock set: 1 of 1 instead of 2 of 3; comes: nobody; goes:");
-        terminal.expect("domain set: 2 of 2, and there was none; comes: dave, gina;");
+        terminal.expect("unlock set: 1 of 1 instead of 2 of 3; joining: nobody; leaving:");
+        terminal.expect("domain set: 2 of 2, newly created; joining: dave, gina;");
         old_holder(&mut terminal, &dta, number);
         if number == 1 {
             terminal.answer("PIN:", "");
@@ -21,7 +21,7 @@ fn a_reshare_at_the_terminal_calls_the_holders_of_a_new_domain_set_too() {
         terminal.answer("Press Enter", "");
     }
     for name in ["dave", "gina"] {
-        terminal.expect(&format!("A new domain share is for {name}."));
+        terminal.expect(&format!("The next new domain share is for {name}."));
         terminal.answer("Key file:", &format!("domain/{name}.holder"));
         terminal.answer("Passphrase for", PASSPHRASE);
         terminal.answer("PIN:", "");
@@ -34,11 +34,11 @@ fn a_reshare_at_the_terminal_calls_the_holders_of_a_new_domain_set_too() {
     assert_no_secret(&stdout);
     assert_plain(&stdout);
     assert!(
-        stdout.contains("domain share 2 of 2 is written, read back and opened; gina has"),
+        stdout.contains("domain share 2 of 2 written, read back and opened; gina confirmed it"),
         "{stdout}"
     );
     assert!(
-        stdout.contains("From now on 1 of 1 holders open it"),
+        stdout.contains("From now on 1 of 1 holders unlock it"),
         "{stdout}"
     );
     assert_eq!(dta.status()["set"]["epoch"], 2);
@@ -56,7 +56,7 @@ fn a_reshare_that_somebody_is_missing_from_is_never_left_open_behind_a_success()
         arguments.extend(more.iter().map(|word| (*word).to_owned()));
         let said = dta.dta(&arguments).failed(2);
         assert!(
-            said.contains("the key of new domain holder gina is not among those given"),
+            said.contains("you did not pass the key of new domain holder gina"),
             "{said}"
         );
     }
@@ -69,7 +69,7 @@ fn a_reshare_that_somebody_is_missing_from_is_never_left_open_behind_a_success()
         "{said}"
     );
     assert!(
-        said.contains("The reshare is ended without effect; the old set is in force."),
+        said.contains("The reshare was aborted; the old set is still current."),
         "{said}"
     );
     let said = dta.operator(&["ceremony", "reshare", "--show"]).failed(4);

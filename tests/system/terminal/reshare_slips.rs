@@ -40,8 +40,8 @@ fn what_is_typed_ahead_in_a_reshare_is_never_shown() {
     plan.write();
     plan.opened_for_holders_elsewhere();
     let mut terminal = first_holder_answers_from_afar(&dta);
-    terminal.answer("Go on? [y/N]", "y");
-    type_ahead(&mut terminal, "your new share:");
+    terminal.answer("Continue? [y/N]", "y");
+    type_ahead(&mut terminal, "your new share.");
     let Ran { code, stdout, .. } = terminal.end();
     assert_eq!(code, 0, "{stdout}");
     assert_no_secret(&stdout);
@@ -51,7 +51,7 @@ fn what_is_typed_ahead_in_a_reshare_is_never_shown() {
     old_holder(&mut terminal, &dta, 2);
     terminal.answer("Press Enter", "");
     old_holder(&mut terminal, &dta, 1);
-    type_ahead(&mut terminal, "share 1 of 1 is written");
+    type_ahead(&mut terminal, "share 1 of 1 written");
     let Ran { code, stdout, .. } = terminal.end();
     assert_eq!(code, 0, "{stdout}");
     assert_no_secret(&stdout);
@@ -60,7 +60,7 @@ fn what_is_typed_ahead_in_a_reshare_is_never_shown() {
 /// Types a PIN, then types ahead while the PIN is processed, which is slow by design.
 fn type_ahead(terminal: &mut Pty, written: &str) {
     terminal.answer("PIN:", PIN);
-    terminal.answer("The same again:", PIN);
+    terminal.answer("Type it again:", PIN);
     terminal.expect("\n").type_line(WRONG);
     terminal.expect_unechoed(written);
 }
@@ -85,7 +85,7 @@ fn a_share_of_an_earlier_set_is_named_at_entry_and_the_others_stay() {
     let before = opened(&dta);
     let said = dta.dta(&again.arguments()).failed(4);
     let stale = format!(
-        "share refused, stale-epoch: {}, opened by stale-holder-1: this share is of epoch 1",
+        "share refused, stale-epoch: {}, opened by stale-holder-1: this share is from epoch 1",
         dta.share(1).display()
     );
     assert!(said.contains(&stale), "{said}");
@@ -117,16 +117,16 @@ fn a_share_of_an_earlier_set_is_named_at_entry_and_the_others_stay() {
     sits_down(&mut terminal, 1);
     terminal.answer("Share file, or paper:", &earlier);
     terminal.expect("stale-holder-1: this");
-    terminal.expect("is of epoch 1, which epoch 2 has");
-    terminal.expect("try: use the share of the latest ceremony");
+    terminal.expect("is from epoch 1, which epoch 2 has");
+    terminal.expect("try: use the share from the latest ceremony");
     // That was the only share available. Someone else may step in: here, the same holder with another share.
     terminal.answer("Share file, or paper:", "");
     terminal.answer("Press Enter", "");
-    terminal.expect("Old share 2 of the 2 that are needed.");
+    terminal.expect("Old share 2 of the 2 needed.");
     sits_down(&mut terminal, 1);
     for _ in 0..3 {
         terminal.answer("Share file, or paper:", &earlier);
-        terminal.expect("is of epoch 1, which epoch 2 has");
+        terminal.expect("is from epoch 1, which epoch 2 has");
     }
     terminal.answer("Share file, or paper:", "");
     terminal.answer("Press Enter", "");
@@ -168,14 +168,14 @@ fn a_reshare_at_the_terminal_whose_time_is_over_says_so_and_leaves_no_share_behi
         terminal.answer("PIN:", "").expect("read back and opened");
         terminal
     };
-    let refused = |terminal: Pty, why: &str| {
+    let refused = |terminal: Pty, why: &[&str]| {
         // The scan arrives too late.
         std::fs::copy(page_in(&dta.path("reshare")), dta.path("coming")).unwrap();
         std::fs::rename(dta.path("coming"), dta.path("scan.txt")).unwrap();
         let Ran { code, stdout, .. } = terminal.end();
         assert_eq!(code, 4, "{stdout}");
         let said = stdout.split_whitespace().collect::<Vec<_>>().join(" ");
-        assert!(said.contains(why), "{stdout}");
+        assert!(why.iter().all(|part| said.contains(part)), "{stdout}");
         assert!(!said.contains("docs/api.md"), "{stdout}");
         // A share file and a page (text and printable), for a set that never took effect.
         assert_eq!(said.matches("removed: reshare/").count(), 3, "{stdout}");
@@ -184,13 +184,16 @@ fn a_reshare_at_the_terminal_whose_time_is_over_says_so_and_leaves_no_share_behi
     };
     let terminal = begin("2");
     clock.set(121);
-    refused(terminal, "and that is over; the old set is in force");
+    refused(
+        terminal,
+        &["the reshare expired at ", "; the old set is still current"],
+    );
     clock.set(0);
     let terminal = begin("1440");
     dta.operator(&["ceremony", "reshare", "--abort"]).ok();
     refused(
         terminal,
-        "the reshare was ended by somebody else; the old set",
+        &["somebody else aborted the reshare; the old set"],
     );
     assert_eq!(dta.status()["set"]["epoch"], 1);
 }
@@ -203,7 +206,7 @@ fn holders_are_called_to_a_reshare_that_was_opened_for_holders_elsewhere() {
     plan.opened_for_holders_elsewhere();
     // Holder 1 answers remotely, as both an old and a new holder.
     let mut terminal = first_holder_answers_from_afar(&dta);
-    terminal.answer("Go on? [y/N]", "y").answer("PIN:", "");
+    terminal.answer("Continue? [y/N]", "y").answer("PIN:", "");
     let ran = terminal.end();
     assert_eq!(ran.code, 0, "{}", ran.stdout);
     let answer = dta.arg("far.txt");
@@ -212,31 +215,31 @@ fn holders_are_called_to_a_reshare_that_was_opened_for_holders_elsewhere() {
 
     // The others are at the terminal, though one has not arrived yet.
     let mut terminal = dta.on_terminal("vt100", &arguments(&dta));
-    terminal.expect("This reshare is open already");
-    terminal.expect("Old share 2 of the 2 that are needed.");
+    terminal.expect("This reshare is already open");
+    terminal.expect("Old share 2 of the 2 needed.");
     terminal.answer("Key file (Enter: not here):", &dta.key_name(1));
     terminal.answer("Passphrase for", PASSPHRASE);
-    terminal.expect("none that is waited for");
+    terminal.expect("that holder is not expected");
     old_holder(&mut terminal, &dta, 2);
     terminal.answer("Press Enter", "");
-    terminal.expect("It is the turn of joined-new-2.");
+    terminal.expect("It is joined-new-2's turn.");
     terminal.answer("Key file (", &near(&dta, &plan.key(2)));
     terminal.answer("Passphrase for", PASSPHRASE);
     terminal.answer("PIN:", "").answer("Press Enter", "");
-    terminal.expect("It is the turn of joined-new-3.");
+    terminal.expect("It is joined-new-3's turn.");
     terminal.answer("Key file (", "");
     let Ran { code, stdout, .. } = terminal.end();
     assert_eq!(code, 0, "{stdout}");
     assert!(stdout.contains("not confirmed by joined-new-3"), "{stdout}");
     let mut terminal = dta.on_terminal("vt100", &arguments(&dta));
-    terminal.expect("It is the turn of joined-new-3.");
+    terminal.expect("It is joined-new-3's turn.");
     terminal.answer("Key file (", &near(&dta, &plan.key(3)));
     terminal.answer("Passphrase for", PASSPHRASE);
     terminal.answer("PIN:", "");
     let Ran { code, stdout, .. } = terminal.end();
     assert_eq!(code, 0, "{stdout}");
     assert!(
-        stdout.contains("From now on 2 of 3 holders open it"),
+        stdout.contains("From now on 2 of 3 holders unlock it"),
         "{stdout}"
     );
     assert_plain(&stdout);
@@ -255,7 +258,7 @@ fn a_page_of_a_new_share_is_read_back_again_after_a_slip() {
     terminal.answer("PIN:", "").answer("Press Enter", "");
     old_holder(&mut terminal, &dta, 2);
     terminal.answer("Press Enter", "");
-    terminal.expect("It is the turn of slip-holder-1.");
+    terminal.expect("It is slip-holder-1's turn.");
     for slip in ["no-such-scan.txt", "reshare.toml"] {
         terminal.answer("Enter to type the words:", slip);
         terminal.expect("error: ").expect("try: ");

@@ -11,7 +11,7 @@ fn every_holder_errs_five_times_at_every_question_and_nobody_starts_again() {
     let mut terminal = dta.ceremony("vt100");
     terminal.answer("Key file [slips-holder-1", "later");
     for holder in [2, 3, 1] {
-        terminal.expect(&format!("It is the turn of slips-holder-{holder}."));
+        terminal.expect(&format!("It is slips-holder-{holder}'s turn."));
         let key = format!("'holders/*-{holder}.holder'");
         for (question, wrong, right) in [
             ("Key file [", "nowhere", key.as_str()),
@@ -24,13 +24,13 @@ fn every_holder_errs_five_times_at_every_question_and_nobody_starts_again() {
             }
             terminal.answer(question, right);
         }
-        terminal.answer("The same again:", WRONG).answer("PIN:", "");
+        terminal.answer("Type it again:", WRONG).answer("PIN:", "");
         if holder != 1 {
             terminal
-                .expect("left the keyboard.")
+                .expect("leave the keyboard.")
                 .press(CTRL_C)
                 .answer("the operator types end:", "");
-            terminal.answer("left the keyboard.", "");
+            terminal.answer("leave the keyboard.", "");
         }
     }
     let screen = terminal.end().ok();
@@ -60,10 +60,10 @@ fn a_holder_without_passphrase_or_printer_steps_back_and_only_the_operator_ends_
         .answer("[file]:", "paper")
         .answer("PIN:", "")
         .answer("type the words:", "later")
-        .answer("left the keyboard.", "");
+        .answer("leave the keyboard.", "");
     sit_down(&mut terminal, &dta, 2);
     terminal
-        .answer("left the keyboard.", "")
+        .answer("leave the keyboard.", "")
         .expect("Key file [back-holder-1");
     assert_eq!(
         dta.path("out").read_dir().unwrap().count(),
@@ -71,7 +71,7 @@ fn a_holder_without_passphrase_or_printer_steps_back_and_only_the_operator_ends_
         "the page is gone, the other's share stays"
     );
     terminal.break_off();
-    says(terminal.end().stdout, "broken off at the keyboard");
+    says(terminal.end().stdout, "interrupted at the keyboard");
     dta.assert_nothing_was_founded();
 }
 
@@ -81,14 +81,14 @@ fn an_so_pin_that_is_typed_blind_is_asked_for_twice() {
     let pin = std::fs::read_to_string(dta.hsm.so_pin_path()).unwrap();
     let mut terminal = dta.ceremony("vt100");
     terminal
-        .answer("offered once:", WRONG)
-        .answer("The same again:", pin.trim())
-        .expect("the token has seen neither");
+        .answer("tried once:", WRONG)
+        .answer("Type it again:", pin.trim())
+        .expect("neither entry was sent to the token");
     terminal
-        .answer("offered once:", pin.trim())
-        .answer("The same again:", pin.trim());
+        .answer("tried once:", pin.trim())
+        .answer("Type it again:", pin.trim());
     terminal
-        .expect("the token accepts its present SO PIN")
+        .expect("the token accepts the current SO PIN")
         .expect("Key file [")
         .press(CTRL_C);
     assert_no_secret(&terminal.end().stdout);

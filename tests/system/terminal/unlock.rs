@@ -44,7 +44,7 @@ fn an_unlock_at_the_terminal_shows_the_golden_screens() {
             dta.holder(number)
         ));
     };
-    hold(1, "may come: golden-holder-2, golden-holder-3");
+    hold(1, "waiting for: golden-holder-2, golden-holder-3");
     hold(3, "unlocked");
     said.push_str(&format!("$ dta status\n{}", dta.operator(&["status"]).ok()));
     golden("unlock.txt", &shortened(&dta, &said));
