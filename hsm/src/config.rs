@@ -247,7 +247,7 @@ mod tests {
         );
         let problem = parse(&format!("{GOOD}\nq = 1")).unwrap_err();
         assert!(
-            problem.starts_with("unknown key `q`; known are module, "),
+            problem.starts_with("unknown key `q`; the known keys are module, "),
             "{problem}"
         );
     }
@@ -273,7 +273,7 @@ mod tests {
     fn a_label_longer_than_a_token_can_have_is_refused() {
         let problem =
             parse(&GOOD.replace("\"acme\"", &format!("{:?}", "x".repeat(33)))).unwrap_err();
-        assert_eq!(problem, "`token_label` must have 1 to 32 bytes");
+        assert_eq!(problem, "`token_label` must be 1 to 32 bytes long");
     }
 
     #[test]

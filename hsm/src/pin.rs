@@ -230,7 +230,7 @@ mod tests {
     #[test]
     fn an_empty_a_huge_and_a_missing_pin_file_are_refused() {
         assert!(refusal("\n", 0o600).ends_with("is empty"));
-        assert!(refusal(&"1".repeat(1025), 0o600).ends_with("at most 1024 are a PIN"));
+        assert!(refusal(&"1".repeat(1025), 0o600).ends_with("a PIN may have at most 1024"));
         let missing = PinSource::File("/nonexistent/pin".into())
             .read()
             .unwrap_err();

@@ -336,7 +336,7 @@ mod tests {
             encode(&request, &[7; MAX_FRAME_BYTES])
                 .unwrap_err()
                 .to_string(),
-            "the frame has 73868 bytes, at most 65536 are allowed"
+            "the frame is 73868 bytes long; the limit is 65536"
         );
     }
 

@@ -96,7 +96,7 @@ fn a_wrong_label_lists_the_tokens_that_are_there() {
     assert!(
         error
             .to_string()
-            .contains(&format!("present: {there:?} (serial ")),
+            .contains(&format!("available: {there:?} (serial ")),
         "{error}"
     );
 }
@@ -172,7 +172,7 @@ fn a_wrong_pin_is_said_offered_once_and_read_again_when_corrected() {
         error
             .remedy()
             .unwrap()
-            .contains("the same PIN is not offered again")
+            .contains("does not retry the refused PIN")
     );
     assert_eq!(failure(&client), error);
 

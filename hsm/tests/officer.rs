@@ -101,14 +101,12 @@ fn a_pin_that_the_token_cannot_have_is_refused_and_the_old_one_stays() {
     assert!(
         refused
             .to_string()
-            .contains("it has 3 characters, the token takes 4 to "),
+            .contains("it has 3 characters, but the token requires 4 to "),
         "{refused}"
     );
     let refused = session.set_user_pin(&pin("abc")).unwrap_err();
     assert!(
-        refused
-            .to_string()
-            .contains("does not take the new user PIN"),
+        refused.to_string().contains("refused the new user PIN"),
         "{refused}"
     );
     drop(session);
@@ -164,8 +162,7 @@ fn of_two_tokens_with_one_label_the_serial_decides() {
     };
     let refused = officer_of(&softhsm, &absent).unwrap_err().to_string();
     assert!(
-        refused.contains("with serial no-such is present; present: ")
-            && refused.contains(&serials[0]),
+        refused.contains("with serial no-such; available: ") && refused.contains(&serials[0]),
         "{refused}"
     );
 }
@@ -201,8 +198,7 @@ fn a_process_that_died_leaves_the_outcome_open_and_says_so() {
         .unwrap_err();
     assert_eq!(
         error.to_string(),
-        "the security officer's process ended while logging in as the security officer: it may have \
-         been done or not"
+        "the security officer's process exited while logging in as the security officer: the outcome is unknown"
     );
 }
 
@@ -233,7 +229,10 @@ fn nobody_becomes_the_officer_through_a_pipe() {
         .unwrap();
     assert!(!output.status.success());
     let errors = String::from_utf8_lossy(&output.stderr);
-    assert!(errors.contains("is no socket of a ceremony"), "{errors}");
+    assert!(
+        errors.contains("is not a socket from a ceremony"),
+        "{errors}"
+    );
 }
 
 fn officer(softhsm: &SoftHsm) -> Officer {

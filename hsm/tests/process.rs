@@ -152,14 +152,14 @@ fn a_frame_that_is_not_of_this_protocol_ends_the_connection_with_the_reason() {
     let cases = [
         (
             oversize,
-            "the frame has 65537 bytes, at most 65536 are allowed",
+            "the frame is 65537 bytes long; the limit is 65536",
         ),
         (
             b"GET / HTTP/1.1\r\n\r\n".to_vec(),
-            "the frame has 1195725856 bytes",
+            "the frame is 1195725856 bytes long",
         ),
         (other_version, "the frame has version 2, expected 1"),
-        (long_head, "the head reaches beyond the frame"),
+        (long_head, "the head extends past the end of the frame"),
         (vec![0, 0, 0, 1, 1], "the frame is shorter than its header"),
         (vec![0, 0, 0, 0], "the frame is shorter than its header"),
         (head("{}"), "missing field `op`"),
@@ -173,9 +173,9 @@ fn a_frame_that_is_not_of_this_protocol_ends_the_connection_with_the_reason() {
         ),
         (
             head("{\"op\":\"sign\",\"label\":\"no spaces\"}"),
-            "is not a usable label",
+            "is not a valid label",
         ),
-        (head("{\"op\":\"sign\""), "the head is not understood"),
+        (head("{\"op\":\"sign\""), "cannot parse the head"),
     ];
     for (bytes, expected) in cases {
         let mut stream = greeted(&softhsm.socket());
@@ -219,7 +219,7 @@ fn one_connection_too_many_is_told_so() {
     let error = HsmClient::connect(&softhsm.socket()).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "the dta hsm process already serves 64 connections"
+        "the dta hsm process has reached its limit of 64 connections"
     );
     drop(kept);
     wait_for(|| HsmClient::connect(&softhsm.socket()).is_ok());
@@ -244,7 +244,7 @@ fn a_second_process_does_not_take_over_the_socket_of_a_live_one() {
     softhsm.client().token_info().unwrap();
     let error = hsm::run_process(&softhsm.config_path(), hsm::LastTry::Spare).unwrap_err();
     let expected = format!(
-        "another process already listens on {}",
+        "another process is already listening on {}",
         softhsm.socket().display()
     );
     assert_eq!(error.to_string(), expected);
@@ -272,7 +272,7 @@ fn a_stale_socket_is_replaced_and_another_file_is_not() {
         .unwrap_err()
         .to_string();
     assert!(
-        error.ends_with("exists and is not a socket of this user; it is left alone"),
+        error.ends_with("exists and is not a socket owned by this user, so it was not removed"),
         "{error}"
     );
     assert_eq!(fs::read_to_string(softhsm.socket()).unwrap(), "precious");

@@ -253,7 +253,7 @@ fn random_bytes_differ_and_are_limited() {
         let refused = client.random(4_097).unwrap_err().to_string();
         assert_eq!(
             refused,
-            "the random value asked for has 4097 bytes, at most 4096 are allowed"
+            "the requested random value is 4097 bytes long; the limit is 4096"
         );
     });
 }

@@ -108,6 +108,6 @@ mod tests {
         let said = "entries 300 to 309, closed 2026-11-20T18:48:00.123Z: copied, verified: archive/000000000300";
         assert_eq!(line(&shard), said);
         (shard.was_there, shard.removed) = (true, true);
-        assert!(line(&shard).contains(": was there, verified, removed from the log: "));
+        assert!(line(&shard).contains(": already archived, verified, removed from the log: "));
     }
 }

@@ -131,7 +131,7 @@ mod tests {
         assert_eq!(parse_last_day("2026-11-20"), parse_until("2026-11-20"));
         for parse in [parse_first_day, parse_last_day] {
             let said = parse("2026-11-03T05:00:00Z").unwrap_err();
-            assert!(said.starts_with("a report is of whole days"), "{said}");
+            assert!(said.starts_with("a report covers whole days"), "{said}");
         }
     }
 }

@@ -271,7 +271,10 @@ mod tests {
 
     #[test]
     fn nothing_is_said_to_be_of_entries_that_are_later_than_asked_for() {
-        assert_eq!(none_of(0, true), "all entries here are later");
+        assert_eq!(
+            none_of(0, true),
+            "all entries here are later than the requested time"
+        );
         assert_eq!(none_of(7, true), "none of 7 entries matches");
     }
 

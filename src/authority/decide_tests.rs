@@ -294,7 +294,7 @@ fn a_key_without_the_role_and_a_policy_without_the_operation_are_refused_by_name
     );
     open.key = permit_only;
     let (kind, detail, _) = open.refusal(Call::ClientShare, &enrol(IDENTITY));
-    let expected = "this signing key has not the role enrol";
+    let expected = "this signing key does not have the role enrol";
     assert_eq!(
         (kind, detail.as_str()),
         (ProblemType::NotPermitted, expected)
@@ -307,7 +307,7 @@ fn with_two_master_keys_a_request_must_name_one_that_is_there() {
     world.rotate();
     let open = Open::new(world);
     let (kind, detail, _) = open.refusal(Call::ClientShare, &enrol(IDENTITY));
-    let expected = "name one of the master keys k1, k2 in `key`";
+    let expected = "set `key` to one of the master keys k1, k2";
     assert_eq!(
         (kind, detail.as_str()),
         (ProblemType::KeyRequired, expected)
@@ -316,7 +316,7 @@ fn with_two_master_keys_a_request_must_name_one_that_is_there() {
         Call::ClientShare,
         &format!(r#"{{"identity":"{IDENTITY}","key":"k3"}}"#),
     );
-    let expected = "there is no master key k3; there are k1, k2";
+    let expected = "there is no master key k3; available keys: k1, k2";
     assert_eq!((kind, detail.as_str()), (ProblemType::KeyUnknown, expected));
     let body = format!(r#"{{"identity":"{IDENTITY}","key":"k2"}}"#);
     open.issued(Call::ClientShare, &body);
@@ -372,7 +372,8 @@ fn a_reply_is_sealed_to_the_recipient_for_that_very_request() {
 fn a_server_share_is_given_sealed_only_unless_the_policy_says_otherwise() {
     let mut world = World::new();
     let (kind, detail, _) = Open::new(World::new()).refusal(Call::ServerShare, "{}");
-    let expected = "the customer's policy has server-share issued sealed only: name `recipient`";
+    let expected =
+        "the customer's policy requires sealed replies for server-share: set `recipient`";
     assert_eq!(
         (kind, detail.as_str()),
         (ProblemType::RecipientRequired, expected)
@@ -394,7 +395,8 @@ fn a_recipient_that_everybody_could_open_for_is_refused() {
     let open = Open::new(World::new());
     let body = format!(r#"{{"recipient":"{}"}}"#, "00".repeat(32));
     let (kind, detail, _) = open.refusal(Call::ServerShare, &body);
-    let expected = "field `recipient`: nothing can be sealed to this key, a point of small order";
+    let expected =
+        "field `recipient`: cannot seal to this key because it is a point of small order";
     assert_eq!((kind, detail.as_str()), (ProblemType::Malformed, expected));
 }
 
@@ -460,7 +462,7 @@ fn a_customer_with_its_part_of_the_revocations_gets_no_more_and_others_have_room
     assert_eq!(kind, ProblemType::Conflict);
     assert_eq!(
         detail,
-        "customer acme has 50000 revocations, and may have no more as things are"
+        "customer acme has 50000 revocations, which is its current limit"
     );
     // An existing revocation can still be changed.
     let known = format!(r#"{{"identity":"{}"}}"#, "00".repeat(32));

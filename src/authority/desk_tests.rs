@@ -33,7 +33,7 @@ fn a_suspension_takes_effect_before_the_log_has_it_and_a_resumption_after() {
     assert_eq!(refused.kind(), ProblemType::AuditUnavailable);
     assert_eq!(
         refused.detail(),
-        "the change is made, but the audit log did not take its entry"
+        "the change was made, but could not be written to the audit log"
     );
     assert_eq!(status(&office.vault), CustomerStatus::Suspended);
     drop(held);
@@ -95,7 +95,7 @@ fn no_rotation_makes_a_key_of_a_suite_that_the_manifest_does_not_allow() {
     assert_eq!(refused.kind(), ProblemType::NotPermitted);
     assert_eq!(
         refused.detail(),
-        "suite MILAGRO is not among those that this D-TA's manifest allows: RO"
+        "this D-TA's manifest does not allow suite MILAGRO; it allows: RO"
     );
     assert!(office.logged().is_empty());
     rotate(None).unwrap();

@@ -439,7 +439,7 @@ mod tests {
         assert_eq!(check(&[], NOW), Ok(()), "the key is not older");
         assert_eq!(
             check(&[], NOW + 1).unwrap_err(),
-            "the report passes over master key k1 of customer acme, which was served when the backup was made"
+            "the report omits master key k1 of customer acme, which was in service when the backup was made"
         );
         let other = ProvenKey {
             commitment: Hex([7; 48]),
@@ -447,7 +447,7 @@ mod tests {
         };
         assert_eq!(
             check(&[&other], NOW + 1).unwrap_err(),
-            "the report proves another commitment of master key k1 of customer acme than this D-TA has"
+            "the report's commitment for master key k1 of customer acme does not match this D-TA's"
         );
     }
 }

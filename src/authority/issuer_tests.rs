@@ -305,7 +305,12 @@ async fn an_order_whose_time_is_over_when_the_desk_is_free_is_refused() {
     order.request.expires = unix_seconds() - SKEW_SECONDS - 1;
     let problem = office.desk.carry_out(&order, soon()).unwrap_err();
     assert_eq!(problem.kind(), ProblemType::Expired);
-    assert!(problem.detail().contains("when its turn came"), "{problem}");
+    assert!(
+        problem
+            .detail()
+            .contains("the request's turn did not come until"),
+        "{problem}"
+    );
     order.request.expires = unix_seconds();
     office.desk.carry_out(&order, soon()).unwrap();
     assert_eq!(office.logged(), ["identity-revoked"]);

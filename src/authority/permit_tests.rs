@@ -17,7 +17,7 @@ fn permits_are_given_for_the_days_of_the_policy_and_in_bounded_numbers() {
     assert_eq!((identities.len(), days), (2, 2));
 
     let (kind, detail, event) = open.refusal(Call::TimePermits, &permits(1, "2026-11-22", 1));
-    let expected = "permits are given for 2026-11-20 to 2026-11-21 (UTC)";
+    let expected = "permits are available for 2026-11-20 to 2026-11-21 (UTC)";
     assert_eq!((kind, detail.as_str()), (ProblemType::WrongDay, expected));
     let Event::Refused { request, .. } = event else {
         panic!("{event:?}")
@@ -87,7 +87,7 @@ fn a_wider_window_and_a_smaller_batch_of_the_policy_hold() {
     let open = Open::new(world);
     open.issued(Call::TimePermits, &permits(1, "2026-11-20", 31));
     let (kind, detail, _) = open.refusal(Call::TimePermits, &permits(32, "2026-11-20", 1));
-    let expected = "32 permits; at most 31 are given at a time";
+    let expected = "32 permits requested; the limit is 31 per request";
     assert_eq!((kind, detail.as_str()), (ProblemType::TooLarge, expected));
 }
 
@@ -105,7 +105,7 @@ fn a_rate_counts_permits_one_by_one_and_its_refusals_are_signed_and_not_logged()
         Decision::Limited(problem) => {
             assert_eq!(problem.kind(), ProblemType::RateLimited);
             assert_eq!(problem.retry_after(), Some(1));
-            let expected = "time-permit: 60 a minute and 5 at once are allowed, 1 are left now";
+            let expected = "time-permit: the limit is 60 a minute and 5 at once; 1 are left now";
             assert_eq!(problem.detail(), expected);
         }
         other => panic!("{}", name(&other)),

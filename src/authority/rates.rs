@@ -224,7 +224,7 @@ mod tests {
         assert_eq!(problem.kind(), ProblemType::RateLimited);
         assert_eq!(
             problem.detail(),
-            "client-share: 60 a minute and 3 at once are allowed, 0 are left now"
+            "client-share: the limit is 60 a minute and 3 at once; 0 are left now"
         );
         assert_eq!(problem.retry_after(), Some(1));
         assert_eq!(
@@ -257,7 +257,7 @@ mod tests {
         assert_eq!(problem.kind(), ProblemType::TooLarge);
         assert_eq!(
             problem.detail(),
-            "101 at once; the rate of this customer allows 100"
+            "101 requested at once; this customer's rate limit allows 100"
         );
     }
 

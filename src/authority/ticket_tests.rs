@@ -133,7 +133,7 @@ fn a_ticket_is_used_up_by_one_request_which_may_come_again() {
     let other = body.replace('}', r#","key":"k1"}"#);
     let again = refused(room.open.decide(Call::ClientShare, &head, &other));
     let expected =
-        "the ticket BwcHBwcHBwcHBwcHBwcHBw was used before, for another request or too often";
+        "the ticket BwcHBwcHBwcHBwcHBwcHBw was already used for another request, or too many times";
     assert_eq!(again, (ProblemType::Replayed, expected.to_owned()));
     // Signing again with ECDSA gives a different text, but the same ticket id.
     let resigned = head_of(&room.sign(&room.ticket()));
@@ -158,14 +158,17 @@ fn what_a_ticket_is_not_for_is_refused() {
     let stranger = RecipientKey::derive(&[2; 32]).public();
     let (kind, detail) = refusal(&same, Call::ClientShare, &|_| enrol_sealed(&stranger));
     assert_eq!(kind, ProblemType::NotPermitted);
-    assert_eq!(detail, "the ticket is for another key than `recipient`");
+    assert_eq!(detail, "the ticket is for a key other than `recipient`");
     let (kind, _) = refusal(&same, Call::ClientShare, &|_| enrol(IDENTITY));
     assert_eq!(kind, ProblemType::RecipientRequired);
     let (kind, detail) = refusal(&same, Call::ClientShare, &|room| {
         room.body().replace("abab", "acac")
     });
     assert_eq!(kind, ProblemType::NotPermitted);
-    assert!(detail.contains("its own identity"), "{detail}");
+    assert!(
+        detail.contains("only for the identity that it names"),
+        "{detail}"
+    );
     let for_permits = |ticket: &mut Ticket| {
         let last = "2026-11-20".parse().unwrap();
         ticket.grant = Grant::TimePermit { last };
@@ -200,7 +203,7 @@ fn a_key_without_the_role_makes_no_tickets_and_a_ticket_signs_no_request() {
         audience: enrolling.open.names.authority_id,
         ..room.ticket()
     };
-    let detail = "this signing key has not the role enrol";
+    let detail = "this signing key does not have the role enrol";
     let (kind, said, _) = enrolling.open.refusal(Call::ClientShare, &enrol(IDENTITY));
     assert_eq!((kind, said.as_str()), (ProblemType::NotPermitted, detail));
 
@@ -221,7 +224,7 @@ fn a_key_without_the_role_makes_no_tickets_and_a_ticket_signs_no_request() {
     let body = enrolling.body();
     let (kind, detail) = refused(enrolling.open.decide(Call::ClientShare, &head, &body));
     assert_eq!(kind, ProblemType::NotPermitted);
-    assert_eq!(detail, "this signing key has not the role ticket");
+    assert_eq!(detail, "this signing key does not have the role ticket");
     // The first ticket is also for a different D-TA.
     let kind = enrolling
         .open

@@ -59,7 +59,7 @@ mod tests {
             assert_eq!(problem.kind(), ProblemType::WrongDay);
             assert_eq!(
                 problem.detail(),
-                "permits are given for 2026-11-20 to 2026-11-21 (UTC)"
+                "permits are available for 2026-11-20 to 2026-11-21 (UTC)"
             );
         }
     }
@@ -70,7 +70,7 @@ mod tests {
         let problem = check(today, 1, date("2027-01-01"), 1).unwrap_err();
         assert_eq!(
             problem.detail(),
-            "permits are given for 2026-12-31 (UTC) only"
+            "permits are available for 2026-12-31 (UTC) only"
         );
     }
 

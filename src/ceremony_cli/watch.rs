@@ -192,7 +192,7 @@ mod tests {
             (
                 vec![
                     "share 1 of alice is accepted".to_owned(),
-                    "sealed, 1 of 2, 10:00 left; may come: bob, carol".to_owned()
+                    "sealed, 1 of 2, 10:00 left; waiting for: bob, carol".to_owned()
                 ],
                 None
             )
@@ -202,7 +202,10 @@ mod tests {
             assert!(lines.is_empty() && end.is_none(), "{left}: {lines:?}");
         }
         let (lines, _) = progress.take(&report("unlocking", &[(1, "alice")], 540));
-        assert_eq!(lines, ["sealed, 1 of 2, 9:00 left; may come: bob, carol"]);
+        assert_eq!(
+            lines,
+            ["sealed, 1 of 2, 9:00 left; waiting for: bob, carol"]
+        );
         let (lines, end) = progress.take(&report("unlocked", &[], 0));
         assert_eq!(
             (lines.join("; "), end),

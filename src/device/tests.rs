@@ -110,7 +110,7 @@ fn a_login_without_a_permit_is_refused_across_a_socket_where_one_is_required() {
     let error = log_in(address, &device(&token, 1234, None), MPIN_ID).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "refused: a time permit is required, and the login names no day"
+        "refused: a time permit is required, but the login names no day"
     );
     let SessionError::Refused { remedy, .. } = error else {
         panic!("{error}");
@@ -126,14 +126,14 @@ fn a_login_without_a_permit_is_refused_across_a_socket_where_one_is_required() {
 fn a_line_that_is_no_login_is_refused_and_said() {
     let issuers = issuers();
     for (line, reason) in [
-        ("hello", "is not what this protocol says"),
+        ("hello", "does not follow the protocol"),
         (
             r#"{"version":1,"mpin_id":"00","u":"00","extra":1}"#,
-            "is not what this protocol says",
+            "does not follow the protocol",
         ),
         (
             r#"{"version":2,"mpin_id":"00","u":"00"}"#,
-            "version 2 of the login protocol is unknown",
+            "login protocol version 2 is not supported",
         ),
         (
             r#"{"version":1,"mpin_id":"zz","u":"00"}"#,
@@ -207,11 +207,11 @@ fn a_damaged_device_file_is_refused() {
         ),
         (
             format!(r#"{{"version":1,"mpin_id":"00","suite":"XX","token":"{token}"}}"#),
-            "names no suite",
+            "does not name a known suite",
         ),
         (
             format!(r#"{{"version":1,"mpin_id":"00","suite":"RO","token":"{token}"}}"#),
-            "holds no point of the right group",
+            "does not contain a valid point of the expected group",
         ),
     ] {
         std::fs::write(&path, text).unwrap();
@@ -250,6 +250,6 @@ fn a_server_share_file_holds_one_share_in_hexadecimal() {
     assert!(
         error
             .to_string()
-            .ends_with("holds no point of the right group")
+            .ends_with("does not contain a valid point of the expected group")
     );
 }

@@ -182,7 +182,7 @@ mod tests {
         assert_eq!(refused.unwrap_err(), "a page may not use this method here");
         for fields in ["signature", "authorization, signature-input", "*"] {
             let refused = asked(&[origin, method, ("access-control-request-headers", fields)]);
-            let expected = "a page may send authorization and content-type only";
+            let expected = "a page may send only the authorization and content-type headers";
             assert_eq!(refused.unwrap_err(), expected, "{fields}");
         }
         for path in [

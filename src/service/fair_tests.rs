@@ -29,7 +29,7 @@ fn one_party_gets_half_and_leaves_room_for_the_next() {
     assert!(fair.enter("third", 1).is_ok());
     assert_eq!(
         fair.enter("flood", 1).unwrap_err().to_string(),
-        "too many requests are in work"
+        "too many requests are in progress"
     );
 }
 

@@ -187,11 +187,11 @@ mod tests {
         }
         let problem = Call::find(&Method::GET, "/v1/client-shares").unwrap_err();
         assert_eq!(problem.kind(), ProblemType::MethodNotAllowed);
-        assert_eq!(problem.detail(), "/v1/client-shares takes POST only");
+        assert_eq!(problem.detail(), "/v1/client-shares accepts only POST");
         let problem = Call::find(&Method::PUT, "/v1/revocations").unwrap_err();
         assert_eq!(
             problem.detail(),
-            "/v1/revocations takes POST, GET, HEAD only"
+            "/v1/revocations accepts only POST, GET, HEAD"
         );
         assert_eq!(problem.extension("allow").unwrap(), "POST, GET, HEAD");
     }

@@ -333,7 +333,7 @@ mod tests {
         };
         let refused = read(0o644).unwrap_err().to_string();
         assert!(
-            refused.ends_with("has mode 644: everybody on this machine can read it"),
+            refused.ends_with("has mode 644: every user on this machine can read it"),
             "{refused}"
         );
         assert!(read(0o640).is_ok());
@@ -352,7 +352,7 @@ mod tests {
         let error = read_roots(pem).unwrap_err();
         assert_eq!(
             error.to_string(),
-            format!("{} holds no certificate", path.display())
+            format!("{} contains no certificate", path.display())
         );
         assert!(format!("{:?}", CliError::from(error)).contains("in `proxy_ca`"));
     }

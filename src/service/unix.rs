@@ -178,7 +178,7 @@ mod tests {
         let error = BoundSocket::bind(&path).unwrap_err();
         assert_eq!(
             error.to_string(),
-            format!("another process answers on {}", path.display())
+            format!("another process is listening on {}", path.display())
         );
         drop(first);
         drop(std::os::unix::net::UnixListener::bind(&path).unwrap());

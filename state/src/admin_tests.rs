@@ -47,7 +47,7 @@ fn records_are_there_after_a_restart_and_what_is_kept_is_never_replaced() {
     let mut other = before.clone();
     other.append(World::next_admin(&other)).unwrap();
     let error = state.keep_admin_records(&other).unwrap_err();
-    assert!(error.to_string().contains("two histories"), "{error}");
+    assert!(error.to_string().contains("history has forked"), "{error}");
     // Storing an older copy of the chain removes nothing.
     state.keep_admin_records(&before).unwrap();
     assert_eq!(state.admin_chain().unwrap(), Some(chain));

@@ -187,8 +187,8 @@ mod tests {
                 .compare(&old)
                 .unwrap_err()
                 .to_string(),
-            "the state directory is at epoch 1 and does not know the manifest that the token holds, \
-             of epoch 2: an older copy was put back"
+            "the state directory is at epoch 1 and lacks the manifest that the token records for epoch 2: an older \
+             copy was put back"
         );
         assert_eq!(
             AnchorObject::of(&old).compare(&new).unwrap(),
@@ -205,7 +205,7 @@ mod tests {
                 .unwrap_err()
                 .to_string(),
             format!(
-                "the token belongs to authority {}, the state directory to {}",
+                "the token belongs to authority {}, but the state directory belongs to {}",
                 other.authority_id(),
                 mine.authority_id()
             )

@@ -109,14 +109,14 @@ fn conflicting_changes_are_refused_and_change_nothing() {
     let refused: [(ChangeError, &str, u8); 7] = [
         (
             state.add_customer(&key, customer("bank")).unwrap_err(),
-            "there already is a customer bank",
+            "customer bank already exists",
             6,
         ),
         (
             state
                 .set_status(&key, &bank(), CustomerStatus::Active)
                 .unwrap_err(),
-            "customer bank is active already",
+            "customer bank is already active",
             6,
         ),
         (
@@ -130,7 +130,7 @@ fn conflicting_changes_are_refused_and_change_nothing() {
             state
                 .add_signing_key(&key, &bank(), signing_key(1), now())
                 .unwrap_err(),
-            "signing key key-------------000001 is registered already, for customer bank",
+            "signing key key-------------000001 is already registered to customer bank",
             6,
         ),
         (
@@ -139,7 +139,7 @@ fn conflicting_changes_are_refused_and_change_nothing() {
                 other.signing_keys = vec![signing_key(1)];
                 state.add_customer(&key, other).unwrap_err()
             },
-            "signing key key-------------000001 is registered already, for customer bank",
+            "signing key key-------------000001 is already registered to customer bank",
             6,
         ),
         (
@@ -148,7 +148,7 @@ fn conflicting_changes_are_refused_and_change_nothing() {
                 twice.signing_keys = vec![signing_key(2), signing_key(2)];
                 state.add_customer(&key, twice).unwrap_err()
             },
-            "signing key key-------------000002 is registered already, for customer shop",
+            "signing key key-------------000002 is already registered to customer shop",
             6,
         ),
         (
@@ -172,14 +172,14 @@ fn conflicting_changes_are_refused_and_change_nothing() {
             .revoke_signing_key(&key, &keyid, now())
             .unwrap_err()
             .to_string(),
-        "signing key key-------------000001 was revoked before"
+        "signing key key-------------000001 is already revoked"
     );
     assert_eq!(
         state
             .add_signing_key(&key, &bank(), signing_key(1), now())
             .unwrap_err()
             .to_string(),
-        "signing key key-------------000001 is registered already, for customer bank"
+        "signing key key-------------000001 is already registered to customer bank"
     );
 }
 
@@ -205,11 +205,11 @@ fn keys_and_policies_that_make_no_sense_are_refused() {
     );
     assert_eq!(
         message(|new| new.not_after = Some(now())),
-        "signing key key-------------000001 ends before it begins"
+        "signing key key-------------000001 expires before it becomes valid"
     );
     assert_eq!(
         message(|new| new.public_key.push(0)),
-        "these bytes are no ed25519 public key"
+        "these bytes are not a valid ed25519 public key"
     );
     let mut legacy = customer("old");
     legacy.suite = Suite::Milagro;
@@ -236,7 +236,7 @@ fn without_the_right_sealing_key_nothing_changes() {
             .add_customer(&World::new().key(), customer("bank"))
             .unwrap_err()
             .to_string(),
-        "the sealing key is not the one of this directory's current epoch"
+        "the sealing key does not belong to this directory's current epoch"
     );
     assert!(state.unlock(&key).is_ok());
     assert_eq!(state.generation().unwrap(), 0);
@@ -268,11 +268,11 @@ fn a_full_disk_is_said_and_leaves_the_registry_as_it_was() {
     };
     assert_eq!(
         error.to_string(),
-        "the disk is full: changing the registry in state.db did not happen"
+        "the disk is full: changing the registry in state.db failed"
     );
     assert_eq!(
         error.remedy(),
-        Some("free some space and repeat the command; state.db is as it was before")
+        Some("free some space and repeat the command; state.db is unchanged")
     );
     let registry = state.unlock(&key).unwrap();
     assert_eq!(registry.generation(), u64::from(number));

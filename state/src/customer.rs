@@ -328,11 +328,11 @@ mod tests {
         assert_eq!("server-share".parse::<Role>().unwrap(), Role::ServerShare);
         assert_eq!(
             "admin".parse::<Role>().unwrap_err().to_string(),
-            "\"admin\" is none of enrol, permit, server-share, revoke, lift, ticket"
+            "\"admin\" is not one of enrol, permit, server-share, revoke, lift, ticket"
         );
         assert_eq!(
             "rsa".parse::<KeyAlgorithm>().unwrap_err().to_string(),
-            "\"rsa\" is none of ed25519, ecdsa-p256-sha256"
+            "\"rsa\" is not one of ed25519, ecdsa-p256-sha256"
         );
     }
 
@@ -366,14 +366,14 @@ mod tests {
                 .check(&[0; 31])
                 .unwrap_err()
                 .to_string(),
-            "these bytes are no ed25519 public key"
+            "these bytes are not a valid ed25519 public key"
         );
         assert_eq!(
             KeyAlgorithm::EcdsaP256Sha256
                 .check(&[2; 65])
                 .unwrap_err()
                 .to_string(),
-            "these bytes are no ecdsa-p256-sha256 public key"
+            "these bytes are not a valid ecdsa-p256-sha256 public key"
         );
     }
 }

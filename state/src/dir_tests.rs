@@ -58,7 +58,7 @@ fn genesis_is_there_after_it_was_made_and_is_never_made_twice() {
     assert_eq!(
         error.to_string(),
         format!(
-            "{} already holds a state.db, and nothing is overwritten",
+            "{} already holds a state.db, which will not be overwritten",
             path.display()
         )
     );
@@ -88,7 +88,7 @@ fn a_directory_made_before_may_be_used_when_it_is_private() {
     assert_eq!(
         error.to_string(),
         format!(
-            "{} is open to other users (mode 755)",
+            "{} is accessible to other users (mode 755)",
             open.path().display()
         )
     );
@@ -113,13 +113,13 @@ fn a_database_or_directory_open_to_others_is_refused() {
     fs::set_permissions(path.join(DATABASE), PermissionsExt::from_mode(0o644)).unwrap();
     let message = refused(&path).to_string();
     assert!(
-        message.ends_with("state.db is open to other users (mode 644)"),
+        message.ends_with("state.db is accessible to other users (mode 644)"),
         "{message}"
     );
     fs::set_permissions(&path, PermissionsExt::from_mode(0o750)).unwrap();
     let message = refused(&path).to_string();
     assert!(
-        message.ends_with("dta is open to other users (mode 750)"),
+        message.ends_with("dta is accessible to other users (mode 750)"),
         "{message}"
     );
 }
@@ -174,7 +174,7 @@ fn genesis_with_foreign_parts_is_refused_and_leaves_nothing() {
     };
     assert_eq!(
         create(vec![], &key),
-        "state.db is damaged: there is no wrap of k_hsm by key dta-seal-1 of HSM 7f3a9b2c"
+        "state.db is damaged: there is no wrap of k_hsm for key dta-seal-1 of HSM 7f3a9b2c"
     );
     let twice = [world.wraps(), world.wraps()].concat();
     assert_eq!(
@@ -183,7 +183,7 @@ fn genesis_with_foreign_parts_is_refused_and_leaves_nothing() {
     );
     assert_eq!(
         create(world.wraps(), &World::new().key()),
-        "the sealing key is not the one of this directory's current epoch"
+        "the sealing key does not belong to this directory's current epoch"
     );
     let mut manifest = world.manifest.clone();
     manifest.signatures.pop();
@@ -216,7 +216,7 @@ fn a_newer_schema_is_refused_by_number() {
     let error = refused(&path);
     assert_eq!(
         error.to_string(),
-        "state.db has schema version 7, this program knows version 3"
+        "state.db has schema version 7, but this program supports version 3"
     );
     assert_eq!(
         error.remedy(),
@@ -260,7 +260,7 @@ fn a_database_of_version_1_with_additions_or_gaps_is_refused_and_stays_as_it_is(
         ("DROP TABLE revocation", "expected"),
         (
             "CREATE TABLE notes (x TEXT) STRICT",
-            "the table notes does not belong there",
+            "the table notes is not part of the expected schema",
         ),
     ] {
         let (_world, _directory, path) = genesis();
@@ -297,19 +297,19 @@ fn a_trigger_a_view_or_a_missing_table_is_refused_by_name() {
     for (sql, message) in [
         (
             "CREATE TRIGGER helpful AFTER INSERT ON customer BEGIN DELETE FROM signing_key; END",
-            "the trigger helpful does not belong there",
+            "the trigger helpful is not part of the expected schema",
         ),
         (
             "CREATE VIEW v AS SELECT 1",
-            "the view v does not belong there",
+            "the view v is not part of the expected schema",
         ),
         (
             "CREATE TABLE notes (x TEXT) STRICT",
-            "the table notes does not belong there",
+            "the table notes is not part of the expected schema",
         ),
         (
             "CREATE INDEX i ON wrap (iv)",
-            "the index i does not belong there",
+            "the index i is not part of the expected schema",
         ),
         ("DROP TABLE revocation", missing.as_str()),
     ] {
@@ -317,7 +317,7 @@ fn a_trigger_a_view_or_a_missing_table_is_refused_by_name() {
         by_hand(&path, sql);
         assert_eq!(
             refused(&path).to_string(),
-            format!("state.db is not as this program made it: {message}")
+            format!("state.db is not what this program created: {message}")
         );
     }
 }
@@ -337,7 +337,7 @@ fn a_changed_manifest_is_refused() {
     let cause = std::error::Error::source(&error).unwrap().to_string();
     assert_eq!(
         cause,
-        "manifest 1 does not hold: the signature of mallory does not verify"
+        "manifest 1 is invalid: the signature of mallory does not verify"
     );
 }
 
@@ -362,7 +362,7 @@ fn the_registry_and_the_log_key_open_with_the_right_key_only() {
     ));
     assert_eq!(
         state.unlock(&World::new().key()).unwrap_err().to_string(),
-        "the sealing key is not the one of this directory's current epoch"
+        "the sealing key does not belong to this directory's current epoch"
     );
 }
 

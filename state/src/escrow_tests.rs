@@ -76,7 +76,7 @@ fn an_escrow_in_the_place_of_another_or_changed_does_not_open() {
     };
     assert_eq!(
         refused(&swapped).to_string(),
-        "the escrow of master key k1 of customer bank does not open: it was changed, or is to another domain set"
+        "the escrow of master key k1 of customer bank does not open: it was changed, or sealed to another domain set"
     );
     assert!(refused(&swapped).remedy().is_some());
     let changes: [fn(&mut EscrowedSecret); 4] = [
@@ -242,7 +242,7 @@ fn without_a_domain_set_nothing_is_escrowed_and_an_impossible_domain_key_is_refu
     let error = EscrowedSecret::seal(&domain, authority, Escrowed::LogKey, &[1; 32]).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "the public key of the domain set is none that anything can be sealed to"
+        "nothing can be sealed to the domain set's public key"
     );
 }
 

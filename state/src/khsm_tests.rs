@@ -65,7 +65,7 @@ fn a_wrap_that_opens_to_another_key_than_the_manifests_is_refused() {
         open_k_hsm(&hsm.client(), &wrap, &context, &other)
             .unwrap_err()
             .to_string(),
-        "the wrap opened to a key that is not the one in the manifest"
+        "the unwrapped key does not match the manifest"
     );
 }
 

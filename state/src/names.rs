@@ -213,7 +213,7 @@ mod tests {
         for bad in ["", "Bank", "a_b", "-a", "a-", "a b", "a/b", &"x".repeat(65)] {
             assert_eq!(
                 bad.parse::<CustomerId>().unwrap_err().to_string(),
-                "a customer's name has 1 to 64 of a-z, 0-9 and -, and no - at its ends",
+                "a customer's name must be 1 to 64 characters from a-z, 0-9 and -, and must not begin or end with -",
                 "{bad:?}"
             );
         }

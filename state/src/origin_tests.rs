@@ -86,7 +86,7 @@ fn an_older_copy_is_refused_by_the_highest_generation_that_any_entry_names() {
         let error = state.check_generation(&known).unwrap_err();
         assert_eq!(
             error.to_string(),
-            "state.db is at generation 1 and the audit log has seen generation 2: an older copy was put back"
+            "state.db is at generation 1, but the audit log records generation 2: an older copy was put back"
         );
         assert_eq!(error.exit_code(), 4);
     }
@@ -107,8 +107,8 @@ fn changes_whose_entries_were_lost_are_taken_from_the_session_that_the_log_knows
         session: Some(SECOND),
         ..known
     };
-    let message = "state.db is at generation 3, and holds another registry than the one that the audit log knows at generation 1: \
-                   a copy from before a restore was put back, or it was changed by hand";
+    let message = "state.db is at generation 3, but its registry has diverged from the one that the audit log \
+     records at generation 1: a copy from before a restore was put back, or it was changed by hand";
     for other in [
         since,
         Logged {
@@ -144,7 +144,7 @@ fn another_registry_of_the_same_generation_is_refused() {
     assert!(
         error
             .to_string()
-            .starts_with("state.db is at generation 2, and holds another registry than the one"),
+            .starts_with("state.db is at generation 2, but its registry has diverged from the one"),
         "{error}"
     );
 }
@@ -162,7 +162,7 @@ fn a_session_that_somebody_else_wrote_down_is_noticed_at_unlock() {
     let state = StateDir::open(directory.path()).unwrap();
     assert_eq!(
         state.unlock(&world.key()).unwrap_err().to_string(),
-        "table registry_session in state.db was changed by hand: the registry was not last changed in the session that it names"
+        "table registry_session in state.db was changed by hand: the registry's last change was not made in the recorded session"
     );
 }
 
@@ -190,7 +190,7 @@ fn a_log_that_names_no_roots_goes_by_numbers() {
                 .unwrap_err()
                 .to_string(),
             format!(
-                "state.db is at generation 3 and the audit log has seen only generation {number}: entries are missing from the log"
+                "state.db is at generation 3, but the audit log ends at generation {number}: entries are missing from the log"
             )
         );
     }

@@ -320,7 +320,7 @@ mod tests {
         for days in [0, 32] {
             assert!(
                 message(&format!("{{\"permit_window_days\":{days}}}"))
-                    .starts_with(&format!("a permit window has 1 to 31 days, not {days}"))
+                    .starts_with(&format!("a permit window must be 1 to 31 days, not {days}"))
             );
         }
         assert!(message("{\"operations\":[\"mint\"]}").starts_with("unknown variant `mint`"));
@@ -328,13 +328,14 @@ mod tests {
         assert!(message("{\"max_bach\":1}").starts_with("unknown field `max_bach`"));
         for permits in [0, 31_001] {
             assert!(
-                message(&format!("{{\"max_batch\":{permits}}}"))
-                    .starts_with(&format!("a batch has 1 to 31000 permits, not {permits}"))
+                message(&format!("{{\"max_batch\":{permits}}}")).starts_with(&format!(
+                    "a batch must have 1 to 31000 permits, not {permits}"
+                ))
             );
         }
         assert!(
             message("{\"rates\":{\"time-permit\":{\"per_minute\":0,\"burst\":1}}}")
-                .starts_with("per_minute is 1 to 10000000, not 0")
+                .starts_with("per_minute must be 1 to 10000000, not 0")
         );
         assert!(
             message("{\"ip_ranges\":[\"10.1.0.0/8\"]}")
@@ -343,7 +344,7 @@ mod tests {
         let origins: Vec<_> = (0..65).map(|n| format!("https://a{n}.example")).collect();
         assert!(
             message(&serde_json::json!({ "origins": origins }).to_string())
-                .starts_with("a list in a policy has at most 64 elements, not 65")
+                .starts_with("a list in a policy may have at most 64 elements, not 65")
         );
     }
 

@@ -97,7 +97,7 @@ fn the_domain_key_alone_opens_a_backup_and_the_secrets_are_the_same_after_a_reco
     assert!(
         error
             .to_string()
-            .ends_with("already holds a state.db, and nothing is overwritten")
+            .ends_with("already holds a state.db, which will not be overwritten")
     );
 }
 
@@ -108,12 +108,12 @@ fn without_a_domain_set_or_with_another_key_a_backup_does_not_open() {
     let key = other.domain_key(&other.chain());
     assert_eq!(
         backup.open_with_domain(&key).unwrap_err().to_string(),
-        "the D-TA in it has no domain set: only its HSM and its unlock set open it"
+        "its D-TA has no domain set, so only the HSM and the unlock set together can open it"
     );
     let Lost { backup, .. } = lost_of(World::with_domain());
     assert_eq!(
         backup.open_with_domain(&key).unwrap_err().to_string(),
-        "the domain shares give another key than its manifest says"
+        "the key from the domain shares does not match its manifest"
     );
 }
 
@@ -143,7 +143,7 @@ fn a_successor_that_is_no_recovery_or_changes_the_domain_set_makes_no_state() {
     let new_domain = world.next_with_new_domain();
     assert_eq!(
         refused(&new_domain, new_domain.wraps()),
-        "the successor manifest is not that of a recovery, which the domain set authorises and which keeps it"
+        "the successor manifest is not a valid recovery: the domain set must authorise it and must stay the same"
     );
     let next = world.recovered();
     assert!(refused(&next, world.wraps()).contains("there is no wrap of k_hsm"));

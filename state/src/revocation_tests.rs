@@ -105,12 +105,12 @@ fn two_identities_with_one_point_are_one_until_both_are_lifted() {
 #[test]
 fn a_revocation_removed_changed_or_put_back_by_hand_is_noticed_at_unlock() {
     let table = |detail| format!("table revocation in state.db was changed by hand: {detail}");
-    let exchanged = "a row was exchanged for another or for an older one";
+    let exchanged = "a row was replaced with a different or older one";
     let first = format!("bank/{}", hex::encode([1; 32]));
     for (sql, message) in [
         (
             "DELETE FROM revocation WHERE key LIKE 'bank/01%'".to_owned(),
-            table("it has 1 rows, 2 were written"),
+            table("it has 1 rows, but 2 were written"),
         ),
         (
             "DELETE FROM revocation WHERE key LIKE 'bank/01%'; \
@@ -150,7 +150,7 @@ fn what_was_changed_by_hand_is_not_blessed_by_the_next_change() {
     change.unwrap();
     assert!(
         open.unlock_error()
-            .contains("it has 1 rows, 2 were written")
+            .contains("it has 1 rows, but 2 were written")
     );
 
     // A step prepared from an outdated state is refused too.
@@ -162,7 +162,7 @@ fn what_was_changed_by_hand_is_not_blessed_by_the_next_change() {
     let error = open.state.change_revocation(&open.key, &stale).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "table revocation in state.db was changed by hand: it is not the one that was checked at unlock"
+        "table revocation in state.db was changed by hand: it differs from the table that was checked at unlock"
     );
 }
 
@@ -265,7 +265,7 @@ fn a_change_among_very_many_reads_none_of_the_others() {
         let error = open.state.change_revocation(&open.key, &step).unwrap_err();
         assert_eq!(
             error.to_string(),
-            "there are 150000 revocations, and no more are kept"
+            "the D-TA has reached its limit of 150000 revocations"
         );
     }
 }

@@ -173,7 +173,7 @@ fn the_last_key_an_unknown_one_and_a_retired_one_are_not_retired() {
     assert_eq!(
         refused(k(1), "bank"),
         (
-            "master key k1 is the only one of customer bank that is served".to_owned(),
+            "master key k1 is the only key in service for customer bank".to_owned(),
             6
         )
     );
@@ -187,6 +187,6 @@ fn the_last_key_an_unknown_one_and_a_retired_one_are_not_retired() {
     let again = state.retire_master_key(&key, &bank(), k(1), now());
     assert_eq!(
         again.unwrap_err().to_string(),
-        "master key k1 of customer bank is retired already"
+        "master key k1 of customer bank is already retired"
     );
 }

@@ -106,7 +106,7 @@ fn a_secret_that_is_not_under_its_commitment_is_refused() {
     key.sealed = Some(world.key().seal_master(&key.header(), &other).unwrap());
     assert_eq!(
         world.key().open_master(&key).unwrap_err().to_string(),
-        "master key k1 of customer bank opens to a secret that is not under its commitment"
+        "the secret of master key k1 of customer bank does not match its commitment"
     );
 }
 

@@ -12,7 +12,7 @@ fn rows_changed_by_hand_are_noticed_at_unlock_and_named() {
     let row =
         |table, key| format!("row {key} of table {table} in state.db was added or changed by hand");
     let table = |table, detail| format!("table {table} in state.db was changed by hand: {detail}");
-    let exchanged = "a row was exchanged for another or for an older one";
+    let exchanged = "a row was replaced with a different or older one";
     let key = "key-------------000002";
     for (sql, message) in [
         (
@@ -44,11 +44,11 @@ fn rows_changed_by_hand_are_noticed_at_unlock_and_named() {
         ),
         (
             "DELETE FROM signing_key WHERE key LIKE '%2'",
-            table("signing_key", "it has 2 rows, 3 were written"),
+            table("signing_key", "it has 2 rows, but 3 were written"),
         ),
         (
             "DELETE FROM customer WHERE key = 'beta'",
-            table("customer", "it has 2 rows, 3 were written"),
+            table("customer", "it has 2 rows, but 3 were written"),
         ),
         (
             "DELETE FROM signing_key WHERE key LIKE '%2'; \
@@ -61,10 +61,7 @@ fn rows_changed_by_hand_are_noticed_at_unlock_and_named() {
         ),
         (
             "UPDATE registry SET generation = 9",
-            table(
-                "registry",
-                "generation 9 and the tables do not belong together",
-            ),
+            table("registry", "generation 9 does not match the tables"),
         ),
         (
             "DELETE FROM registry",
@@ -109,8 +106,7 @@ fn an_older_row_put_back_is_noticed_although_its_mac_is_good() {
     drop(db);
     assert_eq!(
         unlock(&world, &path).unwrap_err().to_string(),
-        "table signing_key in state.db was changed by hand: a row was exchanged for another or for \
-         an older one"
+        "table signing_key in state.db was changed by hand: a row was replaced with a different or older one"
     );
 }
 
@@ -136,8 +132,7 @@ fn a_whole_table_of_another_age_is_noticed() {
     );
     assert_eq!(
         unlock(&world, &path).unwrap_err().to_string(),
-        "table registry in state.db was changed by hand: generation 4 and the tables do not belong \
-         together"
+        "table registry in state.db was changed by hand: generation 4 does not match the tables"
     );
 }
 
@@ -151,6 +146,6 @@ fn a_tampered_registry_is_not_blessed_by_the_next_change() {
         .unwrap_err();
     assert_eq!(
         error.to_string(),
-        "table signing_key in state.db was changed by hand: it has 2 rows, 3 were written"
+        "table signing_key in state.db was changed by hand: it has 2 rows, but 3 were written"
     );
 }

@@ -368,10 +368,9 @@ mod tests {
         let refused = refuse_hopeless(&info(PinState::FinalTry), LastTry::Spare).unwrap_err();
         assert_eq!(
             refused.to_string(),
-            "the security officer's PIN of token \"acme\" (serial 7) was not tried: one try is left \
-             (FINAL_TRY)"
+            "did not try the security officer's PIN of token \"acme\" (serial 7): only one try is left (FINAL_TRY)"
         );
-        assert!(refused.remedy().unwrap().contains("erases itself"));
+        assert!(refused.remedy().unwrap().contains("erases a real HSM"));
         refuse_hopeless(&info(PinState::FinalTry), LastTry::Spend).unwrap();
         refuse_hopeless(&info(PinState::CountLow), LastTry::Spare).unwrap();
         let locked = refuse_hopeless(&info(PinState::Locked), LastTry::Spend).unwrap_err();
@@ -385,7 +384,7 @@ mod tests {
         let refused = refuse_hopeless(&info, LastTry::Spend).unwrap_err();
         assert_eq!(
             refused.to_string(),
-            "the token \"acme\" (serial 7) takes PINs only on a device of its own"
+            "the token \"acme\" (serial 7) accepts PINs only from its own PIN pad"
         );
     }
 
@@ -420,8 +419,8 @@ mod tests {
             info.check_length(32, "security officer's")
                 .unwrap_err()
                 .to_string(),
-            "the token \"acme\" (serial 7) does not take the new security officer's PIN: it has 32 \
-             characters, the token takes 4 to 16 characters"
+            "the token \"acme\" (serial 7) refused the new security officer's PIN: it has 32 characters, but the \
+             token requires 4 to 16 characters"
         );
     }
 }

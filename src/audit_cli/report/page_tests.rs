@@ -106,7 +106,7 @@ fn page_of(facts: &Facts) -> String {
 #[test]
 fn nothing_is_said_of_a_time_that_no_entry_tells_of() {
     let stop = || event(r#"{"event":"stop","reason":"signal"}"#);
-    let never = "It was never down";
+    let never = "The authority was never down";
     let unknown = |events: Vec<(u64, audit::Event)>| {
         let facts = november(events);
         assert!(!page_of(&facts).contains(never));
@@ -118,7 +118,7 @@ fn nothing_is_said_of_a_time_that_no_entry_tells_of() {
     for events in [Vec::new(), vec![(35 * 24, stop())]] {
         let said = unknown(events);
         assert!(
-            said.starts_with("Nothing is known of this period"),
+            said.starts_with("Nothing is known about this period"),
             "{said}"
         );
     }
@@ -127,7 +127,7 @@ fn nothing_is_said_of_a_time_that_no_entry_tells_of() {
 #[test]
 fn a_part_that_is_missing_is_said_in_the_verdict() {
     let page = page_of(&november([]));
-    assert!(page.contains("a part is MISSING.</strong>\n<p>earlier shards</p>"));
+    assert!(page.contains("part of the log is MISSING.</strong>\n<p>earlier shards</p>"));
     assert!(!page.contains("The log verifies."));
 }
 

@@ -35,7 +35,7 @@ fn a_table_out_of_a_spreadsheet_gives_each_identity_once() {
 #[test]
 fn what_is_no_identity_is_named_by_line_and_cause() {
     for (text, expected) in [
-        ("", "there is no identity in it"),
+        ("", "the file contains no identities"),
         (
             "X\n\nabc\n",
             "line 3: expected 64 hexadecimal digits, got 3",
@@ -44,7 +44,7 @@ fn what_is_no_identity_is_named_by_line_and_cause() {
         ("1.23E+63\nY", "line 1: a spreadsheet has rounded"),
         (
             "X\nbob@example.com\nab-c",
-            "line 2: it is a user's name, not the SHA-256 of an mpin_id; line 3: character 3",
+            "line 2: this is a user's name, not the SHA-256 of an mpin_id; line 3: character 3",
         ),
         ("X,Y", "line 1: more than one cell"),
         ("X,\"a\nY,b", "line 1: a quotation mark"),

@@ -98,13 +98,13 @@ fn what_was_begun_otherwise_is_refused_and_left_as_it_is() {
     let mut part = open(&directory).unwrap();
     add(&mut part, 0);
     let error = part.begin_chunk(&made("d")).unwrap_err();
-    assert!(message(&error).contains("was begun under other master keys"));
+    assert!(message(&error).contains("was started with different master keys"));
     drop(part);
     let before = std::fs::read(&path).unwrap();
     let other = Head { days: 1, ..head() };
     let error = Part::open(&path, &other, &list(), false).unwrap_err();
     assert!(
-        message(&error).contains("begun for another list, other days or another encoding"),
+        message(&error).contains("started for a different list, days or encoding"),
         "{}",
         message(&error)
     );
@@ -112,11 +112,11 @@ fn what_was_begun_otherwise_is_refused_and_left_as_it_is() {
     let changed = text.replace("\"day\":\"2026-11-21\"", "\"day\":\"2026-11-22\"");
     std::fs::write(&path, &changed).unwrap();
     let error = open(&directory).unwrap_err();
-    assert!(message(&error).contains("line 4 is none that this list leads to"));
+    assert!(message(&error).contains("line 4 does not match this list"));
     assert_eq!(std::fs::read_to_string(&path).unwrap(), changed);
     std::fs::write(&path, "my diary\n").unwrap();
     let error = open(&directory).unwrap_err();
-    assert!(message(&error).contains("it is no list of permits"));
+    assert!(message(&error).contains("the file is not a list of permits"));
     assert_eq!(std::fs::read_to_string(&path).unwrap(), "my diary\n");
 }
 
@@ -136,7 +136,7 @@ fn it_gets_its_name_when_it_is_whole_and_overwrites_nothing() {
     let out = directory.path().join("out");
     std::fs::write(&out, "mine").unwrap();
     let error = open(&directory).unwrap().finish(&out).unwrap_err();
-    assert!(message(&error).contains("exists already"));
+    assert!(message(&error).contains("already exists"));
     assert_eq!(std::fs::read_to_string(&out).unwrap(), "mine");
     std::fs::remove_file(&out).unwrap();
     open(&directory).unwrap().finish(&out).unwrap();

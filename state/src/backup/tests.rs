@@ -97,13 +97,13 @@ fn a_backup_says_what_it_is_and_opens_with_both_locks_only() {
     assert_eq!(registry, again.registry().unwrap());
     let error = again.open(&world.wrong_key()).unwrap_err();
     assert!(
-        error.to_string().starts_with("its content does not"),
+        error.to_string().starts_with("its content is inconsistent"),
         "{error}"
     );
     let error = again.open(&World::new().key()).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "the sealing key is of another D-TA or epoch than the backup"
+        "the sealing key belongs to a different D-TA or epoch than the backup"
     );
 }
 
@@ -130,7 +130,7 @@ fn a_backup_is_said_to_be_forged_under_another_backup_key() {
     ] {
         assert_eq!(
             error.to_string(),
-            "no unlocked authority of this D-TA has made it: its MAC is wrong"
+            "its MAC is wrong, so it was not made by an unlocked authority of this D-TA"
         );
     }
     assert_eq!(format!("{other:?}"), "BackupKey(..)");
@@ -172,7 +172,7 @@ fn a_forger_with_the_node_key_and_a_backup_key_of_their_own_gets_no_row_in() {
         .unwrap_err();
     assert_eq!(
         error.to_string(),
-        "no unlocked authority of this D-TA has made it: its MAC is wrong"
+        "its MAC is wrong, so it was not made by an unlocked authority of this D-TA"
     );
 }
 
@@ -205,23 +205,23 @@ fn what_is_no_backup_is_refused_and_the_reason_said() {
     let cases = [
         (
             String::new(),
-            "it is no backup of a D-TA: expected the line `dta backup v1` and two more",
+            "it is not a D-TA backup: expected the line `dta backup v1` and two more lines",
         ),
         (
             text.trim_end().to_owned(),
-            "it is no backup of a D-TA: expected the line `dta backup v1` and two more",
+            "it is not a D-TA backup: expected the line `dta backup v1` and two more lines",
         ),
         (
             format!("{text}more\n"),
-            "it is no backup of a D-TA: expected the line `dta backup v1` and two more",
+            "it is not a D-TA backup: expected the line `dta backup v1` and two more lines",
         ),
         (
             text.replacen("v1", "v2", 1),
-            "it is a backup of another version than 1",
+            "its backup format version is not 1",
         ),
         (
             text.replace(document, &document[..document.len() - 1]),
-            "it is damaged: its content has not the SHA-256 that its last line says",
+            "it is damaged: the hash on its last line is not the SHA-256 of its content",
         ),
         (
             format!("dta backup v1\n{document}\n{{}}\n"),
@@ -251,7 +251,7 @@ fn a_document_that_was_put_together_is_refused_even_with_a_good_signature() {
         ),
         (
             |document| document["v"] = 2.into(),
-            "its document cannot be read: version 2 is not known",
+            "its document cannot be read: version 2 is not supported",
         ),
         (
             |document| document["chain"] = serde_json::json!([]),
@@ -259,24 +259,24 @@ fn a_document_that_was_put_together_is_refused_even_with_a_good_signature() {
         ),
         (
             |document| document["node"] = "node-2".into(),
-            "node node-2 of its manifest has not signed it",
+            "it is not signed by node node-2 of its manifest",
         ),
         (
             |document| document["wraps"] = serde_json::json!([]),
-            "its content does not belong together",
+            "its content is inconsistent",
         ),
         (
             |document| {
                 document["registry"]["tables"].as_array_mut().unwrap().pop();
             },
-            "its registry has not the tables",
+            "its registry does not have exactly the tables",
         ),
         (
             |document| {
                 let rows = &mut document["registry"]["tables"][0]["rows"];
                 rows.as_array_mut().unwrap().reverse();
             },
-            "the rows of its table customer are not in the order of their keys",
+            "the rows of its table customer are not sorted by key",
         ),
         (
             |document| {
@@ -284,7 +284,7 @@ fn a_document_that_was_put_together_is_refused_even_with_a_good_signature() {
                 let first = rows[0].clone();
                 rows.as_array_mut().unwrap().insert(0, first);
             },
-            "the rows of its table customer are not in the order of their keys",
+            "the rows of its table customer are not sorted by key",
         ),
         (
             |document| {
@@ -307,22 +307,22 @@ fn what_only_the_keys_tell_is_told_when_it_is_opened() {
     let cases: [(Change, &str); 4] = [
         (
             |document| document["tool"] = "other".into(),
-            "no unlocked authority of this D-TA has made it: its MAC is wrong",
+            "its MAC is wrong, so it was not made by an unlocked authority of this D-TA",
         ),
         (
             |document| document["registry"]["generation"] = 1.into(),
-            "its content does not belong together",
+            "its content is inconsistent",
         ),
         (
             |document| {
                 let row = &mut document["registry"]["tables"][0]["rows"][0]["body"];
                 *row = row.as_str().unwrap().replace("active", "suspended").into();
             },
-            "its content does not belong together",
+            "its content is inconsistent",
         ),
         (
             |document| document["log_key"]["sealed"] = "00".repeat(60).into(),
-            "no unlocked authority of this D-TA has made it: its MAC is wrong",
+            "its MAC is wrong, so it was not made by an unlocked authority of this D-TA",
         ),
     ];
     for (change, expected) in cases {
@@ -355,7 +355,7 @@ fn a_state_directory_out_of_a_backup_is_the_one_that_was_backed_up() {
     assert!(
         error
             .to_string()
-            .ends_with("already holds a state.db, and nothing is overwritten"),
+            .ends_with("already holds a state.db, which will not be overwritten"),
         "{error}"
     );
 }

@@ -142,7 +142,7 @@ mod tests {
         ] {
             assert_eq!(
                 bad.parse::<IpRange>().unwrap_err().to_string(),
-                format!("{bad:?} is no range of addresses such as 192.0.2.0/24 or 2001:db8::/32")
+                format!("{bad:?} is not an address range such as 192.0.2.0/24 or 2001:db8::/32")
             );
         }
     }

@@ -133,7 +133,7 @@ mod tests {
             assert_eq!(
                 bad.parse::<WebOrigin>().unwrap_err().to_string(),
                 format!(
-                    "{bad:?} is no web origin such as https://app.example, lower case and without a path"
+                    "{bad:?} is not a web origin such as https://app.example (lower case, no path)"
                 )
             );
         }
