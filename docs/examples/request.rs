@@ -17,7 +17,7 @@ pub async fn enrol(customer_toml: &Path, user: &str) -> Result<Enrolled, Box<dyn
     let device = MpinId::new(user)?;
     let identity = device.identity();
 
-    // All D-TAs are asked at once. One that does not answer is asked again.
+    // All D-TAs are asked at once. The client retries any that does not answer.
     let share = client
         .client_share(&identity, Which::Only, Source::All)
         .await
