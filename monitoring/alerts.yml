@@ -7,7 +7,7 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "A process of the D-TA has ended, does not start, or is frozen."
+          summary: "A process of the D-TA has exited, cannot start, or is frozen."
           remedy: "Run dta doctor, and read its journal."
 
       - alert: DtaSealed
@@ -16,7 +16,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "The authority is sealed."
-          remedy: "Call the holders: dta unlock."
+          remedy: "Ask the holders to run dta unlock."
 
       - alert: DtaAuthorityUnreachable
         expr: dta_not_issuing{reason="authority-unavailable"}
@@ -30,7 +30,7 @@ groups:
         expr: dta_not_issuing{role="authority", reason="clock-fault"}
         labels: {severity: page}
         annotations:
-          summary: "The clock jumped, and nothing is issued."
+          summary: "The clock jumped, and issuing has stopped."
           remedy: "If date -u is right, run dta clock confirm. If not, set the clock."
 
       - alert: DtaClockOff
@@ -38,22 +38,22 @@ groups:
         for: 2m
         labels: {severity: page}
         annotations:
-          summary: "The clock differs from those of most customers."
+          summary: "The clock differs from most customers' clocks."
           remedy: "Check NTP on every host of this D-TA."
 
       - alert: DtaFileDisplaced
         expr: dta_not_issuing{role="authority", reason=~"journal-displaced|state-displaced"}
         labels: {severity: page}
         annotations:
-          summary: "The journal or state.db was removed, moved or cut."
-          remedy: "Do not restart. dta status says how to put it back."
+          summary: "The journal or state.db was deleted, moved or truncated."
+          remedy: "Do not restart. dta status shows how to put it back."
 
       - alert: DtaDiskFull
         expr: dta_not_issuing{role="authority", reason="disk-full"}
         labels: {severity: page}
         annotations:
           summary: "The disk of the audit log is full."
-          remedy: "Free space there; issuing goes on by itself."
+          remedy: "Free space on that disk. Issuing resumes automatically."
 
       - alert: DtaLogBlocked
         expr: dta_not_issuing{role="authority", reason=~"failed|stalled|unsigned"}
@@ -61,14 +61,14 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "The audit log cannot be written or signed."
-          remedy: "dta status says what to do."
+          remedy: "Run dta status and follow its advice."
 
       - alert: DtaCheckpointLate
         expr: dta_audit_unsigned_seconds > 20
         labels: {severity: page}
         annotations:
-          summary: "No checkpoint is made, and issuing will stop."
-          remedy: "Look at the HSM and at the disk of anchor_dir."
+          summary: "No checkpoints are being signed, so issuing will stop."
+          remedy: "Check the HSM and the disk of anchor_dir."
 
       - alert: DtaHsmDown
         expr: dta_hsm_up{duty="active"} == 0
@@ -83,14 +83,14 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "A certificate has expired, is not valid yet, or is for another name."
-          remedy: "Put a new one in its place."
+          remedy: "Replace the certificate."
 
       - alert: DtaCertificateEnding
         expr: dta_certificate_left_seconds / 86400 < 14
         labels: {severity: ticket}
         annotations:
-          summary: "A certificate ends within 14 days."
-          remedy: "Put a new one in its place."
+          summary: "A certificate expires within 14 days."
+          remedy: "Replace the certificate."
 
       - alert: DtaReloadFailed
         expr: dta_reload_failed == 1
@@ -104,15 +104,15 @@ groups:
         expr: resets(dta_uptime_seconds[30m]) >= 3
         labels: {severity: ticket}
         annotations:
-          summary: "A process starts again and again."
+          summary: "A process keeps restarting."
           remedy: "Read its journal."
 
       - alert: DtaLogLinesLost
         expr: increase(dta_log_lines_lost_total[15m]) > 0
         labels: {severity: ticket}
         annotations:
-          summary: "Lines of the process log are lost. The audit log is not affected."
-          remedy: "Look at whatever reads its standard error."
+          summary: "Process log lines are being lost. The audit log is not affected."
+          remedy: "Check the program that reads the process's standard error."
 
       - alert: DtaDiskLow
         expr: dta_disk_free_bytes{disk!="anchor"} < 2^30 or dta_disk_free_bytes < 2^20
@@ -126,7 +126,7 @@ groups:
         expr: dta_limit_too_low == 1
         labels: {severity: ticket}
         annotations:
-          summary: "A process may open too few files, or lock too little memory."
+          summary: "A process's limit on open files or locked memory is too low."
           remedy: "Run dta doctor."
 
       - alert: DtaOverloaded
@@ -134,7 +134,7 @@ groups:
         for: 10m
         labels: {severity: ticket}
         annotations:
-          summary: "Requests are refused for lack of room."
+          summary: "Requests are being refused because of overload."
           remedy: "See Limits in the operations guide."
 
       - alert: DtaBackupOld
@@ -142,23 +142,23 @@ groups:
         for: 1h
         labels: {severity: ticket}
         annotations:
-          summary: "No backup was made for two days."
-          remedy: "Run dta backup, and look at its timer."
+          summary: "No backup has been made for two days."
+          remedy: "Run dta backup, and check its timer."
 
       - alert: DtaDrillOverdue
         expr: dta_drill_overdue == 1
         labels: {severity: ticket}
         annotations:
-          summary: "A set has not proved for too long that it opens a backup."
-          remedy: "Hold dta ceremony drill."
+          summary: "A set is overdue for its backup drill."
+          remedy: "Run dta ceremony drill."
 
       - alert: DtaSealKeyOwed
         expr: dta_seal_keys_owed > 0
         for: 1h
         labels: {severity: ticket}
         annotations:
-          summary: "An old seal key is not destroyed yet."
-          remedy: "dta status names the HSM; connect it."
+          summary: "An old seal key has not been destroyed yet."
+          remedy: "Connect the HSM that dta status lists."
 
       - alert: DtaLoginDown
         expr: dta_issuing{role=~"verifier|portal"} == 0
@@ -173,13 +173,13 @@ groups:
         for: 10m
         labels: {severity: page}
         annotations:
-          summary: "Permits run out within 20 hours, and logins with them."
-          remedy: "Run dta user status, and call the operators of the D-TA that is away."
+          summary: "Permits run out within 20 hours. Logins will then fail."
+          remedy: "Run dta user status, and call the operators of the D-TA that is down."
 
       - alert: DtaLoginAuthorityAway
         expr: dta_login_dta_up == 0 or dta_login_revocations_owed > 0
         for: 15m
         labels: {severity: ticket}
         annotations:
-          summary: "A D-TA does not serve the login: enrolments or revocations wait."
+          summary: "A D-TA is not serving the login, so enrolments or revocations are delayed."
           remedy: "Run dta user status."
