@@ -71,6 +71,7 @@ pub struct Config {
 pub struct DtaPins {
     /// The name used in messages.
     pub name: String,
+    /// The address of its proxy.
     pub endpoint: Endpoint,
     /// The root certificates trusted for its TLS certificate.
     pub roots: Roots,
@@ -89,6 +90,7 @@ pub struct DtaPins {
 /// The pinned values of one master key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeyPin {
+    /// How identities are hashed to the curve.
     pub suite: Suite,
     /// Already validated as a point.
     pub commitment: Commitment,
