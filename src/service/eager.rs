@@ -1,7 +1,7 @@
 //! Polls a future again at once when it wakes itself.
 //!
 //! Hyper wakes its own task for each request with a body. Tokio takes that for more work and wakes two idle threads,
-//! which find none. On a quiet server, that is a fifth of the proxy's CPU time.
+//! which find none. On a quiet server, that is a seventh of the proxy's CPU time.
 
 use std::future::poll_fn;
 use std::pin::pin;
