@@ -1,8 +1,8 @@
 # syntax=docker/dockerfile:1
-# One image for every role, each with a user of its own: `docker run --user dta-proxy IMAGE proxy --config FILE`.
-# docs/operations.md says how the containers share /run/dta.
+# One image for every role, each with its own user: `docker run --user dta-proxy IMAGE proxy --config FILE`.
+# docs/operations.md explains how the containers share /run/dta.
 #
-# The image holds no PKCS#11 library: a role `hsm` in a container gets the vendor's mounted or in an
+# The image contains no PKCS#11 library. For the role `hsm`, mount the vendor's library or add it to an
 # image built FROM this one. Configuration, PIN file and state are mounted, never copied in.
 
 FROM rust:1.95-bookworm AS build
@@ -31,7 +31,7 @@ RUN apt-get update \
 COPY --from=build /out/dta /usr/bin/dta
 COPY packaging/healthcheck /usr/lib/dta/healthcheck
 USER 10001:10001
-# A sealed authority is healthy: a restart would not unlock it.
+# A sealed authority counts as healthy, because a restart would not unlock it.
 HEALTHCHECK --interval=30s --timeout=10s --start-period=5m CMD ["/usr/lib/dta/healthcheck"]
 VOLUME ["/var/lib/dta"]
 STOPSIGNAL SIGTERM

@@ -17,10 +17,10 @@ package: ## the Debian package, in target/deb
 clients: ## mpin.wasm, page.wasm, and the type declarations of the Python and JavaScript packages
 	@scripts/clients.sh build
 
-demo: release ## two D-TAs on loopback, from ceremony to a login in your browser (ONCE=1: do it and leave)
+demo: release ## two D-TAs on loopback, from ceremony to a login in your browser (ONCE=1: exit at the end)
 	@target/release/dta demo --dir target/demo $(if $(ONCE),--once)
 
-demo-clean: ## stop the demo and remove all it made
+demo-clean: ## stop the demo and remove its files
 	@scripts/demo.sh clean
 
 test: ## every test, and target/release/dta
@@ -30,7 +30,7 @@ test: ## every test, and target/release/dta
 	cargo build --release --locked
 	@scripts/test.sh
 
-test-long: ## the same with the long counts (1,000 and more of everything), other HSMs and OpenID clients, and the package
+test-long: ## the same with 1,000 or more repetitions, plus other HSMs and OpenID clients, and the package
 	@scripts/prerequisites.sh long-tests
 	@scripts/schemathesis.sh
 	@scripts/clients.sh install
@@ -42,7 +42,7 @@ test-long: ## the same with the long counts (1,000 and more of everything), othe
 	@tests/package/run.sh
 	@scripts/wasm.sh compare
 
-fuzz: ## every parser of outside bytes for 10 seconds each (SECONDS=60: longer)
+fuzz: ## fuzz every parser of untrusted input for 10 seconds (SECONDS=60: longer)
 	@scripts/fuzz.sh $(or $(SECONDS),10)
 
 bench: ## what the issuing path costs, as ratios within one run

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Builds target/deb/dta_VERSION_ARCHITECTURE.deb, and beside it SHA256SUMS with the hashes of package and program.
-# One commit gives the same bytes in any directory, with the same Rust and the same Debian.
+# The build is reproducible in any directory, with the same commit, Rust version and Debian version.
 set -euo pipefail
 cd -P "$(dirname "$0")/.."
 umask 022
@@ -8,7 +8,7 @@ SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)
 DTA_COMMIT=$(git rev-parse --short=12 HEAD)$(git diff --quiet HEAD || echo -modified)
 export SOURCE_DATE_EPOCH DTA_COMMIT LC_ALL=C TZ=UTC
 
-# Messages of panics and assertions name their source files. A mirror has a directory of its own.
+# Panic and assertion messages contain source paths, and each registry mirror has its own directory.
 cargo fetch --locked
 export RUSTFLAGS="--remap-path-prefix=$PWD=/dta" CFLAGS="-ffile-prefix-map=$PWD=/dta"
 for crates in "${CARGO_HOME:-$HOME/.cargo}"/registry/src/*; do

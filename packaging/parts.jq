@@ -1,4 +1,4 @@
-# The list of parts in CycloneDX, from `cargo metadata`. $linked has a line "NAME vVERSION" for each crate in the program.
+# The list of components in CycloneDX, from `cargo metadata`. $linked has a line "NAME vVERSION" for each crate in the program.
 def purl: "pkg:cargo/\(.name)@\(.version | @uri)";
 def component(kind): {type: kind, "bom-ref": purl, name, version, licenses: [{expression: (.license | gsub(" ?/ ?"; " OR "))}]}
   + if .source then {purl: purl} else {} end;

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Installs the cargo tools of the gate that are missing, cargo-audit and cargo-deny: ready built from conda-forge where there is
-# micromamba, which takes seconds, and else from source, which takes minutes.
+# Installs cargo-audit and cargo-deny if they are missing. With micromamba it takes prebuilt binaries from conda-forge, in
+# seconds. Otherwise it builds them from source, which takes minutes.
 set -euo pipefail
 bin=${CARGO_HOME:-$HOME/.cargo}/bin
 for tool in cargo-audit:0.22:0.22 cargo-deny:0.20:0.19; do

@@ -2,9 +2,9 @@
 # The demo: two D-TAs on loopback, each with its own token, ceremony and master secrets, a customer of both, and its login.
 #
 # The program carries this script, and `dta demo` runs it. Started from a checkout, it works in target/demo.
-# It stays up until Ctrl-C (ONCE=1: it leaves at the end). With the argument `clean` it stops what runs and removes all.
+# It stays up until Ctrl-C (ONCE=1: it exits at the end). The argument `clean` stops the demo and removes its files.
 #
-# Every step prints one line why and the command it runs.
+# Every step prints a one-line explanation and the command it runs.
 set -euo pipefail
 export no_proxy=localhost,127.0.0.1
 [ -n "${DTA_DEMO_DIR:-}" ] || cd "$(dirname "$0")/.."
@@ -12,7 +12,7 @@ DEMO=${DTA_DEMO_DIR:-target/demo}
 PROGRAM=${DTA_DEMO_PROGRAM:-$PWD/target/release/dta}
 MODULE=${DTA_DEMO_MODULE:-/usr/lib/softhsm/libsofthsm2.so}
 
-# --- How the demo speaks -------------------------------------------------------------------------
+# --- Output --------------------------------------------------------------------------------------
 
 if [ -t 1 ] && [ -z "${NO_COLOR:-}" ]; then BOLD=$'\e[1m' DIM=$'\e[2m' OFF=$'\e[0m'; else BOLD='' DIM='' OFF=''; fi
 chapter() { printf '\n%s== %s%s\n' "$BOLD" "$1" "$OFF"; }
@@ -23,14 +23,14 @@ die() { printf 'demo: %s\n' "$1" >&2; exit 1; }
 # Shows a command and runs it; it must succeed.
 run() { show "$@"; "$@" || die "this command failed, with exit code $?"; }
 
-# Shows a command and runs it; it must fail with this exit code and say this.
+# Shows a command and runs it; it must fail with this exit code and print this text.
 refused() {
   local code=$1 says=$2 got=0 output; shift 2
   show "$@"
   output=$("$@" 2>&1) || got=$?
   printf '%s\n' "$output"
   [ "$got" = "$code" ] || die "expected exit code $code, got $got"
-  grep -q -- "$says" <<<"$output" || die "expected it to say \"$says\""
+  grep -q -- "$says" <<<"$output" || die "expected the output to contain \"$says\""
 }
 
 # --- Processes and ports -------------------------------------------------------------------------
@@ -57,7 +57,7 @@ await() {
   local name=$1 what=$2; shift 2
   for _ in $(seq 200); do
     "$@" 2>/dev/null && return
-    kill -0 "$(cat "$DEMO/$name.pid")" 2>/dev/null || { cat "$DEMO/$name.log" >&2; die "$name ended"; }
+    kill -0 "$(cat "$DEMO/$name.pid")" 2>/dev/null || { cat "$DEMO/$name.log" >&2; die "$name exited"; }
     sleep 0.05
   done
   cat "$DEMO/$name.log" >&2; die "$name did not become $what within 10 seconds"
@@ -135,7 +135,7 @@ ceremony() {
     run dta holder new "$name-$holder" --dir "$dir" --passphrase-file "$dir/$holder.passphrase"
     flags+=(--holder-pub "$dir/$name-$holder.holder.pub")
   done
-  why "One reviewed plan says everything but secrets: 3 of 5 holders unlock."
+  why "The reviewed plan holds everything except secrets. Any 3 of the 5 holders can unlock."
   show dta ceremony plan --authority "$name" --m 3 "${flags[@]}" --hsm-config "$dir/hsm.toml" \> "$dir/plan.toml"
   dta ceremony plan --authority "$name" --m 3 "${flags[@]}" --hsm-config "$dir/hsm.toml" >"$dir/plan.toml"
   run dta ceremony check "$dir/plan.toml"
@@ -143,7 +143,7 @@ ceremony() {
   for holder in "${HOLDERS[@]}"; do
     flags+=(--holder-key "$dir/$name-$holder.holder" --passphrase-file "$dir/$holder.passphrase")
   done
-  why "The ceremony: keys on the token, both locks, five shares read back, a manifest signed by all five."
+  why "The ceremony makes the keys and both locks, and checks all five shares. All five holders sign the manifest."
   run dta ceremony run "$dir/plan.toml" --state-dir "$dir/state" --hsm-config "$dir/hsm.toml" --out "$dir/out" "${flags[@]}"
   unset SOFTHSM2_CONF
 }
@@ -158,7 +158,7 @@ enter() { # D-TA, holder's D-TA, holder, share file
 
 servers() {
   local name=$1 dir=$DEMO/$1 port=$2
-  why "Three processes make D-TA $name: the one around the PKCS#11 module, the private authority, the public proxy."
+  why "D-TA $name runs as three processes: the HSM process, the private authority and the public proxy."
   SOFTHSM2_CONF=$dir/softhsm2.conf start "$name-hsm" dta hsm --config "$dir/hsm.toml"
   await "$name-hsm" listening test -S "$dir/hsm.sock"
   start "$name-authority" dta authority --config "$dir/authority.toml"
@@ -176,7 +176,7 @@ certificates
 prepare one "$PORT_ONE"; prepare two "$PORT_TWO"
 echo "tokens dta-one and dta-two, ports $PORT_ONE and $PORT_TWO, all state in $DEMO"
 
-chapter "2. The ceremony of D-TA one (that of D-TA two runs beside it, same steps)"
+chapter "2. The ceremony of D-TA one (D-TA two runs the same steps in parallel)"
 (ceremony two) >"$DEMO/ceremony-two.log" 2>&1 & CEREMONY_TWO=$!
 ceremony one
 wait "$CEREMONY_TWO" || { cat "$DEMO/ceremony-two.log" >&2; die "the ceremony of D-TA two failed"; }
@@ -184,21 +184,21 @@ echo; echo "D-TA two: $(grep -m1 '^authority id' "$DEMO/ceremony-two.log") (its 
 
 chapter "3. Start, sealed"
 servers one "$PORT_ONE"; servers two "$PORT_TWO"
-why "Nothing is open yet: neither lock alone opens anything. Exit code 3 says sealed."
+why "The D-TA starts sealed, because the HSM's lock alone opens nothing. Exit code 3 means sealed."
 refused 3 sealed dta status --socket "$DEMO/one/operator.sock"
 
 chapter "4. Unlock, share by share"
 why "The first holder. The share is sealed to this session; only the authority can read it."
 enter one one alice "$(share one 1)"; run "${ENTER[@]}"
-why "The same share again: named, and counted once."
+why "The same share again is reported as a duplicate, and counts only once."
 refused 4 duplicate "${ENTER[@]}"
-why "A holder of the other D-TA comes along: refused by name, and what was entered stays."
+why "A holder of the other D-TA is refused. The accepted share still counts."
 enter one two bob "$(share two 2)"; refused 4 other-set "${ENTER[@]}"
 why "Two more holders, and D-TA one is open."
 enter one one carol "$(share one 3)"; run "${ENTER[@]}"
 enter one one erin "$(share one 5)"; run "${ENTER[@]}"
 run dta status --socket "$DEMO/one/operator.sock"
-why "D-TA two, by three other holders."
+why "Three other holders unlock D-TA two."
 for number in 2:bob 3:carol 4:dave; do
   enter two two "${number#*:}" "$(share two "${number%%:*}")"; run "${ENTER[@]}"
 done
@@ -219,7 +219,7 @@ run cat "$DEMO/shop/customer.toml"
 chapter "6. Shares over HTTPS, verified and combined"
 why "The M-Pin server's key: each D-TA's share is checked against its pinned commitment, then added."
 run dta request server-share --config "$DEMO/shop/customer.toml" --out "$DEMO/shop/server.share"
-why "An identity is the hash of a salted id: the D-TAs never see the name."
+why "An identity is the hash of a salted id, so the D-TAs never see the name."
 show dta request new-identity --id alice@example.com --json
 NEW=$(dta request new-identity --id alice@example.com --json); echo "$NEW"
 IDENTITY=$(sed -E 's/.*"identity":"([0-9a-f]{64})".*/\1/' <<<"$NEW")
@@ -254,19 +254,19 @@ chapter "9. The login service, and an application that uses it"
 LOGIN_PORT=$(free_port)
 ISSUER=http://localhost:$LOGIN_PORT ETC=$DEMO/login/etc/dta/login
 export DTA_LOGIN_CONFIG=$ETC/verifier.toml
-why "One command writes the configuration, fetches the server share and makes the keys of ID tokens."
+why "One command writes the configuration, fetches the server share and makes the ID token keys."
 mkdir "$DEMO/login"
 show dta setup login --root "$DEMO/login" --issuer "$ISSUER" --customer "$DEMO/shop/customer.toml"
 dta setup login --root "$DEMO/login" --issuer "$ISSUER" --customer "$DEMO/shop/customer.toml" >"$DEMO/setup.log" ||
   { cat "$DEMO/setup.log" >&2; die "the login was not set up"; }
-# The ports for monitoring may be a real D-TA's, and a socket's whole path may be too long.
+# A real D-TA may be using the monitoring ports, and a socket's full path may be too long.
 sed -i '/^monitor_listen/d; /_socket = /s|= .*/\([a-z]*.sock\).|= "\1"|' "$ETC"/{verifier,portal}.toml
 why "Two processes: the private verifier, and the public portal with the PIN page."
 start verifier dta verifier --config "$ETC/verifier.toml"
 await verifier ready dta user status >/dev/null
 start portal dta portal --config "$ETC/portal.toml"
 await portal listening port_is_open "$LOGIN_PORT"
-why "The application speaks nothing but OpenID Connect."
+why "The application uses only OpenID Connect."
 APP_PORT=$(free_port)
 APP=http://localhost:$APP_PORT/
 run dta app add example --public --redirect "$APP" --logout-redirect "$APP"
@@ -281,7 +281,7 @@ LOGIN=(dta device login --device "$DEMO/login/bob.device" --at "$APP")
 refused 4 "tries left" "${LOGIN[@]}" --pin-file "$DEMO/login/wrong-pin"
 run "${LOGIN[@]}" --pin-file "$DEMO/login/pin" | sed -n '/<title>/d; s/<[^>]*>//g; /[a-z]/p'
 
-chapter "All of it held ($((SECONDS - START)) seconds)"
+chapter "Every step passed ($((SECONDS - START)) seconds)"
 if [ -n "${ONCE:-}" ]; then exit 0; fi
 
 INVITATION=$(dta user add alice 2>/dev/null)
@@ -292,14 +292,14 @@ Everything stays up until Ctrl-C. In another terminal, from this directory:
   export PATH="$BIN:\$PATH"
   # log in by hand, the PIN is 4711
   dta device login --device $DEMO/shop/alice.device --server $SERVER --config $DEMO/shop/customer.toml
-  # lock one D-TA: now no share or permit can be had, and nobody can log in tomorrow
+  # lock one D-TA: it stops issuing shares and permits, so nobody can log in tomorrow
   dta lock --socket $DEMO/one/operator.sock
   dta request client-share --config $DEMO/shop/customer.toml --identity $IDENTITY
   # a new invitation for the browser
   dta user invite alice --config $DTA_LOGIN_CONFIG
   # read what was logged
   dta audit show --log $DEMO/one/state/audit --vkey $DEMO/one/out/authority.vkey
-  # what a holder's share file is
+  # inspect a holder's share file
   dta holder inspect $(share one 1) --holder-key $DEMO/one/one-alice.holder --passphrase-file $DEMO/one/alice.passphrase
 
 \`dta demo --clean --dir $DEMO\` removes everything.

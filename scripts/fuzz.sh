@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Fuzzes every parser of outside bytes: each target of fuzz/ for some seconds, one line about each.
+# Fuzzes every parser of untrusted input. It runs each target in fuzz/ for a few seconds and prints one line for it.
 #
-#   scripts/fuzz.sh [SECONDS [TARGET...]]     10 seconds and all targets unless said otherwise
+#   scripts/fuzz.sh [SECONDS [TARGET...]]     by default, all targets for 10 seconds each
 #
-# What is found beyond the committed seeds stays in fuzz/corpus, and a run starts from both. An input
+# New inputs are kept in fuzz/corpus. A run starts from those and the committed seeds. An input
 # that crashes a target is kept in fuzz/artifacts, and the exit code is 1.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -14,8 +14,8 @@ seconds=${1:-10}
 [[ $seconds =~ ^[1-9][0-9]*$ ]] || missing "$seconds is no number of seconds" "scripts/fuzz.sh 10"
 shift $(($# > 0))
 
-# The instrumentation of libFuzzer is open to nightly compilers only. Without one, the compiler that is there is told to
-# open it too: the code that is fuzzed is the same. Asking downloads nothing.
+# libFuzzer's instrumentation needs a nightly compiler. Without one, the script enables it in the installed compiler,
+# which fuzzes the same code. Checking for nightly downloads nothing.
 if RUSTUP_AUTO_INSTALL=0 cargo +nightly --version >/dev/null 2>&1; then
   compiler="the nightly compiler" toolchain=(+nightly) again="cargo +nightly"
 else
@@ -61,7 +61,7 @@ for target in "${targets[@]}"; do
     printf '%-24s %10s executions  FAILED\n' "$target" "${runs:-?}"
     grep -E -A3 -m3 'panicked at|ERROR:' "$scratch/log" | head -8 | sed 's/^/    /' || true
     input=$(sed -n 's/.*Test unit written to //p' "$scratch/log" | tail -1)
-    [ -z "$input" ] || echo "    see it again: $again fuzz run $target $input"
+    [ -z "$input" ] || echo "    reproduce it: $again fuzz run $target $input"
   fi
 done
 exit $failed

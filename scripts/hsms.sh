@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The part of the HSM suite that is too rare for the gate: other makers' modules, every deviant habit, and an upgrade from the last
+# The HSM tests that the gate leaves out: other vendors' modules, every emulated quirk, and an upgrade from the last
 # release. It needs root for opencryptoki. Arguments go to the test binary.
 set -euo pipefail
 cd "$(dirname "$0")/.."

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Installs the Debian packages that building, testing and the demo need and that are missing.
+# Installs any missing Debian packages needed for building, testing and the demo.
 # Without root it prints the exact line to run and stops.
 set -euo pipefail
 
-# package : a file or command that shows it is there
+# package : a file or command that shows it is installed
 needs=(
   "gcc:gcc"
   "libc6-dev:/usr/include/stdlib.h"
@@ -13,7 +13,7 @@ needs=(
   "ca-certificates:/etc/ssl/certs/ca-certificates.crt"
   "softhsm2:/usr/lib/softhsm/libsofthsm2.so"
 )
-# What only the tests need, and what only the long ones do.
+# Packages that only the tests need, and those that only the long tests need.
 if [ "${1:-}" = tests ] || [ "${1:-}" = long-tests ]; then
   needs+=("python3:/usr/bin/python3" "python3-venv:/var/lib/dpkg/info/python3-venv.list" "python3-cryptography:/usr/lib/python3/dist-packages/cryptography/__init__.py" "faketime:faketime" "valgrind:valgrind")
   needs+=("nodejs:node" "npm:npm" "chromium:chromium" "git:git" "openssh-client:ssh-keygen" "libp11-kit-dev:/usr/include/p11-kit-1/p11-kit/pkcs11.h")
@@ -21,7 +21,7 @@ fi
 if [ "${1:-}" = long-tests ]; then
   needs+=("apache2-bin:/usr/sbin/apache2" "libapache2-mod-auth-openidc:/usr/lib/apache2/modules/mod_auth_openidc.so"
     "debootstrap:/usr/sbin/debootstrap" "iproute2:ip")
-  # Other makers' PKCS#11 modules, and what Kryoptic is built with.
+  # Other vendors' PKCS#11 modules, and Kryoptic's build dependencies.
   for package in opensc opencryptoki p11-kit p11-kit-modules procps libtpm2-pkcs11-1 libtpm2-pkcs11-tools tpm2-tools tpm2-abrmd \
     libtss2-tcti-swtpm0 libtss2-tcti-tabrmd0 swtpm dbus libssl-dev pkg-config libclang-14-dev; do
     dpkg-query -W -f '${Status}' "$package" 2>/dev/null | grep -q 'ok installed' || needs+=("$package:/nonexistent")
@@ -46,7 +46,7 @@ if ! command -v cargo >/dev/null; then
   exit 1
 fi
 
-# An implementation of RFC 9421 by others, for the tests, in the versions that tests/requirements.txt pins.
+# An independent implementation of RFC 9421 for the tests, in the versions that tests/requirements.txt pins.
 signatures() {
   local root pinned; root=$(cd "$(dirname "$0")/.." && pwd); pinned=$root/tests/requirements.txt
   cmp -s "$pinned" "$root/target/signatures/requirements.txt" && return
@@ -54,7 +54,7 @@ signatures() {
   if ! { python3 -m venv --clear "$root/target/signatures" &&
          "$root/target/signatures/bin/pip" install --quiet --disable-pip-version-check --no-deps -r "$pinned"; }; then
     echo "error: the packages of tests/requirements.txt cannot be installed from PyPI" >&2
-    echo "try: check the network and run this again; without them one test says that it did not run" >&2
+    echo "try: check the network and run this again; without them one test reports that it did not run" >&2
     [ -z "${CI:-}" ] || exit 1
     return
   fi

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs schemathesis for tests/system/openapi.rs into target/schemathesis, in the versions that
-# tests/schemathesis.txt pins. Once; without a network it says so, and fails where CI is set.
+# tests/schemathesis.txt pins. It installs only once. Without a network it prints an error, and fails if CI is set.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 pinned=tests/schemathesis.txt home=target/schemathesis
@@ -13,5 +13,5 @@ if python3 -m venv --clear "$home" &&
 fi
 rm -rf "$home"
 echo "error: the packages of $pinned cannot be installed from PyPI" >&2
-echo "try: check the network and run scripts/schemathesis.sh again; without them one test says that it did not run" >&2
+echo "try: check the network and run scripts/schemathesis.sh again; without them one test reports that it did not run" >&2
 [ -z "${CI:-}" ]

@@ -1,16 +1,16 @@
 #!/usr/bin/env bash
-# Runs every test of the workspace, and says at the very end which failed and why: the output of a run is
-# long, and who reads it later may have its last lines only.
+# Runs every test in the workspace. It repeats the failures at the very end, because the output is long and
+# a later reader may see only its last lines.
 set -uo pipefail
 cd "$(dirname "$0")/.."
-# Every server of the tests is on this machine.
+# All test servers run on this machine.
 export no_proxy="localhost,127.0.0.1,::1,${no_proxy:-${NO_PROXY:-}}"
 # The gate draws the same cases every time. The long run looks for new ones.
 [ -n "${DTA_TEST_LONG:-}" ] || export PROPTEST_RNG_SEED=${PROPTEST_RNG_SEED:-1}
 log=target/test.log
 mkdir -p target
 cargo test --workspace --locked --no-run "$@" || exit
-# What a build has just written keeps the disk busy for seconds, and an authority whose log waits that long refuses to issue.
+# A fresh build keeps the disk busy for seconds, and an authority stops issuing if its log has to wait that long.
 sync
 summary=target/schemathesis/summary.txt
 rm -f "$summary"
