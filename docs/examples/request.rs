@@ -7,17 +7,17 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use client::mpin_id::MpinId;
 use client::{Client, ClientError, Config, DayRange, PermitDate, Source, Which};
 
-/// Makes a device of this user, and fetches its client share and its permits for today and tomorrow: verified, and added
-/// over all D-TAs. Only for the device: none of it is to be logged or kept.
+/// Creates a device for this user. Fetches its client share and its permits for today and tomorrow from all D-TAs,
+/// verifies them and adds them. They are only for the device: never log or keep them.
 pub async fn enrol(customer_toml: &Path, user: &str) -> Result<Enrolled, Box<dyn Error>> {
-    // The signing key, addresses and pins are checked here; nothing is sent yet.
+    // This checks the signing key, addresses and pins. It sends nothing yet.
     let client = Client::new(Config::load(customer_toml)?)?;
 
     // The D-TAs see the hash of the mpin_id, never the user's name.
     let device = MpinId::new(user)?;
     let identity = device.identity();
 
-    // All D-TAs are asked at once. The client retries any that does not answer.
+    // All D-TAs are asked at once. One that does not answer is asked again.
     let share = client
         .client_share(&identity, Which::Only, Source::All)
         .await
@@ -45,13 +45,13 @@ pub async fn enrol(customer_toml: &Path, user: &str) -> Result<Enrolled, Box<dyn
 pub struct Enrolled {
     /// Its mpin_id.
     pub mpin_id: String,
-    /// 48 bytes; wiped where they come from, and here by whoever has them.
+    /// 48 bytes. The client wipes its own copy; the caller must wipe this one.
     pub client_share: Vec<u8>,
-    /// How many permits there are.
+    /// The number of permits.
     pub permits: usize,
 }
 
-/// An error names the D-TA; its source says what happened there, and its remedy what to do.
+/// An error names the D-TA. Its source gives the cause, and its remedy tells you what to do.
 fn explain(error: &ClientError) {
     eprintln!("error: {error}");
     let mut source = error.source();

@@ -1,24 +1,24 @@
 #!/usr/bin/env bash
-# One signed request to one D-TA with openssl and curl, and the check of its signed reply.
+# Sends one signed request to one D-TA with openssl and curl, and checks the reply's signature.
 #
 #   request.sh authority
 #   request.sh client-share IDENTITY
-#   request.sh time-permit IDENTITY [DAY]     DAY is YYYY-MM-DD; without it today, UTC
+#   request.sh time-permit IDENTITY [DAY]     DAY is YYYY-MM-DD; default: today (UTC)
 #
-# The environment says where and who:
+# Environment variables:
 #
 #   DTA_URL        https://HOST or https://HOST:PORT
 #   DTA_AUTHORITY  the D-TA's authority id, 64 hex digits   ("authority" in customer.toml)
 #   DTA_NODE_KEY   its node key, an Ed25519 verifier key    ("node_key" in customer.toml)
 #   DTA_KEY        your signing key, made by: openssl genpkey -algorithm ed25519 -out acme.key
 #   DTA_CA         the CA of its TLS certificate, PEM; unset: the system's CAs
-#   DTA_KEY_VERSION  which of your master keys, such as k2; to be named while there are several
+#   DTA_KEY_VERSION  which of your master keys, such as k2; required if you have several
 #
-# Prints the reply's body. Exit code 0: a signed share, permit or description. 1: anything else.
-# What it cannot do: open sealed replies, for openssl's command line has no HPKE. So it gets no server share, and
-# whoever ends TLS on the D-TA's side can read what it gets; the packages in clients/ are better. Nor does it check `proof` and
-# add shares, which needs BLS12-381 (docs/api.md says how).
-# Its output holds a share: do not log it.
+# Prints the reply's body. Exits with 0 for a signed share, permit or description, and with 1 otherwise.
+# It cannot open sealed replies, because openssl's command line has no HPKE. So it cannot fetch a server share, and
+# the proxy that terminates TLS can read the reply. Prefer the packages in clients/. It also does not check `proof`
+# or add shares, which needs BLS12-381 (see docs/api.md).
+# Its output contains a share: do not log it.
 set -euo pipefail
 export LC_ALL=C
 umask 077
@@ -36,7 +36,7 @@ field() { tr -d '\r' <"$1" | awk -v name="$2" -F ': ' 'tolower($1) == name { pri
 
 for name in DTA_URL DTA_AUTHORITY DTA_NODE_KEY DTA_KEY; do [ -n "${!name:-}" ] || die "$name is not set"; done
 openssl pkey -in "$DTA_KEY" -noout -text_pub 2>/dev/null | grep -qi '^ed25519' ||
-  die "$DTA_KEY holds no Ed25519 key; the packages in clients/ sign with P-256, too"
+  die "$DTA_KEY is not an Ed25519 key; for P-256, use the packages in clients/"
 url=${DTA_URL%/}
 # @authority: the host in lower case, and the port unless it is 443.
 authority=$(tr 'A-Z' 'a-z' <<<"${url#https://}")
@@ -53,7 +53,7 @@ esac
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
-# send METHOD PATH FIELDS...: the reply's header into $work/head, its body into $work/body, its status on stdout.
+# send METHOD PATH FIELDS...: writes the reply's header to $work/head and its body to $work/body. Prints its status.
 send() {
   local method=$1 path=$2 arguments=(); shift 2
   for line in "$@"; do arguments+=(--header "$line"); done
@@ -63,10 +63,10 @@ send() {
     --dump-header "$work/head" --output "$work/body" --write-out '%{http_code}' "$url$path" || die "no answer from $url"
 }
 
-# Nobody vouches for this reply: what it claims is shown if it is a problem, never if it may hold a share.
+# This reply is not verified. Show it only if it is a problem, never if it may contain a share.
 unproven() {
   [ "$1" -lt 400 ] || { cat "$work/body"; printf '\n'; } >&2
-  die "nobody has signed this answer (status $1)"
+  die "the reply is not signed (status $1)"
 }
 
 # reply_is_signed STATUS METHOD PATH [SIGNATURE]: whether the response key signed this reply to this request.
@@ -93,17 +93,17 @@ reply_is_signed() {
   verifies "$work/response.der"
 }
 
-# Whether $work/signature over $work/base is of this Ed25519 key.
+# Whether $work/signature is this Ed25519 key's signature over $work/base.
 verifies() {
   openssl pkeyutl -verify -rawin -pubin -keyform DER -inkey "$1" -in "$work/base" -sigfile "$work/signature" >/dev/null 2>&1
 }
 
-# 1. The response key, which the pinned node key certifies, in a reply signed by that very key.
+# 1. Fetch the response key. The pinned node key must certify it, and it must have signed this reply.
 vkey=${DTA_NODE_KEY#*+}
 base64 -d <<<"${vkey#*+}" | tail -c 32 | ed25519_der >"$work/node.der"
 status=$(send GET /v1/authority)
 [ "$status" = 200 ] || unproven "$status"
-certificate=$(grep -o '"statement":{[^}]*},"signature":"[0-9a-f]*"' "$work/body") || die 'there is no response key'
+certificate=$(grep -o '"statement":{[^}]*},"signature":"[0-9a-f]*"' "$work/body") || die 'the reply has no response key'
 response_key=$(member public_key <<<"$certificate")
 printf 'dta response key v1\n{"authority":"%s","created":%s,"node":"%s","public_key":"%s","v":1}' "$DTA_AUTHORITY" \
   "$(member created <<<"$certificate")" "$(member node <<<"$certificate")" "$response_key" >"$work/base"
@@ -112,7 +112,7 @@ verifies "$work/node.der" || die 'the response key is not certified by the pinne
 unhex <<<"$response_key" | ed25519_der >"$work/response.der"
 reply_is_signed 200 GET /v1/authority || die 'the description of the D-TA is not signed by its response key'
 
-# 2. The signed request.
+# 2. Sign and send the request.
 printf '%s' "$body" >"$work/request"
 created=$(date +%s)
 nonce=$(openssl rand 16 | base64url)
@@ -134,7 +134,7 @@ openssl pkeyutl -sign -rawin -inkey "$DTA_KEY" -in "$work/base" -out "$work/sign
 signature="dta=:$(base64 -w 0 "$work/signature"):"
 fields+=("signature-input: dta=$parameters" "signature: $signature")
 
-# 3. The reply: believed only if it is signed and answers this very request.
+# 3. Accept the reply only if it is signed and answers this request.
 status=$(send "$method" "$path" "${fields[@]}")
 reply_is_signed "$status" "$method" "$path" "$signature" || unproven "$status"
 cat "$work/body"

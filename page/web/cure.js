@@ -1,4 +1,4 @@
-// The answer to every request for a service worker. This page has none, so one that a browser updates was planted in a break-in.
+// Served for every service worker request. This page has no service worker, so any that a browser updates was planted by an attacker.
 /** @typedef {{ url: string, navigate(url: string): Promise<unknown> }} Tab */
 const worker = /** @type {{ skipWaiting(): void, registration: ServiceWorkerRegistration, clients: { matchAll(): Promise<Tab[]> } }} */ (
   /** @type {unknown} */ (self)
@@ -7,7 +7,7 @@ const worker = /** @type {{ skipWaiting(): void, registration: ServiceWorkerRegi
 async function leave() {
   await worker.registration.unregister();
   for (const name of await caches.keys()) await caches.delete(name);
-  // Without the fragment, which would only scroll the false page.
+  // Drop the fragment, or the browser would only scroll the fake page instead of reloading it.
   for (const tab of await worker.clients.matchAll()) void tab.navigate(tab.url.split('#')[0]);
 }
 

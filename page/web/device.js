@@ -1,4 +1,4 @@
-// This browser as an M-Pin device: what it stores, and what it says to the portal. The PIN and the token never leave it.
+// This browser as an M-Pin device: what it stores, and what it sends to the portal. The PIN and the token never leave it.
 
 /**
  * @typedef {object} Local What is stored for one user.
@@ -17,7 +17,7 @@
  * @typedef {{ memory: WebAssembly.Memory, reserve(length: number): number, run(): number, address(): number }} Library
  */
 
-/** Its message is a code, for which the words have a text. */
+/** The message is an error code, which page/words maps to a text. */
 export class Refusal extends Error {
   /** @param {string} code @param {number} [left] */
   constructor(code, left = 0) {
@@ -85,7 +85,7 @@ export async function prepare() {
   return compiled;
 }
 
-/** One request to page/src/lib.rs, in a memory of its own that is wiped afterwards. @param {object} request */
+/** Runs one request to page/src/lib.rs in fresh memory, which is wiped afterwards. @param {object} request */
 async function compute(request) {
   const { memory, reserve, run, address } = /** @type {Library} */ ((await WebAssembly.instantiate(await prepare())).exports);
   const text = new TextEncoder().encode(JSON.stringify(request));

@@ -1,4 +1,4 @@
-// The views of the PIN page, and the way from one to the next. What the page is here for stands after the # of its address.
+// The views of the PIN page, and the navigation between them. The URL's fragment selects what the page does.
 import { Refusal, call, enrol, forget, locals, logIn, prepare } from './device.js';
 import { LANGUAGES, button, byId, explain, h, p, pinForm, qrCode, show, speak, t, textForm, when } from './view.js';
 
@@ -115,7 +115,7 @@ function deviceIsOut(local, refusal) {
   );
 }
 
-/** What happened since the last login, if anything did. @param {Accepted} accepted @param {() => unknown} then */
+/** Shows what happened since the last login, if anything. @param {Accepted} accepted @param {() => unknown} then */
 function news({ wrong, new_devices }, then) {
   const lines = new_devices.map(({ label, enrolled_at }) => t('news.device', { label, time: when(enrolled_at) }));
   if (wrong) lines.unshift(t('news.wrong', { count: wrong }));
@@ -123,7 +123,7 @@ function news({ wrong, new_devices }, then) {
   return show(t('news.title'), ...lines.map(p), button(t('continue'), then, 'main'), button(t('news.not-me'), home, 'quiet'));
 }
 
-/** An application's code lasts a minute, so it is made only now, when all is read. @param {Accepted} accepted */
+/** An application's code lasts a minute, so request it only after the user has read everything. @param {Accepted} accepted */
 async function goOn(accepted) {
   const { redirect } = accepted.onward ? await call('onward', { onward: accepted.onward }) : accepted;
   return redirect ? location.replace(redirect) : home();
@@ -205,7 +205,7 @@ function describeBrowser() {
 /** @param {Account} mine */
 async function account(mine) {
   const local = (await locals()).find((one) => one.identity === mine.device);
-  // The browser has dropped its storage and kept its cookie.
+  // The browser has cleared its storage but kept its cookie.
   if (!local) return signOut(null);
   show(
     t('account.title'),

@@ -1,4 +1,4 @@
-// Words and building blocks. Everything becomes a text node, so nobody's name is ever read as markup.
+// Words and building blocks. Everything becomes a text node, so a name is never parsed as markup.
 import { Refusal } from './device.js';
 
 /** @typedef {Node | string | false | null | undefined} Part */
@@ -11,14 +11,14 @@ let words = {};
 /** @param {string} id */
 export const byId = (id) => /** @type {HTMLElement} */ (document.getElementById(id));
 
-/** Takes the first of these languages that there are words for. @param {string[]} wishes */
+/** Uses the first of these languages that has a translation. @param {string[]} wishes */
 export async function speak(wishes) {
   const language = wishes.map((wish) => wish.split('-')[0].toLowerCase()).find((one) => LANGUAGES.includes(one)) ?? LANGUAGES[0];
   words = await (await fetch(`/words/${language}.json`)).json();
   root.lang = language;
 }
 
-/** A text. With a `count`, KEY.one and the like go before KEY. @param {string} key @param {Record<string, string | number>} [values] */
+/** Looks up a text. With a `count`, plural forms such as KEY.one take priority. @param {string} key @param {Record<string, string | number>} [values] */
 export function t(key, values = {}) {
   const text = words[`${key}.${new Intl.PluralRules(root.lang).select(Number(values.count))}`] ?? words[key];
   return text.replace(/\{(\w+)\}/g, (_, name) => String(values[name]));
@@ -57,7 +57,7 @@ export function show(title, ...parts) {
   /** @type {HTMLElement} */ (view.querySelector('[data-first]') ?? heading).focus();
 }
 
-/** Runs one action at a time, so that a double click spends one try. @param {() => unknown} action */
+/** Runs one action at a time, so that a double click uses only one try. @param {() => unknown} action */
 async function act(action) {
   if (root.classList.contains('busy')) return;
   root.classList.add('busy');
@@ -106,7 +106,7 @@ export function textForm(label, autocomplete, action) {
 }
 
 /**
- * One real input, which takes pasting and password managers. A PIN of the wrong length is not sent, so it costs no try.
+ * One real input, so that pasting and password managers work. A PIN of the wrong length is not sent, so it costs no try.
  * @param {{ name: string, digits: number, submit: string, isNew?: boolean }} about
  * @param {(pin: string) => unknown} action
  * @param {Part[]} more

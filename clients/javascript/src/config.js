@@ -19,7 +19,7 @@ export function readConfig(path) {
     checkKeys(table, ['key_file', 'dta'], ['timeout_seconds', 'attempts', 'deadline_seconds', 'seen_dir', 'together']);
     const dtas = Array.from(table.dta, (dta) => readPins(dta, directory));
     if (!dtas.length || new Set(dtas.flatMap((dta) => [dta.name, dta.authority])).size < 2 * dtas.length) {
-      throw new Error('expected one [[dta]] or more, each with its own name and authority');
+      throw new Error('expected at least one [[dta]], each with its own name and authority');
     }
     return {
       dtas,
@@ -34,7 +34,7 @@ export function readConfig(path) {
 }
 
 /**
- * One of each D-TA: those of a [together.NAME] table, of a version, or the only ones.
+ * Picks one master key per D-TA: by [together.NAME] table, by version, or the only pinned key.
  * @param {Config} config @param {string} [which]
  * @returns {MasterKey[]}
  */
@@ -68,7 +68,7 @@ function reading(path, parse) {
 function checkKeys(table, required, optional) {
   const known = [...required, ...optional];
   const unknown = Object.keys(table).find((key) => !known.includes(key));
-  if (unknown) throw new Error(`unknown key ${unknown}; known are: ${known.join(' ')}`);
+  if (unknown) throw new Error(`unknown key ${unknown}; known keys: ${known.join(' ')}`);
   const missing = required.find((key) => !(key in table));
   if (missing) throw new Error(`'${missing}' is missing`);
 }
@@ -88,7 +88,7 @@ function readPins(table, directory) {
   if (!/^[0-9a-f]{64}$/i.test(table.authority)) throw new Error('authority: expected 64 hexadecimal digits');
   return {
     name: String(table.name),
-    /** As it is signed: with its port unless that is 443. */
+    /** The host in the form that is signed: with its port, unless that is 443. */
     host: new URL(table.url).host,
     ca: table.ca_file ? reading(resolve(directory, table.ca_file), (bytes) => mpin('text', bytes)) : undefined,
     authority: String(table.authority).toLowerCase(),
@@ -105,7 +105,7 @@ function readSigningKey(path) {
   return reading(path, (bytes) => {
     const { mode, uid } = fs.statSync(path);
     if (process.platform !== 'win32' && mode & (uid === 0 ? 0o037 : 0o077)) {
-      throw new Error('others can read it; try: chmod 600, or mode 0440 with the owner root');
+      throw new Error('other users can read it; try: chmod 600, or mode 0440 with root as the owner');
     }
     return privateKey(mpin('text', bytes));
   });

@@ -1,4 +1,4 @@
-// One D-TA: calls that are signed, repeated where that helps, and believed only with its signature.
+// Calls to one D-TA: signs each request, retries where that can help, and verifies the reply's signature.
 import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 
@@ -28,7 +28,7 @@ export class Dta {
   }
 
   /**
-   * A share or one chunk of permits. It travels sealed to a key that is made for this call.
+   * Fetches a share or one chunk of permits. The reply is sealed to a one-time key.
    * @param {string} path @param {MasterKey} key @param {object} body
    */
   async issue(path, key, body) {
@@ -66,7 +66,7 @@ export class Dta {
     const before = await this.log.newest();
     const request = signedPost(this.pins, this.config.key, path, JSON.stringify(body));
     const reply = await this.#send(request);
-    // Each unlock makes a new one.
+    // Each unlock creates a new response key.
     if (!reply.fields['signature-input']?.includes(keyid(key))) key = await this.#fetchResponseKey();
     await this.log.compare(before, verify(reply, request, key));
     if (reply.status !== 200) throw new Refused(this.pins.name, json(reply.body), true);
@@ -75,7 +75,7 @@ export class Dta {
 
   async #fetchResponseKey() {
     const before = await this.certificate.newest();
-    // A D-TA that issues nothing gives its response key only to a request without further fields.
+    // While a D-TA is not issuing, it returns its response key only if the request has no extra header fields.
     const request = { method: 'GET', path: '/v1/authority', fields: {} };
     const reply = await this.#send(request);
     const certificate = json(reply.body).response_key;
@@ -92,13 +92,13 @@ export class Dta {
     const { name } = this.pins;
     if (reply.fields.signature) return reply;
     if (reply.fields['content-type'] === 'application/problem+json') throw new Refused(name, json(reply.body), false);
-    if (reply.status >= 500) throw new Unavailable(name, `something before it answers ${reply.status}`);
+    if (reply.status >= 500) throw new Unavailable(name, `a proxy or load balancer answered with status ${reply.status}`);
     throw new Error(`its reply, with status ${reply.status}, is not signed`);
   }
 }
 
 /**
- * Seconds until the next attempt; Infinity if none can help (docs/api.md, Retries).
+ * Seconds until the next attempt; Infinity if a retry cannot help (docs/api.md, Retries).
  * @param {unknown} error @param {number} attempt
  */
 function waitAfter(error, attempt) {

@@ -1,11 +1,11 @@
-// What can go wrong. No message holds a share.
+// The client's errors. No message contains a share.
 
 /** customer.toml, or a file that it names, cannot be used. */
 export class ConfigError extends Error {
   name = 'ConfigError';
 }
 
-/** The D-TA named in `dta` did not give what it was asked for. */
+/** A call to the D-TA named in `dta` failed. */
 export class DtaError extends Error {
   /** @param {string} dta @param {string} message */
   constructor(dta, message) {
@@ -18,10 +18,10 @@ export class DtaError extends Error {
 /** No connection, or no answer in time. */
 export class Unavailable extends DtaError {}
 
-/** The reply cannot be believed. Nothing of it was used. */
+/** The reply failed verification. None of it was used. */
 export class Unverified extends DtaError {}
 
-/** A problem document; `type` is a name of docs/problems.md. Act on it only if it is `signed`. */
+/** A problem document; `type` is a name from docs/problems.md. Act on it only if it is `signed`. */
 export class Refused extends DtaError {
   /**
    * @param {string} dta
@@ -40,7 +40,7 @@ export class Refused extends DtaError {
 
 /** @param {unknown} error @returns {string} */
 export function reason(error) {
-  // JSON.parse quotes the text that it stumbles over.
+  // JSON.parse quotes the invalid text in its error message.
   if (error instanceof SyntaxError) return 'it is not JSON';
   if (error instanceof AggregateError) return error.errors.map(reason).join(', ');
   return error instanceof Error ? error.message : String(error);

@@ -45,7 +45,7 @@ export function signedPost(pins, key, path, body) {
 }
 
 /**
- * Checks that `key` has signed this reply to this very request, and gives the checkpoint that it names.
+ * Checks that `key` signed this reply to this request, and returns the reply's checkpoint.
  * @param {Reply} reply @param {Request} request @param {Key} key
  * @returns {string}
  */

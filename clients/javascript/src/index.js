@@ -1,4 +1,4 @@
-// All D-TAs of a customer: each is asked at once, each share is checked against its pin, and then they are added.
+// Asks all of a customer's D-TAs at once, checks each share against its pin, and adds the shares.
 // Every share is a secret: never log one.
 import { randomBytes } from 'node:crypto';
 
@@ -16,14 +16,14 @@ export { ConfigError, DtaError, Refused, Unavailable, Unverified } from './error
  * @property {'compressed' | 'uncompressed' | 'milagro' | 'miracl'} [encoding]
  */
 /** @typedef {{identity: string, day: string, share: Buffer}} Permit */
-/** @typedef {{identity: string, revokedAt: string}} Revoked In place of an identity's permits; it names the D-TA. */
+/** @typedef {{identity: string, revokedAt: string}} Revoked Replaces a revoked identity's permits. `revokedAt` names the D-TA. */
 
-/** Permits under one proof. */
+/** The most permits that one proof covers. */
 const CHUNK = 256;
 const DAY_MS = 86_400_000;
 
 /**
- * A salted mpin_id for a new device, which you keep, and its identity, which is all that D-TAs see.
+ * Creates a salted mpin_id for a new device, and its identity. Keep the mpin_id; D-TAs see only the identity.
  * @param {string} user
  * @returns {{mpinId: Buffer, identity: string}}
  */
@@ -32,7 +32,7 @@ export function newIdentity(user) {
   return { mpinId, identity: sha256(mpinId).toString('hex') };
 }
 
-/** Make one and share it. */
+/** Create one client and share it. */
 export class Client {
   #config;
   #dtas;
@@ -70,7 +70,7 @@ export class Client {
   }
 
   /**
-   * Permits for a list of any length, from today (UTC) on. Lower `atOnce` if your policy's max_batch is less.
+   * Fetches permits for a list of any length, starting today (UTC). Keep `atOnce` within your policy's max_batch.
    * @param {Iterable<string>} identities
    * @param {Options & {firstDay?: string, days?: number, atOnce?: number}} [options] `firstDay` is YYYY-MM-DD.
    * @returns {AsyncGenerator<Permit | Revoked>}
@@ -97,9 +97,9 @@ export class Client {
   }
 
   /**
-   * Every D-TA is asked even if one fails; after an error, call it again.
+   * Revokes the identity at every D-TA, even if one of them fails. After an error, call it again.
    * @param {string} identity
-   * @returns {Promise<string>} The first day without a login.
+   * @returns {Promise<string>} The first day on which the device cannot log in.
    */
   async revoke(identity) {
     const body = { identity: checked(identity) };
@@ -138,7 +138,7 @@ function datesFrom(first, days) {
 }
 
 /**
- * The shares of each identity that is not revoked, day by day.
+ * Returns the shares of each identity that is not revoked, day by day.
  * @param {Dta} dta @param {import('./config.js').MasterKey} key @param {string[]} identities @param {string[]} dates
  * @returns {Promise<Record<string, string[]>>}
  */
@@ -153,10 +153,10 @@ async function permits(dta, key, identities, dates) {
   }
   const revoked = new Set(chunk.revoked?.map((entry) => entry.identity));
   const due = identities.filter((identity) => !revoked.has(identity));
-  if (chunk.permits.length !== due.length * dates.length) throw new Error('its permits are not those that were asked for');
+  if (chunk.permits.length !== due.length * dates.length) throw new Error('its permits do not match the request');
   const given = chunk.permits.map((permit) => permit.share);
   const shares = Object.fromEntries(due.map((identity) => [identity, given.splice(0, dates.length)]));
-  // The proof is checked over what was asked for, whatever the reply calls its permits.
+  // Check the proof against the requested identities and days, not against the labels in the reply.
   const statements = due.flatMap((identity) =>
     dates.flatMap((day, at) => [identity, String(Date.parse(day) / DAY_MS), shares[identity][at]]),
   );

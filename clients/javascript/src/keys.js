@@ -34,7 +34,7 @@ export function nodeKey(text) {
   const [name, digest, ...encoded] = text.split('+');
   const typed = Buffer.from(encoded.join('+'), 'base64');
   if (sha256(Buffer.concat([Buffer.from(`${name}\n`), typed])).toString('hex', 0, 4) !== digest) {
-    throw new Error('a node key is not as the operators published it');
+    throw new Error('a node key is malformed; copy it exactly as the operators published it');
   }
   return ed25519Key(typed.subarray(1));
 }
@@ -49,7 +49,7 @@ export function keyid(key) {
 export const sign = (key, message) => crypto.sign(hashOf(key), Buffer.from(message), { key, dsaEncoding: 'ieee-p1363' });
 
 /**
- * A P-256 signature is r || s, or DER as checkpoints have it.
+ * A P-256 signature is r || s, or DER in checkpoints.
  * @param {Key} key @param {string} message @param {Buffer} signature
  */
 export function hasSigned(key, message, signature) {

@@ -8,7 +8,7 @@ const { memory, reserve, run, address } =
   );
 
 /**
- * The answer to one request. It throws the reason if that is refused.
+ * Runs one request and returns the answer. Throws the reason if the request is refused.
  * @param {(string | Buffer)[]} words
  * @returns {Buffer}
  */
@@ -23,6 +23,6 @@ export function mpin(...words) {
   const answer = Buffer.from(memory.buffer, address(), length).toString();
   reserve(0);
   if (!answer.startsWith('ok ')) throw new Error(answer.slice(3));
-  // Not out of Node's pool, which other buffers share.
+  // Avoid Node's buffer pool, which other buffers share.
   return Buffer.alloc((answer.length - 3) / 2, answer.slice(3), 'hex');
 }

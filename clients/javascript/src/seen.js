@@ -1,4 +1,4 @@
-// What a D-TA's node key has signed, and the newest of it that was seen. The files are those of `dta request`.
+// Verifies checkpoints and response keys, and remembers the newest of each. Uses the same files as `dta request`.
 import { randomUUID } from 'node:crypto';
 import fs from 'node:fs/promises';
 import { dirname, join } from 'node:path';
@@ -10,7 +10,7 @@ import { hasSigned } from './keys.js';
 /** @typedef {{number: number, root?: string}} Mark A number that only grows, and the one root that belongs to it. */
 
 /**
- * When a response key was made, if a pinned node key certifies it.
+ * Returns the response key's creation time, if a pinned node key certifies it.
  * @param {Pins} pins @param {string} text
  * @returns {Mark | undefined}
  */
@@ -23,7 +23,7 @@ export function certificateMark(pins, text) {
 }
 
 /**
- * Size and root of the audit log, if a pinned node key has signed them.
+ * Returns the audit log's size and root, if a pinned node key signed them.
  * @param {Pins} pins @param {string} note
  * @returns {Mark | undefined}
  */
@@ -35,7 +35,7 @@ export function checkpointMark(pins, note) {
   return isSigned && origin === `dta/${pins.authority}` ? { number: Number(size), root } : undefined;
 }
 
-/** One file. Of two writers at once the older may win, which forgets a little and refuses nothing wrongly. */
+/** One file. If two writers race, the older value may win. That never causes a valid reply to be refused. */
 export class Seen {
   /** @param {string} directory @param {Pins} pins @param {string} what @param {typeof checkpointMark} markOf */
   constructor(directory, pins, what, markOf) {
@@ -55,7 +55,7 @@ export class Seen {
   }
 
   /**
-   * Refuses what is older than `before`, which was known when the request left, and keeps the newest.
+   * Refuses a mark older than `before`, the one known when the request was sent. Stores the newest.
    * @param {Mark | undefined} before @param {string} text
    */
   async compare(before, text) {
@@ -64,7 +64,7 @@ export class Seen {
     if (mark.number === before?.number && mark.root === before.root) return;
     if (before && mark.number <= before.number) {
       await replace(this.refusedPath, text);
-      throw new Error(`its ${this.what} contradicts ${this.path}: an old state was put back; tell the operators`);
+      throw new Error(`its ${this.what} contradicts ${this.path}: its state was rolled back; tell the operators`);
     }
     if (mark.number > ((await this.newest())?.number ?? -1)) await replace(this.path, text);
   }
@@ -79,6 +79,6 @@ async function replace(path, text) {
     await fs.writeFile(draft, text, { flag: 'as', mode: 0o600 });
     await fs.rename(draft, path);
   } catch (error) {
-    throw new ConfigError(`${reason(error)}; name a directory that you may write as seen_dir`);
+    throw new ConfigError(`${reason(error)}; set seen_dir to a writable directory`);
   }
 }

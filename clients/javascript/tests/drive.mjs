@@ -1,4 +1,4 @@
-// Does what tests/system/packages asks, and prints the outcome as the Python driver does.
+// Runs a call for tests/system/packages, and prints the result in the same format as the Python driver.
 import { Client } from 'dta-client';
 
 const [config, call, first, ...rest] = process.argv.slice(2);

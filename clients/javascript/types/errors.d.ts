@@ -3,7 +3,7 @@ export function reason(error: unknown): string;
 /** customer.toml, or a file that it names, cannot be used. */
 export class ConfigError extends Error {
 }
-/** The D-TA named in `dta` did not give what it was asked for. */
+/** A call to the D-TA named in `dta` failed. */
 export class DtaError extends Error {
     /** @param {string} dta @param {string} message */
     constructor(dta: string, message: string);
@@ -12,10 +12,10 @@ export class DtaError extends Error {
 /** No connection, or no answer in time. */
 export class Unavailable extends DtaError {
 }
-/** The reply cannot be believed. Nothing of it was used. */
+/** The reply failed verification. None of it was used. */
 export class Unverified extends DtaError {
 }
-/** A problem document; `type` is a name of docs/problems.md. Act on it only if it is `signed`. */
+/** A problem document; `type` is a name from docs/problems.md. Act on it only if it is `signed`. */
 export class Refused extends DtaError {
     /**
      * @param {string} dta

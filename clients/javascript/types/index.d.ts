@@ -1,5 +1,5 @@
 /**
- * A salted mpin_id for a new device, which you keep, and its identity, which is all that D-TAs see.
+ * Creates a salted mpin_id for a new device, and its identity. Keep the mpin_id; D-TAs see only the identity.
  * @param {string} user
  * @returns {{mpinId: Buffer, identity: string}}
  */
@@ -7,7 +7,7 @@ export function newIdentity(user: string): {
     mpinId: Buffer;
     identity: string;
 };
-/** Make one and share it. */
+/** Create one client and share it. */
 export class Client {
     /**
      * @param {string} [config] The path of customer.toml.
@@ -21,7 +21,7 @@ export class Client {
     /** @param {Options} [options] @returns {Promise<Buffer>} */
     serverShare({ key, encoding }?: Options): Promise<Buffer>;
     /**
-     * Permits for a list of any length, from today (UTC) on. Lower `atOnce` if your policy's max_batch is less.
+     * Fetches permits for a list of any length, starting today (UTC). Keep `atOnce` within your policy's max_batch.
      * @param {Iterable<string>} identities
      * @param {Options & {firstDay?: string, days?: number, atOnce?: number}} [options] `firstDay` is YYYY-MM-DD.
      * @returns {AsyncGenerator<Permit | Revoked>}
@@ -32,9 +32,9 @@ export class Client {
         atOnce?: number;
     }): AsyncGenerator<Permit | Revoked>;
     /**
-     * Every D-TA is asked even if one fails; after an error, call it again.
+     * Revokes the identity at every D-TA, even if one of them fails. After an error, call it again.
      * @param {string} identity
-     * @returns {Promise<string>} The first day without a login.
+     * @returns {Promise<string>} The first day on which the device cannot log in.
      */
     revoke(identity: string): Promise<string>;
     #private;
@@ -52,7 +52,7 @@ export type Permit = {
     share: Buffer;
 };
 /**
- * In place of an identity's permits; it names the D-TA.
+ * Replaces a revoked identity's permits. `revokedAt` names the D-TA.
  */
 export type Revoked = {
     identity: string;

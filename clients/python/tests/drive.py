@@ -1,4 +1,4 @@
-"""Does what tests/system/packages asks, and prints the outcome as the JavaScript driver does."""
+"""Runs a call for tests/system/packages, and prints the result in the same format as the JavaScript driver."""
 
 import sys
 from datetime import date

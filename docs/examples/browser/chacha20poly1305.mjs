@@ -1,7 +1,7 @@
-// ChaCha20-Poly1305 (RFC 8439): what sealed replies are encrypted with, and what browsers do not offer.
+// ChaCha20-Poly1305 (RFC 8439). Sealed replies use it, but browsers do not provide it.
 //
-// It opens and does not seal. Speed does not matter for one share, and the key is used once, on the device that it belongs to.
-// If you have a library for it (@noble/ciphers, libsodium.js), take that.
+// This code only decrypts. Speed does not matter for one share, and the key is used once, on its own device.
+// If you have a library for it (@noble/ciphers, libsodium.js), use that instead.
 
 const rotate = (word, by) => (word << by) | (word >>> (32 - by));
 
@@ -45,7 +45,7 @@ function poly1305(key, message) {
   return Uint8Array.from({ length: 16 }, (_, at) => Number((sum >> BigInt(8 * at)) & 255n));
 }
 
-/** What was encrypted; `undefined` if the tag, the last 16 bytes, does not fit. */
+/** Returns the plaintext, or `undefined` if the tag (the last 16 bytes) is invalid. */
 export function open(key, nonce, sealed, aad = new Uint8Array()) {
   const [ciphertext, tag] = [sealed.subarray(0, -16), sealed.subarray(-16)];
   const whole = (length) => Math.ceil(length / 16) * 16;

@@ -1,13 +1,13 @@
-// A device at a D-TA: redeems a ticket for a client share, and believes the reply only if it proves itself.
+// The device's side: redeems a ticket for a client share at a D-TA, and verifies the reply.
 //
 // For browsers (Chrome 137, Firefox 130, Safari 17 or newer) and Node.js 18 or newer: WebCrypto, and chacha20poly1305.mjs.
-// What it cannot do: check `proof` and add shares, which needs BLS12-381; your M-Pin library does (docs/api.md).
+// It does not check `proof` or add shares, which needs BLS12-381. Your M-Pin library does that (docs/api.md).
 
 import { open } from './chacha20poly1305.mjs';
 
 const { subtle } = globalThis.crypto;
 const WINDOW = 65; // seconds by which a reply's time may differ from ours
-const TRIES = 3; // the very same request may come 8 times
+const TRIES = 3; // the D-TA accepts the same request up to 8 times
 
 const text = (string) => new TextEncoder().encode(string);
 const hex = (bytes) => Array.from(new Uint8Array(bytes), (byte) => byte.toString(16).padStart(2, '0')).join('');
@@ -17,10 +17,10 @@ const fromBase64 = (string) => Uint8Array.from(atob(string), (letter) => letter.
 const join = (...parts) => Uint8Array.from(parts.flatMap((part) => [...part]));
 const sha256 = async (...parts) => new Uint8Array(await subtle.digest('SHA-256', join(...parts)));
 
-/** A reply that nobody vouches for. */
+/** A reply that failed verification. */
 export class Unbelievable extends Error {}
 
-/** A D-TA's own word that it gives no share; `problem` is the problem document. */
+/** A refusal that the D-TA signed. `problem` is the problem document. */
 export class Refused extends Error {
   constructor(problem) {
     super(`${problem.title}: ${problem.detail}`);
@@ -34,13 +34,13 @@ export async function newDeviceKey() {
   return { ...pair, recipient: hex(await subtle.exportKey('raw', pair.publicKey)) };
 }
 
-/** The identity that a D-TA knows a device by. */
+/** The device's identity, as D-TAs see it. */
 export const identityOf = async (mpinId) => hex(await sha256(text(mpinId)));
 
 /**
- * The client share of one D-TA: `share`, `key`, `commitment`, `proof`.
+ * Fetches the client share from one D-TA: `share`, `key`, `commitment`, `proof`.
  *
- * `dta` says where it is, what is believed of it, and holds the ticket: `url`, `authority`, `node_key`, `key`,
+ * `dta` holds the D-TA's address, its pins and the ticket: `url`, `authority`, `node_key`, `key`,
  * `commitment`, `ticket`.
  */
 export async function redeem(dta, device, identity) {
@@ -60,16 +60,16 @@ export async function redeem(dta, device, identity) {
   return opened;
 }
 
-/** Sends a request, the same again if no answer comes or the D-TA cannot help it. */
+/** Sends a request, and repeats it if there is no answer or the D-TA fails. */
 async function send(dta, path, request) {
   for (let tries = 1; ; tries += 1) {
     try {
-      // No cookie is for a D-TA, and no cache may keep a share.
+      // Send no cookies to a D-TA, and keep shares out of caches.
       const answer = await fetch(dta.url + path, { ...request, cache: 'no-store', credentials: 'omit', redirect: 'error' });
       const body = new Uint8Array(await answer.arrayBuffer());
       if (answer.status < 500 || tries === TRIES) return { status: answer.status, fields: answer.headers, body };
     } catch (error) {
-      // The browser says no more: no connection, or this page's origin is not registered there.
+      // The browser hides the cause: either there is no connection, or the D-TA does not allow this page's origin.
       if (tries === TRIES) throw new Error(`${dta.url} gave this page no answer`, { cause: error });
     }
     await new Promise((resolve) => setTimeout(resolve, 250 * 2 ** tries));
@@ -82,7 +82,7 @@ async function send(dta, path, request) {
 async function askResponseKey(dta) {
   const reply = await send(dta, '/v1/authority', { method: 'GET' });
   const document = JSON.parse(new TextDecoder().decode(reply.body));
-  if (reply.status !== 200) throw new Unbelievable(`it says, without proof, ${document.title}: ${document.detail}`);
+  if (reply.status !== 200) throw new Unbelievable(`unverified refusal: ${document.title}: ${document.detail}`);
   const { statement, signature } = document.response_key;
   const sorted = JSON.stringify(statement, Object.keys(statement).sort());
   await verify(await nodeKey(dta.node_key), text(`dta response key v1\n${sorted}`), fromHex(signature));
@@ -92,7 +92,7 @@ async function askResponseKey(dta) {
   const raw = fromHex(statement.public_key);
   await verifyReply(reply, raw, 'GET', '/v1/authority');
   const [memory, name] = [globalThis.localStorage, `dta-${dta.authority}`];
-  if (Number(memory?.getItem(name) ?? 0) > statement.created) throw new Unbelievable('its response key is an old one');
+  if (Number(memory?.getItem(name) ?? 0) > statement.created) throw new Unbelievable('its response key is older than one seen before');
   memory?.setItem(name, statement.created);
   return raw;
 }
@@ -111,7 +111,7 @@ async function verify(by, message, signature) {
   if (!(await subtle.verify(by, by.key, signature, message))) throw new Unbelievable('a signature does not fit');
 }
 
-/** Believes a reply if the response key signed it for this very request. */
+/** Accepts a reply only if the response key signed it for this request. */
 async function verifyReply(reply, responseKey, method, path, ticketDigest) {
   const field = (name) => reply.fields.get(name) ?? '';
   const components = [
@@ -130,14 +130,14 @@ async function verifyReply(reply, responseKey, method, path, ticketDigest) {
   const parameters = `(${covered});created=${created};keyid="${keyid}";alg="ed25519";tag="dta-v1-response"`;
   const signature = /^dta=:([A-Za-z0-9+/=]+):$/.exec(field('signature'));
   if (field('signature-input') !== `dta=${parameters}` || signature === null) {
-    throw new Unbelievable(`an answer that the D-TA has not signed, with status ${reply.status}${claim(reply)}`);
+    throw new Unbelievable(`the D-TA did not sign this reply, which has status ${reply.status}${claim(reply)}`);
   }
   const base = [...components, ['"@signature-params"', parameters]].map(([name, value]) => `${name}: ${value}`).join('\n');
   await verify(await ed25519(responseKey), text(base), fromBase64(signature[1]));
-  if (Math.abs(created - Date.now() / 1000) > WINDOW) throw new Unbelievable('the reply is of another time; check the clock');
+  if (Math.abs(created - Date.now() / 1000) > WINDOW) throw new Unbelievable('the reply is too old or too new; check the clock');
 }
 
-/** What an unproven refusal says; nothing that might hold a share. */
+/** The text of an unverified refusal. Omits anything that might contain a share. */
 function claim({ status, body }) {
   if (status < 400) return '';
   try {
@@ -159,11 +159,11 @@ async function hmac(key, ...parts) {
 }
 const extract = (salt, suite, label, input) =>
   hmac(salt.length ? salt : new Uint8Array(32), text('HPKE-v1'), suite, text(label), input);
-// One block of HKDF is enough for 32 bytes and less.
+// One block of HKDF is enough for up to 32 bytes.
 const expand = async (key, suite, label, info, length) =>
   (await hmac(key, [0, length], text('HPKE-v1'), suite, text(label), info, [1])).slice(0, length);
 
-/** The reply within a reply that is sealed to this device, as the answer to the request with this digest. */
+/** Opens a reply that is sealed to this device and answers the request with this digest. */
 export async function openSealed(sealed, device, authority, digest) {
   if (Object.keys(sealed).sort().join() !== 'ciphertext,enc') throw new Unbelievable('the reply is not sealed');
   const enc = fromHex(sealed.enc);

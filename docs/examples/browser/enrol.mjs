@@ -2,13 +2,13 @@
 
 import { identityOf, newDeviceKey, redeem } from './dta.mjs';
 
-/** The device's `mpin_id` and its shares, one of each D-TA, in the order in which the site names them. */
+/** Returns the device's `mpin_id` and one share from each D-TA, in the order that the site lists them. */
 export async function enrol(site = '') {
   const device = await newDeviceKey();
   const headers = { 'content-type': 'application/json' };
   const body = JSON.stringify({ recipient: device.recipient });
   const answer = await fetch(`${site}/device`, { method: 'POST', headers, body });
-  if (!answer.ok) throw new Error(`this site gives no tickets: ${await answer.text()}`);
+  if (!answer.ok) throw new Error(`the site did not issue tickets: ${await answer.text()}`);
   const { mpin_id, dtas } = await answer.json();
   const identity = await identityOf(mpin_id);
   const ask = async (dta) => {

@@ -1,4 +1,4 @@
-// The page's own part: a button, and a place to say how it went.
+// The user interface: a button and a status line.
 
 import { enrol } from './enrol.mjs';
 
@@ -10,8 +10,8 @@ button.addEventListener('click', async () => {
   try {
     const device = await enrol();
     said.textContent = `This device has its shares, from ${device.shares.map((share) => share.dta).join(' and ')}.`;
-    // Here your M-Pin library takes over: it checks each `proof`, adds the shares, asks for a PIN, keeps the token that it
-    // makes of both, and forgets the rest. Never send the shares anywhere, and never store them.
+    // Your M-Pin library takes over here. It checks each `proof`, adds the shares, asks for a PIN and derives the token.
+    // It keeps only the token. Never send the shares anywhere, and never store them.
     document.dispatchEvent(new CustomEvent('enrolled', { detail: device }));
   } catch (error) {
     said.textContent = `It did not work. ${error.message}`;

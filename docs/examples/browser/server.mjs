@@ -5,9 +5,9 @@
 //
 //   server.mjs customer.toml USER [PORT]
 //
-// `key_file` in customer.toml is a signing key with the role `ticket`. Whoever opens the page on this machine is taken for USER:
-// put your own log-in into `userOf` before you let anybody else in. Prints a line of JSON for each device, to be kept with
-// the user's record: your M-Pin server needs `mpin_id`.
+// `key_file` in customer.toml is a signing key with the role `ticket`. Anyone who opens the page on this machine counts as
+// USER, so put your own login into `userOf` before you let others in. Prints a line of JSON for each device. Keep it with
+// the user's record, because your M-Pin server needs `mpin_id`.
 
 import crypto from 'node:crypto';
 import fs from 'node:fs';
@@ -23,9 +23,9 @@ if (!user) {
 /** Who is logged in; `undefined` if nobody is. */
 const userOf = (_request) => user;
 
-// --- What is pinned of each D-TA ------------------------------------------------------------------
+// --- The pins of each D-TA ------------------------------------------------------------------------
 
-/** As much TOML as operators print: tables, and names with texts. */
+/** Parses the subset of TOML that operators print: tables and string values. */
 function readPins(toml) {
   const pins = { dta: [] };
   let table = pins;
@@ -50,7 +50,7 @@ const encode = (value) => Buffer.from(JSON.stringify(value)).toString('base64url
 const kid = sha256(crypto.createPublicKey(key).export({ type: 'spki', format: 'der' })).toString('base64url').slice(0, 22);
 const isEd25519 = key.asymmetricKeyType === 'ed25519';
 
-/** The word of this site that the device with this key may fetch the client share of this identity, once. */
+/** Signs a ticket that lets the device with this key fetch this identity's client share once. */
 function ticketFor(dta, identity, recipient) {
   const x = Buffer.from(recipient, 'hex').toString('base64url');
   const signed = [
@@ -69,7 +69,7 @@ function ticketFor(dta, identity, recipient) {
   return `${signed}.${signature.toString('base64url')}`;
 }
 
-/** A new device of this user: its `mpin_id`, and for each D-TA where it is, what to believe, and a ticket. */
+/** Creates a device for this user: its `mpin_id`, and each D-TA's address, pins and ticket. */
 function enrol(id, recipient) {
   const mpin_id = JSON.stringify({ id, salt: crypto.randomBytes(16).toString('hex'), v: 1 });
   const identity = sha256(mpin_id).toString('hex');
@@ -99,7 +99,7 @@ async function answer(request, reply) {
     return send(200, type, fs.readFileSync(new URL(file, import.meta.url)));
   }
   if (request.method !== 'POST' || request.url !== '/device') return send(404, 'text/plain', 'there is no such page');
-  // A page of another site cannot send this type without asking, and nobody here says yes.
+  // Another site's page needs a CORS preflight to send this type, and this server never grants one.
   if (request.headers['content-type'] !== 'application/json') return send(415, 'text/plain', 'expected JSON');
   const who = userOf(request);
   if (!who) return send(401, 'text/plain', 'log in first');

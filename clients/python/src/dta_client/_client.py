@@ -1,4 +1,4 @@
-"""All D-TAs of a customer: each is asked at once, each share is checked against its pin, and then they are added."""
+"""Asks all of a customer's D-TAs at once, checks each share against its pin, and adds the shares."""
 
 import json
 import re
@@ -20,7 +20,7 @@ from ._mpin import mpin
 Encoding = Literal["compressed", "uncompressed", "milagro", "miracl"]
 _T = TypeVar("_T")
 
-# Permits under one proof.
+# The most permits that one proof covers.
 _CHUNK = 256
 
 
@@ -33,20 +33,20 @@ class Permit:
 
 @dataclass(frozen=True)
 class Revoked:
-    """In place of the permits of an identity that this D-TA has revoked."""
+    """Replaces the permits of an identity that this D-TA has revoked."""
 
     identity: str
     dta: str
 
 
 def new_identity(user: str) -> tuple[bytes, str]:
-    """A salted mpin_id for a new device, which you keep, and its identity, which is all that D-TAs see."""
+    """Creates a salted mpin_id for a new device, and its identity. Keep the mpin_id; D-TAs see only the identity."""
     mpin_id = json.dumps({"id": user, "salt": secrets.token_hex(16), "v": 1}, separators=(",", ":"), ensure_ascii=False)
     return mpin_id.encode(), sha256(mpin_id.encode()).hexdigest()
 
 
 class Client:
-    """Make one and share it between threads.
+    """Create one client and share it between threads.
 
     `key` is a version such as "k2", or the name of a [together.NAME] table. It is needed once several keys are pinned.
     """
@@ -71,7 +71,7 @@ class Client:
         encoding: Encoding = "compressed",
         at_once: int = _CHUNK,
     ) -> Iterator[Permit | Revoked]:
-        """Permits for a list of any length, from today (UTC) on. Lower `at_once` if your policy's max_batch is less."""
+        """Fetches permits for any number of identities, starting today (UTC). Keep `at_once` within your max_batch."""
         if not 1 <= days <= 31:
             raise ValueError("days: expected 1 to 31")
         first_day = first_day or datetime.now(timezone.utc).date()
@@ -89,7 +89,7 @@ class Client:
                     yield Permit(identity, day, mpin("add-g1", encoding, *(shares[identity][at] for shares in given)))
 
     def revoke(self, identity: str) -> date:
-        """The first day without a login. Every D-TA is asked even if one fails; after an error, call it again."""
+        """Returns the first day without a login. Asks every D-TA even if one fails. After an error, call it again."""
         body = {"identity": _checked(identity)}
         return min(self._each(lambda dta: date.fromisoformat(dta.post("/v1/revocations", body)[1]["effective_from"])))
 
@@ -111,7 +111,7 @@ def _believed(call: Callable[[Dta], _T], dta: Dta) -> _T:
     except ValueError as error:
         raise Unverified(dta.name, str(error)) from None
     except (LookupError, TypeError, AttributeError):
-        raise Unverified(dta.name, "its reply has not the documented form") from None
+        raise Unverified(dta.name, "its reply does not have the documented form") from None
 
 
 def _checked(identity: str) -> str:
@@ -133,7 +133,7 @@ def _server_share(dta: Dta, key: MasterKey) -> str:
 
 
 def _permits(identities: list[str], dates: list[date], dta: Dta, key: MasterKey) -> dict[str, list[str]]:
-    """The shares of each identity that is not revoked, day by day."""
+    """Returns the shares of each identity that is not revoked, day by day."""
     body = {"identities": identities, "from": dates[0].isoformat(), "days": len(dates), "proof": True}
     try:
         chunk = dta.issue("/v1/time-permits", key, body)
@@ -145,7 +145,7 @@ def _permits(identities: list[str], dates: list[date], dta: Dta, key: MasterKey)
     due = [(identity, day) for identity in identities if identity not in revoked for day in dates]
     shares: dict[str, list[str]] = {}
     statements = []
-    # The proof is checked over what was asked for, whatever the reply calls its permits.
+    # Check the proof against the requested identities and days, not against the labels in the reply.
     for (identity, day), permit in zip(due, chunk["permits"], strict=True):
         shares.setdefault(identity, []).append(permit["share"])
         statements += [identity, str((day - date(1970, 1, 1)).days), permit["share"]]

@@ -24,7 +24,7 @@ class MasterKey:
 
 @dataclass(frozen=True)
 class Pins:
-    """What is believed of one D-TA. `host` is as it is signed: with its port unless that is 443."""
+    """The pins of one D-TA. `host` is in the form that is signed: with its port, unless that is 443."""
 
     name: str
     host: str
@@ -48,16 +48,16 @@ class Config:
             self._together: dict[str, dict[str, str]] = table.get("together", {})
             names, authorities = {dta.name for dta in self.dtas}, {dta.authority for dta in self.dtas}
             if not 0 < len(self.dtas) == len(names) == len(authorities):
-                raise ValueError("expected one [[dta]] or more, each with its own name and authority")
+                raise ValueError("expected at least one [[dta]], each with its own name and authority")
             key_file = directory / table["key_file"]
         with _reading(key_file):
             facts = key_file.stat()
             if os.name == "posix" and facts.st_mode & (0o037 if facts.st_uid == 0 else 0o077):
-                raise ValueError("others can read it; try: chmod 600, or mode 0440 with the owner root")
+                raise ValueError("other users can read it; try: chmod 600, or mode 0440 with root as the owner")
             self.key = _keys.private_key(mpin("text", key_file.read_bytes()))
 
     def master_keys(self, which: str | None) -> list[MasterKey]:
-        """One of each D-TA: those of a [together.NAME] table, of a version, or the only ones."""
+        """Picks one master key per D-TA: by [together.NAME] table, by version, or the only pinned key."""
         keys = []
         for dta in self.dtas:
             only = next(iter(dta.keys)) if len(dta.keys) == 1 else ""
@@ -83,7 +83,7 @@ def _reading(path: Path) -> Iterator[None]:
 
 def _only(table: dict[str, Any], known: str) -> None:
     if unknown := table.keys() - known.split():
-        raise ValueError(f"unknown key {min(unknown)}; known are: {known}")
+        raise ValueError(f"unknown key {min(unknown)}; known keys: {known}")
 
 
 def _pins(table: dict[str, Any], directory: Path) -> Pins:

@@ -1,4 +1,4 @@
-"""One D-TA: calls that are signed, repeated where that helps, and believed only with its signature."""
+"""Calls to one D-TA: signs each request, retries where that can help, and verifies the reply's signature."""
 
 import json
 import random
@@ -26,7 +26,7 @@ class Dta:
         self._response_key: Ed25519PublicKey | None = None
 
     def issue(self, path: str, key: MasterKey, body: dict[str, Any]) -> Any:
-        """A share or one chunk of permits. It travels sealed to a key that is made for this call."""
+        """Fetches a share or one chunk of permits. The reply is sealed to a one-time key."""
         seed = secrets.token_bytes(32)
         request, reply = self.post(path, {**body, "key": key.version, "recipient": mpin("recipient", seed).hex()})
         [sealed] = reply.get("chunks", [reply])
@@ -55,7 +55,7 @@ class Dta:
         request = signed_post(self._pins, self._config.key, path, json.dumps(body).encode())
         reply = self._send(request)
         if keyid(key) not in reply.fields["signature-input"]:
-            # Each unlock makes a new one.
+            # Each unlock creates a new response key.
             key = self._fetch_response_key()
         self._log.compare(before, verify(reply, request, key))
         if reply.status != 200:
@@ -80,7 +80,7 @@ class Dta:
         if reply.fields.get("content-type") == "application/problem+json":
             raise self._refusal(reply, signed=False)
         if reply.status >= 500:
-            raise Unavailable(self.name, f"something before it answers {reply.status}")
+            raise Unavailable(self.name, f"a proxy or load balancer answered with status {reply.status}")
         raise ValueError(f"its reply, with status {reply.status}, is not signed")
 
     def _refusal(self, reply: Reply, *, signed: bool) -> Refused:
@@ -96,7 +96,7 @@ class Dta:
 
 
 def _wait_after(error: DtaError, attempt: int) -> float | None:
-    """Seconds until the next attempt, if one may help (docs/api.md, Retries)."""
+    """Seconds until the next attempt, if a retry can help (docs/api.md, Retries)."""
     backoff = 0.25 * (1 << min(attempt, 5)) * random.uniform(0.5, 1)
     if not isinstance(error, Refused):
         return backoff

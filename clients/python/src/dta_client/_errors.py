@@ -1,4 +1,4 @@
-"""What can go wrong. No message holds a share."""
+"""The client's errors. No message contains a share."""
 
 
 class ConfigError(ValueError):
@@ -6,7 +6,7 @@ class ConfigError(ValueError):
 
 
 class DtaError(Exception):
-    """The D-TA named in `dta` did not give what it was asked for."""
+    """A call to the D-TA named in `dta` failed."""
 
     def __init__(self, dta: str, message: str) -> None:
         super().__init__(f"D-TA {dta}: {message}")
@@ -18,11 +18,11 @@ class Unavailable(DtaError):
 
 
 class Unverified(DtaError):
-    """The reply cannot be believed. Nothing of it was used."""
+    """The reply failed verification. None of it was used."""
 
 
 class Refused(DtaError):
-    """A problem document; `type` is a name of docs/problems.md. Act on it only if it is `signed`."""
+    """A problem document; `type` is a name from docs/problems.md. Act on it only if it is `signed`."""
 
     def __init__(self, dta: str, *, type: str, detail: str, status: int, retry_after: int, signed: bool) -> None:
         super().__init__(dta, "it is locked until its holders unlock it" if type == "sealed" else f"{type}: {detail}")

@@ -51,7 +51,7 @@ def signed_post(pins: Pins, key: _keys.PrivateKey, path: str, body: bytes) -> Re
 
 
 def verify(reply: Reply, request: Request, key: _keys.PublicKey) -> str:
-    """Checks that `key` has signed this reply to this very request, and gives the checkpoint that it names."""
+    """Checks that `key` signed this reply to this request, and returns the reply's checkpoint."""
     covered = {
         '"@status"': str(reply.status),
         '"content-digest"': _digest(reply.body),
@@ -79,7 +79,7 @@ def verify(reply: Reply, request: Request, key: _keys.PublicKey) -> str:
 def send(pins: Pins, request: Request, timeout: float) -> Reply:
     try:
         with closing(_connection(pins, timeout)) as connection:
-            # A D-TA that issues nothing gives its response key only to a request without further fields.
+            # While a D-TA is not issuing, it returns its response key only if the request has no extra header fields.
             connection.putrequest(request.method, request.path, skip_accept_encoding=True)
             for name, value in request.fields.items():
                 connection.putheader(name, value)

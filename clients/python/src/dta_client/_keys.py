@@ -36,7 +36,7 @@ def node_key(text: str) -> PublicKey:
         typed = b64decode(encoded)
         if sha256(f"{name}\n".encode() + typed).hexdigest()[:8] == digest:
             return ed25519.Ed25519PublicKey.from_public_bytes(typed[1:])
-    raise ValueError("a node key is not as the operators published it")
+    raise ValueError("a node key is malformed; copy it exactly as the operators published it")
 
 
 def keyid(key: PublicKey) -> str:
@@ -55,7 +55,7 @@ def sign(key: PrivateKey, message: str) -> bytes:
 
 
 def has_signed(key: PublicKey, message: str, signature: bytes) -> bool:
-    """A P-256 signature is r || s, or DER as checkpoints have it."""
+    """A P-256 signature is r || s, or DER in checkpoints."""
     try:
         if isinstance(key, ed25519.Ed25519PublicKey):
             key.verify(signature, message.encode())

@@ -21,7 +21,7 @@ def _instance() -> tuple[wasmtime.Store, Any]:
 
 
 def mpin(*words: str | bytes) -> bytes:
-    """The answer to one request; ValueError with the reason if it is refused."""
+    """Runs one request and returns the answer. Raises ValueError with the reason if the request is refused."""
     request = " ".join(word.hex() if isinstance(word, bytes) else word for word in words).encode()
     if request.count(b" ") != len(words) - 1:
         raise ValueError("a value has a space in it")

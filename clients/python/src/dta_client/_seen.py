@@ -1,4 +1,4 @@
-"""What a D-TA's node key has signed, and the newest of it that was seen. The files are those of `dta request`."""
+"""Verifies checkpoints and response keys, and remembers the newest of each. Uses the same files as `dta request`."""
 
 import json
 import os
@@ -11,12 +11,12 @@ from ._config import Pins
 from ._errors import ConfigError
 from ._keys import has_signed
 
-# A number that only grows, and what must be the same for the same number.
+# A number that only grows, and a value that must not change while the number stays the same.
 Mark = tuple[int, str]
 
 
 def certificate_mark(pins: Pins, text: str) -> Mark | None:
-    """When a response key was made, if a pinned node key certifies it."""
+    """Returns the response key's creation time, if a pinned node key certifies it."""
     certificate = json.loads(text)
     statement, signature = certificate["statement"], bytes.fromhex(certificate["signature"])
     message = "dta response key v1\n" + json.dumps(statement, sort_keys=True, separators=(",", ":"), ensure_ascii=False)
@@ -26,7 +26,7 @@ def certificate_mark(pins: Pins, text: str) -> Mark | None:
 
 
 def checkpoint_mark(pins: Pins, note: str) -> Mark | None:
-    """Size and root of the audit log, if a pinned node key has signed them."""
+    """Returns the audit log's size and root, if a pinned node key signed them."""
     body, _, lines = note.partition("\n\n")
     origin, size, root, *_ = body.split("\n")
     signatures = [b64decode(line.split(" ")[-1])[4:] for line in lines.splitlines()]
@@ -35,7 +35,7 @@ def checkpoint_mark(pins: Pins, note: str) -> Mark | None:
 
 
 class Seen:
-    """One file. Of two writers at once the older may win, which forgets a little and refuses nothing wrongly."""
+    """One file. If two writers race, the older value may win. That never causes a valid reply to be refused."""
 
     def __init__(self, directory: Path, pins: Pins, what: str, mark: Callable[[Pins, str], Mark | None]) -> None:
         self._path = directory / f"dta-{pins.authority}.{what}"
@@ -50,14 +50,14 @@ class Seen:
             raise ConfigError(f"{self._path} cannot be read: {error}") from None
 
     def compare(self, before: Mark | None, text: str) -> None:
-        """Refuses what is older than `before`, which was known when the request left, and keeps the newest."""
+        """Refuses a mark older than `before`, the one known when the request was sent. Stores the newest."""
         mark = self._mark(self._pins, text)
         if mark is None:
             raise ValueError(f"no pinned node key has signed its {self._what}")
         if before and mark[0] <= before[0] and mark != before:
             self._write(self._path.with_suffix(f".refused-{self._what}"), text)
             raise ValueError(
-                f"its {self._what} contradicts {self._path}: an old state was put back; tell the operators"
+                f"its {self._what} contradicts {self._path}: its state was rolled back; tell the operators"
             )
         if mark != before and mark > (self.newest() or (-1, "")):
             self._write(self._path, text)
@@ -71,4 +71,4 @@ class Seen:
                 os.fsync(draft.fileno())
             os.replace(draft.name, path)
         except OSError as error:
-            raise ConfigError(f"{error}; name a directory that you may write as seen_dir") from None
+            raise ConfigError(f"{error}; set seen_dir to a writable directory") from None
