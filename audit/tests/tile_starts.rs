@@ -18,7 +18,13 @@ fn refused(place: &Place) -> Option<String> {
 /// Asserts that verification names this tile.
 fn is_named(place: &Place, tile: &str) {
     let said = refused(place).unwrap();
-    assert!(said.contains(&format!("/{tile} is ")), "{said}");
+    let faults = ["is ", "does not match the log's entries"];
+    assert!(
+        faults
+            .iter()
+            .any(|fault| said.contains(&format!("/{tile} {fault}"))),
+        "{said}"
+    );
 }
 
 /// Opens the log, waits for its tiles, and closes it.

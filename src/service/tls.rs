@@ -354,6 +354,6 @@ mod tests {
             error.to_string(),
             format!("{} contains no certificate", path.display())
         );
-        assert!(format!("{:?}", CliError::from(error)).contains("in `proxy_ca`"));
+        assert!(format!("{:?}", CliError::from(error)).contains("set `proxy_ca` to"));
     }
 }

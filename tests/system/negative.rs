@@ -46,9 +46,9 @@ const FIRST: [(&str, &str, &str); 9] = [
     (
         "a method in lower case",
         "method-not-allowed",
-        "takes POST only",
+        "accepts only POST",
     ),
-    ("another method", "method-not-allowed", "takes POST only"),
+    ("another method", "method-not-allowed", "accepts only POST"),
     (
         "a path written otherwise",
         "not-found",

@@ -208,7 +208,7 @@ impl Developer {
         evil.begin(Mischief::AnswerWith(evil.seen().pop().unwrap().1));
         says(
             self.calls(call).failed(1),
-            "the signature of its reply does not fit",
+            "the signature of its reply is invalid",
         );
         evil.begin(Mischief::ChangeReply(Box::new(|reply| {
             drop(reply.headers_mut().remove("signature"))

@@ -126,12 +126,12 @@ fn the_scripts_of_the_example_page_get_the_shares_that_the_customer_would_get() 
         (
             commitment(1),
             commitment(0),
-            "D-TA south: the share is of another master key than the pinned one",
+            "D-TA south: the share is not from the pinned master key",
         ),
         (
             pinned(1, "node_key"),
             pinned(0, "node_key"),
-            "D-TA south: a signature does not fit",
+            "D-TA south: a signature is invalid",
         ),
     ] {
         std::fs::write(room.customer.path("wrong.toml"), pins.replace(&from, &to)).unwrap();

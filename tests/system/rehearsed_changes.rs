@@ -137,7 +137,8 @@ fn holders_practise_a_reshare_at_the_terminal_and_the_drill_asks_for_their_pins(
     let temporary = tempfile::tempdir().unwrap();
     let place = temporary.path().display().to_string();
     let mut terminal = dta.on_terminal_with("xterm", &RESHARE, &[("TMPDIR", &place)]);
-    terminal.expect("passphrase of every key is the word rehearsal");
+    terminal.expect("The passphrase of");
+    terminal.expect("every key is the word rehearsal");
     for number in [1, 3] {
         terminal.expect("Old share");
         terminal.answer("Key file:", &format!("practising-holder-{number}.holder"));

@@ -275,7 +275,7 @@ fn both_sides_say_why_they_do_not_accept_each_other() {
             read(&config.with_extension("log")).contains(&expected)
         });
         wait_for(authority_says, || {
-            read(&log)[before..].contains(&format!("refused: {authority_says}"))
+            read(&log)[before..].contains(&format!("refused a proxy connection: {authority_says}"))
         });
         assert_eq!(read(&log).matches("a proxy has connected").count(), 0);
     };
@@ -323,7 +323,7 @@ fn both_sides_say_why_they_do_not_accept_each_other() {
     assert!(said.contains("certificate required"), "{said}");
     let log = std::fs::read_to_string(d_ta.path("authority.log")).unwrap();
     assert!(
-        log.contains("refused: it presented no certificate"),
+        log.contains("refused a proxy connection: it presented no certificate"),
         "{log}"
     );
 

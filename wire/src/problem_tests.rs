@@ -39,7 +39,7 @@ fn a_problem_document_is_canonical_json_and_comes_back() {
     let json = problem.to_json();
     assert_eq!(
         String::from_utf8(json.clone()).unwrap(),
-        r#"{"detail":"32 requests wait","retry_after":2,"status":503,"title":"too much work at once","type":"/problems/overloaded"}"#
+        r#"{"detail":"32 requests wait","retry_after":2,"status":503,"title":"the D-TA is overloaded","type":"/problems/overloaded"}"#
     );
     let back = Problem::from_json(&json).unwrap();
     assert_eq!(back, problem);

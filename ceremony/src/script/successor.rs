@@ -31,7 +31,7 @@ fn roles(plan: &Plan, in_force: &Manifest) -> Section {
         new.m(),
         new.n()
     );
-    let mut around = whoever_comes("current", &in_force.unlock);
+    let mut around = whoever_comes("old", &in_force.unlock);
     for (kind, set) in plan.sets() {
         let head = match kind {
             SetKind::Unlock => "new",

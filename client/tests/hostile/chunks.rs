@@ -149,7 +149,7 @@ async fn who_is_revoked_at_one_d_ta_is_named_and_the_others_get_their_permits() 
     assert_eq!(
         all.await.unwrap_err().to_string(),
         format!(
-            "identity {} is revoked at D-TA beta from 2026-11-20 on",
+            "identity {} is revoked at D-TA beta from 2026-11-20 onwards",
             "00".repeat(32)
         )
     );

@@ -63,7 +63,7 @@ export function verify({ status, fields, body }, request, key) {
   const created = Number(/;created=(\d+)/.exec(String(fields['signature-input']))?.[1] ?? 0);
   const parameters = `;created=${created};keyid="${keyid(key)}";alg="ed25519";tag="dta-v1-response"`;
   if (!hasSigned(key, signatureBase(covered, parameters).base, betweenColons(fields.signature))) {
-    throw new Error('the signature of its reply does not fit');
+    throw new Error('the signature of its reply is invalid');
   }
   const ahead = unixSeconds() - created;
   if (Math.abs(ahead) > 65) {

@@ -55,7 +55,7 @@ export async function redeem(dta, device, identity) {
   if (reply.status !== 200) throw new Refused(document);
   const opened = JSON.parse(new TextDecoder().decode(await openSealed(document, device, dta.authority, digest)));
   if (opened.key !== dta.key || opened.commitment !== dta.commitment) {
-    throw new Unbelievable('the share is of another master key than the pinned one');
+    throw new Unbelievable('the share is not from the pinned master key');
   }
   return opened;
 }
@@ -108,7 +108,7 @@ async function nodeKey(pin) {
 }
 
 async function verify(by, message, signature) {
-  if (!(await subtle.verify(by, by.key, signature, message))) throw new Unbelievable('a signature does not fit');
+  if (!(await subtle.verify(by, by.key, signature, message))) throw new Unbelievable('a signature is invalid');
 }
 
 /** Accepts a reply only if the response key signed it for this request. */

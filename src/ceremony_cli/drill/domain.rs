@@ -47,7 +47,7 @@ pub(super) fn run(args: &DrillArgs) -> CliResult {
         Some(out) => screens::print_wrapped(
             "",
             &format!(
-                "Wrote the report to {}. Submit it to the authority with `dta ceremony drill --record`.",
+                "Wrote the report to {}. Submit it with `dta ceremony drill --record`.",
                 out.display()
             ),
         ),

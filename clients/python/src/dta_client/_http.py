@@ -69,7 +69,7 @@ def verify(reply: Reply, request: Request, key: _keys.PublicKey) -> str:
     )
     signature = b64decode(reply.fields["signature"].removeprefix("dta=").strip(":"))
     if not _keys.has_signed(key, _base(covered, parameters), signature):
-        raise ValueError("the signature of its reply does not fit")
+        raise ValueError("the signature of its reply is invalid")
     ahead = int(time.time()) - created
     if abs(ahead) > 65:
         raise ValueError(f"this machine's clock is {abs(ahead)} s {'ahead of' if ahead > 0 else 'behind'} the D-TA's")
