@@ -17,5 +17,11 @@ fuzz_target!(|text: &str| {
     let _ = serde_json::from_str::<Begin>(text).map(|begin| begin.device.identity());
     let _ = serde_json::from_str::<Enrol>(text);
     let _ = serde_json::from_str::<Finish>(text);
+    if let Some((epoch, rest)) = login::ids::Epoch::split(text) {
+        assert_eq!(format!("{}{}", epoch.path(), &rest[1..]), text);
+    }
+    if let Ok(maker) = text.parse::<login::ids::Maker>() {
+        assert_eq!(maker.to_string(), text);
+    }
     let _ = page::answer(text.as_bytes());
 });

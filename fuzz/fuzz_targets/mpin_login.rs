@@ -88,6 +88,7 @@ fuzz_target!(|input: &[u8]| {
         message: y[4..].to_vec(),
         u,
         v,
+        proof: None,
     };
     let claim = Claim::without_permit(Suite::Ro, &Identity::of_mpin_id(mpin_id));
     let mut cache = ReplayCache::new(OnePassLimits {
@@ -95,10 +96,10 @@ fuzz_target!(|input: &[u8]| {
         max_skew: 5,
         capacity: 10,
     });
-    match BLST.one_pass(&claim, &login, NOW.into(), &mut cache) {
+    match BLST.one_pass_unproven(&claim, &login, NOW.into(), &mut cache) {
         Ok(Login::Accepted) => {
             assert!(
-                BLST.one_pass(&claim, &login, NOW.into(), &mut cache)
+                BLST.one_pass_unproven(&claim, &login, NOW.into(), &mut cache)
                     .is_err()
             );
         }

@@ -1,11 +1,12 @@
 //! The messages between a device and the verifier: JSON, by POST to `/api/NAME`. `docs/formats.md` lists the calls.
 
-use base::{Hash, Hex};
+use base::Hex;
 use mpin::Identity;
 use serde::{Deserialize, Serialize};
 
-use crate::Secret;
-use crate::devices::Device;
+use crate::ids::{DeviceId, Maker, UserId};
+use crate::records::State;
+use crate::{Seconds, Secret};
 
 /// How a device identifies itself. Neither part is stored or logged.
 #[derive(Clone, Serialize, Deserialize)]
@@ -20,20 +21,54 @@ pub struct DeviceName {
 
 impl DeviceName {
     /// A fresh name for a device of the user with this id.
-    pub fn new(user: &str, public_key: Vec<u8>) -> Option<Self> {
-        Some(Self {
-            mpin_id: format!("{user}{}", crate::random::<16>()).parse().ok()?,
+    pub fn new(user: UserId, public_key: Vec<u8>) -> Self {
+        let mut mpin_id = crate::random();
+        mpin_id.0[..16].copy_from_slice(&user.0.0);
+        Self {
+            mpin_id,
             public_key,
-        })
+        }
     }
 
     pub fn identity(&self) -> Identity {
         Identity::of_mpin_id(&[&self.mpin_id.0[..], &self.public_key].concat())
     }
 
-    pub(crate) fn user(&self) -> String {
-        hex::encode(&self.mpin_id.0[..16])
+    pub fn id(&self) -> DeviceId {
+        self.identity().into()
     }
+
+    pub fn user(&self) -> UserId {
+        UserId(Hex(std::array::from_fn(|at| self.mpin_id.0[at])))
+    }
+}
+
+/// A device as its user and the operator see it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct DeviceView {
+    pub identity: DeviceId,
+    pub user: UserId,
+    pub label: String,
+    /// Also `revoked` while `listed_by` names a D-TA.
+    pub state: State,
+    pub added_by: Maker,
+    pub enrolled_at: Seconds,
+    pub last_login: Option<Seconds>,
+    pub wrong_in_a_row: u32,
+    /// A D-TA has not confirmed its revocation yet.
+    pub owed: bool,
+    /// It is revoked here only, because its user's budget of revocations was spent.
+    #[serde(default)]
+    pub withheld: bool,
+    /// The D-TAs whose lists block it.
+    #[serde(default)]
+    pub listed_by: Vec<String>,
+    /// The nearest device before it, in the chain of who added whom, that its user still has.
+    #[serde(default)]
+    pub descends_from: Option<DeviceId>,
+    /// Some device before it in that chain is revoked.
+    #[serde(default)]
+    pub after_revoked: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -45,7 +80,7 @@ pub struct Code {
 /// The user that an invitation is for.
 #[derive(Serialize, Deserialize)]
 pub struct Invited {
-    pub user: String,
+    pub user: UserId,
     pub name: String,
     pub label: Option<String>,
     pub pin_digits: u32,
@@ -72,7 +107,7 @@ pub enum Purpose {
     AddDevice,
     /// A device that is `lost` is revoked at the D-TAs too.
     Remove {
-        devices: Vec<Hash>,
+        devices: Vec<DeviceId>,
         lost: bool,
     },
     /// A one-time password for RADIUS.
@@ -92,6 +127,9 @@ pub struct Begin {
 pub struct Begun {
     pub login: String,
     pub y: Hex<32>,
+    /// Absent at an earlier release, which would refuse a [`Finish`] with a proof.
+    #[serde(default)]
+    pub takes_proof: bool,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -101,6 +139,9 @@ pub struct Finish {
     pub v: Hex<48>,
     /// The device key's signature over [`signed_text`]: `r || s`.
     pub signature: Hex<64>,
+    /// That the device knows `x`, made for `login`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub proof: Option<Hex<64>>,
 }
 
 pub fn signed_text(
@@ -120,7 +161,7 @@ pub struct Accepted {
     /// Wrong PINs on this device since its last login.
     pub wrong: u32,
     /// The user's devices that were enrolled since then.
-    pub new_devices: Vec<Device>,
+    pub new_devices: Vec<DeviceView>,
     /// After a login for an application: the value to pass to `/api/onward`.
     pub onward: Option<String>,
     /// After an enrolment: the redirect URL that the inviting site asked for.
@@ -143,6 +184,6 @@ pub struct Asked {
 pub struct Account {
     pub name: String,
     /// The device that started this session.
-    pub device: String,
-    pub devices: Vec<Device>,
+    pub device: DeviceId,
+    pub devices: Vec<DeviceView>,
 }

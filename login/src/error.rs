@@ -16,6 +16,12 @@ pub enum Error {
     Mistake(String),
     #[error("login.db: {0}")]
     Database(#[from] rusqlite::Error),
+    /// A row, a value or a part of the schema.
+    #[error("login.db was changed by something else: the verifier did not write {0}")]
+    Forged(String),
+    /// The database cannot be opened, and an operator knows what to do about it.
+    #[error("{what}")]
+    Unusable { what: String, remedy: &'static str },
     #[error("{0}")]
     Broken(String),
 }
@@ -26,8 +32,13 @@ impl Error {
         match self {
             Self::Refused(refusal) => *refusal,
             Self::OAuth(..) | Self::Mistake(_) => Refusal::Malformed,
-            Self::Database(_) | Self::Broken(_) => Refusal::Unavailable,
+            _ => Refusal::Unavailable,
         }
+    }
+
+    /// Whether the service is at fault, and not its caller.
+    pub fn is_failure(&self) -> bool {
+        !matches!(self, Self::Refused(_) | Self::OAuth(..) | Self::Mistake(_))
     }
 }
 
@@ -53,6 +64,12 @@ pub enum Refusal {
     TooManyDevices,
     #[error("the device's signature is not valid")]
     BadSignature,
+    #[error("this user has enrolled too many devices lately")]
+    TooManyEnrolments,
+    #[error("the proof of x is not valid")]
+    BadProof,
+    #[error("this login needs a proof of x")]
+    ProofRequired,
     #[error("the login took too long")]
     Expired,
     #[error("the application's request has expired, or was started in another browser")]

@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
-use crate::{Error, Result};
+use crate::{Error, Key, Result};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "UPPERCASE")]
@@ -33,6 +33,8 @@ pub struct IdTokenKey {
     algorithm: Algorithm,
     private: EncodingKey,
     public: Jwk,
+    /// Derived from the private key, to guard the key of `login.db`'s MACs.
+    guard: Key,
 }
 
 impl IdTokenKey {
@@ -47,6 +49,7 @@ impl IdTokenKey {
         public.common.public_key_use = Some(PublicKeyUse::Signature);
         Some(Self {
             algorithm,
+            guard: Key::derive(private.as_bytes()),
             private,
             public,
         })
@@ -89,6 +92,10 @@ impl IdTokenKeys {
         JwkSet {
             keys: self.0.iter().map(|key| key.public.clone()).collect(),
         }
+    }
+
+    pub(crate) fn guards(&self) -> impl Iterator<Item = &Key> {
+        self.0.iter().map(|key| &key.guard)
     }
 
     pub(crate) fn sign(&self, algorithm: Algorithm, claims: &impl Serialize) -> Result<String> {

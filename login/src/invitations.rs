@@ -3,91 +3,77 @@
 //! Enrolling claims an invitation, but only the device's first login uses it up. So a lost reply does not waste the
 //! invitation.
 
-use serde::{Deserialize, Serialize};
 use url::form_urlencoded;
 
 use crate::api::{DeviceName, Invited};
+use crate::ids::{LetterId, Maker, UserId};
+use crate::names::{is_address, shortened};
+use crate::records::{Device, Letter, Pass, State, Use, User};
 use crate::settings::{App, Master};
-use crate::users::{Person, User, is_address, shortened};
-use crate::{DAY, Error, HOUR, Login, MINUTE, Refusal, Result, Seconds, Secret};
+use crate::store::Codes;
+use crate::users::Person;
+use crate::{DAY, Error, HOUR, Login, MINUTE, Refusal, Result, Seconds, Secret, budgets, mail};
 
 pub const LONGEST_LIFE: Seconds = 30 * DAY;
 /// The lifetime of a typed code.
 pub(crate) const SHORT_LIFE: Seconds = 5 * MINUTE;
 /// How many times one invitation can fetch shares.
 const MOST_ATTEMPTS: u32 = 5;
-const MOST_DEVICES: usize = 50;
-/// The minimum time between two mails to one user that unauthenticated callers can trigger.
-const MAIL_PAUSE: Seconds = 10 * MINUTE;
-const BY_MAIL: &str = "mail";
 
-/// What a code can be used for.
-#[derive(Clone, Copy)]
-pub(crate) enum Use {
-    Enrol,
-    /// A password for RADIUS.
-    Password,
-    /// The steps of [`crate::stock`]. None of them enrols a PIN page device.
-    QuickCode,
-    Activation,
-    FirstLogin,
-}
-
-impl Use {
-    fn as_str(self) -> &'static str {
-        match self {
-            Self::Enrol => "enrol",
-            Self::Password => "password",
-            Self::QuickCode => "quick-code",
-            Self::Activation => "activation",
-            Self::FirstLogin => "first-login",
-        }
-    }
-}
-
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug)]
 pub struct Invitation {
     pub user: User,
     pub url: Secret,
     pub expires: Seconds,
+    /// Its place in the outbox. The caller sends it and says so with [`Login::mailed`]; after a crash, the outbox does.
+    pub letter: Option<LetterId>,
 }
 
 /// A site's request for an invitation, after it has verified the person.
 pub struct Verified<'a> {
-    pub name: &'a str,
+    pub who: Who<'a>,
     pub label: Option<&'a str>,
     pub redirect: Option<&'a str>,
     pub expires: Option<Seconds>,
 }
 
+pub enum Who<'a> {
+    /// A new name adds a user.
+    Name(&'a str),
+    Sub(UserId),
+}
+
 /// A code that is currently valid.
 pub(crate) struct Open {
-    hash: String,
+    pub(crate) pass: Pass,
     pub(crate) user: User,
-    pub(crate) made_by: String,
-    label: Option<String>,
 }
 
 impl Login<'_> {
-    /// An operator's invitation. It replaces the user's previous one.
-    pub fn invite(&self, user: User, life: Seconds) -> Result<Invitation> {
-        self.invite_by(user, "operator", life)
+    /// An operator's invitation. It replaces every earlier one, whoever made it and however far it has got.
+    pub fn invite(&self, user: User, life: Seconds, by_mail: bool) -> Result<Invitation> {
+        self.atomically(|| {
+            self.store.end_codes(Codes::Enrolments(user.id, None))?;
+            let letter = self.letter(&user, None).filter(|_| by_mail);
+            let letter = letter.map(|letter| Letter {
+                due: None,
+                ..letter
+            });
+            self.invite_by(user, Maker::Operator, life, letter, |_| ())
+        })
     }
 
     /// Invites every user who has never had a device and has no invitation.
-    pub fn invite_newcomers(&self, life: Seconds) -> Result<Vec<Invitation>> {
-        let sql = "SELECT id FROM user WHERE disabled_at IS NULL
-                   AND NOT EXISTS (SELECT 1 FROM device WHERE user = id AND last_login IS NOT NULL)
-                   AND NOT EXISTS (SELECT 1 FROM invitation WHERE user = id AND expires > ?) ORDER BY folded";
+    pub fn invite_newcomers(&self, life: Seconds, by_mail: bool) -> Result<Vec<Invitation>> {
         self.atomically(|| {
-            self.column::<String>(sql, [self.now])?
-                .iter()
-                .map(|id| self.invite(self.user(id)?, life))
+            let newcomers = self.store.newcomers(self.now)?.into_iter();
+            newcomers
+                .map(|user| self.invite(user, life, by_mail))
                 .collect()
         })
     }
 
-    /// A site's invitation. Adds the user if the name is new.
+    /// A site's invitation.
     pub fn invite_verified(&self, app: &App, order: &Verified<'_>) -> Result<Invitation> {
         if !app.may_enrol {
             return Err(Error::OAuth(
@@ -103,76 +89,78 @@ impl Login<'_> {
                 "redirectURI is not registered for this application".to_owned(),
             ));
         }
-        let by = format!("app:{}", app.id);
+        let life = order
+            .expires
+            .map_or(HOUR, |time| time.saturating_sub(self.now));
         self.atomically(|| {
-            let user = match self.find_user(order.name)? {
-                Some(user) => user,
-                None => self.save(&Person {
-                    name: order.name.to_owned(),
-                    email: is_address(order.name).then(|| order.name.to_owned()),
-                    ..Person::default()
-                })?,
-            };
-            let invitation = self.invite_by(
-                user,
-                &by,
-                order
-                    .expires
-                    .map_or(HOUR, |time| time.saturating_sub(self.now)),
-            )?;
-            self.run(
-                "UPDATE invitation SET label = ?, redirect = ? WHERE user = ? AND made_by = ?",
-                (
-                    order.label.map(shortened),
-                    order.redirect,
-                    &invitation.user.id,
-                    &by,
-                ),
-            )?;
-            Ok(invitation)
+            self.invite_by(
+                self.verified(&order.who)?,
+                Maker::App(app.id.clone()),
+                life,
+                None,
+                |pass| {
+                    pass.label = order.label.map(shortened);
+                    pass.redirect = order.redirect.map(str::to_owned);
+                },
+            )
         })
     }
 
-    /// Invites someone who types a name or mail address on the page. The page does not learn whether an invitation was
-    /// created.
-    pub fn invite_by_mail(&self, typed: &str) -> Result<Option<Invitation>> {
-        let Some(user) = self
-            .meant_by(typed)?
-            .filter(|user| user.email.is_some() && !user.disabled)
-        else {
-            return Ok(None);
-        };
-        let lately = self.count(
-            "SELECT count(*) FROM invitation WHERE user = ? AND made_by = ? AND made_at > ?",
-            (&user.id, BY_MAIL, self.now - MAIL_PAUSE),
-        )?;
-        (lately == 0 && self.mail_enrols(&user)?)
-            .then(|| self.invite_by(user, BY_MAIL, HOUR))
-            .transpose()
+    /// Mails an invitation to someone whose name or address a visitor from `network` typed on the page. Returns whether
+    /// it did, which the page must not learn.
+    pub fn invite_by_mail(
+        &self,
+        typed: &str,
+        language: Option<String>,
+        network: &str,
+    ) -> Result<bool> {
+        self.atomically(|| {
+            let Some(user) = self.meant_by(typed)?.filter(|user| !user.is_disabled()) else {
+                return Ok(false);
+            };
+            let Some(mut letter) = self.letter(&user, None) else {
+                return Ok(false);
+            };
+            let budgets = budgets::asked_mails(user.id, network, self.settings.mails_per_hour);
+            if !self.mail_enrols(&user)? || !self.afford(&budgets)? {
+                return Ok(false);
+            }
+            letter.language = language.filter(|language| mail::words(language).is_some());
+            self.invite_by(user, Maker::Mail, HOUR, Some(letter), |_| ())?;
+            Ok(true)
+        })
     }
 
     /// Reading an invitation does not use it: mail scanners open every link.
     pub fn invited(&self, code: &Secret) -> Result<Invited> {
-        let Open { user, label, .. } = self.open_code(code, Use::Enrol)?;
+        let Open { user, pass } = self.open_code(code, Use::Enrol)?;
         Ok(Invited {
             user: user.id,
             name: user.name,
-            label,
+            label: pass.label,
             pin_digits: self.settings.pin_digits,
         })
     }
 
-    /// Lets `device` claim the invitation. Its shares may be handed out after this.
-    pub fn enrol(&self, code: &Secret, device: &DeviceName, label: &str) -> Result<()> {
+    /// Lets `device` claim the invitation. Its shares may be handed out after this. Returns a name for the invitation
+    /// that is the same however its code was typed.
+    pub fn enrol(&self, code: &Secret, device: &DeviceName, label: &str) -> Result<String> {
         if device.public_key.len() != 65 {
             return Err(Refusal::Malformed.into());
         }
-        self.claim(
-            &self.open_code(code, Use::Enrol)?,
-            &self.settings.master,
-            device,
-            label,
-        )
+        self.atomically(|| {
+            let Open { pass, .. } = self.open_code(code, Use::Enrol)?;
+            self.claim(&pass, &self.settings.master, device, label)?;
+            Ok(pass.hash)
+        })
+    }
+
+    /// Counts a request for shares before it goes to the D-TAs.
+    pub fn ask_for_shares(&self, user: UserId) -> Result<()> {
+        match self.atomically(|| self.afford(&[budgets::share_fetches(user)]))? {
+            true => Ok(()),
+            false => Err(Refusal::TooMany.into()),
+        }
     }
 
     /// Checks the user's one-time password, and uses it up.
@@ -183,13 +171,13 @@ impl Login<'_> {
                 "this application does not have radius",
             ));
         }
-        let open = self.open_code_of(name, password, Use::Password)?;
         self.atomically(|| {
-            self.use_up(&open)?;
-            self.note(
+            let Open { pass, .. } = self.open_code_of(name, password, Use::Password)?;
+            self.store.end_codes(Codes::One(&pass))?;
+            self.note_routine(
                 "password-used",
-                &open.user.id,
-                Some(&open.made_by),
+                pass.user,
+                pass.made_by.device(),
                 Some(&app.id),
             )
         })
@@ -197,144 +185,112 @@ impl Login<'_> {
 
     pub(crate) fn claim(
         &self,
-        open: &Open,
+        pass: &Pass,
         master: &Master,
-        device: &DeviceName,
+        name: &DeviceName,
         label: &str,
     ) -> Result<()> {
-        let identity = device.identity().to_string();
+        let identity = name.id();
         // A second share for a known identity would reveal the PIN to a thief of its token.
-        if device.user() != open.user.id || self.device(&identity)?.is_some() {
+        if name.user() != pass.user || self.store.device(identity)?.is_some() {
             return Err(Refusal::Malformed.into());
         }
-        if self
-            .devices(&open.user.id)?
-            .iter()
-            .filter(|device| device.is_active())
-            .count()
-            >= MOST_DEVICES
-        {
+        let others = self.store.devices_of(pass.user)?;
+        let is_in_use =
+            |device: &&Device| device.standing() == State::Active && device.last_login.is_some();
+        if others.iter().filter(is_in_use).count() >= budgets::DEVICES {
             return Err(Refusal::TooManyDevices.into());
         }
-        self.atomically(|| {
-            self.run(
-                "DELETE FROM device WHERE identity = (SELECT device FROM invitation WHERE \
-                 hash = ?)",
-                [&open.hash],
-            )?;
-            self.run(
-                "UPDATE invitation SET device = ?, attempts = attempts + 1 WHERE hash = ?",
-                (&identity, &open.hash),
-            )?;
-            self.run(
-                "INSERT INTO device (identity, user, label, master, added_by, enrolled_at) \
-                 VALUES (?, ?, ?, ?, ?, ?)",
-                (
-                    &identity,
-                    &open.user.id,
-                    shortened(label),
-                    &master.id,
-                    &open.made_by,
-                    self.now,
-                ),
-            )
+        if pass.made_by != Maker::Operator && !self.afford(&[budgets::enrolments(pass.user)])? {
+            return Err(Refusal::TooManyEnrolments.into());
+        }
+        if let Some(abandoned) = pass.device {
+            self.store.forget_device(abandoned)?;
+        }
+        self.store.save_pass(&Pass {
+            device: Some(identity),
+            attempts: pass.attempts + 1,
+            ..pass.clone()
+        })?;
+        self.store.save_device(&Device {
+            identity,
+            user: pass.user,
+            number: others.last().map_or(1, |last| last.number + 1),
+            label: shortened(label),
+            master: master.id,
+            added_by: pass.made_by.clone(),
+            invited_at: pass.made_at,
+            enrolled_at: self.now,
+            last_login: None,
+            wrong_in_a_row: 0,
+            state: State::Active,
+            owed: false,
+            withheld: false,
+            listed_by: Vec::new(),
+            proves: false,
         })
     }
 
-    /// Stores `code`, replacing any code that its creator gave this user before.
-    pub(crate) fn keep_code(
+    /// The invitation that this device has claimed and not used up, if it still holds.
+    pub(crate) fn claimed_by(&self, device: &Device, user: &User) -> Result<Option<Pass>> {
+        match self.store.pass_claimed_by(device.identity)? {
+            Some(pass) if self.holds(&pass, user)? => Ok(Some(pass)),
+            _ => Ok(None),
+        }
+    }
+
+    /// A code to type, which `device` makes for its user.
+    pub(crate) fn short_code(&self, device: &Device, purpose: Use) -> Result<Secret> {
+        let code = Secret::short();
+        self.keep(&self.pass(
+            &code,
+            purpose,
+            device.user,
+            Maker::Device(device.identity),
+            SHORT_LIFE,
+        ))?;
+        Ok(code)
+    }
+
+    /// Takes an enrolment one step on: `code` replaces the code of `old`. Its maker and its beginning stay.
+    pub(crate) fn advance(
         &self,
+        old: &Pass,
         code: &Secret,
         purpose: Use,
-        user: &User,
-        made_by: &str,
         life: Seconds,
-    ) -> Result<()> {
-        let (hash, expires) = (self.hash_of(code, purpose), self.now + life);
-        let bond = self
-            .settings
-            .key
-            .tag(&["bond", &hash, &user.id, &expires.to_string()]);
-        self.atomically(|| {
-            self.run(
-                "DELETE FROM invitation WHERE user = ? AND purpose = ? AND made_by = ?",
-                (&user.id, purpose.as_str(), made_by),
-            )?;
-            self.run(
-                "INSERT INTO invitation (hash, bond, user, purpose, made_by, made_at, \
-                 expires) VALUES (?, ?, ?, ?, ?, ?, ?)",
-                (
-                    hash,
-                    bond,
-                    &user.id,
-                    purpose.as_str(),
-                    made_by,
-                    self.now,
-                    expires,
-                ),
-            )
-        })
+    ) -> Result<Pass> {
+        let next = Pass {
+            made_at: old.made_at,
+            ..self.pass(code, purpose, old.user, old.made_by.clone(), life)
+        };
+        self.keep(&next)?;
+        Ok(next)
     }
 
     pub(crate) fn open_code(&self, code: &Secret, purpose: Use) -> Result<Open> {
-        let hash = self.hash_of(code, purpose);
-        let sql = "SELECT bond, user, expires, made_by, label FROM invitation WHERE hash = ? AND expires > ? AND attempts < ?";
-        let found = self.row(sql, (&hash, self.now, MOST_ATTEMPTS), |row| {
-            <(String, String, Seconds, String, _)>::try_from(row)
-        })?;
-        let (bond, user, expires, made_by, label) = found.ok_or(Refusal::UnknownCode)?;
-        let user = self.user(&user)?;
-        let is_ours = self
-            .settings
-            .key
-            .vouches(&bond, &["bond", &hash, &user.id, &expires.to_string()]);
-        if !is_ours || user.disabled || (made_by == BY_MAIL && !self.mail_enrols(&user)?) {
-            return Err(Refusal::UnknownCode.into());
+        let pass = self.store.pass(&self.hash_of(code, purpose))?;
+        let pass = pass
+            .filter(|pass| pass.attempts < MOST_ATTEMPTS)
+            .ok_or(Refusal::UnknownCode)?;
+        let user = self.store.user(pass.user)?;
+        match self.holds(&pass, &user)? {
+            true => Ok(Open { pass, user }),
+            false => Err(Refusal::UnknownCode.into()),
         }
-        Ok(Open {
-            hash,
-            user,
-            made_by,
-            label,
-        })
     }
 
-    /// An open code, if it belongs to the named user.
+    /// An open code, if it belongs to the user that a program names.
     pub(crate) fn open_code_of(&self, name: &str, code: &Secret, purpose: Use) -> Result<Open> {
         let open = self.open_code(code, purpose)?;
         match self.meant_by(name)? {
-            Some(user) if user.id == open.user.id => Ok(open),
+            Some(user) if user.id == open.user.id && user.is_exactly(name) => Ok(open),
             _ => Err(Refusal::UnknownCode.into()),
         }
     }
 
-    pub(crate) fn use_up(&self, open: &Open) -> Result<()> {
-        self.run("DELETE FROM invitation WHERE hash = ?", [&open.hash])
-    }
-
-    fn invite_by(&self, user: User, made_by: &str, life: Seconds) -> Result<Invitation> {
-        if user.disabled {
-            return Err(Error::Mistake(format!("{} is disabled", user.name)));
-        }
-        if !(1..=LONGEST_LIFE).contains(&life) {
-            return Err(Error::Mistake(
-                "an invitation must expire within the next 30 days".to_owned(),
-            ));
-        }
-        let code = Secret::long();
-        self.atomically(|| {
-            self.keep_code(&code, Use::Enrol, &user, made_by, life)?;
-            self.note("invited", &user.id, None, Some(made_by))
-        })?;
-        Ok(Invitation {
-            url: self.address_of(&code, &user),
-            user,
-            expires: self.now + life,
-        })
-    }
-
     /// The code follows the `#`, so no browser sends it.
-    pub(crate) fn address_of(&self, code: &Secret, user: &User) -> Secret {
+    pub(crate) fn address_of(&self, code: &Secret, user: &User) -> Result<Secret> {
         // MIRACL's client also reads the user from the URL, after a question mark.
         let named = self.settings.stock.as_ref().map(|_| {
             format!(
@@ -342,21 +298,135 @@ impl Login<'_> {
                 form_urlencoded::byte_serialize(user.name.as_bytes()).collect::<String>()
             )
         });
-        Secret(format!(
-            "{}/#{}code={}",
-            self.settings.page,
+        Ok(Secret(format!(
+            "{}#{}code={}",
+            self.page()?,
             named.unwrap_or_default(),
             code.0
-        ))
+        )))
+    }
+
+    fn verified(&self, who: &Who<'_>) -> Result<User> {
+        let name = match *who {
+            Who::Name(name) => name,
+            Who::Sub(id) => {
+                let unknown = || Error::Mistake("no user has this sub".to_owned());
+                return self.store.find_user(id)?.ok_or_else(unknown);
+            }
+        };
+        match self.find_user(name)? {
+            Some(user) if user.name.eq_ignore_ascii_case(name) => Ok(user),
+            // The site may have verified somebody else, whose name only looks the same to us.
+            Some(_) => Err(Error::Mistake(
+                "userId resembles an existing name without being it; send that exact name, or sub"
+                    .to_owned(),
+            )),
+            None => self.save(&Person {
+                name: name.to_owned(),
+                email: is_address(name).then(|| name.to_owned()),
+                ..Person::default()
+            }),
+        }
+    }
+
+    fn invite_by(
+        &self,
+        user: User,
+        maker: Maker,
+        life: Seconds,
+        letter: Option<Letter>,
+        complete: impl FnOnce(&mut Pass),
+    ) -> Result<Invitation> {
+        if user.is_disabled() {
+            return Err(Error::Mistake(format!("{} is disabled", user.name)));
+        }
+        if !(1..=LONGEST_LIFE).contains(&life) {
+            return Err(Error::Mistake(
+                "an invitation must expire within the next 30 days".to_owned(),
+            ));
+        }
+        let code = letter
+            .as_ref()
+            .map_or_else(Secret::long, |letter| self.code_of(letter));
+        let mut pass = self.pass(&code, Use::Enrol, user.id, maker, life);
+        complete(&mut pass);
+        self.keep(&pass)?;
+        if let Some(letter) = &letter {
+            self.store.save_letter(letter)?;
+        }
+        let maker = pass.made_by.to_string();
+        match pass.made_by {
+            // A user can make a site ask again and again.
+            Maker::App(_) => self.note_routine("invited", user.id, None, Some(&maker))?,
+            _ => self.note("invited", user.id, None, Some(&maker))?,
+        }
+        Ok(Invitation {
+            url: self.address_of(&code, &user)?,
+            user,
+            expires: pass.expires,
+            letter: letter.map(|letter| letter.id),
+        })
+    }
+
+    fn pass(
+        &self,
+        code: &Secret,
+        purpose: Use,
+        user: UserId,
+        made_by: Maker,
+        life: Seconds,
+    ) -> Pass {
+        Pass {
+            hash: self.hash_of(code, purpose),
+            user,
+            purpose,
+            made_by,
+            made_at: self.now,
+            expires: self.now + life,
+            label: None,
+            redirect: None,
+            device: None,
+            attempts: 0,
+        }
+    }
+
+    /// A maker has one enrolment and one password open for a user. A new one replaces the old, at whatever step.
+    fn keep(&self, pass: &Pass) -> Result<()> {
+        self.atomically(|| {
+            self.store.end_codes(match pass.purpose {
+                Use::Password => Codes::Passwords(pass.user, &pass.made_by),
+                _ => Codes::Enrolments(pass.user, Some(&pass.made_by)),
+            })?;
+            self.store.save_pass(pass)
+        })
+    }
+
+    /// A code holds only while its maker could make it again.
+    fn holds(&self, pass: &Pass, user: &User) -> Result<bool> {
+        let maker_may = match &pass.made_by {
+            Maker::Operator => true,
+            Maker::Mail => self.mail_enrols(user)?,
+            Maker::App(id) => self.settings.app(id).is_some_and(|app| app.may_enrol),
+            Maker::Device(maker) => self.store.device(*maker)?.is_some_and(|device| {
+                device.standing() == State::Active
+                    && self
+                        .settings
+                        .masters()
+                        .any(|master| master.id == device.master)
+            }),
+        };
+        Ok(maker_may && pass.expires > self.now && !user.is_disabled())
     }
 
     fn mail_enrols(&self, user: &User) -> Result<bool> {
-        Ok(self.settings.mail_recovery || self.devices(&user.id)?.is_empty())
+        Ok(self.settings.mail_recovery || self.devices(user.id)?.is_empty())
     }
 
     fn hash_of(&self, code: &Secret, purpose: Use) -> String {
+        let purpose = serde_json::json!(purpose);
+        let purpose = purpose.as_str().unwrap_or_default();
         self.settings
             .key
-            .tag(&["invitation", purpose.as_str(), &code.as_meant().0])
+            .tag(&["invitation", purpose, &code.as_meant().0])
     }
 }

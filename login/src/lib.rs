@@ -1,28 +1,38 @@
 //! The decisions of the login service, and `login.db`.
 //!
-//! There is no network here, and the time comes from the caller. [`Store::at`] gives a [`Login`], which decides one request:
+//! There is no network here, and the time comes from the caller. A [`Login`] decides one request, and the [`Store`] keeps
+//! what it decided.
 //!
 //! | module | what it decides |
 //! |---|---|
 //! | [`users`], [`roster`] | who the users are |
 //! | [`invitations`] | who may enrol a device |
-//! | [`devices`], `permits` | which devices are valid |
+//! | [`devices`], `revocations`, `permits` | which devices are valid |
 //! | `pin` | whether the PIN is right, and how many tries are left |
 //! | `sessions` | who is logged in at a browser |
 //! | [`oidc`] | what applications learn about the user |
 //! | [`stock`] | the same for MIRACL's browser client |
+//! | [`outbox`] | which mail goes out next |
+//! | `budgets` | how much one user or stranger can use up |
 #![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 pub mod api;
+mod budgets;
+mod context;
 pub mod devices;
 mod error;
 pub mod id_tokens;
+pub mod ids;
 pub mod invitations;
 pub mod mail;
+mod names;
 pub mod oidc;
+pub mod outbox;
 mod permits;
 mod pin;
+mod records;
+mod revocations;
 pub mod roster;
 mod secrets;
 mod sessions;
@@ -33,11 +43,14 @@ mod store;
 mod tests;
 pub mod users;
 
+pub use context::Login;
 pub use error::{Error, Refusal, Result};
 pub use pin::Finished;
+pub use records::{Event, State, User};
+pub use revocations::{Ending, Listing};
 pub use secrets::{Key, Secret, random};
 pub use sessions::Browser;
-pub use store::{Event, Login, Store};
+pub use store::{Backup, Found, Past, Restored, Store, Trust};
 
 /// Seconds since 1970, or a number of seconds.
 pub type Seconds = i64;

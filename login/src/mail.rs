@@ -5,10 +5,9 @@ use std::collections::HashMap;
 use base::time::Timestamp;
 use base64::prelude::{BASE64_STANDARD, Engine};
 
-use crate::devices::Device;
-use crate::invitations::Invitation;
+use crate::names::is_address;
+use crate::records::{Device, User};
 use crate::settings::Origin;
-use crate::users::{User, is_address};
 use crate::{Seconds, Secret};
 
 /// Each language with its file. The first is the default.
@@ -39,25 +38,27 @@ pub struct Mail {
 
 impl Mail {
     /// `None` for a user without a mail address.
-    pub fn invitation(invitation: &Invitation, page: &Origin) -> Option<Self> {
+    pub fn invitation(user: &User, url: &Secret, expires: Seconds, page: &Origin) -> Option<Self> {
         Self::of(
             "invitation",
-            &invitation.user,
+            user,
             page,
-            &[
-                ("url", &invitation.url.0),
-                ("time", &moment(invitation.expires)),
-            ],
+            &[("url", &url.0), ("time", &moment(expires))],
         )
     }
 
-    pub(crate) fn new_device(user: &User, device: &Device, page: &Origin) -> Option<Self> {
+    pub(crate) fn new_device(
+        user: &User,
+        device: &Device,
+        url: &str,
+        page: &Origin,
+    ) -> Option<Self> {
         Self::of(
             "device",
             user,
             page,
             &[
-                ("url", page.as_str()),
+                ("url", url),
                 ("label", &device.label),
                 ("time", &moment(device.enrolled_at)),
             ],

@@ -1,33 +1,31 @@
 //! A login: challenge, answer, and the count of wrong PINs.
 //!
-//! The order matters. The device's signature is checked first, so only the device's holder can spend a try. Then the
-//! try is recorded as wrong. Only then is the pairing computed, so neither a crash nor a race gives a free guess.
+//! The order matters. The device's signature is checked first, so only the device's holder can spend a try. Its proof
+//! of `x` is next, so the try tests this device's PIN and nobody else's. Then the try is recorded as wrong. Only then
+//! is the pairing computed, so neither a crash nor a race gives a free guess.
 
 use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED, UnparsedPublicKey};
 use base::{Hash, Hex};
-use mpin::server::Login as Verdict;
-use mpin::{Challenge, Claim, Day, Identity, LoginPoint, Suite};
+use mpin::server::{Login as Verdict, PendingLogin};
+use mpin::{Challenge, Claim, Day, KnowledgeProof, LoginPoint, Suite};
 use serde::{Deserialize, Serialize};
 
 use crate::api::{Accepted, Begin, Begun, Finish, Purpose, signed_text};
-use crate::devices::Device;
-use crate::invitations::{SHORT_LIFE, Use};
-use crate::mail::Mail;
-use crate::users::User;
-use crate::{Browser, DAY, HOUR, Login, Refusal, Result, Seconds, Secret};
+use crate::ids::{DeviceId, UserId};
+use crate::records::{Device, State, Use, User};
+use crate::settings::Master;
+use crate::store::Codes;
+use crate::{Browser, Ending, Error, Login, Refusal, Result, Seconds, Secret, budgets};
 
 const MOST_IN_A_ROW: u32 = 3;
-/// Stops an attacker who guesses twice a day, between the owner's logins.
-const MOST_LATELY: u32 = 10;
-pub(crate) const LATELY: Seconds = 30 * DAY;
 /// The time allowed to answer a challenge.
 pub(crate) const ANSWER_WITHIN: Seconds = 30;
 
 /// A login in progress. The device carries it as its login id.
 #[derive(Serialize, Deserialize)]
 struct Pending {
-    identity: Hash,
-    user: String,
+    identity: DeviceId,
+    user: UserId,
     #[serde(with = "hex::serde")]
     public_key: Vec<u8>,
     purpose: Purpose,
@@ -37,21 +35,38 @@ struct Pending {
     expires: Seconds,
 }
 
+/// One guess at a device's PIN.
+pub(crate) struct Try<'a> {
+    pub(crate) master: &'a Master,
+    pub(crate) device: DeviceId,
+    pub(crate) user: UserId,
+    /// Unique to this try, so that its refund takes back no other.
+    pub(crate) receipt: Hash,
+    pub(crate) proof: Proof,
+}
+
+/// What shows that a try is about this device's own PIN.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Proof {
+    Checked,
+    Missing,
+    /// MIRACL's client has multiplied its share by a secret and forgotten it, so no other device's login can test it.
+    NotNeeded,
+}
+
 /// The result of a correct PIN.
 #[derive(Debug, Default)]
 pub struct Finished {
     pub accepted: Accepted,
     /// The browser's new session.
     pub session: Option<Secret>,
-    /// Announces a new device.
-    pub mail: Option<Mail>,
-    /// A device was added or removed, so the D-TAs need an update.
+    /// A device was added or removed, so the D-TAs and the outbox have work.
     pub devices_changed: bool,
 }
 
 impl Login<'_> {
     pub fn begin(&self, begin: Begin, browser: &Browser) -> Result<Begun> {
-        let (user, _) = self.recognise(&self.settings.master, &begin.device)?;
+        let (user, device) = self.recognise(&self.settings.master, &begin.device)?;
         self.check_purpose(&begin.purpose, &user, browser)?;
         if begin.day.is_some_and(|day| day != self.today()) {
             return Err(Refusal::Expired.into());
@@ -60,7 +75,7 @@ impl Login<'_> {
             .map_err(|_| Refusal::Unavailable)?
             .to_be_bytes());
         let pending = Pending {
-            identity: Hex(*begin.device.identity().as_bytes()),
+            identity: device.identity,
             user: user.id,
             public_key: begin.device.public_key,
             purpose: begin.purpose,
@@ -72,6 +87,7 @@ impl Login<'_> {
         Ok(Begun {
             login: self.store.fleeting.pack("login", &pending, pending.expires),
             y,
+            takes_proof: true,
         })
     }
 
@@ -81,149 +97,201 @@ impl Login<'_> {
             .fleeting
             .unpack("login", &finish.login, self.now)
             .ok_or(Refusal::Expired)?;
-        let identity = Identity::from_bytes(pending.identity.0);
-        let signed = signed_text(&finish.login, &identity, &pending.u, &pending.y, &finish.v);
+        let signed = signed_text(
+            &finish.login,
+            &pending.identity.into(),
+            &pending.u,
+            &pending.y,
+            &finish.v,
+        );
         UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, &pending.public_key)
             .verify(signed.as_bytes(), &finish.signature.0)
             .map_err(|_| Refusal::BadSignature)?;
-        let (user, device) =
-            self.usable(&self.settings.master, &identity.to_string(), &pending.user)?;
+        let master = &self.settings.master;
+        let (user, _) = self.usable(master, pending.identity, pending.user)?;
         self.check_purpose(&pending.purpose, &user, browser)?;
-        let pairing = self
-            .pairing(&pending, &identity, &finish.v)
-            .ok_or(Refusal::Malformed)?;
-        self.answer_once(pending.y, pending.expires)?;
-        self.try_pin(&user, &device, pairing, |finished| {
-            self.fulfil(&pending.purpose, (&user, &device), browser, finished)
-        })
+        let (opened, v) = self.reopen(&pending, &finish.v).ok_or(Refusal::Malformed)?;
+        let is_valid = |proof: Hex<64>| {
+            KnowledgeProof::from_bytes(&proof.0)
+                .is_ok_and(|proof| opened.check_proof(&proof, finish.login.as_bytes()).is_ok())
+        };
+        let attempt = Try {
+            master,
+            device: pending.identity,
+            user: pending.user,
+            receipt: pending.y,
+            proof: finish.proof.map_or(Proof::Missing, |_| Proof::Checked),
+        };
+        self.store
+            .answer_once(pending.y, pending.expires, self.now)?;
+        if !finish.proof.is_none_or(is_valid) {
+            return self.refuse(&attempt, Refusal::BadProof);
+        }
+        self.try_pin(
+            &attempt,
+            || master.verifier.finish(opened, &v),
+            |user, device, finished| self.fulfil(&pending.purpose, user, device, browser, finished),
+        )
     }
 
     /// Spends a try on `pairing`. If the PIN is right, refunds the try in the same transaction as `reward`.
     pub(crate) fn try_pin(
         &self,
-        user: &User,
-        device: &Device,
+        attempt: &Try<'_>,
         pairing: impl FnOnce() -> Verdict,
-        reward: impl FnOnce(&mut Finished) -> Result<()>,
+        reward: impl FnOnce(&User, &Device, &mut Finished) -> Result<()>,
     ) -> Result<Finished> {
-        let identity = &device.identity;
-        let lately = self.count(
-            "SELECT count(*) FROM wrong_pin WHERE device = ? AND at > ?",
-            (identity, self.now - LATELY),
-        )?;
-        let left = MOST_IN_A_ROW
-            .saturating_sub(device.wrong_in_a_row)
-            .min(MOST_LATELY.saturating_sub(lately))
-            .checked_sub(1)
-            .ok_or(Refusal::Locked)?;
-        self.atomically(|| {
-            self.run("INSERT INTO wrong_pin VALUES (?, ?)", (identity, self.now))?;
-            self.run(
-                "UPDATE device SET wrong_in_a_row = wrong_in_a_row + 1, state = iif(?, \
-                 'locked', state) WHERE identity = ?",
-                (left == 0, identity),
-            )
-        })?;
+        let left = match self.atomically(|| self.spend_try(attempt)) {
+            Err(Error::Refused(Refusal::ProofRequired)) => {
+                return self.refuse(attempt, Refusal::ProofRequired);
+            }
+            spent => spent?,
+        };
         if pairing() == Verdict::BadPin {
-            let refusal = if left == 0 {
-                Refusal::Locked
-            } else {
-                Refusal::WrongPin { left }
+            let refusal = match left {
+                0 => Refusal::Locked,
+                left => Refusal::WrongPin { left },
             };
-            self.note(&refusal.code(), &user.id, Some(identity), None)?;
+            self.atomically(|| {
+                self.note(&refusal.code(), attempt.user, Some(attempt.device), None)?;
+                if attempt.proof == Proof::Missing && self.unproven_left(attempt.user)? == 0 {
+                    self.note("unproven-limit", attempt.user, Some(attempt.device), None)?;
+                }
+                Ok(())
+            })?;
             return Err(refusal.into());
         }
         self.atomically(|| {
-            self.run(
-                "DELETE FROM wrong_pin WHERE rowid = (SELECT max(rowid) FROM wrong_pin \
-                 WHERE device = ?)",
-                [identity],
-            )?;
-            let mut finished = self.welcome(user, device)?;
-            reward(&mut finished)?;
+            // Read again: it may have ended during the pairing. A lock does not count, since this very try may be its
+            // cause.
+            let mut device = self.store.device(attempt.device)?.ok_or(Refusal::Removed)?;
+            if device.state == State::Locked {
+                device.state = State::Active;
+            }
+            let user = self.admit(&device)?;
+            self.store
+                .refund(&budgets::tries(attempt.device), attempt.receipt)?;
+            self.store
+                .refund(&budgets::unproven_tries(attempt.user), attempt.receipt)?;
+            let mut finished = self.welcome(&user, &mut device)?;
+            reward(&user, &device, &mut finished)?;
             Ok(finished)
         })
     }
 
-    pub(crate) fn answer_once(&self, challenge: Hash, expires: Seconds) -> Result<()> {
-        let mut answered = self.store.answered.borrow_mut();
-        // Keep entries beyond their expiry, in case the clock is set back.
-        while answered
-            .first()
-            .is_some_and(|(expired, _)| expired + HOUR < self.now)
-        {
-            answered.pop_first();
+    /// Records the try as wrong, and returns how many the device has left after it.
+    fn spend_try(&self, attempt: &Try<'_>) -> Result<u32> {
+        let (_, before) = self.usable(attempt.master, attempt.device, attempt.user)?;
+        if attempt.proof == Proof::Missing {
+            if self.settings.require_proof
+                || before.proves
+                || self.unproven_left(attempt.user)? == 0
+            {
+                return Err(Refusal::ProofRequired.into());
+            }
+            self.store.spend(
+                &budgets::unproven_tries(attempt.user),
+                self.now,
+                Some(attempt.receipt),
+            )?;
         }
-        if answered.insert((expires, challenge)) {
-            Ok(())
-        } else {
-            Err(Refusal::Expired.into())
+        let lately = budgets::tries(attempt.device);
+        let left = MOST_IN_A_ROW
+            .saturating_sub(before.wrong_in_a_row)
+            .min(self.store.left_of(&lately, self.now)?)
+            .checked_sub(1)
+            .ok_or(Refusal::Locked)?;
+        let after = Device {
+            wrong_in_a_row: before.wrong_in_a_row + 1,
+            state: if left == 0 {
+                State::Locked
+            } else {
+                before.state
+            },
+            proves: before.proves || attempt.proof == Proof::Checked,
+            ..before.clone()
+        };
+        if !self.store.spend_try(&before, &after)? {
+            return Err(Refusal::Expired.into());
         }
+        self.store.spend(&lately, self.now, Some(attempt.receipt))?;
+        Ok(left)
     }
 
-    /// Prepares the pairing. `None` if a point is invalid or a required permit is missing.
-    fn pairing(
-        &self,
-        pending: &Pending,
-        identity: &Identity,
-        v: &Hex<48>,
-    ) -> Option<impl FnOnce() -> Verdict> {
+    fn unproven_left(&self, user: UserId) -> Result<u32> {
+        self.store.left_of(&budgets::unproven_tries(user), self.now)
+    }
+
+    /// Refuses before the pairing, so the answer is the same for every PIN and costs no try.
+    fn refuse(&self, attempt: &Try<'_>, refusal: Refusal) -> Result<Finished> {
+        self.note_routine(&refusal.code(), attempt.user, Some(attempt.device), None)?;
+        Err(refusal.into())
+    }
+
+    /// The server's side of the login, and `V`. `None` if a point is invalid or a required permit is missing.
+    fn reopen(&self, pending: &Pending, v: &Hex<48>) -> Option<(PendingLogin, LoginPoint)> {
         let (u, v) = (
             LoginPoint::from_compressed(&pending.u.0).ok()?,
             LoginPoint::from_compressed(&v.0).ok()?,
         );
+        let identity = &pending.identity.into();
         let claim = match pending.day {
             Some(day) => Claim::with_permit(Suite::Ro, identity, Day::new(day)),
             None => Claim::without_permit(Suite::Ro, identity),
         };
         // Use the day on which the login began: midnight may have passed since.
         let day = Day::new(pending.day.unwrap_or(self.today()));
-        let verifier = &self.settings.master.verifier;
-        let opened = verifier
-            .open_with(&claim, day, u, Challenge::from_be_bytes(&pending.y.0).ok()?)
-            .ok()?;
-        Some(move || verifier.finish(opened, &v))
+        let y = Challenge::from_be_bytes(&pending.y.0).ok()?;
+        Some((
+            self.settings
+                .master
+                .verifier
+                .open_with(&claim, day, u, y)
+                .ok()?,
+            v,
+        ))
     }
 
     /// Records the login and collects the news. A first login completes the enrolment.
-    fn welcome(&self, user: &User, device: &Device) -> Result<Finished> {
-        let identity = &device.identity;
+    fn welcome(&self, user: &User, device: &mut Device) -> Result<Finished> {
         let mut finished = Finished::default();
         if device.last_login.is_none() {
-            let redirect = self.column::<Option<String>>(
-                "DELETE FROM invitation WHERE device = ? RETURNING redirect",
-                [identity],
-            )?;
-            finished.accepted.redirect = redirect
-                .into_iter()
-                .flatten()
-                .find(|to| {
-                    self.settings
-                        .apps
-                        .iter()
-                        .any(|app| app.addresses().any(|known| known == to))
-                })
-                .map(Secret);
-            finished.mail = Mail::new_device(user, device, &self.settings.page);
+            finished.accepted.redirect = self.complete_enrolment(user, device)?;
             finished.devices_changed = true;
-            self.run(
-                "INSERT INTO news SELECT identity, ?1 FROM device WHERE user = ?2 AND state \
-                 = 'active' AND identity != ?1",
-                (identity, &user.id),
-            )?;
-            self.note("enrolled", &user.id, Some(identity), None)?;
         }
-        for new in self.column::<String>(
-            "DELETE FROM news WHERE device = ? RETURNING about",
-            [identity],
-        )? {
-            finished.accepted.new_devices.extend(self.device(&new)?);
+        let news = self.store.take_news(device.identity)?;
+        if !news.is_empty() {
+            finished.accepted.new_devices = self.devices(user.id)?;
+            finished
+                .accepted
+                .new_devices
+                .retain(|other| news.contains(&other.identity));
         }
         finished.accepted.name.clone_from(&user.name);
-        finished.accepted.wrong = device.wrong_in_a_row;
-        self.run("UPDATE device SET wrong_in_a_row = 0, state = 'active', last_login = ? WHERE identity = ?", (self.now, identity))?;
-        self.note("login", &user.id, Some(identity), None)?;
+        // The count includes this try.
+        finished.accepted.wrong = device.wrong_in_a_row.saturating_sub(1);
+        device.wrong_in_a_row = 0;
+        device.last_login = Some(self.now);
+        self.store.save_device(device)?;
+        self.note_routine("login", user.id, Some(device.identity), None)?;
         Ok(finished)
+    }
+
+    /// Uses up the invitation and announces the device. Returns where the inviting site wants the browser, if that is
+    /// still a registered address.
+    fn complete_enrolment(&self, user: &User, device: &Device) -> Result<Option<Secret>> {
+        let pass = self.claimed_by(device, user)?.ok_or(Refusal::Removed)?;
+        self.store.end_codes(Codes::One(&pass))?;
+        self.store.tell_other_devices(device)?;
+        if let Some(letter) = self.letter(user, Some(device.identity)) {
+            self.store.save_letter(&letter)?;
+        }
+        self.note("enrolled", user.id, Some(device.identity), None)?;
+        let mut known = self.settings.apps.iter().flat_map(|app| app.addresses());
+        Ok(pass
+            .redirect
+            .filter(|to| known.any(|one| one == to))
+            .map(Secret))
     }
 
     /// Runs every check that could refuse a correct PIN, before a try is spent.
@@ -232,7 +300,16 @@ impl Login<'_> {
             Purpose::SignIn {
                 request: Some(request),
             } => self.held_request(request, browser)?.expect_user(user),
-            Purpose::Remove { devices, .. } => self.own_devices(user, devices).map(drop),
+            Purpose::Remove { devices, .. } => {
+                let own = self.store.devices_of(user.id)?;
+                match devices
+                    .iter()
+                    .all(|one| own.iter().any(|device| device.identity == *one))
+                {
+                    true => Ok(()),
+                    false => Err(Refusal::Malformed.into()),
+                }
+            }
             _ => Ok(()),
         }
     }
@@ -240,51 +317,39 @@ impl Login<'_> {
     fn fulfil(
         &self,
         purpose: &Purpose,
-        (user, device): (&User, &Device),
+        user: &User,
+        device: &Device,
         browser: &Browser,
         finished: &mut Finished,
     ) -> Result<()> {
-        let code = |purpose| {
-            let code = Secret::short();
-            self.keep_code(&code, purpose, user, &device.identity, SHORT_LIFE)
-                .map(|()| Some(code))
-        };
         match purpose {
             Purpose::SignIn { request } => {
                 let (cookie, session) = self.begin_session(device, browser)?;
                 finished.session = Some(cookie);
                 finished.accepted.onward = request
                     .as_ref()
-                    .map(|request| self.pack_onward(request, &session));
+                    .map(|request| self.pack_onward(request, session));
             }
             Purpose::AddDevice => {
-                finished.accepted.code = code(Use::Enrol)?;
-                finished.accepted.url = finished
-                    .accepted
-                    .code
-                    .as_ref()
-                    .map(|code| self.address_of(code, user));
+                let code = self.short_code(device, Use::Enrol)?;
+                finished.accepted.url = Some(self.address_of(&code, user)?);
+                finished.accepted.code = Some(code);
             }
-            Purpose::GetPassword => finished.accepted.code = code(Use::Password)?,
+            Purpose::GetPassword => {
+                finished.accepted.code = Some(self.short_code(device, Use::Password)?)
+            }
             Purpose::Remove { devices, lost } => {
-                for gone in self.own_devices(user, devices)? {
-                    self.end(&gone, *lost)?;
-                }
+                let ending = if *lost {
+                    Ending::ReportedLost
+                } else {
+                    Ending::Replaced
+                };
+                devices
+                    .iter()
+                    .try_for_each(|gone| self.end(*gone, ending))?;
                 finished.devices_changed = true;
             }
         }
         Ok(())
-    }
-
-    fn own_devices(&self, user: &User, identities: &[Hash]) -> Result<Vec<Device>> {
-        identities
-            .iter()
-            .map(|identity| {
-                Ok(self
-                    .device(&identity.to_string())?
-                    .filter(|device| device.user == user.id)
-                    .ok_or(Refusal::Malformed)?)
-            })
-            .collect()
     }
 }

@@ -4,7 +4,8 @@
 
 use std::collections::HashMap;
 
-use crate::users::{Person, folded};
+use crate::names::folded;
+use crate::users::Person;
 
 pub const MOST_PEOPLE: usize = 100_000;
 /// The maximum number of mistakes reported.

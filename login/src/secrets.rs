@@ -8,12 +8,14 @@ use base64::prelude::{BASE64_URL_SAFE_NO_PAD as BASE64, Engine};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use subtle::ConstantTimeEq;
-use zeroize::ZeroizeOnDrop;
+use zeroize::{ZeroizeOnDrop, Zeroizing};
 
 use crate::Seconds;
 
 /// Crockford's base32, which leaves out the letters that people misread.
 const ALPHABET: &[u8; 32] = b"0123456789ABCDEFGHJKMNPQRSTVWXYZ";
+
+const LONG: usize = 43;
 
 /// # Panics
 /// If the system's random number generator fails.
@@ -30,7 +32,7 @@ pub struct Secret(pub String);
 impl Secret {
     /// 215 bits, for programs and URLs.
     pub fn long() -> Self {
-        Self::of_length::<43>()
+        Self::of_length::<LONG>()
     }
 
     /// 50 bits, for people to type within minutes.
@@ -39,9 +41,19 @@ impl Secret {
     }
 
     fn of_length<const N: usize>() -> Self {
+        Self::spelt(&*Zeroizing::new(random::<N>().0))
+    }
+
+    /// As long as [`Self::long`], but whoever has `key` can make it again from `name`.
+    pub(crate) fn derived(key: &Key, name: &str) -> Self {
+        let halves =
+            Zeroizing::new(["1", "2"].map(|half| *key.bytes(&["derived code", half, name])));
+        Self::spelt(&halves.as_flattened()[..LONG])
+    }
+
+    fn spelt(bytes: &[u8]) -> Self {
         Self(
-            random::<N>()
-                .0
+            bytes
                 .iter()
                 .map(|byte| char::from(ALPHABET[usize::from(byte & 31)]))
                 .collect(),
@@ -84,16 +96,28 @@ impl Key {
     }
 
     pub(crate) fn tag(&self, parts: &[&str]) -> String {
-        let mut context = hmac::Context::with_key(&self.0);
-        for part in parts {
-            context.update(&(part.len() as u64).to_be_bytes());
-            context.update(part.as_bytes());
-        }
-        BASE64.encode(context.sign())
+        BASE64.encode(self.bytes(parts))
+    }
+
+    pub(crate) fn bytes(&self, parts: &[&str]) -> Zeroizing<[u8; 32]> {
+        let mut tagger = self.tagger();
+        parts.iter().for_each(|part| tagger.part(part.as_bytes()));
+        Zeroizing::new(
+            tagger
+                .0
+                .sign()
+                .as_ref()
+                .try_into()
+                .expect("SHA-256 has 32 bytes"),
+        )
+    }
+
+    pub(crate) fn tagger(&self) -> Tagger {
+        Tagger(hmac::Context::with_key(&self.0))
     }
 
     pub(crate) fn vouches(&self, tag: &str, parts: &[&str]) -> bool {
-        self.tag(parts).as_bytes().ct_eq(tag.as_bytes()).into()
+        same(tag, &self.tag(parts))
     }
 
     /// Packs `value` as text that its bearer can read but not change, so an unauthenticated request takes no memory
@@ -109,11 +133,40 @@ impl Key {
         text: &str,
         now: Seconds,
     ) -> Option<T> {
+        Some(self.unpack_dated(kind, text, now)?.1)
+    }
+
+    /// The expiry and the value.
+    pub(crate) fn unpack_dated<T: DeserializeOwned>(
+        &self,
+        kind: &str,
+        text: &str,
+        now: Seconds,
+    ) -> Option<(Seconds, T)> {
         let (body, _) = text
             .split_once('.')
             .filter(|(body, tag)| self.vouches(tag, &[kind, body]))?;
         let (expires, value): (Seconds, T) =
             serde_json::from_slice(&BASE64.decode(body).ok()?).ok()?;
-        (now < expires).then_some(value)
+        (now < expires).then_some((expires, value))
     }
+}
+
+/// A tag in the making. Each part goes in with its length, so no two lists of parts have the same tag.
+pub(crate) struct Tagger(hmac::Context);
+
+impl Tagger {
+    pub(crate) fn part(&mut self, bytes: &[u8]) {
+        self.0.update(&(bytes.len() as u64).to_be_bytes());
+        self.0.update(bytes);
+    }
+
+    pub(crate) fn tag(self) -> String {
+        BASE64.encode(self.0.sign())
+    }
+}
+
+/// In constant time.
+pub(crate) fn same(one: &str, other: &str) -> bool {
+    one.as_bytes().ct_eq(other.as_bytes()).into()
 }

@@ -1,11 +1,10 @@
 //! Browser sessions. A session lasts from login until sign-out or idle timeout.
 
-use serde::{Deserialize, Serialize};
-
 use crate::api::Account;
-use crate::devices::Device;
-use crate::users::User;
-use crate::{Error, Login, Result, Seconds, Secret, random};
+use crate::ids::SessionId;
+use crate::records::{Device, Session, User};
+use crate::store::Sessions;
+use crate::{Login, Result, Secret, budgets, random};
 
 /// A browser's cookies.
 #[derive(Clone, Debug, Default)]
@@ -16,25 +15,13 @@ pub struct Browser {
     pub session: Option<Secret>,
 }
 
-#[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct Session {
-    /// The `sid`. Unlike the cookie, it stays the same when the same user logs in again.
-    pub(crate) id: String,
-    pub(crate) user: String,
-    pub(crate) device: String,
-    pub(crate) auth_time: Seconds,
-}
-
 impl Login<'_> {
     pub fn account(&self, browser: &Browser) -> Result<Option<Account>> {
         let Some((user, session)) = self.session(browser)? else {
             return Ok(None);
         };
-        let devices = self
-            .devices(&user.id)?
-            .into_iter()
-            .filter(Device::is_listed)
-            .collect();
+        let mut devices = self.devices(user.id)?;
+        devices.retain(|device| device.state.is_kept());
         Ok(Some(Account {
             name: user.name,
             device: session.device,
@@ -44,97 +31,78 @@ impl Login<'_> {
 
     /// Ends the browser's session, with its codes and access tokens.
     pub fn sign_out(&self, browser: &Browser) -> Result<()> {
-        let Some((user, session)) = self.session(browser)? else {
-            return Ok(());
-        };
-        self.atomically(|| {
-            self.run(
-                "DELETE FROM session WHERE hash = ?",
-                [self.cookie_hash(browser)],
-            )?;
-            self.run("DELETE FROM code WHERE session = ?", [&session.id])?;
-            self.note("logout", &user.id, Some(&session.device), None)
+        self.atomically(|| match self.stored_session(browser)? {
+            Some(session) => self.end_session(&session),
+            None => Ok(()),
         })
     }
 
+    /// The browser's session, if it still holds.
     pub(crate) fn session(&self, browser: &Browser) -> Result<Option<(User, Session)>> {
-        let Some(hash) = self.cookie_hash(browser) else {
+        let is_awake = |session: &Session| self.now < session.idle_until.min(session.expires);
+        let Some(session) = self.stored_session(browser)?.filter(is_awake) else {
             return Ok(None);
         };
-        let content = self
-            .column::<String>(
-                "SELECT content FROM session WHERE hash = ? AND idle_until > ?",
-                (&hash, self.now),
-            )?
-            .pop();
-        let Some(session) =
-            content.and_then(|content| self.settings.key.unpack(&hash, &content, self.now))
-        else {
-            return Ok(None);
-        };
-        Ok(self.user_of(&session)?.map(|user| (user, session)))
+        Ok(self
+            .user_at(session.device, session.user)?
+            .map(|user| (user, session)))
     }
 
-    /// `None` once the device or the user may no longer log in.
-    pub(crate) fn user_of(&self, session: &Session) -> Result<Option<User>> {
-        match self.usable(&self.settings.master, &session.device, &session.user) {
-            Err(Error::Refused(_)) => Ok(None),
-            found => Ok(Some(found?.0)),
-        }
-    }
-
+    /// Returns the new cookie. The same user keeps the `sid`, and anybody else who was signed in there is signed out.
     pub(crate) fn begin_session(
         &self,
         device: &Device,
         browser: &Browser,
-    ) -> Result<(Secret, Session)> {
-        let before = self
-            .session(browser)?
-            .filter(|(user, _)| user.id == device.user);
-        let session = Session {
-            id: before.map_or_else(|| random::<16>().to_string(), |(_, before)| before.id),
-            user: device.user.clone(),
-            device: device.identity.clone(),
-            auth_time: self.now,
-        };
+    ) -> Result<(Secret, SessionId)> {
         let cookie = Secret::long();
-        let hash = self.session_hash(&cookie);
-        let content =
-            self.settings
-                .key
-                .pack(&hash, &session, self.now + self.settings.session_life);
-        self.run(
-            "DELETE FROM session WHERE hash = ?",
-            [self.cookie_hash(browser)],
-        )?;
-        self.run(
-            "INSERT INTO session VALUES (?, ?, ?, ?, ?)",
-            (
-                hash,
-                content,
-                &device.identity,
-                self.now,
-                self.now + self.settings.session_idle,
-            ),
-        )?;
-        Ok((cookie, session))
+        let mut session = Session {
+            hash: self.session_hash(&cookie),
+            sid: SessionId(random()),
+            user: device.user,
+            device: device.identity,
+            began: self.now,
+            idle_until: self.now + self.settings.session_idle,
+            expires: self.now + self.settings.session_life,
+        };
+        match self.session(browser)? {
+            Some((_, before)) if before.user == device.user => {
+                session.sid = before.sid;
+                self.store.renew_session(&before, &session)?;
+            }
+            other => {
+                if let Some((_, before)) = other {
+                    self.end_session(&before)?;
+                }
+                for sid in self
+                    .store
+                    .surplus_sessions(device.user, budgets::SESSIONS - 1)?
+                {
+                    self.store.end_sessions(Sessions::One(device.user, sid))?;
+                }
+                self.store.save_session(&session)?;
+            }
+        }
+        Ok((cookie, session.sid))
     }
 
-    pub(crate) fn keep_awake(&self, browser: &Browser) -> Result<()> {
-        self.run(
-            "UPDATE session SET idle_until = ? WHERE hash = ?",
-            (
-                self.now + self.settings.session_idle,
-                self.cookie_hash(browser),
-            ),
-        )
+    pub(crate) fn keep_awake(&self, session: &Session) -> Result<()> {
+        self.store.save_session(&Session {
+            idle_until: self.now + self.settings.session_idle,
+            ..session.clone()
+        })
     }
 
-    fn cookie_hash(&self, browser: &Browser) -> Option<String> {
-        browser
-            .session
-            .as_ref()
-            .map(|cookie| self.session_hash(cookie))
+    fn end_session(&self, session: &Session) -> Result<()> {
+        self.store
+            .end_sessions(Sessions::One(session.user, session.sid))?;
+        self.note_routine("logout", session.user, Some(session.device), None)
+    }
+
+    fn stored_session(&self, browser: &Browser) -> Result<Option<Session>> {
+        match &browser.session {
+            Some(cookie) => self.store.session(&self.session_hash(cookie)),
+            None => Ok(None),
+        }
     }
 
     fn session_hash(&self, cookie: &Secret) -> String {

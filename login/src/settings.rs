@@ -3,7 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use base::Hash;
+use base::{Hash, Hex};
 use mpin::server::{PermitPolicy, Verifier};
 use mpin::{Commitment, ServerShare};
 use serde::{Deserialize, Serialize};
@@ -12,6 +12,7 @@ use url::{Host, Url};
 
 use crate::Seconds;
 use crate::id_tokens::{Algorithm, IdTokenKeys};
+use crate::ids::MasterId;
 use crate::secrets::Key;
 
 pub const SCOPES: [&str; 4] = ["openid", "profile", "email", "groups"];
@@ -20,7 +21,7 @@ pub struct Settings {
     pub issuer: Origin,
     /// Where people see the PIN page.
     pub page: Origin,
-    /// Without this key, an attacker who can write `login.db` cannot forge an invitation, session or code.
+    /// From the customer's signing key. Codes and cookies are stored as hashes under it.
     pub key: Key,
     pub id_tokens: IdTokenKeys,
     pub master: Master,
@@ -31,19 +32,40 @@ pub struct Settings {
     pub session_idle: Seconds,
     pub session_life: Seconds,
     pub keep_events: Seconds,
+    /// Whether there is a command that sends mail.
+    pub sends_mail: bool,
     pub mail_recovery: bool,
+    /// How many invitations visitors of the page can have mailed in an hour, all together.
+    pub mails_per_hour: u32,
+    /// Whether a login without a proof of `x` is refused.
+    pub require_proof: bool,
 }
 
 impl Settings {
     pub fn app(&self, id: &str) -> Option<&App> {
         self.apps.iter().find(|app| app.id == id)
     }
+
+    /// The applications that MIRACL's client may name: those that opted in, or all while none has.
+    pub fn stock_apps(&self) -> impl Iterator<Item = &App> {
+        let is_chosen = self.apps.iter().any(|app| app.stock);
+        self.apps.iter().filter(move |app| app.stock || !is_chosen)
+    }
+
+    pub(crate) fn masters(&self) -> impl Iterator<Item = &Master> {
+        [&self.master].into_iter().chain(&self.stock)
+    }
+
+    /// The name of each list of revocations, with its D-TA.
+    pub(crate) fn lists(&self) -> impl Iterator<Item = (String, &String)> {
+        self.masters()
+            .flat_map(|master| master.dtas.iter().map(|dta| (master.list_of(dta), dta)))
+    }
 }
 
 /// A server's view of one master key from each D-TA.
 pub struct Master {
-    /// Stored with each device. After a key change, old devices get a clear refusal and spend no tries.
-    pub id: String,
+    pub id: MasterId,
     /// The names of the D-TAs.
     pub dtas: Vec<String>,
     pub permits: PermitPolicy,
@@ -61,11 +83,16 @@ impl Master {
         let sum = Commitment::combine(&commitments).ok()?;
         share.verify(&sum).ok()?;
         Some(Self {
-            id: hex::encode(&sum.to_compressed()[..16]),
+            id: MasterId(Hex(*sum.to_compressed().first_chunk()?)),
             dtas,
             permits,
             verifier: Verifier::new(share, permits),
         })
+    }
+
+    /// A D-TA keeps one list for each customer, and so for each master key here.
+    pub(crate) fn list_of(&self, dta: &str) -> String {
+        format!("{} {dta}", self.id)
     }
 }
 
@@ -161,6 +188,8 @@ pub struct App {
     pub may_enrol: bool,
     #[serde(default)]
     pub radius: bool,
+    #[serde(default)]
+    pub stock: bool,
 }
 
 impl App {

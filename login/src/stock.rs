@@ -4,34 +4,32 @@
 //! share and serves only as an invitation. At the first login, the client is told to register again on BLS12-381. It
 //! does so automatically, with the PIN just typed.
 //!
+//! An enrolment only moves forward, so it cannot renew itself:
+//!
+//! ```text
+//! Enrol or QuickCode -> Activation -> FirstLogin -> Registration -> Claimed
+//!                                  \-- a client that begins on BLS12-381 --/
+//! ```
+//!
 //! These devices sign nothing, so a thief of the server share can forge one. They therefore have their own master key,
 //! get no session, and cannot invite a PIN page device.
 
 use base::{Hash, Hex};
-use mpin::server::{DeviceKey, PendingLogin};
+use mpin::server::DeviceKey;
 use mpin::{Claim, Day, Encoding, LoginPoint, Suite};
 use serde_json::json;
 
 use crate::api::DeviceName;
-use crate::invitations::{Open, SHORT_LIFE, Use};
-use crate::mail::Mail;
-use crate::pin::ANSWER_WITHIN;
+use crate::ids::{DeviceId, UserId};
+use crate::invitations::{Open, SHORT_LIFE};
+use crate::pin::{ANSWER_WITHIN, Proof, Try};
+use crate::records::Use;
 use crate::settings::{App, Master};
-use crate::{DAY, Login, MINUTE, Refusal, Result, Seconds, Secret, random};
+use crate::store::StockLogin;
+use crate::{DAY, Error, Login, MINUTE, Refusal, Result, Seconds, Secret, random};
 
 /// The length of a public key on BN254CX.
 const FIRST_KEY_BYTES: usize = 128;
-const MOST_PENDING: usize = 10_000;
-
-pub(crate) struct Pending {
-    device: DeviceName,
-    /// Whether this login requests a code to enrol another device.
-    for_code: bool,
-    /// `None` on BN254CX.
-    login: Option<PendingLogin>,
-    v: Vec<u8>,
-    expires: Seconds,
-}
 
 pub struct Registration {
     pub mpin_id: Hex<32>,
@@ -42,16 +40,19 @@ pub struct Registration {
 pub enum Authenticated {
     /// The activation token for the registration on BLS12-381.
     RegisterAgain(Secret),
-    Token(Secret, Option<Mail>),
+    /// The token, and whether this login completed an enrolment.
+    Token(Secret, bool),
 }
 
 impl Login<'_> {
     /// Exchanges an invitation or a quick code for an activation token.
     pub fn stock_confirm(&self, name: &str, code: &Secret) -> Result<Secret> {
-        let open = self
-            .open_code_of(name, code, Use::Enrol)
-            .or_else(|_| self.open_code_of(name, code, Use::QuickCode))?;
-        self.exchange(&open, Secret::long(), Use::Activation, SHORT_LIFE)
+        self.atomically(|| {
+            let open = self.open_as_either(name, code, [Use::Enrol, Use::QuickCode])?;
+            let token = Secret::long();
+            self.advance(&open.pass, &token, Use::Activation, SHORT_LIFE)?;
+            Ok(token)
+        })
     }
 
     pub fn stock_register(
@@ -61,45 +62,42 @@ impl Login<'_> {
         public_key: Vec<u8>,
         label: &str,
     ) -> Result<Registration> {
-        let open = self.open_code_of(name, token, Use::Activation)?;
-        let device = DeviceName::new(&open.user.id, public_key).ok_or(Refusal::Malformed)?;
-        let mut voucher = None;
-        if device.public_key.len() == FIRST_KEY_BYTES {
-            self.exchange(&open, as_code(&device), Use::FirstLogin, DAY)?;
-        } else {
-            device_key(&device)?;
-            self.atomically(|| {
+        self.atomically(|| {
+            let Open { pass, user } =
+                self.open_as_either(name, token, [Use::Activation, Use::Registration])?;
+            let device = DeviceName::new(user.id, public_key);
+            let mut voucher = None;
+            if device.public_key.len() != FIRST_KEY_BYTES {
+                device_key(&device)?;
                 // The token is single-use. The device claims a successor that nobody knows.
-                let successor =
-                    self.exchange(&open, Secret::long(), Use::Activation, SHORT_LIFE)?;
-                self.claim(
-                    &self.open_code(&successor, Use::Activation)?,
-                    self.stock()?,
-                    &device,
-                    label,
-                )
-            })?;
-            voucher = Some(self.store.fleeting.pack(
-                "shares",
-                &(device.identity().to_string(), &open.user.id),
-                self.now + MINUTE,
-            ));
-        }
-        Ok(Registration {
-            mpin_id: device.mpin_id,
-            voucher,
+                let claimed = self.advance(&pass, &Secret::long(), Use::Claimed, SHORT_LIFE)?;
+                self.claim(&claimed, self.stock()?, &device, label)?;
+                voucher = Some(self.store.fleeting.pack(
+                    "shares",
+                    &(device.id(), user.id),
+                    self.now + MINUTE,
+                ));
+            } else if pass.purpose == Use::Activation {
+                self.advance(&pass, &as_code(&device), Use::FirstLogin, DAY)?;
+            } else {
+                return Err(Refusal::UnknownCode.into());
+            }
+            Ok(Registration {
+                mpin_id: device.mpin_id,
+                voucher,
+            })
         })
     }
 
-    /// The identity whose shares `voucher` fetches, until that device first logs in.
-    pub fn stock_shares(&self, voucher: &str) -> Result<String> {
-        let (identity, user): (String, String) = self
+    /// The device whose shares `voucher` fetches, and its user, until that device first logs in.
+    pub fn stock_shares(&self, voucher: &str) -> Result<(DeviceId, UserId)> {
+        let (identity, user) = self
             .store
             .fleeting
             .unpack("shares", voucher, self.now)
             .ok_or(Refusal::Expired)?;
-        match self.usable(self.stock()?, &identity, &user)?.1.last_login {
-            None => Ok(identity),
+        match self.usable(self.stock()?, identity, user)?.1.last_login {
+            None => Ok((identity, user)),
             Some(_) => Err(Refusal::Expired.into()),
         }
     }
@@ -120,21 +118,15 @@ impl Login<'_> {
             let y = [&[0; 16][..], &login.challenge().to_be_bytes()].concat();
             (Some(login), y)
         };
-        let mut pending = self.store.stock_logins.borrow_mut();
-        pending.retain(|_, one| one.expires > self.now);
-        if pending.len() >= MOST_PENDING {
-            return Err(Refusal::TooMany.into());
-        }
-        pending.insert(
-            base::sha256(&device.mpin_id.0),
-            Pending {
-                device,
-                for_code,
-                login,
-                v: Vec::new(),
-                expires: self.now + ANSWER_WITHIN,
-            },
-        );
+        let ticket = base::sha256(&device.mpin_id.0);
+        let login = StockLogin {
+            device,
+            for_code,
+            login,
+            v: Vec::new(),
+            expires: self.now + ANSWER_WITHIN,
+        };
+        self.store.keep_stock_login(ticket, login, self.now)?;
         Ok(y)
     }
 
@@ -143,21 +135,27 @@ impl Login<'_> {
         if v.len() > 97 {
             return Err(Refusal::Malformed.into());
         }
-        let (pending, ticket) = (self.take_pending(&base::sha256(&mpin_id.0))?, random());
+        let (login, ticket) = (
+            self.store
+                .take_stock_login(&base::sha256(&mpin_id.0), self.now)?,
+            random(),
+        );
         self.store
-            .stock_logins
-            .borrow_mut()
-            .insert(ticket, Pending { v, ..pending });
+            .keep_stock_login(ticket, StockLogin { v, ..login }, self.now)?;
         Ok(ticket)
     }
 
     pub fn stock_authenticate(&self, app: &App, ticket: &Hash) -> Result<Authenticated> {
-        let pending = self.take_pending(ticket)?;
+        let pending = self.store.take_stock_login(ticket, self.now)?;
         let Some(login) = pending.login else {
-            let open = self.open_code(&as_code(&pending.device), Use::FirstLogin)?;
-            return self
-                .exchange(&open, Secret::long(), Use::Activation, MINUTE)
-                .map(Authenticated::RegisterAgain);
+            return self.atomically(|| {
+                let (open, token) = (
+                    self.open_code(&as_code(&pending.device), Use::FirstLogin)?,
+                    Secret::long(),
+                );
+                self.advance(&open.pass, &token, Use::Registration, MINUTE)?;
+                Ok(Authenticated::RegisterAgain(token))
+            });
         };
         let (master, key, v) = (
             self.stock()?,
@@ -165,18 +163,28 @@ impl Login<'_> {
             point(&pending.v)?,
         );
         let (user, device) = self.recognise(master, &pending.device)?;
-        let finished = self.try_pin(
-            &user,
-            &device,
-            || master.verifier.finish_for(login, &v, &key),
-            |_| Ok(()),
-        )?;
+        // No such name is accepted, but an earlier release may have left one.
+        if self.is_a_sub(&user.name)? {
+            return Err(Refusal::OtherUser.into());
+        }
         let (id, expires) = (random::<32>(), self.now + MINUTE);
+        let attempt = Try {
+            master,
+            device: device.identity,
+            user: user.id,
+            receipt: id,
+            proof: Proof::NotNeeded,
+        };
+        let finished = self.try_pin(
+            &attempt,
+            || master.verifier.finish_for(login, &v, &key),
+            |_, _, _| Ok(()),
+        )?;
         // Applications see the signed token, so it must not be exchangeable for a code.
         let token = match pending.for_code {
             true => self.store.fleeting.pack(
                 "quick code",
-                &(id, expires, &device.identity, &user.id),
+                &(id, expires, device.identity, user.id),
                 expires,
             ),
             false => {
@@ -187,41 +195,31 @@ impl Login<'_> {
                 self.settings.id_tokens.sign(app.algorithm, &claims)?
             }
         };
-        Ok(Authenticated::Token(Secret(token), finished.mail))
+        Ok(Authenticated::Token(
+            Secret(token),
+            finished.devices_changed,
+        ))
     }
 
     /// A code for another device, and how long it is valid.
     pub fn stock_quick_code(&self, token: &Secret) -> Result<(Secret, Seconds)> {
-        let (id, expires, identity, user): (Hash, Seconds, String, String) = self
+        let (id, expires, identity, user) = self
             .store
             .fleeting
             .unpack("quick code", &token.0, self.now)
             .ok_or(Refusal::Expired)?;
-        self.answer_once(id, expires)?;
-        let ((user, _), code) = (
-            self.usable(self.stock()?, &identity, &user)?,
-            Secret::short(),
-        );
-        self.keep_code(&code, Use::QuickCode, &user, &identity, SHORT_LIFE)?;
-        Ok((code, SHORT_LIFE))
-    }
-
-    fn exchange(&self, old: &Open, new: Secret, purpose: Use, life: Seconds) -> Result<Secret> {
+        self.store.answer_once(id, expires, self.now)?;
         self.atomically(|| {
-            self.use_up(old)?;
-            self.keep_code(&new, purpose, &old.user, &old.made_by, life)
-        })?;
-        Ok(new)
+            let (_, device) = self.usable(self.stock()?, identity, user)?;
+            Ok((self.short_code(&device, Use::QuickCode)?, SHORT_LIFE))
+        })
     }
 
-    fn take_pending(&self, key: &Hash) -> Result<Pending> {
-        Ok(self
-            .store
-            .stock_logins
-            .borrow_mut()
-            .remove(key)
-            .filter(|pending| pending.expires > self.now)
-            .ok_or(Refusal::Expired)?)
+    fn open_as_either(&self, name: &str, code: &Secret, [one, other]: [Use; 2]) -> Result<Open> {
+        match self.open_code_of(name, code, one) {
+            Err(Error::Refused(_)) => self.open_code_of(name, code, other),
+            open => open,
+        }
     }
 
     fn stock(&self) -> Result<&Master> {

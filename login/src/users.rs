@@ -2,13 +2,14 @@
 
 use std::collections::HashSet;
 
-use rusqlite::Row;
 use serde::{Deserialize, Serialize};
-use unicode_normalization::UnicodeNormalization;
 
-use crate::{Error, Login, Result, mail, random};
+use crate::ids::UserId;
+use crate::names::{LONGEST_TEXT, folded, is_address, is_name, shortened};
+use crate::records::User;
+use crate::store::{Codes, Sessions};
+use crate::{Error, Login, Result, budgets, mail, random};
 
-const LONGEST_TEXT: usize = 254;
 const MOST_GROUPS: usize = 200;
 
 /// An update to a user. `None` keeps a field, and an empty value clears it.
@@ -64,34 +65,21 @@ impl Person {
     }
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct User {
-    pub id: String,
-    pub name: String,
-    pub email: Option<String>,
-    pub groups: Vec<String>,
-    pub language: Option<String>,
-    pub disabled: bool,
-}
-
 impl User {
-    fn read(row: &Row<'_>) -> rusqlite::Result<Self> {
-        Ok(Self {
-            id: row.get("id")?,
-            name: row.get("name")?,
-            email: row.get("email")?,
-            groups: serde_json::from_str(&row.get::<_, String>("groups")?).unwrap_or_default(),
-            language: row.get("language")?,
-            disabled: row.get::<_, Option<i64>>("disabled_at")?.is_some(),
-        })
-    }
-
     /// Whether the typed `text` refers to this user.
     pub(crate) fn answers_to(&self, text: &str) -> bool {
         self.email
             .iter()
             .chain([&self.name])
             .any(|own| folded(own) == folded(text))
+    }
+
+    /// Whether a program means this user. It may know a look-alike as somebody else, so only ASCII case may differ.
+    pub(crate) fn is_exactly(&self, text: &str) -> bool {
+        self.email
+            .iter()
+            .chain([&self.name])
+            .any(|own| own.eq_ignore_ascii_case(text))
     }
 }
 
@@ -107,15 +95,11 @@ pub struct Changes {
 
 impl Login<'_> {
     pub fn users(&self) -> Result<Vec<User>> {
-        self.rows("SELECT * FROM user ORDER BY folded", [], User::read)
+        self.store.users()
     }
 
     pub fn find_user(&self, name: &str) -> Result<Option<User>> {
-        self.row(
-            "SELECT * FROM user WHERE folded = ?",
-            [folded(name)],
-            User::read,
-        )
+        self.store.user_named(&folded(name))
     }
 
     pub fn named(&self, name: &str) -> Result<User> {
@@ -124,156 +108,135 @@ impl Login<'_> {
         })
     }
 
-    pub(crate) fn user(&self, id: &str) -> Result<User> {
-        self.row("SELECT * FROM user WHERE id = ?", [id], User::read)?
-            .ok_or_else(|| {
-                Error::Broken("login.db refers to a user that does not exist".to_owned())
-            })
-    }
-
     /// Finds a user by name, or by mail address if only one user has it.
     pub(crate) fn meant_by(&self, text: &str) -> Result<Option<User>> {
-        let mut by_mail = self.rows(
-            "SELECT * FROM user WHERE email = ? LIMIT 2",
-            [text.trim()],
-            User::read,
-        )?;
-        Ok(self
-            .find_user(text)?
-            .or(by_mail.pop().filter(|_| by_mail.is_empty())))
+        match self.find_user(text)? {
+            None => self.store.user_at(text.trim()),
+            named => Ok(named),
+        }
+    }
+
+    /// Whether `name` is some user's `sub`. A token of [`crate::stock`] with that name would pass for that user's.
+    pub(crate) fn is_a_sub(&self, name: &str) -> Result<bool> {
+        match folded(name).parse() {
+            Ok(id) => Ok(self.store.find_user(id)?.is_some()),
+            Err(_) => Ok(false),
+        }
     }
 
     /// Adds or updates the user with this name.
     pub fn save(&self, person: &Person) -> Result<User> {
         person.check().map_err(Error::Mistake)?;
-        let sql = "INSERT INTO user VALUES (?1, ?2, ?3, nullif(?4, ''), coalesce(?5, '[]'), nullif(?6, ''), NULL)
-                   ON CONFLICT (folded) DO UPDATE SET email = nullif(coalesce(?4, email), ''),
-                       groups = coalesce(?5, groups), language = nullif(coalesce(?6, language), '')";
-        let groups = person
-            .groups
-            .as_ref()
-            .map(|groups| serde_json::json!(groups).to_string());
         self.atomically(|| {
             let before = self.find_user(&person.name)?;
-            self.run(
-                sql,
-                (
-                    random::<16>().to_string(),
-                    &person.name,
-                    folded(&person.name),
-                    &person.email,
-                    groups,
-                    &person.language,
-                ),
-            )?;
-            let user = self.named(&person.name)?;
-            // An invitation may have gone to the wrong address.
-            if before.as_ref().is_some_and(|old| old.email != user.email) {
-                self.run("DELETE FROM invitation WHERE user = ?", [&user.id])?;
+            let mut user = before
+                .clone()
+                .map_or_else(|| self.newcomer(&person.name), Ok)?;
+            for (field, given) in [
+                (&mut user.email, &person.email),
+                (&mut user.language, &person.language),
+            ] {
+                if given.is_some() {
+                    *field = given.clone().filter(|text| !text.is_empty());
+                }
             }
-            match before {
-                None => self.note("user-added", &user.id, None, None)?,
-                Some(old) if old != user => self.note("user-changed", &user.id, None, None)?,
-                Some(_) => {}
+            if let Some(groups) = &person.groups {
+                user.groups.clone_from(groups);
             }
+            let what = match before {
+                None => "user-added",
+                Some(old) if old == user => return Ok(user),
+                Some(old) => {
+                    // An invitation may have gone to the wrong address.
+                    if old.email != user.email {
+                        self.store.end_codes(Codes::Of(user.id))?;
+                    }
+                    "user-changed"
+                }
+            };
+            self.store.save_user(&user)?;
+            self.note(what, user.id, None, None)?;
             Ok(user)
         })
     }
 
-    /// Ends the user's sessions and invitations. The devices stay, and work again if the user is enabled.
-    pub fn disable(&self, user: &User) -> Result<()> {
+    /// Ends the user's sessions, tokens and invitations. The devices stay, and work again if the user is enabled.
+    pub fn disable(&self, user: UserId) -> Result<()> {
         self.atomically(|| {
-            self.run(
-                "UPDATE user SET disabled_at = ? WHERE id = ?",
-                (self.now, &user.id),
-            )?;
-            self.run("DELETE FROM invitation WHERE user = ?", [&user.id])?;
-            self.run(
-                "DELETE FROM session WHERE device IN (SELECT identity FROM device WHERE user = ?)",
-                [&user.id],
-            )?;
-            self.note("user-disabled", &user.id, None, None)
+            self.store.save_user(&User {
+                disabled_at: Some(self.now),
+                ..self.store.user(user)?
+            })?;
+            self.store.end_codes(Codes::Of(user))?;
+            self.store.end_sessions(Sessions::Of(user))?;
+            self.note("user-disabled", user, None, None)
         })
     }
 
-    pub fn enable(&self, user: &User) -> Result<()> {
+    /// Also forgets the user's wrong PINs without a proof.
+    pub fn enable(&self, user: UserId) -> Result<()> {
         self.atomically(|| {
-            self.run(
-                "UPDATE user SET disabled_at = NULL WHERE id = ?",
-                [&user.id],
-            )?;
-            self.note("user-enabled", &user.id, None, None)
+            let before = self.store.user(user)?;
+            if before.is_disabled() {
+                // Version 1 of the database kept a disabled user's tokens.
+                self.store.end_sessions(Sessions::Of(user))?;
+            }
+            self.store.save_user(&User {
+                disabled_at: None,
+                ..before
+            })?;
+            self.store.refill(&budgets::unproven_tries(user))?;
+            self.note("user-enabled", user, None, None)
         })
     }
 
     /// Adds or updates `people`, and disables all other users. Without `force`, refuses a list that looks truncated.
     pub fn import(&self, people: &[Person], force: bool) -> Result<Changes> {
         let listed: HashSet<_> = people.iter().map(|person| folded(&person.name)).collect();
-        let (stay, gone): (Vec<_>, Vec<_>) = self
-            .users()?
-            .into_iter()
-            .filter(|user| !user.disabled)
-            .partition(|user| listed.contains(&folded(&user.name)));
-        if !force && gone.len() > stay.len().max(10) {
-            return Err(Error::Mistake(format!(
-                "this list would disable {} of {} users; if you intend that, pass --force",
-                gone.len(),
-                gone.len() + stay.len()
-            )));
-        }
         self.atomically(|| {
+            let (stay, gone): (Vec<_>, Vec<_>) = self
+                .users()?
+                .into_iter()
+                .filter(|user| !user.is_disabled())
+                .partition(|user| listed.contains(&user.folded));
+            if !force && gone.len() > stay.len().max(10) {
+                return Err(Error::Mistake(format!(
+                    "this list would disable {} of {} users; if you intend that, pass --force",
+                    gone.len(),
+                    gone.len() + stay.len()
+                )));
+            }
             let mut changes = Changes::default();
             for person in people {
                 match (self.find_user(&person.name)?, self.save(person)?) {
                     (None, new) => changes.added.push(new.name),
-                    (_, user) if user.disabled => changes.still_disabled.push(user.name),
+                    (_, user) if user.is_disabled() => changes.still_disabled.push(user.name),
                     (Some(old), new) if old != new => changes.changed.push(new.name),
                     _ => {}
                 }
             }
             for user in gone {
-                self.disable(&user)?;
+                self.disable(user.id)?;
                 changes.disabled.push(user.name);
             }
             Ok(changes)
         })
     }
-}
 
-/// Names that differ only in case, or in how an accent is encoded, count as the same name.
-pub(crate) fn folded(name: &str) -> String {
-    name.trim().to_lowercase().nfc().collect()
-}
-
-/// At most 64 characters, without any that move a terminal's cursor or reverse the text direction.
-pub(crate) fn shortened(text: &str) -> String {
-    text.trim()
-        .chars()
-        .filter(|c| is_visible(*c))
-        .take(64)
-        .collect()
-}
-
-fn is_visible(c: char) -> bool {
-    !(c.is_control()
-        || base::text::is_invisible(c)
-        || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}'))
-}
-
-fn is_name(text: &str) -> bool {
-    (1..=LONGEST_TEXT).contains(&text.len()) && text.trim() == text && text.chars().all(is_visible)
-}
-
-/// A single address, with no characters that are special to a mail header or `sendmail`.
-pub(crate) fn is_address(text: &str) -> bool {
-    let is_part = |part: &str| {
-        part.starts_with(|c: char| c.is_alphanumeric() || c == '_')
-            && part
-                .chars()
-                .all(|c| c.is_alphanumeric() || ".-_+'=&#".contains(c))
-    };
-    text.len() <= LONGEST_TEXT
-        && text
-            .split_once('@')
-            .is_some_and(|(local, host)| is_part(local) && is_part(host))
+    fn newcomer(&self, name: &str) -> Result<User> {
+        if self.is_a_sub(name)? {
+            return Err(Error::Mistake(format!(
+                "{name:?} is another user's `sub`, so it cannot be a name"
+            )));
+        }
+        Ok(User {
+            id: UserId(random()),
+            name: name.to_owned(),
+            folded: folded(name),
+            email: None,
+            groups: Vec::new(),
+            language: None,
+            disabled_at: None,
+        })
+    }
 }

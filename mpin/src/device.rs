@@ -4,6 +4,8 @@
 //! With a permit, the base is `A + A_T` and the permit is added to `S`. One-pass: the device derives `y` itself from
 //! the time, `U` and a message.
 //!
+//! The device also proves that it knows `x`. [`crate::server`] says why.
+//!
 //! Each `x` serves one login. The login owns it, and answering the challenge consumes it.
 
 use std::fmt;
@@ -11,11 +13,15 @@ use std::fmt;
 use zeroize::Zeroizing;
 
 use crate::login::{one_pass_challenge, scalar_from_be_bytes};
+use crate::proof::Relation;
 use crate::random::{self, RandomError};
 use crate::{
-    Challenge, Claim, ClientShare, Curve, Day, DefaultCurve, Identity, LoginPoint, OnePassLogin,
-    Pin, ScalarError, Suite, TimePermit, Token, TokenError,
+    Challenge, Claim, ClientShare, Curve, Day, DefaultCurve, Identity, KnowledgeProof, LoginPoint,
+    OnePassLogin, Pin, ScalarError, Suite, TimePermit, Token, TokenError,
 };
+
+/// A proof of `x` needs no randomness of its own, because `x` is fresh and keys the nonce.
+const NOTHING_FRESH: &[u8; 32] = &[0; 32];
 
 /// What a user brings to a login.
 #[derive(Debug)]
@@ -100,12 +106,15 @@ impl<C: Curve> Device<C> {
     ) -> Result<OnePassLogin<C>, DeviceError> {
         let login = self.begin_with(x);
         let u = login.u;
+        let proof = Relation::of_one_pass(self.claim.base(), &u, time, message)
+            .prove(&login.x.0, NOTHING_FRESH);
         let v = login.answer(&one_pass_challenge(time, &u, message))?;
         Ok(OnePassLogin {
             time,
             message: message.to_vec(),
             u,
             v,
+            proof: Some(proof),
         })
     }
 }
@@ -127,6 +136,11 @@ impl<C: Curve> TwoPass<'_, C> {
     /// The first message: `U`, or `UT` under a permit.
     pub fn u(&self) -> &LoginPoint<C> {
         &self.u
+    }
+
+    /// The proof that `U = x * B`, to send with `V`. `login` is what the server calls this login, such as `y` itself.
+    pub fn proof(&self, login: &[u8]) -> KnowledgeProof<C> {
+        Relation::of_login(self.device.claim.base(), &self.u, login).prove(&self.x.0, NOTHING_FRESH)
     }
 
     /// The third message, in answer to the server's challenge.

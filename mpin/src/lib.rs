@@ -11,7 +11,7 @@
 //! | [`IdentityPoint`], [`PermitPoint`] | `A = H1(identity)`, `A_T = H1(day, identity)` |
 //! | [`MasterSecret`], [`Commitment`] | `s` and `C = s * G1` |
 //! | [`ClientShare`], [`TimePermit`], [`ServerShare`] | `s * A`, `s * A_T`, `s * Q`; combining |
-//! | [`KnowledgeProof`], [`ShareProof`] | proofs that the publisher of `C` knows `s`, and that shares match `C` |
+//! | [`KnowledgeProof`], [`ShareProof`] | proofs that a D-TA knows `s` or a device `x`, and that shares match `C` |
 //! | [`device`], [`server`] | the login protocol, two-pass and one-pass, both sides |
 //!
 //! The crate refuses infinity and points outside the curve or the prime-order subgroup. It refuses scalars that are

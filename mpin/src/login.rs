@@ -8,7 +8,8 @@ use crate::encoding::{decode_g1, encode_g1};
 use crate::point::mhash;
 use crate::random::{self, RandomError};
 use crate::{
-    Curve, Day, DecodeError, DefaultCurve, Encoding, Identity, IdentityPoint, PermitPoint, Suite,
+    Curve, Day, DecodeError, DefaultCurve, Encoding, Identity, IdentityPoint, KnowledgeProof,
+    PermitPoint, Suite,
 };
 
 /// The claimed identity, and the day of its permit, if any.
@@ -183,6 +184,8 @@ pub struct OnePassLogin<C: Curve = DefaultCurve> {
     pub u: LoginPoint<C>,
     /// `V`.
     pub v: LoginPoint<C>,
+    /// The proof of `x`. Milagro's and MIRACL's devices send none.
+    pub proof: Option<KnowledgeProof<C>>,
 }
 
 /// `y = mhash(time, U || message) mod r`, with `U` as `04 || x || y`.

@@ -11,6 +11,17 @@
 //! - a one-pass login that is too old, too new, or replayed.
 //!
 //! Each challenge serves one login, because checking the answer consumes it.
+//!
+//! # The proof of `x`
+//!
+//! The equation alone lets a thief borrow tries. Bob has stolen Alice's token `T`. He logs in as himself, adds her `A`
+//! to his `U`, and subtracts `T + guess * A` from his `V`. The equation holds exactly when the guess is her PIN, and a
+//! wrong guess counts against him, not her.
+//!
+//! So a device proves that `U` is a multiple of its own base. Only one `V` then passes, and Bob can compute it from his
+//! own key, so the verdict tells him nothing. Call [`PendingLogin::check_proof`] before [`Verifier::finish`].
+//! [`Verifier::one_pass`] checks the proof itself. A server that admits devices without a proof must limit their wrong
+//! PINs for each person, not only for each device.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -19,8 +30,10 @@ use sha2::{Digest, Sha256};
 
 use crate::encoding::{DecodeError, Encoding, decode_g2};
 use crate::login::one_pass_challenge;
+use crate::proof::Relation;
 use crate::{
-    Challenge, Claim, Curve, Day, DefaultCurve, LoginPoint, OnePassLogin, RandomError, ServerShare,
+    Challenge, Claim, Curve, Day, DefaultCurve, KnowledgeProof, LoginPoint, OnePassLogin,
+    RandomError, ServerShare,
 };
 
 /// Whether users need today's permit.
@@ -82,8 +95,8 @@ impl<C: Curve> Verifier<C> {
         })
     }
 
-    /// Takes the third message of a two-pass login and decides it. A challenge is good for one
-    /// answer:
+    /// Takes the third message of a two-pass login and decides it. Call [`PendingLogin::check_proof`] first.
+    /// A challenge is good for one answer:
     ///
     /// ```compile_fail,E0382
     /// # use mpin::{server::{PendingLogin, Verifier}, LoginPoint};
@@ -108,8 +121,23 @@ impl<C: Curve> Verifier<C> {
     }
 
     /// Decides a one-pass login at `now` (Unix seconds). `cache` bounds the time and remembers
-    /// what was accepted.
+    /// what was accepted. A login without a valid proof of `x` is refused.
     pub fn one_pass(
+        &self,
+        claim: &Claim<C>,
+        login: &OnePassLogin<C>,
+        now: u64,
+        cache: &mut ReplayCache,
+    ) -> Result<Login, LoginError> {
+        let proof = login.proof.as_ref().ok_or(LoginError::ProofRequired)?;
+        Relation::of_one_pass(claim.base(), &login.u, login.time, &login.message)
+            .verify(proof)
+            .map_err(|_| LoginError::BadProof)?;
+        self.one_pass_unproven(claim, login, now, cache)
+    }
+
+    /// As [`Verifier::one_pass`], for a device that cannot prove `x`. Each call may test a guess at another user's PIN.
+    pub fn one_pass_unproven(
         &self,
         claim: &Claim<C>,
         login: &OnePassLogin<C>,
@@ -173,6 +201,14 @@ impl<C: Curve> PendingLogin<C> {
     /// The second message: `y`.
     pub fn challenge(&self) -> &Challenge<C> {
         &self.y
+    }
+
+    /// Checks that the device knows `x`. The result does not depend on any PIN, so a refusal should cost no try.
+    /// `login` is what the device passed to [`crate::device::TwoPass::proof`].
+    pub fn check_proof(&self, proof: &KnowledgeProof<C>, login: &[u8]) -> Result<(), LoginError> {
+        Relation::of_login(self.base, &self.u, login)
+            .verify(proof)
+            .map_err(|_| LoginError::BadProof)
     }
 }
 
@@ -282,6 +318,12 @@ pub enum LoginError {
         /// The server's day.
         today: Day,
     },
+    /// The server wants a proof of `x`, and the login has none.
+    #[error("the login has no proof of x")]
+    ProofRequired,
+    /// `U` is not shown to be a multiple of this identity's base.
+    #[error("the proof of x is not valid for this login")]
+    BadProof,
     /// An expired one-pass login.
     #[error("the login is {by} seconds too old")]
     TooOld {
@@ -314,6 +356,9 @@ impl LoginError {
             }
             LoginError::TooOld { .. } | LoginError::TooEarly { .. } => {
                 Some("correct the device's clock and log in again")
+            }
+            LoginError::ProofRequired | LoginError::BadProof => {
+                Some("update the device's software")
             }
             LoginError::Replayed => Some("log in again"),
             LoginError::CacheFull => Some("log in again in a minute"),

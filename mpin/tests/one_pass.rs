@@ -80,9 +80,16 @@ fn a_changed_message_or_time_spoils_a_one_pass_login<C: Curve>() {
     let mut decide = |change: fn(&mut OnePassLogin<C>)| {
         let mut login = device.one_pass(NOW as u32, b"pay 10 to Bob").unwrap();
         change(&mut login);
-        verifier
-            .one_pass(device.claim(), &login, NOW, &mut cache)
-            .unwrap()
+        let proven =
+            verifier.one_pass(device.claim(), &login, NOW, &mut ReplayCache::new(limits()));
+        let verdict = verifier
+            .one_pass_unproven(device.claim(), &login, NOW, &mut cache)
+            .unwrap();
+        assert_eq!(
+            matches!(proven, Err(LoginError::BadProof)),
+            verdict == Login::BadPin
+        );
+        verdict
     };
     assert_eq!(decide(|_| {}), Login::Accepted);
     assert_eq!(

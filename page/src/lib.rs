@@ -112,7 +112,7 @@ enum Request<'a> {
         identity: Hex<32>,
         pin: &'a str,
     },
-    /// Computes `U`, or `V` if `y` is given. The same `x` must never answer two challenges.
+    /// Computes `U`, or `V` if `y` is given. With `login`, the proof of `x` follows. The same `x` must never answer two challenges.
     Prove {
         identity: Hex<32>,
         token: &'a str,
@@ -120,6 +120,7 @@ enum Request<'a> {
         permit: Option<Permit>,
         x: &'a str,
         y: Option<Hex<32>>,
+        login: Option<&'a str>,
     },
 }
 
@@ -150,6 +151,7 @@ pub fn answer(request: &[u8]) -> Outcome<Zeroizing<Vec<u8>>> {
             permit,
             x,
             y,
+            login,
         } => {
             let token = Token::from_compressed(&*secret::<48>(token)?)?;
             let device = device(
@@ -158,12 +160,17 @@ pub fn answer(request: &[u8]) -> Outcome<Zeroizing<Vec<u8>>> {
                 &Pin::from_digits(pin)?,
                 permit,
             )?;
-            let login = device.begin_with(Ephemeral::from_random(&*secret(x)?)?);
+            let pass = device.begin_with(Ephemeral::from_random(&*secret(x)?)?);
+            let proof = login.map(|login| pass.proof(login.as_bytes()).to_bytes());
             let point = match y {
-                None => *login.u(),
-                Some(y) => login.respond(&Challenge::from_be_bytes(&y.0)?)?,
+                None => *pass.u(),
+                Some(y) => pass.respond(&Challenge::from_be_bytes(&y.0)?)?,
             };
-            point.to_compressed().to_vec()
+            point
+                .to_compressed()
+                .into_iter()
+                .chain(proof.into_iter().flatten())
+                .collect()
         }
     };
     Ok(Zeroizing::new(bytes))

@@ -10,7 +10,7 @@
  * @property {CryptoKey} signer
  * @property {{ key: CryptoKey, iv: BufferSource, sealed: BufferSource }} token
  *
- * @typedef {{ identity: string, label: string, state: string, added_by: string, enrolled_at: number, last_login: number }} Device
+ * @typedef {{ identity: string, label: string, state: string, descends_from: ?string, enrolled_at: number, last_login: number }} Device
  * @typedef {{ user: string, name: string, label: ?string, pin_digits: number }} Invited
  * @typedef {{ to: string, request?: ?string, devices?: string[], lost?: boolean }} Purpose
  * @typedef {{ wrong: number, new_devices: Device[], redirect: ?string, onward: ?string, code: string, qr?: string[] }} Accepted
@@ -68,11 +68,12 @@ export async function logIn({ device, identity, signer, token: { key, iv, sealed
   const token = hex(await crypto.subtle.decrypt({ name: 'AES-GCM', iv }, key, sealed));
   const prove = { identity, token, pin, permit, x: random(64) };
   const u = await compute({ prove });
-  const { login, y } = await call('begin', { device, purpose, day: permit?.day, u });
-  const v = await compute({ prove: { ...prove, y } });
+  const { login, y, takes_proof } = await call('begin', { device, purpose, day: permit?.day, u });
+  const answer = await compute({ prove: { ...prove, y, login } });
+  const [v, proof] = [answer.slice(0, u.length), answer.slice(u.length)];
   const signed = new TextEncoder().encode(['dta login v1', login, identity, u, y, v].join('\n'));
   const signature = hex(await crypto.subtle.sign({ name: 'ECDSA', hash: 'SHA-256' }, signer, signed));
-  return call('finish', { login, v, signature });
+  return call('finish', { login, v, signature, ...(takes_proof && { proof }) });
 }
 
 /** @type {WebAssembly.Module | undefined} */
@@ -81,7 +82,10 @@ let compiled;
 /** Fetches the library, which must have the hash that the page names. */
 export async function prepare() {
   if (!crypto.subtle || !self.WebAssembly) throw new Refusal('browser');
-  compiled ??= await WebAssembly.compileStreaming(fetch('/page.wasm', { integrity: document.documentElement.dataset.library }));
+  const integrity = document.documentElement.dataset.library;
+  // A copy in the cache that has another hash is of another release, or forged.
+  const library = () => fetch('/page.wasm', { integrity }).catch(() => fetch('/page.wasm', { integrity, cache: 'reload' }));
+  compiled ??= await WebAssembly.compileStreaming(library());
   return compiled;
 }
 

@@ -33,7 +33,7 @@ async function start() {
     if (failure) throw failure;
     await Promise.all([prepare(), firstView()]);
   } catch (error) {
-    show(t('problem.title'), p(explain(error)), button(t('problem.again'), () => location.reload()), button(t('problem.home'), () => location.assign('/'), 'quiet'));
+    show(t('problem.title'), p(explain(error)), button(t('problem.again'), () => location.reload()), button(t('problem.home'), () => location.assign(new URL('.', import.meta.url)), 'quiet'));
   }
 }
 
@@ -46,7 +46,7 @@ function firstView() {
 }
 
 async function home() {
-  history.replaceState(null, '', '/');
+  history.replaceState(null, '', location.pathname);
   await refresh();
   await firstView();
 }
@@ -175,7 +175,7 @@ async function invitation(code) {
 
 /** Asks which device the new one replaces. @param {Local} local @param {string} pin @param {Accepted} accepted */
 async function enrolled(local, pin, accepted) {
-  if (wish().has('code')) history.replaceState(null, '', '/');
+  if (wish().has('code')) history.replaceState(null, '', location.pathname);
   await refresh();
   const others = context.account?.devices.filter((device) => device.identity !== local.identity) ?? [];
   if (!others.length) return goOn(accepted);
@@ -233,7 +233,7 @@ const tick = (box, text) => h('label', { class: 'tick' }, box, text);
 /** @param {Local} local @param {Device} device @param {Device[]} all */
 function remove(local, device, all) {
   const family = new Set([device]);
-  for (const parent of family) for (const one of all) if (one.added_by === parent.identity) family.add(one);
+  for (const parent of family) for (const one of all) if (one.descends_from === parent.identity) family.add(one);
   const added = [...family].slice(1).filter((one) => one.identity !== local.identity);
   const [lost, ...boxes] = [device, ...added].map(() => h('input', { type: 'checkbox' }));
   const chosen = () => [device, ...added.filter((_, at) => boxes[at].checked)].map((one) => one.identity);

@@ -14,7 +14,7 @@ export const byId = (id) => /** @type {HTMLElement} */ (document.getElementById(
 /** Uses the first of these languages that has a translation. @param {string[]} wishes */
 export async function speak(wishes) {
   const language = wishes.map((wish) => wish.split('-')[0].toLowerCase()).find((one) => LANGUAGES.includes(one)) ?? LANGUAGES[0];
-  words = await (await fetch(`/words/${language}.json`)).json();
+  words = await (await fetch(new URL(`words/${language}.json`, import.meta.url))).json();
   root.lang = language;
 }
 

@@ -28,6 +28,15 @@ pub(crate) fn refuse_existing(path: &Path) -> CliResult {
 
 /// Writes a new file. Never overwrites anything, and never leaves a half-written file.
 pub(crate) fn write_new(path: &Path, bytes: &[u8], access: Access) -> CliResult {
+    fill_new(path, access, |file| Ok(file.write_all(bytes)))
+}
+
+/// Like [`write_new`], for content that comes in parts. The inner error is one of writing the file.
+pub(crate) fn fill_new(
+    path: &Path,
+    access: Access,
+    fill: impl FnOnce(&mut File) -> CliResult<std::io::Result<()>>,
+) -> CliResult {
     let mode = match access {
         Access::Private => 0o600,
         Access::Public => 0o644,
@@ -45,14 +54,15 @@ pub(crate) fn write_new(path: &Path, bytes: &[u8], access: Access) -> CliResult 
         .mode(mode)
         .open(path)
         .map_err(failed)?;
-    let written = file
-        .write_all(bytes)
-        .and_then(|()| file.sync_all())
-        .and_then(|()| sync_directory(path));
-    written.map_err(|source| {
+    let written = fill(&mut file).and_then(|written| {
+        let synced = written
+            .and_then(|()| file.sync_all())
+            .and_then(|()| sync_directory(path));
+        synced.map_err(|source| failed(source).into())
+    });
+    written.inspect_err(|_| {
         // We just created this file. Report the original error, even if the removal fails.
         let _ = std::fs::remove_file(path);
-        failed(source).into()
     })
 }
 

@@ -94,17 +94,20 @@ pub(super) fn log_in(
         day: device.claim().day().map(Day::number),
         u: hex::encode(login.u().to_compressed()),
     })?;
-    let Reply::Challenge { y } = receive(&mut lines)? else {
-        return Err(SessionError::Unexpected);
+    let (y, with_proof) = match receive(&mut lines)? {
+        Reply::Challenge { y } => (challenge(&y)?, false),
+        Reply::ChallengeWithProof { y } => (challenge(&y)?, true),
+        _ => return Err(SessionError::Unexpected),
     };
-    let v = login.respond(&challenge(&y)?)?;
+    let proof = with_proof.then(|| hex::encode(login.proof(&y.to_be_bytes()).to_bytes()));
     lines.send(&Answer {
-        v: hex::encode(v.to_compressed()),
+        v: hex::encode(login.respond(&y)?.to_compressed()),
+        proof,
     })?;
     match receive(&mut lines)? {
         Reply::Accepted => Ok(Login::Accepted),
         Reply::BadPin => Ok(Login::BadPin),
-        Reply::Challenge { .. } | Reply::Refused { .. } => Err(SessionError::Unexpected),
+        _ => Err(SessionError::Unexpected),
     }
 }
 

@@ -2,8 +2,8 @@
 //!
 //! ```text
 //! device  {"version":1,"mpin_id":"...","day":20777,"u":"..."}     day only under a permit
-//! server  {"reply":"challenge","y":"..."}
-//! device  {"v":"..."}
+//! server  {"reply":"challenge","y":"..."}                         "challenge-with-proof" under --require-proof
+//! device  {"v":"..."}                                             then with "proof", made for `y`
 //! server  {"reply":"accepted"}  or  {"reply":"bad-pin"}
 //! ```
 //!
@@ -42,6 +42,8 @@ pub(super) struct Hello {
 #[serde(deny_unknown_fields)]
 pub(super) struct Answer {
     pub(super) v: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) proof: Option<String>,
 }
 
 /// Any line that the server sends.
@@ -49,6 +51,10 @@ pub(super) struct Answer {
 #[serde(tag = "reply", rename_all = "kebab-case", deny_unknown_fields)]
 pub(super) enum Reply {
     Challenge {
+        y: String,
+    },
+    /// A kind of its own, because earlier devices and servers refuse members that they do not know.
+    ChallengeWithProof {
         y: String,
     },
     Accepted,

@@ -33,7 +33,7 @@ pub(crate) enum DeviceCommand {
     Enroll(enroll::EnrollArgs),
     /// Run a test M-Pin server on loopback.
     #[command(after_help = format!(
-        "Example: dta device server --server-share acme.server-share --require-permit\n\n{TEST_TOOL}"
+        "Example: dta device server --server-share acme.server-share --require-permit --require-proof\n\n{TEST_TOOL}"
     ))]
     Server(server::ServerArgs),
     /// Log in to a login service or a test M-Pin server, with a PIN and today's time permit.

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use base::time::unix_seconds;
 use mpin::server::{Login, LoginError, PermitPolicy, Verifier};
-use mpin::{Challenge, Claim, Day, DecodeError, Identity, LoginPoint, ServerShare, Suite};
+use mpin::{Claim, Day, DecodeError, Identity, KnowledgeProof, LoginPoint, ServerShare, Suite};
 use thiserror::Error;
 
 use super::messages::{Answer, Hello, LineError, Lines, Reply, VERSION};
@@ -28,6 +28,9 @@ pub(crate) struct ServerArgs {
     /// Refuse logins without today's time permit.
     #[arg(long)]
     require_permit: bool,
+    /// Ask for the proof of x, which stops one user from testing another's PIN.
+    #[arg(long)]
+    require_proof: bool,
 }
 
 /// Runs the server until it is killed.
@@ -49,7 +52,8 @@ pub(super) fn run(args: ServerArgs) -> CliResult {
     let address = listener
         .local_addr()
         .map_err(|error| CliError::new(Exit::Failed, error))?;
-    let server = TestServer::new(share, policy, args.suite);
+    let mut server = TestServer::new(share, policy, args.suite);
+    server.require_proof = args.require_proof;
     say(format_args!("listening on {address}"));
     for stream in listener.incoming() {
         let outcome = stream.map_err(LineError::from).map_err(Refusal::from);
@@ -71,6 +75,7 @@ fn say(line: std::fmt::Arguments<'_>) {
 pub(super) struct TestServer {
     verifier: Verifier,
     suite: Suite,
+    pub(super) require_proof: bool,
 }
 
 impl TestServer {
@@ -78,6 +83,7 @@ impl TestServer {
         Self {
             verifier: Verifier::new(share, policy),
             suite,
+            require_proof: false,
         }
     }
 
@@ -108,8 +114,17 @@ impl TestServer {
         };
         let today = Day::from_unix_seconds(unix_seconds());
         let pending = self.verifier.open(&claim, today, point("u", &hello.u)?)?;
-        lines.send(&challenge(pending.challenge()))?;
+        let y = pending.challenge().to_be_bytes();
+        lines.send(&match self.require_proof {
+            true => Reply::ChallengeWithProof { y: hex::encode(y) },
+            false => Reply::Challenge { y: hex::encode(y) },
+        })?;
         let answer: Answer = lines.receive()?;
+        match &answer.proof {
+            Some(text) => pending.check_proof(&proof(text).ok_or(LoginError::BadProof)?, &y)?,
+            None if self.require_proof => return Err(LoginError::ProofRequired.into()),
+            None => {}
+        }
         let outcome = self.verifier.finish(pending, &point("v", &answer.v)?);
         lines.send(match outcome {
             Login::Accepted => &Reply::Accepted,
@@ -119,10 +134,8 @@ impl TestServer {
     }
 }
 
-fn challenge(y: &Challenge) -> Reply {
-    Reply::Challenge {
-        y: hex::encode(y.to_be_bytes()),
-    }
+fn proof(text: &str) -> Option<KnowledgeProof> {
+    KnowledgeProof::from_bytes(&hex::decode(text).ok()?).ok()
 }
 
 fn point(field: &'static str, text: &str) -> Result<LoginPoint, Refusal> {

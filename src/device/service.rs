@@ -61,8 +61,7 @@ pub(super) fn enrol(
     let invited: Invited = portal.call("invitation", &Code { code: code.clone() })?;
     let pin = pin::choose(pin_file, Some(invited.pin_digits as usize))?;
     let key = EcdsaKeyPair::generate(&P256).map_err(failed)?;
-    let device = DeviceName::new(&invited.user, key.public_key().as_ref().to_vec())
-        .ok_or_else(|| failed("the portal did not name a user"))?;
+    let device = DeviceName::new(invited.user, key.public_key().as_ref().to_vec());
     let recipient = PrivateKey::derive(&Zeroizing::new(login::random().0));
     let label = invited
         .label
@@ -178,7 +177,11 @@ impl Portal {
         let device = page::device(&identity, &token, pin, permit).map_err(failed)?;
         let pass = device.begin().map_err(failed)?;
         let u = Hex(pass.u().to_compressed());
-        let Begun { login, y } = self.call(
+        let Begun {
+            login,
+            y,
+            takes_proof,
+        } = self.call(
             "begin",
             &Begin {
                 device: stored.device.clone(),
@@ -187,6 +190,7 @@ impl Portal {
                 u,
             },
         )?;
+        let proof = takes_proof.then(|| Hex(pass.proof(login.as_bytes()).to_bytes()));
         let v = Hex(pass
             .respond(&Challenge::from_be_bytes(&y.0).map_err(failed)?)
             .map_err(failed)?
@@ -202,6 +206,7 @@ impl Portal {
             &Finish {
                 login,
                 v,
+                proof,
                 signature: Hex(signature.as_ref().try_into().map_err(failed)?),
             },
         )

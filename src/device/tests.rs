@@ -15,7 +15,7 @@ use mpin::{
 
 use super::files::{self, DeviceFile};
 use super::login::{SessionError, log_in};
-use super::messages::{Lines, Reply};
+use super::messages::{Answer, Lines, Reply};
 use super::pin;
 use super::server::{Refusal, TestServer};
 
@@ -88,6 +88,42 @@ fn the_right_pin_and_permit_are_accepted_across_a_socket() {
     assert_eq!(outcome, Login::Accepted);
     let (mpin_id, outcome) = serving.join().unwrap().unwrap();
     assert_eq!((mpin_id.as_bytes(), outcome), (MPIN_ID, Login::Accepted));
+}
+
+#[test]
+fn a_server_that_requires_the_proof_gets_it_and_refuses_a_device_without() {
+    let issuers = issuers();
+    let share = ServerShare::combine(&issuers.each_ref().map(MasterSecret::server_share)).unwrap();
+    let mut server = TestServer::new(share, PermitPolicy::NotRequired, Suite::Ro);
+    server.require_proof = true;
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap();
+    let serving =
+        std::thread::spawn(move || [(); 3].map(|()| server.serve(listener.accept().unwrap().0)));
+    let device = device(&token(&issuers, &Pin::new(1234).unwrap()), 1234, None);
+    assert_eq!(log_in(address, &device, MPIN_ID).unwrap(), Login::Accepted);
+    let u = hex::encode(device.begin().unwrap().u().to_compressed());
+    let _open = [None, Some("01".repeat(64))].map(|proof| {
+        let mut lines = Lines::new(TcpStream::connect(address).unwrap()).unwrap();
+        lines
+            .send(&serde_json::json!({ "version": 1, "mpin_id": "00", "u": u }))
+            .unwrap();
+        lines
+            .send(&Answer {
+                v: u.clone(),
+                proof,
+            })
+            .unwrap();
+        lines
+    });
+    let [_, without, wrong] = serving.join().unwrap();
+    assert_eq!(
+        [without, wrong].map(|served| served.unwrap_err().to_string()),
+        [
+            "the login has no proof of x",
+            "the proof of x is not valid for this login"
+        ]
+    );
 }
 
 #[test]

@@ -88,6 +88,9 @@ struct AddArgs {
     /// The application is a RADIUS server that checks one-time passwords.
     #[arg(long)]
     radius: bool,
+    /// Let MIRACL's client log in to it. Once one application has this, no other gets that client's tokens.
+    #[arg(long)]
+    stock: bool,
 }
 
 pub(crate) fn run_app(AppCommand { common, command }: AppCommand) -> CliResult {
@@ -152,6 +155,7 @@ fn add(common: &Common, args: AddArgs) -> CliResult {
         algorithm: algorithm(args.es256),
         may_enrol: args.may_enrol,
         radius: args.radius,
+        stock: args.stock,
     };
     let config = edit(common, |config, tables| {
         config.app.push(app.clone());
@@ -192,6 +196,7 @@ fn flags(app: &App) -> impl Iterator<Item = &'static str> {
         ("public", app.public),
         ("may_enrol", app.may_enrol),
         ("radius", app.radius),
+        ("stock", app.stock),
     ]
     .into_iter()
     .filter_map(|(key, is_set)| is_set.then_some(key))

@@ -1,16 +1,19 @@
 //! Finds the verifier and sends it a command.
 
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use bytes::Bytes;
-use http::Request;
+use http::{Request, Response};
+use http_body_util::BodyExt;
+use hyper::body::Incoming;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use tokio::net::UnixStream;
 
 use crate::cli::installed::logins;
 use crate::request::wait;
-use crate::service::login_link;
+use crate::service::http::exchange_with;
 use crate::term::{CliError, CliResult, Exit, failed, print_json};
 use crate::verifier::Config;
 use crate::verifier::operator::Order;
@@ -69,20 +72,32 @@ impl Common {
 }
 
 pub(crate) fn ask<T: DeserializeOwned>(config: &Config, order: &Order) -> CliResult<T> {
-    serde_json::from_slice(&ask_for_bytes(config, order)?).map_err(failed)
+    let mut body = Vec::new();
+    ask_into(config, order, &mut body)?.map_err(failed)?;
+    serde_json::from_slice(&body).map_err(failed)
 }
 
-pub(super) fn ask_for_bytes(config: &Config, order: &Order) -> CliResult<Bytes> {
+/// Writes the result to `out` as it arrives. The inner error is one of writing.
+pub(super) fn ask_into(
+    config: &Config,
+    order: &Order,
+    out: &mut impl Write,
+) -> CliResult<io::Result<()>> {
     let request = Request::post("/")
         .body(serde_json::to_vec(order).map_err(failed)?.into())
         .map_err(failed)?;
-    // An import has to wait for all its mails to be sent.
+    // An import has to wait for all its mails to be sent, and a backup takes as long as the database is large.
     let patience = match order {
-        Order::Import { .. } => Duration::MAX,
+        Order::Import { .. } | Order::Backup => Duration::MAX,
         _ => Duration::from_secs(90),
     };
-    let reply = wait(async {
-        tokio::time::timeout(patience, login_link::ask(&config.operator_socket, request)).await?
+    wait(async {
+        let stream = UnixStream::connect(&config.operator_socket).await?;
+        tokio::time::timeout(
+            patience,
+            exchange_with(stream, request, |reply| receive(reply, out)),
+        )
+        .await?
     })?
     .map_err(|error| {
         failed(format!(
@@ -92,14 +107,35 @@ pub(super) fn ask_for_bytes(config: &Config, order: &Order) -> CliResult<Bytes> 
         .with_remedy(Some(
             "start it (systemctl start dta-login@NAME.target), and run this as root",
         ))
-    })?;
-    let exit = match reply.status().as_u16() {
-        200 => return Ok(reply.into_body()),
-        409 => Exit::Refused,
-        _ => Exit::Failed,
-    };
-    Err(CliError::new(
-        exit,
-        String::from_utf8_lossy(reply.body()).into_owned(),
-    ))
+    })?
+}
+
+/// The errors are, from the outside in: the connection's, the verifier's, and that of `out`.
+async fn receive(
+    reply: Response<Incoming>,
+    out: &mut impl Write,
+) -> io::Result<CliResult<io::Result<()>>> {
+    let (head, mut body) = reply.into_parts();
+    if head.status != 200 {
+        let exit = if head.status == 409 {
+            Exit::Refused
+        } else {
+            Exit::Failed
+        };
+        let text = body.collect().await.map_err(io::Error::other)?.to_bytes();
+        return Ok(Err(CliError::new(
+            exit,
+            String::from_utf8_lossy(&text).into_owned(),
+        )));
+    }
+    while let Some(frame) = body.frame().await {
+        let data = frame
+            .map_err(io::Error::other)?
+            .into_data()
+            .unwrap_or_default();
+        if let Err(error) = out.write_all(&data) {
+            return Ok(Ok(Err(error)));
+        }
+    }
+    Ok(Ok(Ok(())))
 }

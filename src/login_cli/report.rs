@@ -2,9 +2,9 @@
 
 use std::io::IsTerminal;
 
-use login::Event;
-use login::devices::Device;
+use login::api::DeviceView;
 use login::mail::moment;
+use login::{Event, Restored, State};
 use qrcode::QrCode;
 use qrcode::render::unicode::Dense1x2;
 
@@ -13,8 +13,12 @@ use crate::verifier::operator::{Outcome, Owner};
 
 pub(super) fn list(owners: &[Owner]) {
     for Owner { user, devices } in owners {
-        let state = match devices.iter().filter(|device| device.is_active()).count() {
-            _ if user.disabled => "disabled".to_owned(),
+        let state = match devices
+            .iter()
+            .filter(|device| device.state == State::Active)
+            .count()
+        {
+            _ if user.is_disabled() => "disabled".to_owned(),
             1 => "1 device".to_owned(),
             count => format!("{count} devices"),
         };
@@ -30,20 +34,24 @@ pub(super) fn owner(Owner { user, devices }: &Owner) {
     println!(
         "{}{}",
         user.name,
-        if user.disabled { " (disabled)" } else { "" }
+        if user.is_disabled() {
+            " (disabled)"
+        } else {
+            ""
+        }
     );
     println!("  sub     {}", user.id);
     println!("  email   {}", user.email.as_deref().unwrap_or("-"));
     println!("  groups  {}", user.groups.join(", "));
     for device in devices {
-        let sponsor = devices
-            .iter()
-            .find(|other| other.identity == device.added_by);
         println!("  device  {}", line(device));
         println!(
             "          added {} by {}",
             moment(device.enrolled_at),
-            sponsor.map_or(device.added_by.as_str(), |other| short(&other.identity))
+            device
+                .added_by
+                .device()
+                .map_or_else(|| device.added_by.to_string(), short)
         );
         println!(
             "          last used {}",
@@ -52,9 +60,15 @@ pub(super) fn owner(Owner { user, devices }: &Owner) {
         if device.owed {
             println!("          a D-TA has not confirmed the revocation; retrying every minute");
         }
-        if device.is_active()
-            && sponsor.is_some_and(|other| other.state == login::devices::State::Revoked)
-        {
+        if device.withheld {
+            println!(
+                "          revoked here only, over the user's budget: `dta user revoke` tells the D-TAs"
+            );
+        }
+        for dta in &device.listed_by {
+            println!("          blocked while D-TA {dta} lists it");
+        }
+        if device.state == State::Active && device.after_revoked {
             println!("          added by a revoked device: revoke it unless its owner knows it");
         }
     }
@@ -66,7 +80,7 @@ pub(super) fn cleaned(owners: &[Owner], dry_run: bool) {
             println!(
                 "{:<24} {}  {}",
                 owner.user.name,
-                short(&device.identity),
+                short(device.identity),
                 device.label
             );
         }
@@ -162,7 +176,7 @@ pub(super) fn events(events: &[Event]) {
         println!(
             "{}  {what:<13} {user}  {}  {}  {address}",
             moment(*at),
-            device.as_deref().map_or("-", short),
+            short(device.as_deref().unwrap_or("-")),
             client.as_deref().unwrap_or("-")
         );
     }
@@ -184,6 +198,18 @@ pub(super) fn status(
     if let Some(until) = counts.covered_until {
         println!("permits   for everybody until {}", moment(until));
     }
+    if counts.mails > 0 {
+        println!("outbox    {} mails", counts.mails);
+    }
+    if let Some(time) = counts.restored_at {
+        println!("restored  {}", moment(time));
+    }
+    if !counts.waiting_for.is_empty() {
+        println!(
+            "waiting   for all revocations of {}; `dta user resume` overrules",
+            counts.waiting_for.join(", ")
+        );
+    }
     for (name, trouble) in dtas {
         println!(
             "D-TA      {name}: {}",
@@ -192,17 +218,41 @@ pub(super) fn status(
     }
 }
 
-fn line(device: &Device) -> String {
+pub(super) fn restored(
+    Restored {
+        users,
+        verified,
+        replaced,
+    }: &Restored,
+) {
+    println!("restored {users} users; invitations and sessions have ended");
+    if !verified {
+        eprintln!(
+            "warning: its rows were not checked against MACs; compare `dta user list` with your own records"
+        );
+    }
+    if let Some(path) = replaced {
+        eprintln!(
+            "The database that was there is now {}. Delete it when all is well.",
+            path.display()
+        );
+    }
+    eprintln!(
+        "Start the verifier. Then import your list of users again, since the backup may lack changes."
+    );
+}
+
+fn line(device: &DeviceView) -> String {
     format!(
         "{}  {:<8} {}",
-        short(&device.identity),
+        short(device.identity),
         device.state.as_str(),
         device.label
     )
 }
 
-fn short(identity: &str) -> &str {
-    identity.get(..12).unwrap_or(identity)
+fn short(identity: impl ToString) -> String {
+    identity.to_string().chars().take(12).collect()
 }
 
 /// Escapes text so that a spreadsheet does not treat it as a formula.

@@ -3,21 +3,23 @@
 use std::path::{Path, PathBuf};
 
 use ceremony::files;
+use login::ids::Epoch;
 use login::settings::Origin;
 use login::users::Person;
-use login::{HOUR, Seconds, roster};
+use login::{HOUR, Seconds, Trust, roster};
 use serde_json::json;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-use super::link::{Common, ask_for_bytes};
+use super::link::{Common, ask_into};
 use super::report;
-use crate::cli::new_file::{Access, write_new};
+use crate::cli::new_file::{Access, fill_new};
 use crate::cli::web::Agent;
-use crate::portal::files::{FILES, POLICY};
+use crate::portal::files::{FILES, POLICY, epoch_of, page};
 use crate::request::wait;
 use crate::term::{CliError, CliResult, Exit, failed};
 use crate::verifier::operator::{Delivery, Order, Outcome};
+use crate::verifier::{Loaded, database};
 
 const LONGEST_LIST: u64 = 32 << 20;
 
@@ -82,7 +84,7 @@ enum Command {
         /// The user's name.
         name: String,
     },
-    /// Let a disabled user in again, with the same devices.
+    /// Let a disabled user in again, with the same devices, and forget their wrong PINs without a proof.
     #[command(after_help = "Example: dta user enable alice")]
     Enable {
         /// The user's name.
@@ -96,16 +98,17 @@ enum Command {
         /// The devices' ids or names, as shown by `dta user show`.
         #[arg(required_unless_present = "all")]
         devices: Vec<String>,
-        /// Revoke all of this user's devices.
+        /// Revoke all of this user's devices, and end their invitations.
         #[arg(long, conflicts_with = "devices")]
         all: bool,
         /// The devices are not lost: remove them here, without using up revocations at the D-TAs.
         #[arg(long)]
         replaced: bool,
     },
-    /// After a break-in at a portal, revoke every device that was enrolled or used during it.
+    /// After a break-in at a portal, revoke every device that was invited, enrolled or used during it.
     ///
-    /// Also ends the sessions and invitations created before the break-in ended.
+    /// Also ends the sessions and invitations created before the break-in ended, and moves the PIN page to a path
+    /// that no browser has cached.
     #[command(
         after_help = "Example: dta user clean --from 2030-01-30T22:00:00Z --to 2030-01-31T06:00:00Z --dry-run"
     )]
@@ -139,6 +142,23 @@ enum Command {
         #[arg(long, value_name = "FILE")]
         out: PathBuf,
     },
+    /// Put a backup in the place of login.db, while the verifier is stopped.
+    ///
+    /// Ends all invitations and sessions. Logins go on once every D-TA has given its list of revocations.
+    #[command(after_help = "Example: dta user restore login-backup.db")]
+    Restore {
+        /// The backup.
+        file: PathBuf,
+        /// Do not check the MACs of its rows, because every key of its time is lost. You vouch for the file.
+        #[arg(long)]
+        unverified: bool,
+    },
+    /// After a restore, let people in although a D-TA has not given its list. A device that only it knows as revoked gets in.
+    #[command(after_help = "Example: dta user resume")]
+    Resume,
+    /// Begin again without users, because login.db and its backups are lost.
+    #[command(after_help = "Example: dta user new-database")]
+    NewDatabase,
     /// Check that a portal serves the PIN page of this release.
     #[command(after_help = "Example: dta user check-page https://login.example")]
     CheckPage {
@@ -281,13 +301,30 @@ pub(crate) fn run_user(UserCommand { common, command }: UserCommand) -> CliResul
             }
         }
         Command::Backup { out } => {
-            write_new(
-                &out,
-                &ask_for_bytes(&common.config()?, &Order::Backup)?,
-                Access::Private,
-            )?;
+            let config = common.config()?;
+            fill_new(&out, Access::Private, |file| {
+                ask_into(&config, &Order::Backup, file)
+            })?;
             common.print(&json!({ "file": out }), |_| {
                 println!("wrote {}", out.display())
+            })
+        }
+        Command::Restore { file, unverified } => {
+            let trust = if unverified {
+                Trust::Operator
+            } else {
+                Trust::Macs
+            };
+            common.print(
+                &database::restore(&Loaded::read(&common.path()?)?, &file, trust)?,
+                report::restored,
+            )
+        }
+        Command::Resume => common.order(&Order::Resume, report::status).map(drop),
+        Command::NewDatabase => {
+            database::begin_anew(&Loaded::read(&common.path()?)?)?;
+            common.print(&json!({ "users": 0 }), |_| {
+                println!("made a database without users; start the verifier, and add them again")
             })
         }
         Command::CheckPage { url, ca_file } => {
@@ -326,24 +363,29 @@ fn read_list(file: &Path) -> CliResult<Vec<Person>> {
 }
 
 fn check_page(common: &Common, origin: &Origin, mut agent: Agent) -> CliResult {
-    let mut differing = Vec::new();
-    for (path, file) in &*FILES {
-        let reply = wait(agent.get(&origin.url().join(path).map_err(failed)?))??;
-        if *reply.body() != file.content
-            || reply
+    let mut get = |path: &str| wait(agent.get(&origin.url().join(path).map_err(failed)?))?;
+    let is_ours = |reply: &http::Response<bytes::Bytes>, content: &[u8]| {
+        reply.body() == content
+            && reply
                 .headers()
                 .get("content-security-policy")
-                .is_none_or(|policy| policy != POLICY)
-        {
-            differing.push(path.as_str());
+                .is_some_and(|policy| policy == POLICY)
+    };
+    // The files are checked where the served page loads them, and where the page of an earlier release did.
+    let first = get("/")?;
+    let epoch = epoch_of(&String::from_utf8_lossy(first.body())).unwrap_or(Epoch(login::random()));
+    let mut differing =
+        Vec::from_iter((!is_ours(&first, page(epoch, "").as_bytes())).then_some("/"));
+    for (path, file) in &*FILES {
+        let moved = format!("{}{}", epoch.path(), &path[1..]);
+        if !is_ours(&get(path)?, &file.content) || !is_ours(&get(&moved)?, &file.content) {
+            differing.push(path);
         }
     }
-    let same = FILES.len() - differing.len();
+    let all = FILES.len() + 1;
+    let same = all - differing.len();
     common.print(&json!({ "same": same, "differing": differing }), |_| {
-        println!(
-            "{same} of {} files and their policy match this release",
-            FILES.len()
-        )
+        println!("{same} of {all} files and their policy match this release")
     })?;
     if differing.is_empty() {
         return Ok(());

@@ -5,6 +5,7 @@ use std::sync::LazyLock;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
+use login::ids::Epoch;
 use login::mail::LANGUAGES;
 
 pub(crate) const POLICY: &str = "default-src 'none'; script-src 'self' 'wasm-unsafe-eval'; connect-src 'self'; style-src 'self'; \
@@ -22,7 +23,7 @@ pub(crate) struct File {
     pub(super) tag: String,
 }
 
-/// Indexed by path.
+/// What the page loads, by path. Each is also served under every epoch.
 pub(crate) static FILES: LazyLock<BTreeMap<String, File>> = LazyLock::new(|| {
     let mut files = BTreeMap::new();
     let mut add = |path: &str, media_type, content: Bytes| {
@@ -51,7 +52,6 @@ pub(crate) static FILES: LazyLock<BTreeMap<String, File>> = LazyLock::new(|| {
     web!("page.css", "text/css; charset=utf-8");
     web!("icon.svg", "image/svg+xml");
     web!("manifest.json", "application/manifest+json");
-    add("/", HTML, page("").into());
     add("/page.wasm", "application/wasm", LIBRARY.into());
     for (language, words) in LANGUAGES {
         add(
@@ -71,10 +71,15 @@ static TEMPLATE: LazyLock<String> = LazyLock::new(|| {
             words["noscript"].as_str().unwrap_or_default()
         )
     });
-    include_str!("../../page/web/index.html")
-        .replace(
-            "{library}",
-            &format!("sha256-{}", BASE64_STANDARD.encode(base::sha256(LIBRARY).0)),
+    let with_integrity = |page: String, (path, file): (&String, &File)| {
+        let hash = BASE64_STANDARD.encode(base::sha256(&file.content).0);
+        page.replace(&format!("{{{path}}}"), &format!("sha256-{hash}"))
+    };
+    FILES
+        .iter()
+        .fold(
+            include_str!("../../page/web/index.html").to_owned(),
+            with_integrity,
         )
         .replace(
             "{languages}",
@@ -83,7 +88,14 @@ static TEMPLATE: LazyLock<String> = LazyLock::new(|| {
         .replace("{noscript}", &without_script.concat())
 });
 
-/// The page. Given a refusal code, it shows only that refusal.
-pub(super) fn page(refusal: &str) -> String {
-    TEMPLATE.replace("{error}", refusal)
+/// The page, which loads its files under `epoch`. Given a refusal code, it shows only that refusal.
+pub(crate) fn page(epoch: Epoch, refusal: &str) -> String {
+    TEMPLATE
+        .replace("{epoch}", &epoch.path())
+        .replace("{error}", refusal)
+}
+
+/// The epoch under which a served page loads its files.
+pub(crate) fn epoch_of(page: &str) -> Option<Epoch> {
+    Some(Epoch::split(&page[page.find("/e/")?..])?.0)
 }

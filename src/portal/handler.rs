@@ -13,13 +13,16 @@ use http::{HeaderName, HeaderValue, Method, Request};
 use http_body_util::Full;
 use hyper::body::Incoming;
 use login::Refusal;
+use login::ids::Epoch;
 use tokio::time::timeout;
 
 use super::files::{self, CURE, FILES, File, HTML, POLICY, SCRIPT};
 use super::state::Portal;
 use crate::service::door::{Host, Visitor};
 use crate::service::http::{Reply, read_body, reply, with, without_body};
-use crate::service::login_link::{Audience, LONGEST_BODY, PEER, Part, REFUSAL, ask, refusal_reply};
+use crate::service::login_link::{
+    Audience, LONGEST_BODY, PEER, Part, REFUSAL, ask, clearing_cache, fetches_shares, refusal_reply,
+};
 use crate::service::party::Party;
 
 const BODY_WITHIN: Duration = Duration::from_secs(15);
@@ -53,12 +56,7 @@ impl Host for Arc<Portal> {
         if let Some(code) = answer.headers_mut().remove(REFUSAL)
             && matches!(Part::of(head.uri.path()), None | Some(Part::Navigation))
         {
-            answer = reply(
-                answer.status().as_u16(),
-                HTML,
-                files::page(code.to_str().unwrap_or_default()).into(),
-                None,
-            );
+            answer = page_reply(answer.status().as_u16(), code.to_str().unwrap_or_default());
         }
         if [429, 503].contains(&answer.status().as_u16()) {
             answer = with(answer, RETRY_AFTER, "60");
@@ -114,16 +112,18 @@ impl Portal {
         }
         if head.headers.contains_key("service-worker") {
             return Ok(with(
-                reply(200, SCRIPT, CURE.into(), None),
+                clearing_cache(reply(200, SCRIPT, CURE.into(), None)),
                 HeaderName::from_static("service-worker-allowed"),
                 "/",
             ));
         }
         if part.is_none() {
-            let file = FILES
-                .get(head.uri.path())
-                .filter(|_| matches!(head.method, Method::GET | Method::HEAD));
-            return Ok(file_reply(file.ok_or(Refusal::NotFound)?, head));
+            let path = Epoch::split(head.uri.path()).map_or(head.uri.path(), |(_, rest)| rest);
+            return match path {
+                _ if !matches!(head.method, Method::GET | Method::HEAD) => Err(Refusal::NotFound),
+                "/" => Ok(page_reply(200, "")),
+                _ => Ok(file_reply(FILES.get(path).ok_or(Refusal::NotFound)?, head)),
+            };
         }
         let caller = config.behind.as_ref().map_or(visitor.from, |behind| {
             behind.caller(visitor.from, &head.headers)
@@ -136,8 +136,12 @@ impl Portal {
         ) {
             return Err(Refusal::TooMany);
         }
-        let place = self
-            .in_work
+        let queue = if fetches_shares(head.uri.path()) {
+            &self.enrolling
+        } else {
+            &self.in_work
+        };
+        let place = queue
             .enter(Party::Network(caller.into()), 1)
             .map_err(|_| Refusal::TooMany)?;
         let body = timeout(BODY_WITHIN, read_body(body, LONGEST_BODY))
@@ -189,6 +193,16 @@ fn forwarded(head: &Parts, body: Bytes, caller: IpAddr) -> Option<Request<Bytes>
         request = request.header(name, value);
     }
     request.body(body).ok()
+}
+
+/// Each reply names its scripts by a new path, so the browser has nothing cached for them, whoever served it before.
+fn page_reply(status: u16, refusal: &str) -> Reply {
+    reply(
+        status,
+        HTML,
+        files::page(Epoch(login::random()), refusal).into(),
+        None,
+    )
 }
 
 /// Only the library may be cached, since the page checks its hash. A forged script under the real ETag would stay

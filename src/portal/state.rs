@@ -30,6 +30,12 @@ const IN_WORK: Limits = Limits {
     places_each: 128,
     turns: 48,
 };
+/// Requests for shares wait for the D-TAs, which may hang. They queue apart, so that they hold up no login.
+const ENROLLING: Limits = Limits {
+    places: 512,
+    places_each: 128,
+    turns: 12,
+};
 const SITE_WITHIN: Duration = Duration::from_secs(2);
 
 pub(super) struct Portal {
@@ -39,6 +45,7 @@ pub(super) struct Portal {
     reload_failed: AtomicBool,
     connections: Arc<Fair<Party>>,
     pub(super) in_work: Arc<Fair<Party>>,
+    pub(super) enrolling: Arc<Fair<Party>>,
     pub(super) rates: Mutex<Rates>,
     pub(super) replies: IntCounterVec,
 }
@@ -75,6 +82,7 @@ impl Portal {
             site: Mutex::default(),
             reload_failed: AtomicBool::default(),
             in_work: Fair::new(IN_WORK),
+            enrolling: Fair::new(ENROLLING),
             rates: Mutex::default(),
             replies: counter(
                 "dta_portal_replies_total",

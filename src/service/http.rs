@@ -7,14 +7,14 @@ use std::pin::Pin;
 use bytes::Bytes;
 use futures_util::Stream;
 use http_body_util::{BodyExt, Either, Full, Limited, StreamBody};
-use hyper::body::{Body, Frame};
+use hyper::body::{Body, Frame, Incoming};
 use hyper::header::{
     CACHE_CONTROL, CONTENT_LENGTH, CONTENT_TYPE, HeaderName, HeaderValue, RETRY_AFTER,
 };
 use hyper::http::request::Parts;
 use hyper::{Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use wire::problem::MEDIA_TYPE;
 use wire::signature::RequestParts;
 use wire::{Problem, ProblemType};
@@ -152,6 +152,25 @@ pub(crate) fn json_reply(status: u16, value: &impl serde::Serialize) -> Reply {
     )
 }
 
+/// Streams a file of that length. If reading fails the body falls short, which the caller notices.
+pub(crate) fn file_reply(
+    media_type: &'static str,
+    file: std::fs::File,
+    length: u64,
+) -> Response<ReplyBody> {
+    let frames = futures_util::stream::unfold(tokio::fs::File::from_std(file), |mut file| async {
+        let mut part = Vec::with_capacity(64 * 1024);
+        let read = file.read_buf(&mut part).await.ok()?;
+        (read > 0).then(|| (Ok(Frame::data(part.into())), file))
+    });
+    with(
+        reply(200, media_type, Vec::new(), None),
+        CONTENT_LENGTH,
+        &length.to_string(),
+    )
+    .map(|_| Either::Right(StreamBody::new(Box::pin(frames) as Frames)))
+}
+
 pub(crate) fn see_other(address: &str) -> Reply {
     with(
         reply(303, "text/plain", Vec::new(), None),
@@ -183,39 +202,49 @@ pub(crate) async fn exchange(
     request: http::Request<Bytes>,
     limit: usize,
 ) -> io::Result<Response<Bytes>> {
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
-        .await
-        .map_err(io::Error::other)?;
-    let asking = async move {
-        let (head, body) = sender
-            .send_request(request.map(Full::new))
-            .await
-            .map_err(io::Error::other)?
-            .into_parts();
+    exchange_with(stream, request, |reply| async move {
+        let (head, body) = reply.into_parts();
         let body = Limited::new(body, limit)
             .collect()
             .await
             .map_err(io::Error::other)?;
         Ok(Response::from_parts(head, body.to_bytes()))
+    })
+    .await
+}
+
+/// Sends one HTTP/1.1 request, and lets `read` take the reply as it arrives.
+pub(crate) async fn exchange_with<T, F: Future<Output = io::Result<T>>>(
+    stream: impl AsyncRead + AsyncWrite + Unpin,
+    request: http::Request<Bytes>,
+    read: impl FnOnce(Response<Incoming>) -> F,
+) -> io::Result<T> {
+    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
+        .await
+        .map_err(io::Error::other)?;
+    let asking = async move {
+        let reply = sender.send_request(request.map(Full::new)).await;
+        read(reply.map_err(io::Error::other)?).await
     };
     // The connection ends with `sender`, and its error also reaches the request.
     tokio::join!(asking, connection).0
 }
 
 /// Answers one HTTP/1.1 request from a peer on this machine.
-pub(crate) async fn serve_one<F: Future<Output = Reply>>(
+pub(crate) async fn serve_one<B, F: Future<Output = Response<B>>>(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     limit: usize,
     answer: impl Fn(Parts, Bytes) -> F,
-) {
-    let service =
-        hyper::service::service_fn(|request: http::Request<hyper::body::Incoming>| async {
-            let (head, body) = request.into_parts();
-            Ok::<_, Infallible>(match read_body(body, limit).await {
-                Ok(body) => answer(head, body).await,
-                Err(problem) => problem_reply(&problem),
-            })
-        });
+) where
+    B: Body<Data = Bytes, Error: Into<Box<dyn std::error::Error + Send + Sync>>> + 'static,
+{
+    let service = hyper::service::service_fn(|request: http::Request<Incoming>| async {
+        let (head, body) = request.into_parts();
+        Ok::<_, Infallible>(match read_body(body, limit).await {
+            Ok(body) => answer(head, body).await.map(Either::Left),
+            Err(problem) => problem_reply(&problem).map(Either::Right),
+        })
+    });
     let mut server = hyper::server::conn::http1::Builder::new();
     // With `half_close`, the work finishes even if the caller disconnects.
     server

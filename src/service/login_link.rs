@@ -15,6 +15,8 @@ use super::link::Health;
 
 /// Answered with [`Site`]. No portal forwards it.
 pub(crate) const SITE_PATH: &str = "/site";
+/// Where MIRACL's client fetches its shares.
+pub(crate) const SHARE_PATH: &str = "/registration/share";
 /// The caller's address, from the portal.
 pub(crate) const PEER: HeaderName = HeaderName::from_static("dta-peer");
 /// The code of a [`Refusal`], which the portal turns into a page.
@@ -73,6 +75,20 @@ impl Part {
                 .then_some(Self::Stock),
         }
     }
+}
+
+/// Whether the verifier has to call the D-TAs for every request to `path`.
+pub(crate) fn fetches_shares(path: &str) -> bool {
+    ["/api/enrol", SHARE_PATH].contains(&path)
+}
+
+/// Makes a browser empty this origin's HTTP cache. Its storage stays, since the token is there.
+pub(crate) fn clearing_cache(reply: Reply) -> Reply {
+    with(
+        reply,
+        HeaderName::from_static("clear-site-data"),
+        "\"cache\"",
+    )
 }
 
 pub(crate) fn refusal_reply(refusal: Refusal) -> Reply {

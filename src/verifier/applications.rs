@@ -3,7 +3,8 @@
 use http::header::{
     ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_ORIGIN, ALLOW, PRAGMA, WWW_AUTHENTICATE,
 };
-use login::invitations::Verified;
+use login::ids::UserId;
+use login::invitations::{Verified, Who};
 use login::oidc::{self, Form};
 use login::{Error, Refusal, Result, Secret};
 use serde::Deserialize;
@@ -72,7 +73,8 @@ async fn verification(call: &Call) -> Result<Value> {
     #[derive(Deserialize)]
     #[serde(rename_all = "camelCase")]
     struct Order {
-        user_id: String,
+        user_id: Option<String>,
+        sub: Option<UserId>,
         device_name: Option<String>,
         #[serde(rename = "redirectURI")]
         redirect_uri: Option<String>,
@@ -86,8 +88,17 @@ async fn verification(call: &Call) -> Result<Value> {
         .expiration
         .map(|text| OffsetDateTime::parse(&text, &Rfc3339).map(OffsetDateTime::unix_timestamp))
         .transpose();
+    let who = match (&order.user_id, order.sub) {
+        (Some(name), None) => Who::Name(name),
+        (None, Some(sub)) => Who::Sub(sub),
+        _ => {
+            return Err(Error::Mistake(
+                "expected JSON with either userId or sub".to_owned(),
+            ));
+        }
+    };
     let verified = Verified {
-        name: &order.user_id,
+        who,
         label: order.device_name.as_deref(),
         redirect: order.redirect_uri.as_deref(),
         expires: expires.map_err(|_| {

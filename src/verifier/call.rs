@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use http::header::SET_COOKIE;
 use http::request::Parts;
+use login::ids::Epoch;
 use login::oidc::Form;
 use login::settings::Settings;
 use login::{Browser, Refusal, Secret};
@@ -10,10 +11,15 @@ use serde::de::DeserializeOwned;
 
 use super::state::Turn;
 use crate::service::http::{Reply, cookies, with};
+use crate::service::login_link::clearing_cache;
 
 pub(super) const SESSION: &str = "dta-session";
 /// A random suffix follows, so tabs that get their first mark at the same time do not overwrite each other's.
 pub(super) const MARK: &str = "dta-browser-";
+/// The epoch in which the browser last emptied its cache. Nobody could have set it before the epoch was drawn.
+const CLEARED: &str = "dta-cleared";
+/// 400 days, the most that browsers allow.
+const CLEARED_FOR: &str = "Max-Age=34560000";
 const MOST_MARKS: usize = 32;
 
 pub(super) struct Call {
@@ -72,6 +78,21 @@ impl Call {
             reply,
             SET_COOKIE,
             &format!("{prefix}{name}={value}; Path=/; HttpOnly; SameSite=Lax{secure}"),
+        )
+    }
+
+    /// A broken portal may have left a forged page in the browser's cache. Emptying it is slow, so ask once an epoch.
+    pub(super) fn clear_cache_once(&self, reply: Reply, epoch: Epoch) -> Reply {
+        let epoch = epoch.to_string();
+        if cookies(&self.head.headers)
+            .any(|(name, value)| name.ends_with(CLEARED) && value == epoch)
+        {
+            return reply;
+        }
+        self.set_cookie(
+            clearing_cache(reply),
+            CLEARED,
+            Some(&Secret(format!("{epoch}; {CLEARED_FOR}"))),
         )
     }
 

@@ -50,8 +50,12 @@ pub(crate) struct Config {
     pub(super) mail_from: Option<String>,
     #[serde(default)]
     mail_recovery: bool,
+    #[serde(default = "UpTo::usual::<200>")]
+    mails_per_hour: UpTo<100_000>,
     #[serde(default)]
-    stock_clients: bool,
+    pub(crate) require_proof: bool,
+    #[serde(default)]
+    pub(crate) stock_clients: bool,
     stock_customer: Option<PathBuf>,
     stock_server_share: Option<PathBuf>,
     #[serde(default)]
@@ -217,7 +221,7 @@ impl Config {
                     "fetch it with `dta request server-share --config FILE --out FILE`",
                 ))
             })?;
-        config.seen_dir = self.state_dir.join("seen");
+        config.seen_dir = self.state_dir.join(super::database::SEEN);
         config.timeout = config.timeout.min(CALL_WITHIN);
         config.retry.deadline = config.retry.deadline.min(CALL_WITHIN);
         Ok((Client::new(config).map_err(failure::client)?, master, key))
@@ -227,7 +231,7 @@ impl Config {
 /// A configuration with all its files loaded. A request keeps the one that it started with.
 pub(crate) struct Loaded {
     pub(crate) config: Config,
-    pub(super) settings: Settings,
+    pub(crate) settings: Settings,
     pub(super) client: Client,
     pub(super) stock_client: Option<Client>,
 }
@@ -258,7 +262,10 @@ impl Loaded {
             session_idle: Seconds::from(config.session_idle_minutes.get()) * MINUTE,
             session_life: Seconds::from(config.session_hours.get()) * HOUR,
             keep_events: Seconds::from(config.event_days.get()) * DAY,
+            sends_mail: !config.mail_command.is_empty(),
             mail_recovery: config.mail_recovery,
+            mails_per_hour: config.mails_per_hour.get(),
+            require_proof: config.require_proof,
         };
         Ok(Self {
             config,

@@ -1,99 +1,30 @@
-//! The verifier's calls to the D-TAs: syncing revocations both ways, and fetching permits ahead of time and a new
-//! device's shares.
+//! What the verifier fetches from the D-TAs: permits ahead of time, and a new device's shares.
 
-use std::collections::BTreeMap;
-use std::sync::atomic::Ordering;
+use std::collections::HashSet;
+use std::sync::Mutex;
 
 use base::Hex;
 use base::error::causes;
 use base::sync::lock;
-use client::{Client, ClientError, DayRange, IdentityHex, PermitDate, Source, Which};
+use client::{Client, ClientError, DayRange, DtaError, IdentityHex, PermitDate, Source, Which};
 use login::api::{DeviceName, Enrol};
-use login::{Error, Refusal, Result};
+use login::ids::{DeviceId, UserId};
+use login::{Error, Listing, Login, Refusal, Result};
 use mpin::server::PermitPolicy;
 use page::{Permit, SealedShare};
+use wire::ProblemType;
 use wire::api::RecipientHex;
 
 use super::state::Turn;
+use crate::service::fair::Place;
 
 impl Turn {
-    /// Imports every D-TA's revocations. One answer is enough, since every revocation goes to every D-TA.
-    pub(super) async fn read_revocations(&self) -> Result<()> {
-        let (mut troubles, mut is_known) = (BTreeMap::new(), true);
-        for (_, client) in self.loaded.masters() {
-            let answers = client.revocations(Source::All).await.map_err(away)?;
-            is_known &= answers.iter().any(|(_, answer)| answer.is_ok());
-            for (name, answer) in answers {
-                let trouble = troubles.entry(name).or_insert(None);
-                match answer {
-                    Ok(list) => {
-                        let identities: Vec<_> = list
-                            .named
-                            .iter()
-                            .map(|one| one.identity.to_string())
-                            .collect();
-                        self.on_store(|login| login.heed_revocations(&identities))
-                            .await?;
-                    }
-                    Err(error) => *trouble = Some(causes(&error)),
-                }
-            }
-        }
-        let mut before = lock(&self.verifier.dtas);
-        for (dta, trouble) in troubles
-            .iter()
-            .filter(|(dta, now)| before.get(*dta).map(Option::is_some) != Some(now.is_some()))
-        {
-            match trouble {
-                Some(error) => tracing::warn!(dta, error, "a D-TA is not answering"),
-                None => tracing::info!(dta, "a D-TA is answering"),
-            }
-        }
-        *before = troubles;
-        self.verifier
-            .knows_revocations
-            .fetch_or(is_known, Ordering::Relaxed);
-        Ok(())
-    }
-
-    /// Sends the D-TAs every revocation that any of them has not confirmed.
-    pub(super) async fn pay_revocations(&self) -> Result<()> {
-        for (master, client) in self.loaded.masters() {
-            let owed = self.on_store(|login| login.owed(&master.id)).await?;
-            let confirmed = futures_util::future::join_all(
-                master.dtas.iter().map(|dta| revoke_at(client, dta, &owed)),
-            )
-            .await;
-            let by_all = &owed[..confirmed.into_iter().min().unwrap_or(0)];
-            self.on_store(|login| {
-                login.atomically(|| {
-                    by_all
-                        .iter()
-                        .try_for_each(|identity| login.settle(identity))
-                })
-            })
-            .await?;
-        }
-        Ok(())
-    }
-
     /// Fetches missing permits for as many days as every D-TA allows, nearest day first.
     pub(super) async fn stock_up_permits(&self) -> Result<()> {
-        if self.loaded.settings.master.permits == PermitPolicy::NotRequired {
+        if !self.needs_permits() {
             return Ok(());
         }
-        let infos = self
-            .loaded
-            .client
-            .authorities(Source::All)
-            .await
-            .map_err(away)?;
-        let days = infos
-            .iter()
-            .filter_map(|(_, info)| Some(info.customer.as_ref()?.limits.permit_days))
-            .min()
-            .unwrap_or(1);
-        for ahead in 0..days {
+        for ahead in 0..permit_days(&self.loaded.client, Source::All).await? {
             let (day, lacking) = self
                 .on_store(|login| {
                     let day = login.today() + ahead;
@@ -110,12 +41,12 @@ impl Turn {
         let (day, mut permit) = self
             .decide(|login| Ok((login.today(), login.permit(device, login.today())?)))
             .await?;
-        if self.loaded.settings.master.permits == PermitPolicy::NotRequired {
+        if !self.needs_permits() {
             return Ok(None);
         }
         if permit.is_none() {
-            self.fetch_permits(&[device.identity().to_string()], day)
-                .await?;
+            let _place = self.place_at_dtas(device.user())?;
+            self.fetch_permits(&[device.id()], day).await?;
             permit = self.decide(|login| login.permit(device, day)).await?;
         }
         Ok(Some(Permit {
@@ -126,18 +57,23 @@ impl Turn {
 
     /// The shares are sealed to the device, so neither this process nor a portal can open them.
     pub(super) async fn enrol(&self, order: &Enrol) -> Result<Vec<SealedShare>> {
-        let claim =
-            |login: &login::Login<'_>| login.enrol(&order.code, &order.device, &order.label);
+        let claim = |login: &Login<'_>| login.enrol(&order.code, &order.device, &order.label);
         // The real claim comes afterwards, so an unreachable D-TA does not use up the invitation's attempts.
-        self.decide(|login| login.on_trial(|| claim(login))).await?;
-        let identity = IdentityHex::from_bytes(*order.device.identity().as_bytes());
+        let invitation = self.decide(|login| login.on_trial(|| claim(login))).await?;
+        let _only_one = Enrolling::begin(&self.verifier.enrolling, invitation)?;
+        let _place = self.place_for_shares(order.device.user()).await?;
         let shares = self
             .loaded
             .client
-            .sealed_client_shares(&identity, RecipientHex::from_bytes(order.recipient.0))
+            .sealed_client_shares(
+                &at_dta(order.device.id()),
+                RecipientHex::from_bytes(order.recipient.0),
+            )
             .await
             .map_err(away)?;
         self.decide(claim).await?;
+        // Enrolments queue at the portal, and first logins do not. If this fails, the login asks again.
+        let _ = self.permit(&order.device).await;
         let for_the_page = |share: client::SealedShare| SealedShare {
             dta: share.dta,
             commitment: Hex(share.commitment.to_compressed()),
@@ -149,65 +85,138 @@ impl Turn {
         Ok(shares.into_iter().map(for_the_page).collect())
     }
 
-    async fn fetch_permits(&self, identities: &[String], day: u32) -> Result<()> {
-        let identities: Vec<IdentityHex> = identities
-            .iter()
-            .flat_map(|identity| identity.parse())
-            .collect();
+    pub(super) async fn place_for_shares(&self, user: UserId) -> Result<Place<UserId>> {
+        let place = self.place_at_dtas(user)?;
+        self.decide(|login| login.ask_for_shares(user)).await?;
+        Ok(place)
+    }
+
+    /// Every public request that calls a D-TA needs one. None waits for it, since that would hold a portal's turn too.
+    fn place_at_dtas(&self, user: UserId) -> Result<Place<UserId>> {
+        Ok(self
+            .verifier
+            .at_dtas
+            .enter(user, 1)
+            .map_err(|_| Refusal::Unavailable)?)
+    }
+
+    fn needs_permits(&self) -> bool {
+        self.loaded.settings.master.permits == PermitPolicy::Required
+    }
+
+    async fn fetch_permits(&self, devices: &[DeviceId], day: u32) -> Result<()> {
+        let master = &self.loaded.settings.master;
+        Permits::fetch(
+            &self.loaded.client,
+            devices,
+            day,
+            Source::All,
+            &mut |chunk: Permits| {
+                self.on_store(move |login| {
+                    for (dta, device) in chunk.refused {
+                        login.heed_list(master, &dta, &[device], Listing::Part)?;
+                    }
+                    login.keep_permits(day, &chunk.given)
+                })
+            },
+        )
+        .await
+    }
+}
+
+/// A part of the answer to a request for one day's permits.
+pub(super) struct Permits {
+    given: Vec<(DeviceId, Hex<48>)>,
+    /// Each with the D-TA that has revoked it.
+    pub(super) refused: Vec<(String, DeviceId)>,
+}
+
+impl Permits {
+    pub(super) async fn fetch<F: Future<Output = Result<()>>>(
+        client: &Client,
+        devices: &[DeviceId],
+        day: u32,
+        source: Source<'_>,
+        take: &mut impl FnMut(Self) -> F,
+    ) -> Result<()> {
+        let identities: Vec<_> = devices.iter().copied().map(at_dta).collect();
         let range = DayRange {
             from: PermitDate::from_day_number(day).ok_or(Refusal::Unavailable)?,
             days: 1,
         };
-        let mut chunks = self
-            .loaded
-            .client
-            .permit_chunks(&identities, range, Which::Only, Source::All)
+        let mut chunks = client
+            .permit_chunks(&identities, range, Which::Only, source)
             .await
             .map_err(away)?;
-        while let Some(chunk) = chunks.next().await.map_err(away)? {
-            let permits: Vec<_> = chunk
-                .share
-                .permits
-                .iter()
-                .map(|one| (one.identity.to_string(), *one.permit.to_compressed()))
-                .collect();
-            let revoked: Vec<_> = chunk
-                .share
-                .revoked
-                .iter()
-                .map(|one| one.identity.to_string())
-                .collect();
-            self.on_store(|login| {
-                login.heed_revocations(&revoked)?;
-                login.keep_permits(day, &permits)
+        loop {
+            let chunk = match chunks.next().await {
+                Ok(Some(chunk)) => chunk.share,
+                Ok(None) => return Ok(()),
+                // A request for one identity is refused as a whole, and only the last can be that short.
+                Err(ClientError::Dta { dta, source }) if is_revoked(&source) => {
+                    let refused = Vec::from_iter(devices.last().map(|device| (dta, *device)));
+                    return take(Self {
+                        given: Vec::new(),
+                        refused,
+                    })
+                    .await;
+                }
+                Err(error) => return Err(away(error)),
+            };
+            take(Self {
+                given: chunk
+                    .permits
+                    .iter()
+                    .map(|one| (here(&one.identity), Hex(*one.permit.to_compressed())))
+                    .collect(),
+                refused: chunk
+                    .revoked
+                    .into_iter()
+                    .map(|one| (one.dta, here(&one.identity)))
+                    .collect(),
             })
             .await?;
         }
-        Ok(())
     }
 }
 
-/// How many of `owed` this D-TA confirms before it first fails.
-async fn revoke_at(client: &Client, dta: &str, owed: &[String]) -> usize {
-    for (done, identity) in owed.iter().enumerate() {
-        let Ok(identity) = identity.parse() else {
-            continue;
-        };
-        let answers = client.revoke(&identity, None, Source::One(dta)).await;
-        if let Err(error) = answers.and_then(|answers| {
-            answers
-                .into_iter()
-                .try_for_each(|(_, answer)| answer.map(drop))
-        }) {
-            tracing::warn!(
-                error = causes(&error),
-                owed = owed.len() - done,
-                "revocations are still unconfirmed"
-            );
-            return done;
+fn is_revoked(error: &DtaError) -> bool {
+    matches!(error, DtaError::Refused(problem) if problem.kind() == ProblemType::Revoked)
+}
+
+/// For how many days, from today on, all of these D-TAs issue permits.
+pub(super) async fn permit_days(client: &Client, source: Source<'_>) -> Result<u32> {
+    let infos = client.authorities(source).await.map_err(away)?;
+    let days = infos
+        .iter()
+        .filter_map(|(_, info)| Some(info.customer.as_ref()?.limits.permit_days));
+    Ok(days.min().unwrap_or(1))
+}
+
+/// The one enrolment in flight for an invitation.
+struct Enrolling<'a>(&'a Mutex<HashSet<String>>, String);
+
+impl<'a> Enrolling<'a> {
+    fn begin(all: &'a Mutex<HashSet<String>>, invitation: String) -> Result<Self> {
+        match lock(all).insert(invitation.clone()) {
+            true => Ok(Self(all, invitation)),
+            false => Err(Refusal::TooMany.into()),
         }
     }
-    owed.len()
+}
+
+impl Drop for Enrolling<'_> {
+    fn drop(&mut self) {
+        lock(self.0).remove(&self.1);
+    }
+}
+
+pub(super) fn at_dta(device: DeviceId) -> IdentityHex {
+    IdentityHex::from_bytes(device.0.0)
+}
+
+pub(super) fn here(identity: &IdentityHex) -> DeviceId {
+    DeviceId(Hex(*identity.as_bytes()))
 }
 
 pub(super) fn away(error: ClientError) -> Error {

@@ -1,17 +1,43 @@
-//! Hands mails to `mail_command`, on its standard input.
+//! Empties the outbox, and hands mails to `mail_command`, on its standard input.
 
 use std::io;
 use std::process::Stdio;
+use std::sync::Arc;
 use std::time::Duration;
 
 use login::Secret;
 use login::mail::Mail;
+use login::outbox::Duty;
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 
-use super::state::Turn;
+use super::state::{Turn, Verifier};
 
 const SENT_WITHIN: Duration = Duration::from_secs(30);
+/// How often a mailer looks for a letter whose pause is over.
+const LOOK_EVERY: Duration = Duration::from_secs(20);
+pub(super) const MAILERS: [Duty; 4] = [
+    Duty::Announcements,
+    Duty::Announcements,
+    Duty::All,
+    Duty::All,
+];
+
+/// Sends one mail after another, for as long as the verifier runs.
+pub(super) async fn work(verifier: Arc<Verifier>, duty: Duty) {
+    let mut post = verifier.post.subscribe();
+    loop {
+        let turn = verifier.turn("mailer");
+        // The store logs its own failures, and the letter comes again.
+        let Ok(Some((letter, mail))) = turn.on_store(|login| login.next_mail(duty)).await else {
+            let _ = tokio::time::timeout(LOOK_EVERY, post.changed()).await;
+            continue;
+        };
+        if turn.send(&mail).await {
+            let _ = turn.on_store(|login| login.mailed(&[letter])).await;
+        }
+    }
+}
 
 impl Turn {
     /// Returns whether the command accepted the mail. Without a command, nothing is sent.
@@ -24,7 +50,6 @@ impl Turn {
             .mail_from
             .clone()
             .unwrap_or_else(|| format!("login@{}", config.page().host()));
-        let _place = self.verifier.mailers.acquire().await;
         let sent = tokio::time::timeout(
             SENT_WITHIN,
             hand_over(program, arguments, mail.message(&from)),
@@ -39,14 +64,6 @@ impl Turn {
             |error| tracing::error!(%error, program, "`mail_command` did not accept a mail"),
         )
         .is_ok()
-    }
-
-    /// Sends in the background.
-    pub(super) fn send_later(&self, mail: Option<Mail>) {
-        if let Some(mail) = mail {
-            let turn = self.clone();
-            tokio::spawn(async move { turn.send(&mail).await });
-        }
     }
 }
 

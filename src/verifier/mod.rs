@@ -6,10 +6,12 @@
 mod applications;
 mod call;
 mod config;
+pub(crate) mod database;
 mod dtas;
 mod mailer;
 pub(crate) mod operator;
 mod people;
+mod revocations;
 mod state;
 mod stock;
 
@@ -20,7 +22,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::request::Parts;
-use login::Refusal;
+use http_body_util::Either;
+use login::{Error, Refusal};
 use tokio::net::UnixStream;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -28,10 +31,11 @@ use tokio::time::timeout;
 
 use self::call::Call;
 pub(crate) use self::config::{Config, Loaded};
+use self::operator::Answer;
 use self::state::Verifier;
 pub(crate) use self::state::{Status, now};
 use crate::service::config::Loopback;
-use crate::service::http::{Reply, json_reply, serve_one};
+use crate::service::http::{Reply, ReplyBody, file_reply, json_reply, reply, serve_one};
 use crate::service::listen::Inherited;
 use crate::service::login_link::{LONGEST_BODY, PEER, Part, SITE_PATH, Site, refusal_reply};
 use crate::service::monitor;
@@ -84,17 +88,20 @@ async fn serve(
     let portals = BoundSocket::bind_with(&config.portal_socket, 0o666)?;
     let operators = BoundSocket::bind_with(&config.operator_socket, 0o600)?;
     // Callers wait in the backlog meanwhile. A failure is logged, and the chores try again.
-    let _ = first.read_revocations().await;
+    let _ = first.read_revocations(false).await;
     drop(first);
-    for chore in [Chore::Revocations, Chore::Permits] {
+    for chore in [Chore::Revocations, Chore::Permits, Chore::Sweep] {
         tokio::spawn(chore.repeat(Arc::clone(&verifier)));
+    }
+    for duty in mailer::MAILERS {
+        tokio::spawn(mailer::work(Arc::clone(&verifier), duty));
     }
     process::notify_ready();
     tracing::info!("ready");
     let reloading = Arc::clone(&verifier);
     tokio::spawn(async move {
         while hangups.changed().await.is_ok() {
-            let _logged = reloading.reload();
+            let _logged = reloading.reload().await;
         }
     });
     tokio::join!(
@@ -147,10 +154,29 @@ async fn serve_operator(verifier: Arc<Verifier>, stream: UnixStream) {
     if let Ok(uid) = AllowedUsers::own_and(&[]).admit(&stream) {
         let turn = &verifier.turn(&format!("uid {uid}"));
         serve_one(stream, operator::LONGEST_ORDER, |_, body| async move {
-            operator::answer(turn, &body).await
+            operator_reply(operator::answer(turn, &body).await)
         })
         .await;
     }
+}
+
+/// Status 200 carries the result. Status 409 carries a mistake and 500 a failure, both as text.
+fn operator_reply(answer: login::Result<Answer>) -> http::Response<ReplyBody> {
+    let whole = match answer {
+        Ok(Answer::Backup(file, length)) => {
+            return file_reply("application/vnd.sqlite3", file, length);
+        }
+        Ok(value) => json_reply(200, &value),
+        Err(error) => {
+            let status = if matches!(error, Error::Mistake(_)) {
+                409
+            } else {
+                500
+            };
+            reply(status, "text/plain", error.to_string().into(), None)
+        }
+    };
+    whole.map(Either::Left)
 }
 
 async fn answer(verifier: &Arc<Verifier>, head: Parts, body: Bytes) -> Reply {
@@ -165,22 +191,20 @@ async fn answer(verifier: &Arc<Verifier>, head: Parts, body: Bytes) -> Reply {
         body,
     };
     let (settings, (_, path)) = (call.settings(), call.route());
-    let answer = match Part::of(path) {
-        Some(Part::Navigation) => people::navigate(&call).await,
-        Some(Part::Api) => people::api(&call).await,
-        Some(Part::Applications) => Ok(applications::answer(&call).await),
-        Some(Part::Stock) if settings.stock.is_some() => Ok(stock::answer(&call).await),
-        None if path == SITE_PATH => Ok(json_reply(
+    match Part::of(path) {
+        Some(part @ (Part::Navigation | Part::Api)) => people::answer(&call, part).await,
+        Some(Part::Applications) => applications::answer(&call).await,
+        Some(Part::Stock) if settings.stock.is_some() => stock::answer(&call).await,
+        None if path == SITE_PATH => json_reply(
             200,
             &Site {
                 issuer: settings.issuer.clone(),
                 page: settings.page.clone(),
                 health: call.turn.health().await,
             },
-        )),
-        _ => Err(Refusal::NotFound.into()),
-    };
-    answer.unwrap_or_else(|error| refusal_reply(error.refusal()))
+        ),
+        _ => refusal_reply(Refusal::NotFound),
+    }
 }
 
 /// Each chore has its own loop, so a long list of permits does not delay revocations.
@@ -188,6 +212,7 @@ async fn answer(verifier: &Arc<Verifier>, head: Parts, body: Bytes) -> Reply {
 enum Chore {
     Revocations,
     Permits,
+    Sweep,
 }
 
 impl Chore {
@@ -201,14 +226,12 @@ impl Chore {
                 Self::Revocations => turn
                     .pay_revocations()
                     .await
-                    .and(turn.read_revocations().await),
-                Self::Permits if is_known() => turn
-                    .on_store(|login| login.sweep())
-                    .await
-                    .and(turn.stock_up_permits().await),
+                    .and(turn.read_revocations(true).await),
+                Self::Permits if is_known() => turn.stock_up_permits().await,
                 Self::Permits => Ok(()),
+                Self::Sweep => turn.on_store(|login| login.sweep()).await,
             };
-            let may_rest = is_known();
+            let may_rest = is_known() || matches!(self, Self::Sweep);
             tokio::time::sleep(CHORES_SOON).await;
             if may_rest {
                 let _ = timeout(CHORES_EVERY - CHORES_SOON, wake.changed()).await;

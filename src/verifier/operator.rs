@@ -1,15 +1,16 @@
-//! The operator socket: accepts an [`Order`] as JSON by POST. Status 200 carries the result. Status 409 carries a
-//! mistake and 500 a failure, both as text.
+//! What an operator can order through the operator socket, and what each order returns.
 
-use login::devices::Device;
+use std::fs::File;
+use std::sync::atomic::Ordering;
+
+use login::api::DeviceView;
 use login::invitations::Invitation;
 use login::mail::Mail;
-use login::users::{Changes, Person, User};
-use login::{Error, Login, Result, Seconds, Secret};
+use login::users::{Changes, Person};
+use login::{Ending, Error, Event, Login, Result, Seconds, Secret, User};
 use serde::{Deserialize, Serialize};
 
-use super::state::Turn;
-use crate::service::http::{Reply, json_reply, reply};
+use super::state::{Status, Turn};
 
 /// Room for the longest list of users.
 pub(crate) const LONGEST_ORDER: usize = 64 << 20;
@@ -19,10 +20,12 @@ const MAIL_PATIENCE: u32 = 3;
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub(crate) enum Order {
-    /// Returns a [`super::Status`].
+    /// These return a [`Status`].
     Status,
+    /// Stops waiting for the D-TAs' lists after a restore.
+    Resume,
     Reload,
-    /// Returns the bytes of `login.db`.
+    /// Returns a copy of `login.db`.
     Backup,
     /// These return [`Owner`]s: all users, or the affected users with their affected devices.
     List,
@@ -49,7 +52,7 @@ pub(crate) enum Order {
         force: bool,
         dry_run: bool,
     },
-    /// Returns [`login::Event`]s.
+    /// Returns [`Event`]s.
     Events {
         name: Option<String>,
         most: u32,
@@ -66,7 +69,7 @@ pub(crate) struct Delivery {
 pub(crate) struct Owner {
     #[serde(flatten)]
     pub(crate) user: User,
-    pub(crate) devices: Vec<Device>,
+    pub(crate) devices: Vec<DeviceView>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -86,219 +89,213 @@ pub(crate) struct Invited {
     pub(crate) mail_failed: bool,
 }
 
-pub(super) async fn answer(turn: &Turn, body: &[u8]) -> Reply {
-    let done = match serde_json::from_slice(body) {
-        Ok(order) => carry_out(turn, order).await,
-        Err(_) => Err(Error::Broken(
-            "the verifier does not recognise this command; restart it after an upgrade".to_owned(),
-        )),
-    };
-    done.unwrap_or_else(|error| {
-        reply(
-            if matches!(error, Error::Mistake(_)) {
-                409
-            } else {
-                500
-            },
-            "text/plain",
-            error.to_string().into(),
-            None,
-        )
-    })
+#[derive(Serialize)]
+#[serde(untagged)]
+pub(super) enum Answer {
+    Nothing,
+    Status(Status),
+    Owner(Owner),
+    Owners(Vec<Owner>),
+    Outcome(Outcome),
+    Events(Vec<Event>),
+    /// With its length.
+    #[serde(skip)]
+    Backup(File, u64),
 }
 
-async fn carry_out(turn: &Turn, order: Order) -> Result<Reply> {
-    match order {
-        Order::Status => ok(turn.status().await),
-        Order::Reload => ok(turn.verifier.reload().map_err(Error::Mistake)),
-        Order::Backup => Ok(reply(
-            200,
-            "application/vnd.sqlite3",
-            turn.on_store(|login| login.backup()).await?,
-            None,
-        )),
-        Order::List => ok(turn
-            .on_store(|login| {
+pub(super) async fn answer(turn: &Turn, body: &[u8]) -> Result<Answer> {
+    let order = serde_json::from_slice(body).map_err(|_| {
+        Error::Broken(
+            "the verifier does not recognise this command; restart it after an upgrade".to_owned(),
+        )
+    })?;
+    Ok(match order {
+        Order::Status => Answer::Status(turn.status().await?),
+        Order::Resume => Answer::Status(resume(turn).await?),
+        Order::Reload => {
+            turn.verifier.reload().await.map_err(Error::Mistake)?;
+            Answer::Nothing
+        }
+        Order::Backup => {
+            let backup = turn.on_store(|login| login.backup()).await?;
+            let (file, length) =
+                tokio::task::block_in_place(|| backup.finish(&turn.loaded.settings))?;
+            Answer::Backup(file, length)
+        }
+        Order::List => Answer::Owners(
+            turn.on_store(|login| {
                 login
                     .users()?
                     .into_iter()
                     .map(|user| owner(login, user))
-                    .collect::<Result<Vec<_>>>()
+                    .collect()
             })
-            .await),
-        Order::Show(name) => change(turn, &name, |_, _| Ok(())).await,
+            .await?,
+        ),
+        Order::Show(name) => change(turn, &name, |_, _| Ok(())).await?,
         Order::Change(person) => {
-            change(turn, &person.name, |login, _| login.save(&person).map(drop)).await
+            change(turn, &person.name, |login, _| login.save(&person).map(drop)).await?
         }
-        Order::Disable(name) => change(turn, &name, |login, user| login.disable(user)).await,
-        Order::Enable(name) => change(turn, &name, |login, user| login.enable(user)).await,
+        Order::Disable(name) => change(turn, &name, |login, user| login.disable(user.id)).await?,
+        Order::Enable(name) => change(turn, &name, |login, user| login.enable(user.id)).await?,
         Order::Revoke {
             name,
             devices,
             lost,
         } => {
-            turn.on_store(|login| revoke(login, &name, &devices, lost))
-                .await?;
+            let ending = if lost { Ending::Lost } else { Ending::Replaced };
+            change(turn, &name, |login, user| {
+                login.revoke(user, &devices, ending)
+            })
+            .await?;
             turn.pay_revocations().await?;
-            change(turn, &name, |_, _| Ok(())).await
+            change(turn, &name, |_, _| Ok(())).await?
         }
         Order::Clean { from, to, dry_run } => {
             let ended = turn
-                .on_store(|login| {
-                    if dry_run {
-                        login.on_trial(|| login.clean(from, to))
-                    } else {
-                        login.clean(from, to)
-                    }
+                .on_store(|login| match dry_run {
+                    true => login.on_trial(|| login.clean(from, to)),
+                    false => login.clean(from, to),
                 })
                 .await?;
-            turn.verifier.wake.send_replace(());
-            ok(Ok(Vec::from_iter(ended.into_iter().map(
-                |(user, device)| Owner {
-                    user,
-                    devices: vec![device],
-                },
-            ))))
+            turn.verifier.wake_up();
+            let with_one = |(user, device)| Owner {
+                user,
+                devices: vec![device],
+            };
+            Answer::Owners(ended.into_iter().map(with_one).collect())
         }
         Order::Add(person, delivery) => {
-            let invitation = turn
-                .on_store(|login| {
-                    login.atomically(|| match login.find_user(&person.name)? {
-                        Some(user) => Err(Error::Mistake(format!(
-                            "{} already exists; use `dta user invite` for a new invitation",
-                            user.name
-                        ))),
-                        None => login.invite(login.save(&person)?, delivery.life),
-                    })
-                })
-                .await?;
-            deliver(
-                turn,
-                Changes {
+            invite(turn, |login| {
+                if let Some(user) = login.find_user(&person.name)? {
+                    return Err(Error::Mistake(format!(
+                        "{} already exists; use `dta user invite` for a new invitation",
+                        user.name
+                    )));
+                }
+                let invitation =
+                    login.invite(login.save(&person)?, delivery.life, delivery.by_mail)?;
+                let changes = Changes {
                     added: vec![person.name],
                     ..Changes::default()
-                },
-                vec![invitation],
-                delivery,
-            )
-            .await
+                };
+                Ok((changes, vec![invitation]))
+            })
+            .await?
         }
         Order::Invite(name, delivery) => {
-            let invitation = turn
-                .on_store(|login| login.invite(login.named(&name)?, delivery.life))
-                .await?;
-            deliver(turn, Changes::default(), vec![invitation], delivery).await
+            invite(turn, |login| {
+                let invitation =
+                    login.invite(login.named(&name)?, delivery.life, delivery.by_mail)?;
+                Ok((Changes::default(), vec![invitation]))
+            })
+            .await?
         }
+        Order::Import {
+            people,
+            dry_run: true,
+            ..
+        } => Answer::Outcome(Outcome {
+            changes: turn
+                .on_store(|login| login.on_trial(|| login.import(&people, true)))
+                .await?,
+            invitations: Vec::new(),
+        }),
         Order::Import {
             people,
             delivery,
             force,
-            dry_run,
+            ..
         } => {
-            let (changes, invitations) = turn
-                .on_store(|login| match dry_run {
-                    true => login.on_trial(|| Ok((login.import(&people, true)?, Vec::new()))),
-                    false => login.atomically(|| {
-                        Ok((
-                            login.import(&people, force)?,
-                            login.invite_newcomers(delivery.life)?,
-                        ))
-                    }),
-                })
-                .await?;
-            deliver(turn, changes, invitations, delivery).await
-        }
-        Order::Events { name, most } => ok(turn
-            .on_store(|login| {
-                let id = name
-                    .map(|name| login.named(&name))
-                    .transpose()?
-                    .map(|user| user.id);
-                login.events(id.as_deref(), most)
+            invite(turn, |login| {
+                Ok((
+                    login.import(&people, force)?,
+                    login.invite_newcomers(delivery.life, delivery.by_mail)?,
+                ))
             })
-            .await),
-    }
+            .await?
+        }
+        Order::Events { name, most } => Answer::Events(
+            turn.on_store(|login| {
+                let user = name.map(|name| login.named(&name)).transpose()?;
+                login.events(user.map(|user| user.id), most)
+            })
+            .await?,
+        ),
+    })
 }
 
-fn ok(result: Result<impl Serialize>) -> Result<Reply> {
-    Ok(json_reply(200, &result?))
+async fn resume(turn: &Turn) -> Result<Status> {
+    let unheard = turn.on_store(|login| login.stop_waiting()).await?;
+    tracing::warn!(
+        ?unheard,
+        by = turn.address,
+        "logins go on without these D-TAs' revocations"
+    );
+    turn.verifier
+        .knows_revocations
+        .store(true, Ordering::Relaxed);
+    turn.status().await
 }
 
 fn owner(login: &Login<'_>, user: User) -> Result<Owner> {
     Ok(Owner {
-        devices: login.devices(&user.id)?,
+        devices: login.devices(user.id)?,
         user,
     })
 }
 
-/// Runs `work` on an existing user, and returns the result.
+/// Runs `work` on an existing user, and returns the user as they are then.
 async fn change(
     turn: &Turn,
     name: &str,
     work: impl FnOnce(&Login<'_>, &User) -> Result<()>,
-) -> Result<Reply> {
-    ok(turn
-        .on_store(|login| {
-            work(login, &login.named(name)?)?;
-            owner(login, login.named(name)?)
-        })
-        .await)
-}
-
-/// Each entry of `wanted` is a label or an identity prefix. An empty list means all devices.
-fn revoke(login: &Login<'_>, name: &str, wanted: &[String], lost: bool) -> Result<()> {
-    let all = login.devices(&login.named(name)?.id)?;
-    let find = |text: &String| match Vec::from_iter(all.iter().filter(|one| {
-        (one.is_listed() && one.label == *text)
-            || (text.len() >= 4 && one.identity.starts_with(text))
-    }))[..]
-    {
-        [one] => Ok(one),
-        ref found => Err(Error::Mistake(format!(
-            "{} devices of {name} match {text:?}; `dta user show` lists their ids",
-            found.len()
-        ))),
-    };
-    let chosen: Vec<_> = match wanted {
-        [] => all.iter().filter(|one| one.is_listed()).collect(),
-        _ => wanted.iter().map(find).collect::<Result<_>>()?,
-    };
-    login.atomically(|| {
-        chosen
-            .into_iter()
-            .try_for_each(|device| login.end(device, lost))
+) -> Result<Answer> {
+    turn.on_store(|login| {
+        work(login, &login.named(name)?)?;
+        owner(login, login.named(name)?).map(Answer::Owner)
     })
+    .await
 }
 
-async fn deliver(
+/// Runs `work` in one transaction, then mails the invitations that it made. The operator gets those that were not sent.
+async fn invite(
     turn: &Turn,
-    changes: Changes,
-    made: Vec<Invitation>,
-    delivery: Delivery,
-) -> Result<Reply> {
-    let by_mail = delivery.by_mail && !turn.loaded.config.mail_command.is_empty();
-    let (mut invitations, mut failures) = (Vec::new(), 0);
-    for invitation in made {
-        let mail = by_mail
-            .then(|| Mail::invitation(&invitation, &turn.loaded.settings.page))
-            .flatten();
+    work: impl FnOnce(&Login<'_>) -> Result<(Changes, Vec<Invitation>)>,
+) -> Result<Answer> {
+    let (changes, made) = turn
+        .on_store(|login| login.atomically(|| work(login)))
+        .await?;
+    let (mut invitations, mut unsent, mut failures) = (Vec::new(), Vec::new(), 0);
+    for Invitation {
+        user,
+        url,
+        expires,
+        letter,
+    } in made
+    {
         let mut is_sent = false;
-        if let Some(mail) = &mail
-            && failures < MAIL_PATIENCE
-        {
-            is_sent = turn.send(mail).await;
-            failures = if is_sent { 0 } else { failures + 1 };
+        if let Some(letter) = letter {
+            let mail = Mail::invitation(&user, &url, expires, &turn.loaded.settings.page);
+            if let Some(mail) = mail.filter(|_| failures < MAIL_PATIENCE) {
+                is_sent = turn.send(&mail).await;
+                failures = if is_sent { 0 } else { failures + 1 };
+            }
+            match is_sent {
+                true => turn.on_store(|login| login.mailed(&[letter])).await?,
+                false => unsent.push(letter),
+            }
         }
-        let Invitation { user, url, expires } = invitation;
         invitations.push(Invited {
             name: user.name,
             email: user.email,
             expires,
             url: (!is_sent).then_some(url),
-            mail_failed: mail.is_some() && !is_sent,
+            mail_failed: letter.is_some() && !is_sent,
         });
     }
-    ok(Ok(Outcome {
+    turn.on_store(|login| login.mailed(&unsent)).await?;
+    Ok(Answer::Outcome(Outcome {
         changes,
         invitations,
     }))

@@ -1,7 +1,6 @@
 //! The endpoints for browsers: `/authorize`, `/logout`, and the PIN page's `/api`.
 
 use login::api::{Code, Finish};
-use login::mail::Mail;
 use login::{Refusal, Result, Secret};
 use qrcode::QrCode;
 use serde::Deserialize;
@@ -9,6 +8,8 @@ use serde_json::{Value, json};
 
 use super::call::{Call, MARK, SESSION};
 use crate::service::http::{Reply, json_reply, see_other};
+use crate::service::login_link::{Part, refusal_reply};
+use crate::service::party::Network;
 
 /// The members of the calls that only the page makes.
 #[derive(Default, Deserialize)]
@@ -21,7 +22,19 @@ struct Said {
     language: Option<String>,
 }
 
-pub(super) async fn navigate(call: &Call) -> Result<Reply> {
+pub(super) async fn answer(call: &Call, part: Part) -> Reply {
+    let reply = match part {
+        Part::Navigation => navigate(call).await,
+        _ => api(call).await,
+    };
+    let reply = reply.unwrap_or_else(|error| refusal_reply(error.refusal()));
+    match call.turn.on_store(|login| login.epoch()).await {
+        Ok(Some(epoch)) => call.clear_cache_once(reply, epoch),
+        _ => reply,
+    }
+}
+
+async fn navigate(call: &Call) -> Result<Reply> {
     let (form, mut browser) = (call.query(), call.browser());
     // A frame learns nothing about a session, and cannot end one.
     if call
@@ -70,7 +83,7 @@ pub(super) async fn navigate(call: &Call) -> Result<Reply> {
     }
 }
 
-pub(super) async fn api(call: &Call) -> Result<Reply> {
+async fn api(call: &Call) -> Result<Reply> {
     // Another site cannot send JSON without a preflight, and this check refuses the preflight too.
     let is_own = call.is_json()
         && call
@@ -152,9 +165,8 @@ async fn finish(call: &Call, finish: &Finish) -> Result<Reply> {
         .await;
     call.turn.count_login(&finished);
     let finished = finished?;
-    call.turn.send_later(finished.mail);
     if finished.devices_changed {
-        call.turn.verifier.wake.send_replace(());
+        call.turn.verifier.wake_up();
     }
     let mut answer = json!(finished.accepted);
     if let Some(code) = finished
@@ -180,10 +192,15 @@ async fn finish(call: &Call, finish: &Finish) -> Result<Reply> {
 /// Runs after the reply, so timing does not reveal whether the user exists.
 fn mail(call: &Call, Said { name, language, .. }: Said) {
     let turn = call.turn.clone();
+    let network = turn
+        .address
+        .parse()
+        .map(|address: std::net::IpAddr| Network::from(address).to_string());
     tokio::spawn(async move {
-        if let Ok(Some(mut invitation)) = turn.decide(|login| login.invite_by_mail(&name)).await {
-            invitation.user.language = invitation.user.language.or(language);
-            turn.send_later(Mail::invitation(&invitation, &turn.loaded.settings.page));
+        let asked = turn
+            .decide(|login| login.invite_by_mail(&name, language, &network.unwrap_or_default()));
+        if let Ok(true) = asked.await {
+            turn.verifier.post.send_replace(());
         }
     });
 }

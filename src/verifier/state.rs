@@ -1,7 +1,6 @@
 //! A running verifier's state and health, and how requests take turns at `login.db`.
 
-use std::collections::BTreeMap;
-use std::os::unix::fs::DirBuilderExt;
+use std::collections::{BTreeMap, HashSet};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -10,19 +9,28 @@ use base::error::causes;
 use base::sync::lock;
 use base::time::unix_seconds;
 use login::devices::Counts;
-use login::{Error, Login, Refusal, Seconds, Store};
+use login::ids::UserId;
+use login::{Login, Refusal, Seconds, Store};
 use prometheus::IntCounterVec;
 use serde::{Deserialize, Serialize};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 
 use super::config::Loaded;
+use super::database;
+use super::revocations::Probes;
 use crate::service::certificates::measure_reload;
+use crate::service::fair::{Fair, Limits};
 use crate::service::link::Health;
 use crate::service::monitor::{Monitored, Scrape, counter};
-use crate::term::{CliResult, failed};
+use crate::term::CliResult;
 
-/// Limit on concurrent mail commands.
-const MAILERS: usize = 4;
+/// The public requests that may wait for a D-TA, in all and for one user. A portal has more turns than this, so a D-TA
+/// that hangs leaves room for the logins that need none.
+const AT_DTAS: Limits = Limits {
+    places: 32,
+    places_each: 4,
+    turns: 0,
+};
 
 pub(super) struct Verifier {
     path: PathBuf,
@@ -31,13 +39,18 @@ pub(super) struct Verifier {
     reload_failed: AtomicBool,
     /// `login.db` has failed, and no write has succeeded since.
     store_failed: AtomicBool,
-    /// Whether a D-TA has reported its revocations since startup. Until then `login.db` may be stale.
+    /// Whether a D-TA has reported its revocations since startup, and after a restore every D-TA.
     pub(super) knows_revocations: AtomicBool,
     /// The error from each D-TA's last call, if it failed.
     pub(super) dtas: Mutex<BTreeMap<String, Option<String>>>,
     /// Triggers the chores immediately.
     pub(super) wake: watch::Sender<()>,
-    pub(super) mailers: Semaphore,
+    pub(super) probes: Probes,
+    pub(super) at_dtas: Arc<Fair<UserId>>,
+    /// The invitations whose shares are being fetched.
+    pub(super) enrolling: Mutex<HashSet<String>>,
+    /// Tells the mailers to look into the outbox.
+    pub(super) post: watch::Sender<()>,
     pub(super) logins: IntCounterVec,
     pub(super) mails: IntCounterVec,
 }
@@ -47,7 +60,7 @@ pub(super) struct Verifier {
 pub(super) struct Turn {
     pub(super) verifier: Arc<Verifier>,
     pub(super) loaded: Arc<Loaded>,
-    address: String,
+    pub(super) address: String,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -66,18 +79,7 @@ pub(crate) fn now() -> Seconds {
 impl Verifier {
     pub(super) fn open(path: PathBuf) -> CliResult<Self> {
         let loaded = Loaded::read(&path)?;
-        let directory = &loaded.config.state_dir;
-        crate::owner::refuse_root_in(directory)?;
-        std::fs::DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(directory)
-            .map_err(|error| failed(format!("cannot create {}: {error}", directory.display())))?;
-        let store = Store::open(directory).map_err(|error| {
-            failed(error.to_string()).with_remedy(Some(
-                "check `state_dir`; docs/login.md explains how to restore a backup",
-            ))
-        })?;
+        let store = database::open(&loaded, &path)?;
         Ok(Self {
             path,
             loaded: Mutex::new(Arc::new(loaded)),
@@ -87,7 +89,10 @@ impl Verifier {
             knows_revocations: AtomicBool::default(),
             dtas: Mutex::default(),
             wake: watch::Sender::new(()),
-            mailers: Semaphore::new(MAILERS),
+            probes: Probes::default(),
+            at_dtas: Fair::new(AT_DTAS),
+            enrolling: Mutex::default(),
+            post: watch::Sender::new(()),
             logins: counter(
                 "dta_logins_total",
                 "Answers to a challenge, by result.",
@@ -111,16 +116,30 @@ impl Verifier {
     }
 
     /// Reloads everything except the sockets and `state_dir`. On error, keeps the old configuration.
-    pub(super) fn reload(&self) -> Result<(), String> {
+    pub(super) async fn reload(&self) -> Result<(), String> {
         let read = tokio::task::block_in_place(|| Loaded::read(&self.path))
             .map_err(|error| causes(error.source()));
+        let store = self.store.lock().await;
+        let read = read.and_then(|loaded| {
+            tokio::task::block_in_place(|| {
+                Login::new(&store, &loaded.settings, now(), "")?.follow_keys()
+            })
+            .map_err(|error| error.to_string())?;
+            Ok(loaded)
+        });
         self.reload_failed.store(read.is_err(), Ordering::Relaxed);
         *lock(&self.loaded) = Arc::new(
             read.inspect_err(|error| tracing::error!(error, "keeping the old configuration"))?,
         );
-        self.wake.send_replace(());
+        self.wake_up();
         tracing::info!("reloaded the configuration");
         Ok(())
+    }
+
+    /// Starts the chores and the mailers now.
+    pub(super) fn wake_up(&self) {
+        self.wake.send_replace(());
+        self.post.send_replace(());
     }
 
     fn last_health(&self) -> Health {
@@ -147,12 +166,18 @@ impl Turn {
     ) -> login::Result<T> {
         let store = self.verifier.store.lock().await;
         let done = tokio::task::block_in_place(|| {
-            work(&store.at(&self.loaded.settings, now(), &self.address)?)
+            work(&Login::new(
+                &store,
+                &self.loaded.settings,
+                now(),
+                &self.address,
+            )?)
         });
-        if let Err(error @ (Error::Database(_) | Error::Broken(_))) = &done
+        if let Err(error) = &done
+            && error.is_failure()
             && !self.verifier.store_failed.swap(true, Ordering::Relaxed)
         {
-            tracing::error!(%error, "login.db is failing, so nobody can log in");
+            tracing::error!(%error, "login.db is failing, and so do the logins that need it");
         }
         done
     }
@@ -168,13 +193,13 @@ impl Turn {
         self.on_store(work).await
     }
 
-    /// Checks that `login.db` is still in place and, after a failure, whether it is writable again.
+    /// Checks that `login.db` is still in place and, after a failure, whether it works again.
     pub(super) async fn health(&self) -> Health {
         let had_failed = self.verifier.store_failed.load(Ordering::Relaxed);
         if self
             .on_store(|login| {
                 if had_failed {
-                    login.try_writing()
+                    login.check_again()
                 } else {
                     Ok(())
                 }
@@ -240,6 +265,11 @@ impl Monitored for Arc<Verifier> {
             "dta_login_revocations_owed",
             "Revocations that a D-TA has not confirmed.",
             counts.owed,
+        );
+        scrape.gauge(
+            "dta_login_outbox",
+            "Mails that wait to be sent.",
+            counts.mails,
         );
         if let Some(until) = counts.covered_until {
             scrape.gauge(

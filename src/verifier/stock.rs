@@ -13,11 +13,11 @@ use serde_json::{Value, json};
 use url::Url;
 
 use super::call::Call;
-use super::dtas::away;
+use super::dtas::{at_dta, away};
 use super::state::now;
 use crate::service::http::{Reply, json_reply, with};
+use crate::service::login_link::SHARE_PATH;
 
-const SHARE_PATH: &str = "/registration/share";
 /// The generator of BN254CX, (-1, 1).
 const NO_SHARE: &str = "04\
     2400000008702a0db0bddf647a6366d3243fd6ee18093ee1be6623ef5c1b55b2\
@@ -35,8 +35,7 @@ pub(super) async fn answer(call: &Call) -> Reply {
     };
     let is_known = |origin: &&str| {
         call.settings()
-            .apps
-            .iter()
+            .stock_apps()
             .flat_map(App::addresses)
             .flat_map(|address| Url::parse(address))
             .map(|url| url.origin())
@@ -61,7 +60,7 @@ async fn route(call: &Call) -> Result<Value> {
     }
     let app = call
         .header("x-miracl-cid")
-        .and_then(|id| call.settings().app(id))
+        .and_then(|id| call.settings().stock_apps().find(|app| app.id == id))
         .ok_or(Refusal::UnknownApplication)?;
     let (turn, body) = (&call.turn, Members(call.json()?));
     Ok(match call.route().1 {
@@ -99,8 +98,10 @@ async fn route(call: &Call) -> Result<Value> {
                 Authenticated::RegisterAgain(token) => {
                     json!({ "dvsRegister": { "token": token, "curve": "BLS381" } })
                 }
-                Authenticated::Token(token, mail) => {
-                    turn.send_later(mail);
+                Authenticated::Token(token, is_new) => {
+                    if is_new {
+                        turn.verifier.wake_up();
+                    }
                     json!({ "jwt": token })
                 }
             }
@@ -155,12 +156,11 @@ async fn share(call: &Call) -> Result<Value> {
     let Some(voucher) = query.get("voucher") else {
         return Ok(json!({ "dvsClientSecret": NO_SHARE }));
     };
-    let identity = call
+    let (device, user) = call
         .turn
         .decide(|login| login.stock_shares(voucher))
-        .await?
-        .parse()
-        .map_err(|_| Refusal::Malformed)?;
+        .await?;
+    let _place = call.turn.place_for_shares(user).await?;
     let client = call
         .turn
         .loaded
@@ -177,7 +177,7 @@ async fn share(call: &Call) -> Result<Value> {
     } {
         shares.push(
             client
-                .client_share(&identity, Which::Only, Source::One(name))
+                .client_share(&at_dta(device), Which::Only, Source::One(name))
                 .await
                 .map_err(away)?
                 .share,

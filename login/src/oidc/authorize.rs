@@ -7,10 +7,12 @@ use serde::{Deserialize, Serialize};
 
 use super::{Form, Hint, invalid, with_query};
 use crate::api::Asked;
-use crate::sessions::Session;
+use crate::ids::{SessionId, UserId};
+use crate::records::{Grant, Session, Terms, User};
 use crate::settings::{App, SCOPES};
-use crate::users::User;
-use crate::{Browser, Error, HOUR, Login, MINUTE, Refusal, Result, Seconds, Secret, random};
+use crate::{
+    Browser, Error, HOUR, Login, MINUTE, Refusal, Result, Seconds, Secret, budgets, random,
+};
 
 const REQUEST_LIFE: Seconds = HOUR;
 const READING_TIME: Seconds = 10 * MINUTE;
@@ -23,19 +25,9 @@ pub(crate) struct Request {
     terms: Terms,
     state: Option<String>,
     /// The only acceptable user, from an `id_token_hint`.
-    user: Option<String>,
+    user: Option<UserId>,
     hint: Option<String>,
     languages: Option<String>,
-}
-
-/// What a code is bound to.
-#[derive(Serialize, Deserialize)]
-pub(super) struct Terms {
-    pub(super) client: String,
-    pub(super) redirect: String,
-    pub(super) scopes: Vec<String>,
-    pub(super) nonce: Option<String>,
-    pub(super) challenge: Option<String>,
 }
 
 impl Request {
@@ -82,7 +74,7 @@ impl Login<'_> {
         } = self.held_request(request, browser)?;
         Ok(Asked {
             application: terms.client,
-            hint: user.or(hint),
+            hint: user.map(|user| user.to_string()).or(hint),
             languages,
         })
     }
@@ -98,7 +90,7 @@ impl Login<'_> {
     }
 
     /// Proof that the PIN was typed for `request`. The page may need to show news before it continues.
-    pub(crate) fn pack_onward(&self, request: &str, session: &Session) -> String {
+    pub(crate) fn pack_onward(&self, request: &str, session: SessionId) -> String {
         let expires = self.now + READING_TIME;
         self.store.fleeting.pack(
             "onward",
@@ -110,31 +102,36 @@ impl Login<'_> {
     /// Redirects back to the application. Works once, and only in the browser that made the request and is still signed
     /// in.
     pub fn onward(&self, packed: &str, browser: &Browser) -> Result<Secret> {
-        let (id, expires, request, session): (_, _, String, Session) = self
+        let (id, expires, request, sid): (_, _, String, SessionId) = self
             .store
             .fleeting
             .unpack("onward", packed, self.now)
             .ok_or(Refusal::StaleRequest)?;
         let request = self.held_request(&request, browser)?;
-        self.session(browser)?
-            .filter(|(user, _)| user.id == session.user)
-            .ok_or(Refusal::SignedOut)?;
-        self.answer_once(id, expires)?;
-        self.grant(request, session)
+        self.atomically(|| {
+            let (_, session) = self
+                .session(browser)?
+                .filter(|(_, session)| session.sid == sid)
+                .ok_or(Refusal::SignedOut)?;
+            self.store.answer_once(id, expires, self.now)?;
+            self.grant(&request, &session)
+        })
     }
 
     /// The application's redirect URL with a new code.
-    fn grant(&self, request: Request, session: Session) -> Result<Secret> {
-        let (code, expires) = (Secret::long(), self.now + CODE_LIFE);
-        let hash = self.settings.key.tag(&["code", &code.0]);
-        let content = self
-            .settings
-            .key
-            .pack(&hash, &(&request.terms, &session), expires);
-        self.run(
-            "INSERT INTO code VALUES (?, ?, ?, NULL, ?)",
-            (hash, content, &session.id, expires),
-        )?;
+    fn grant(&self, request: &Request, session: &Session) -> Result<Secret> {
+        let code = Secret::long();
+        let grant = Grant {
+            hash: self.settings.key.tag(&["code", &code.0]),
+            token_hash: None,
+            sid: session.sid,
+            user: session.user,
+            device: session.device,
+            began: session.began,
+            terms: request.terms.clone(),
+            expires: self.now + CODE_LIFE,
+        };
+        self.store.save_grant(&grant, budgets::OPEN_CODES)?;
         Ok(with_query(
             &request.terms.redirect,
             &[
@@ -234,18 +231,22 @@ impl Login<'_> {
             !prompt
                 .iter()
                 .any(|word| ["login", "select_account"].contains(word))
-                && max_age.is_none_or(|most| self.now.abs_diff(session.auth_time) < most)
+                && max_age.is_none_or(|most| self.now.abs_diff(session.began) < most)
                 && request.expect_user(user).is_ok()
                 && request
                     .hint
                     .as_ref()
                     .is_none_or(|hint| user.answers_to(hint))
         };
-        if let Some((_, session)) = self.session(browser)?.filter(will_do) {
-            return self.atomically(|| {
-                self.keep_awake(browser)?;
-                self.grant(request, session)
-            });
+        let granted = self.atomically(|| {
+            let Some((_, session)) = self.session(browser)?.filter(will_do) else {
+                return Ok(None);
+            };
+            self.keep_awake(&session)?;
+            self.grant(&request, &session).map(Some)
+        })?;
+        if let Some(back) = granted {
+            return Ok(back);
         }
         if is_silent {
             return Err(Error::OAuth("login_required", "the user must enter a PIN"));
@@ -255,7 +256,7 @@ impl Login<'_> {
             .settings
             .key
             .pack(&held_by(mark), &request, self.now + REQUEST_LIFE);
-        Ok(Secret(format!("{}/#request={packed}", self.settings.page)))
+        Ok(Secret(format!("{}#request={packed}", self.page()?)))
     }
 }
 

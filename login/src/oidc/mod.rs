@@ -11,6 +11,7 @@ use url::form_urlencoded;
 
 pub use self::form::Form;
 pub use self::token::{caller, caller_with_secret};
+use crate::ids::{SessionId, UserId};
 use crate::settings::{SCOPES, Settings};
 use crate::{Error, Result, Secret};
 
@@ -47,9 +48,9 @@ pub fn discovery(settings: &Settings) -> Value {
 #[derive(Deserialize)]
 struct Hint {
     iss: String,
-    sub: String,
+    sub: UserId,
     aud: String,
-    sid: String,
+    sid: SessionId,
 }
 
 impl Hint {

@@ -4,12 +4,10 @@ use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine};
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
-use super::authorize::Terms;
 use super::{Form, invalid};
-use crate::sessions::Session;
+use crate::records::{Grant, User};
 use crate::settings::{App, Settings};
-use crate::users::User;
-use crate::{Error, HOUR, Login, Result, Seconds, Secret};
+use crate::{Error, HOUR, Login, Result, Seconds, Secret, budgets};
 
 const TOKEN_LIFE: Seconds = HOUR;
 const UNKNOWN_CALLER: Error = Error::OAuth(
@@ -83,7 +81,7 @@ impl Login<'_> {
         let answer = self.atomically(|| self.redeem(app, form, &hash));
         // Someone else has this code. Revoke it, along with the token from its first use.
         if matches!(answer, Err(Error::OAuth(..))) {
-            self.run("DELETE FROM code WHERE hash = ?", [&hash])?;
+            self.store.end_grant(&hash)?;
         }
         answer
     }
@@ -94,8 +92,8 @@ impl Login<'_> {
             .xor(body.get("access_token"))
             .ok_or(DEAD_TOKEN)?;
         let hash = self.settings.key.tag(&["token", token]);
-        let (terms, _, user) = self
-            .granted("SELECT content FROM code WHERE token_hash = ?", &hash)?
+        let (Grant { terms, .. }, user) = self
+            .still_good(self.store.grant_of_token(&hash)?)?
             .ok_or(DEAD_TOKEN)?;
         Ok(claims(
             self.settings.app(&terms.client).ok_or(DEAD_TOKEN)?,
@@ -105,13 +103,11 @@ impl Login<'_> {
     }
 
     fn redeem(&self, app: &App, form: &Form, hash: &str) -> Result<Value> {
-        let found = self.granted(
-            "SELECT content FROM code WHERE hash = ? AND token_hash IS NULL",
-            hash,
-        )?;
-        let (terms, session, user) = found
-            .filter(|(terms, ..)| terms.client == app.id)
+        let (mut grant, user) = self
+            .still_good(self.store.grant_of_code(hash)?)?
+            .filter(|(grant, _)| grant.token_hash.is_none() && grant.terms.client == app.id)
             .ok_or(DEAD_CODE)?;
+        let terms = &grant.terms;
         if form.get("redirect_uri") != Some(&terms.redirect) {
             return Err(Error::OAuth(
                 "invalid_grant",
@@ -129,47 +125,42 @@ impl Login<'_> {
             ));
         }
         let (token, expires) = (Secret::long(), self.now + TOKEN_LIFE);
-        let token_hash = self.settings.key.tag(&["token", &token.0]);
-        let content = self
-            .settings
-            .key
-            .pack(&token_hash, &(&terms, &session), expires);
-        self.run(
-            "UPDATE code SET token_hash = ?, content = ?, expires = ? WHERE hash = ?",
-            (token_hash, content, expires, hash),
-        )?;
-        self.note("token", &user.id, Some(&session.device), Some(&app.id))?;
+        // A token is kept for an hour, and a nonce can be 8 KiB long.
+        let nonce = grant.terms.nonce.take();
+        grant.token_hash = Some(self.settings.key.tag(&["token", &token.0]));
+        grant.expires = expires;
+        self.store.save_grant(&grant, budgets::TOKENS)?;
+        self.note_routine("token", user.id, Some(grant.device), Some(&app.id))?;
 
-        let mut id = claims(app, &user, &terms.scopes);
+        let mut id = claims(app, &user, &grant.terms.scopes);
         id["iss"] = json!(self.settings.issuer);
         id["aud"] = json!(app.id);
         id["iat"] = json!(self.now);
         id["exp"] = json!(expires);
-        id["auth_time"] = json!(session.auth_time);
-        id["sid"] = json!(session.id);
+        id["auth_time"] = json!(grant.began);
+        id["sid"] = json!(grant.sid);
         id["amr"] = json!(["pin", "swk", "mfa"]);
         id["dtas"] = json!(self.settings.master.dtas);
-        if let Some(nonce) = &terms.nonce {
+        if let Some(nonce) = nonce {
             id["nonce"] = json!(nonce);
         }
         Ok(json!({
             "token_type": "Bearer",
             "access_token": token,
             "expires_in": TOKEN_LIFE,
-            "scope": terms.scopes.join(" "),
+            "scope": grant.terms.scopes.join(" "),
             "id_token": self.settings.id_tokens.sign(app.algorithm, &id)?,
         }))
     }
 
-    /// The grant behind a code or token, if both it and its device are still valid.
-    fn granted(&self, sql: &str, hash: &str) -> Result<Option<(Terms, Session, User)>> {
-        let content = self.column::<String>(sql, [hash])?.pop();
-        let Some((terms, session)) =
-            content.and_then(|content| self.settings.key.unpack(hash, &content, self.now))
-        else {
+    /// The grant and its user, unless it has expired or its device may no longer log in.
+    fn still_good(&self, grant: Option<Grant>) -> Result<Option<(Grant, User)>> {
+        let Some(grant) = grant.filter(|grant| grant.expires > self.now) else {
             return Ok(None);
         };
-        Ok(self.user_of(&session)?.map(|user| (terms, session, user)))
+        Ok(self
+            .user_at(grant.device, grant.user)?
+            .map(|user| (grant, user)))
     }
 }
 

@@ -1,7 +1,6 @@
-use base::Hex;
-
 use super::world::{RIGHT, SIGN_IN, World, code_in, refused};
 use crate::api::Purpose;
+use crate::outbox::Duty;
 use crate::{HOUR, MINUTE, Refusal, Secret};
 
 #[test]
@@ -62,7 +61,7 @@ fn a_code_for_another_device_lasts_five_minutes_and_ends_with_its_maker() {
     let (open, remove) = (
         code(Purpose::AddDevice),
         Purpose::Remove {
-            devices: vec![Hex(*phone.name.identity().as_bytes())],
+            devices: vec![phone.name.id()],
             lost: false,
         },
     );
@@ -83,23 +82,26 @@ fn a_code_for_another_device_lasts_five_minutes_and_ends_with_its_maker() {
 fn mail_enrols_only_a_first_device_unless_recovery_is_on() {
     let mut world = World::new();
     world.user("alice");
-    let mailed = world
-        .login()
-        .invite_by_mail("Alice@Example.com")
-        .unwrap()
-        .unwrap();
-    assert!(
-        world.login().invite_by_mail("alice").unwrap().is_none(),
-        "too soon"
-    );
-    world.enrol(&world.invite("alice"));
-    refused(world.claim(&code_in(&mailed.url)), Refusal::UnknownCode);
+    let asks = |world: &World, typed| world.login().invite_by_mail(typed, None, "net").unwrap();
+    let mailed = |world: &World| loop {
+        let (letter, mail) = world.login().next_mail(Duty::All).unwrap().unwrap();
+        world.login().mailed(&[letter]).unwrap();
+        if mail.message("").0.contains("code=") {
+            break code_in(&mail.message(""));
+        }
+    };
+    let phone = world.claim(&world.invite("alice")).unwrap();
+    assert!(asks(&world, "Alice@Example.com"));
+    assert!(!asks(&world, "alice"), "too soon");
+    let code = mailed(&world);
+    world.login().invited(&code).unwrap();
+    world.sign_in(&phone);
+    refused(world.claim(&code), Refusal::UnknownCode);
     world.wait(HOUR);
-    assert!(world.login().invite_by_mail("alice").unwrap().is_none());
+    assert!(!asks(&world, "alice"));
     world.settings.mail_recovery = true;
-    world.enrol(&code_in(
-        &world.login().invite_by_mail("alice").unwrap().unwrap().url,
-    ));
+    assert!(asks(&world, "alice"));
+    world.enrol(&mailed(&world));
 }
 
 #[test]

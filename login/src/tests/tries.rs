@@ -1,14 +1,57 @@
 use aws_lc_rs::signature::KeyPair;
 use mpin::server::Login as Verdict;
 
-use super::world::{Phone, RIGHT, SIGN_IN, World, new_key, refused};
+use super::world::{Phone, RIGHT, SIGN_IN, World, new_key, refused, says};
 use crate::api::DeviceName;
-use crate::{Browser, DAY, HOUR, Key, MINUTE, Refusal, Store};
+use crate::pin::{Proof, Try};
+use crate::records::Device;
+use crate::{Browser, DAY, Ending, HOUR, Key, MINUTE, Past, Refusal, Store, random};
 
 fn alice() -> (World, Phone) {
     let world = World::new();
     let phone = world.enrol(&world.invite("alice"));
     (world, phone)
+}
+
+fn attempt<'w>(world: &'w World, phone: &Phone) -> Try<'w> {
+    Try {
+        master: &world.settings.master,
+        device: phone.name.id(),
+        user: phone.name.user(),
+        receipt: random(),
+        proof: Proof::Checked,
+    }
+}
+
+#[test]
+fn a_device_that_is_revoked_during_the_pairing_stays_revoked() {
+    let (world, phone) = alice();
+    let pairing = || {
+        world.login().end(phone.name.id(), Ending::Lost).unwrap();
+        Verdict::Accepted
+    };
+    refused(
+        world
+            .login()
+            .try_pin(&attempt(&world, &phone), pairing, |_, _, _| Ok(())),
+        Refusal::Revoked,
+    );
+    refused(world.type_pin(&phone, RIGHT, SIGN_IN), Refusal::Revoked);
+}
+
+#[test]
+fn of_two_tries_that_read_the_same_row_one_is_granted() {
+    let (world, phone) = alice();
+    let store = world.store.as_ref().unwrap();
+    let before = store.device(phone.name.id()).unwrap().unwrap();
+    let after = Device {
+        wrong_in_a_row: 1,
+        ..before.clone()
+    };
+    assert_eq!(
+        [(); 2].map(|()| store.spend_try(&before, &after).unwrap()),
+        [true, false]
+    );
 }
 
 #[test]
@@ -22,17 +65,13 @@ fn the_try_is_in_the_file_while_the_pairing_is_computed() {
             })
             .unwrap()
     };
-    let (user, device) = world
-        .login()
-        .recognise(&world.settings.master, &phone.name)
-        .unwrap();
     let pairing = || {
         assert_eq!(tries(), 1);
         Verdict::Accepted
     };
     world
         .login()
-        .try_pin(&user, &device, pairing, |_| Ok(()))
+        .try_pin(&attempt(&world, &phone), pairing, |_, _, _| Ok(()))
         .unwrap();
     assert_eq!(tries(), 0);
 }
@@ -118,12 +157,12 @@ fn with_the_server_share_and_the_file_no_device_is_planted_or_answered_for() {
         .file()
         .execute(
             "UPDATE device SET identity = ? WHERE user = ?",
-            (planted.name.identity().to_string(), &victim),
+            (planted.name.identity().to_string(), victim.to_string()),
         )
         .unwrap();
-    refused(
+    says(
         world.type_pin(&planted, RIGHT, SIGN_IN),
-        Refusal::WrongPin { left: 2 },
+        "of the table `device`",
     );
 
     // The thief's own invitation, session and device do not become the victim's.
@@ -137,18 +176,16 @@ fn with_the_server_share_and_the_file_no_device_is_planted_or_answered_for() {
             "UPDATE invitation SET user = '{victim}'; UPDATE device SET user = '{victim}'"
         ))
         .unwrap();
-    refused(world.claim(&code), Refusal::UnknownCode);
-    assert!(
-        world
-            .login()
-            .account(&Browser {
-                session,
-                ..Browser::default()
-            })
-            .unwrap()
-            .is_none()
+    says(world.claim(&code), "of the table `invitation`");
+    let browser = Browser {
+        session,
+        ..Browser::default()
+    };
+    says(world.login().account(&browser), "of the table `device`");
+    says(
+        world.type_pin(&thief, RIGHT, SIGN_IN),
+        "of the table `device`",
     );
-    refused(world.type_pin(&thief, RIGHT, SIGN_IN), Refusal::Removed);
 
     // Without the customer's signing key, even this crate's own code cannot create a valid invitation.
     let key = std::mem::replace(
@@ -171,30 +208,20 @@ fn a_session_ends_when_it_is_idle_and_when_it_is_old() {
         world.wait(30 * MINUTE);
         let alive = [&idle, &busy].map(|browser| world.login().account(browser).unwrap().is_some());
         assert_eq!(alive, [half_hours < 2, half_hours < 24]);
-        world.login().keep_awake(&busy).unwrap();
+        world.authorize(&busy).unwrap();
     }
     world.wait(HOUR);
     world.login().sweep().unwrap();
-    assert_eq!(
-        world
-            .login()
-            .count("SELECT count(*) FROM session", [])
-            .unwrap(),
-        0
-    );
+    assert_eq!(world.count("session"), 0);
 }
 
 #[test]
 fn a_file_that_is_in_use_or_of_a_later_version_is_not_opened() {
-    let world = World::new();
-    let refusal = || {
-        Store::open(world.directory.path())
-            .err()
-            .unwrap()
-            .to_string()
-    };
-    assert!(refusal().contains("another verifier"));
-    world.file().pragma_update(None, "user_version", 2).unwrap();
-    drop(world.store);
-    assert!(refusal().contains("version 2"));
+    let mut world = World::new();
+    says(
+        Store::open(world.directory.path(), &world.settings, 0, Past::Used),
+        "another verifier",
+    );
+    world.file().pragma_update(None, "user_version", 3).unwrap();
+    says(world.restart(), "version 3");
 }

@@ -9,16 +9,22 @@ use mpin::server::PermitPolicy;
 use mpin::{Challenge, Day, IdentityPoint, MasterSecret, PermitPoint, Pin, Suite, Token};
 
 use crate::api::{Begin, DeviceName, Finish, Purpose, signed_text};
-use crate::id_tokens::IdTokenKeys;
-use crate::settings::{Master, Settings};
-use crate::users::{Person, User};
-use crate::{Browser, DAY, Finished, HOUR, Key, Login, Refusal, Result, Seconds, Secret, Store};
+use crate::id_tokens::{Algorithm, IdTokenKey, IdTokenKeys};
+use crate::oidc::Form;
+use crate::settings::{App, Master, Settings};
+use crate::users::Person;
+use crate::{
+    Browser, DAY, Finished, Found, HOUR, Key, Login, Past, Refusal, Result, Seconds, Secret, Store,
+    User,
+};
 
 pub(super) const RIGHT: u32 = 471_108;
+const BACK: &str = "https://shop.example/";
 pub(super) const SIGN_IN: Purpose = Purpose::SignIn { request: None };
 
 pub(super) struct World {
-    pub(super) store: Store,
+    /// `None` while the verifier is stopped.
+    pub(super) store: Option<Store>,
     pub(super) settings: Settings,
     pub(super) now: Cell<Seconds>,
     pub(super) secret: MasterSecret,
@@ -48,18 +54,32 @@ impl World {
             issuer: origin(),
             page: origin(),
             key: Key::derive(b"signing key"),
-            id_tokens: IdTokenKeys(Vec::new()),
+            id_tokens: id_token_keys(),
             master,
             stock: None,
-            apps: Vec::new(),
+            apps: vec![App {
+                id: "shop".to_owned(),
+                redirect: vec![BACK.to_owned()],
+                algorithm: Algorithm::Es256,
+                may_enrol: true,
+                radius: true,
+                ..App::default()
+            }],
             pin_digits: 6,
             session_idle: HOUR,
             session_life: 12 * HOUR,
             keep_events: 90 * DAY,
+            sends_mail: true,
             mail_recovery: false,
+            mails_per_hour: 8,
+            require_proof: false,
         };
         Self {
-            store: Store::open(directory.path()).unwrap(),
+            store: Some(
+                Store::open(directory.path(), &settings, 0, Past::None)
+                    .unwrap()
+                    .0,
+            ),
             settings,
             now: Cell::new(20_000 * DAY),
             secret,
@@ -68,9 +88,90 @@ impl World {
     }
 
     pub(super) fn login(&self) -> Login<'_> {
-        self.store
-            .at(&self.settings, self.now.get(), "test")
+        self.try_login().unwrap()
+    }
+
+    pub(super) fn try_login(&self) -> Result<Login<'_>> {
+        Login::new(
+            self.store.as_ref().unwrap(),
+            &self.settings,
+            self.now.get(),
+            "192.0.2.77",
+        )
+    }
+
+    pub(super) fn restart(&mut self) -> Result<Found> {
+        self.store = None;
+        let (store, found) = Store::open(
+            self.directory.path(),
+            &self.settings,
+            self.now.get(),
+            Past::Used,
+        )?;
+        self.store = Some(store);
+        Ok(found)
+    }
+
+    pub(super) fn path(&self, name: &str) -> std::path::PathBuf {
+        self.directory.path().join(name)
+    }
+
+    pub(super) fn count(&self, rows: &str) -> u32 {
+        self.file()
+            .query_row(&format!("SELECT count(*) FROM {rows}"), [], |row| {
+                row.get(0)
+            })
             .unwrap()
+    }
+
+    pub(super) fn events(&self, what: &str) -> u32 {
+        self.count(&format!("event WHERE what = '{what}'"))
+    }
+
+    pub(super) fn sign_in(&self, phone: &Phone) -> Browser {
+        Browser {
+            session: self.type_pin(phone, RIGHT, SIGN_IN).unwrap().session,
+            ..Browser::default()
+        }
+    }
+
+    /// A new device of the same user.
+    pub(super) fn add(&self, phone: &Phone) -> Phone {
+        self.enrol(
+            &self
+                .type_pin(phone, RIGHT, Purpose::AddDevice)
+                .unwrap()
+                .accepted
+                .code
+                .unwrap(),
+        )
+    }
+
+    /// Where `/authorize` sends the browser back to.
+    pub(super) fn authorize(&self, browser: &Browser) -> Result<Secret> {
+        let query = format!(
+            "client_id=shop&redirect_uri={BACK}&response_type=code&scope=openid+profile+groups&prompt=none"
+        );
+        self.try_login()?
+            .authorize(&Form::parse(query.as_bytes()), browser)
+    }
+
+    /// An access token for the browser's session.
+    pub(super) fn token(&self, browser: &Browser) -> Result<String> {
+        let back = self.authorize(browser)?;
+        let form = format!(
+            "grant_type=authorization_code&redirect_uri={BACK}&{}",
+            &back.0[BACK.len() + 1..]
+        );
+        let reply = self
+            .login()
+            .token(&self.settings.apps[0], &Form::parse(form.as_bytes()))?;
+        Ok(reply["access_token"].as_str().unwrap().to_owned())
+    }
+
+    pub(super) fn userinfo(&self, token: &str) -> Result<serde_json::Value> {
+        self.try_login()?
+            .userinfo(Some(&format!("Bearer {token}")), &Form::default())
     }
 
     pub(super) fn wait(&self, seconds: Seconds) {
@@ -88,17 +189,22 @@ impl World {
     }
 
     pub(super) fn invite(&self, name: &str) -> Secret {
-        code_in(&self.login().invite(self.user(name), HOUR).unwrap().url)
+        code_in(
+            &self
+                .login()
+                .invite(self.user(name), HOUR, false)
+                .unwrap()
+                .url,
+        )
     }
 
     /// Enrols a device, stopping before its first login.
     pub(super) fn claim(&self, code: &Secret) -> Result<Phone> {
         let key = new_key();
         let name = DeviceName::new(
-            &self.login().invited(code)?.user,
+            self.login().invited(code)?.user,
             key.public_key().as_ref().to_vec(),
-        )
-        .unwrap();
+        );
         self.login().enrol(code, &name, "phone")?;
         let point = IdentityPoint::hash(Suite::Ro, &name.identity());
         Ok(Phone {
@@ -143,6 +249,7 @@ impl World {
             },
             &Browser::default(),
         )?;
+        let proof = Some(Hex(pass.proof(begun.login.as_bytes()).to_bytes()));
         let v = Hex(pass
             .respond(&Challenge::from_be_bytes(&begun.y.0).unwrap())
             .unwrap()
@@ -157,6 +264,7 @@ impl World {
         Ok(Finish {
             login: begun.login,
             v,
+            proof,
             signature: Hex(signature.as_ref().try_into().unwrap()),
         })
     }
@@ -175,12 +283,27 @@ impl World {
     }
 }
 
+pub(super) fn id_token_keys() -> IdTokenKeys {
+    IdTokenKeys(vec![
+        IdTokenKey::from_pem(IdTokenKey::generate(Algorithm::Es256).as_bytes()).unwrap(),
+    ])
+}
+
+#[track_caller]
+pub(super) fn says<T>(outcome: Result<T>, text: &str) {
+    let said = outcome
+        .err()
+        .map(|error| error.to_string())
+        .unwrap_or_default();
+    assert!(said.contains(text), "{said:?} lacks {text:?}");
+}
+
 pub(super) fn new_key() -> EcdsaKeyPair {
     EcdsaKeyPair::generate(&ECDSA_P256_SHA256_FIXED_SIGNING).unwrap()
 }
 
 pub(super) fn code_in(url: &Secret) -> Secret {
-    Secret(url.0.split_once("code=").unwrap().1.to_owned())
+    Secret(url.0.split_once("code=").unwrap().1[..43].to_owned())
 }
 
 #[track_caller]

@@ -1,23 +1,32 @@
-//! A Schnorr proof that the publisher of `C` knows `s`, bound to the key's owner and purpose.
+//! Schnorr proofs: a D-TA knows the `s` behind `C`, and a device knows the `x` behind `U`.
 
 use std::fmt;
 
 use sha2::{Digest, Sha256};
+use zeroize::Zeroizing;
 
 use super::{ProofError, Response, Transcript, hedged_nonce};
-use crate::{Commitment, Curve, DefaultCurve, MasterSecret, Suite, random};
+use crate::{Commitment, Curve, DefaultCurve, LoginPoint, MasterSecret, Suite, random};
 
-const CONTEXT_STRING: &[u8] = b"DTA-V1-POK-BLS12381G1-SHA256";
+const OF_KEY: &[u8] = b"DTA-V1-POK-BLS12381G1-SHA256";
+const OF_LOGIN: &[u8] = b"DTA-V1-LOGIN-BLS12381G1-SHA256";
+const OF_ONE_PASS: &[u8] = b"DTA-V1-ONEPASS-BLS12381G1-SHA256";
 
-/// A Schnorr proof of knowledge of `s` for `C = s * G1`, 64 bytes, public.
+/// A Schnorr proof of knowledge of `w` for `P = w * B`, 64 bytes, public.
 ///
 /// ```text
-/// statement = f(G1) || f(C) || f(SHA-256(context))        points compressed
-/// T         = k * G1
-/// c         = H2S(statement || f(T) || "Challenge")       context string DTA-V1-POK-BLS12381G1-SHA256
-/// z         = k - c * s
+/// statement = f(B) || f(P) || f(SHA-256(context))         points compressed
+/// T         = k * B
+/// c         = H2S(statement || f(T) || "Challenge")
+/// z         = k - c * w
 /// proof     = c || z
 /// ```
+///
+/// | of | `B` | `P` | context | context string |
+/// |---|---|---|---|---|
+/// | a master key | `G1` | `C` | a [`KeyContext`] | `DTA-V1-POK-BLS12381G1-SHA256` |
+/// | a two-pass login | `A` or `A + A_T` | `U` | the login's id | `DTA-V1-LOGIN-BLS12381G1-SHA256` |
+/// | a one-pass login | `A` or `A + A_T` | `U` | `be32(time)`, message | `DTA-V1-ONEPASS-BLS12381G1-SHA256` |
 pub struct KnowledgeProof<C: Curve = DefaultCurve>(Response<C>);
 
 impl<C: Curve> MasterSecret<C> {
@@ -29,23 +38,14 @@ impl<C: Curve> MasterSecret<C> {
     /// As [`MasterSecret::prove_knowledge`], with the fresh randomness from the caller. The
     /// secret stays safe even if `fresh` is constant.
     pub fn prove_knowledge_with(&self, context: &[u8], fresh: &[u8; 32]) -> KnowledgeProof<C> {
-        let statement = || statement(&self.commitment(), context);
-        let nonce = hedged_nonce(self, CONTEXT_STRING, fresh, &statement().digest());
-        let first_move = C::g1_mul(&C::g1_generator(), &nonce);
-        let challenge = challenge::<C>(statement(), &first_move);
-        KnowledgeProof(Response::answer(self, &nonce, challenge))
+        Relation::of_key(&self.commitment(), context).prove(&self.scalar, fresh)
     }
 }
 
 impl<C: Curve> KnowledgeProof<C> {
     /// Checks the proof for this commitment and context.
     pub fn verify(&self, commitment: &Commitment<C>, context: &[u8]) -> Result<(), ProofError> {
-        let first_move = self.0.first_move(&C::g1_generator(), &commitment.point);
-        let expected = challenge::<C>(statement(commitment, context), &first_move);
-        if !self.0.has_challenge(&expected) {
-            return Err(ProofError::Refused);
-        }
-        Ok(())
+        Relation::of_key(commitment, context).verify(self)
     }
 
     /// `c || z`.
@@ -65,17 +65,71 @@ impl<C: Curve> fmt::Debug for KnowledgeProof<C> {
     }
 }
 
-fn statement<C: Curve>(commitment: &Commitment<C>, context: &[u8]) -> Transcript {
-    Transcript::new()
-        .field(&C::g1_to_compressed(&C::g1_generator()))
-        .field(&commitment.to_compressed())
-        .field(&Sha256::digest(context))
+/// The claim that `image` is a known multiple of `base`.
+pub(crate) struct Relation<C: Curve> {
+    context_string: &'static [u8],
+    base: C::G1,
+    image: C::G1,
+    /// SHA-256 of the context.
+    context: [u8; 32],
 }
 
-fn challenge<C: Curve>(statement: Transcript, first_move: &C::G1) -> C::Scalar {
-    statement
-        .field(&C::g1_to_compressed(first_move))
-        .hash_to_scalar::<C>(b"Challenge", CONTEXT_STRING)
+impl<C: Curve> Relation<C> {
+    fn of_key(commitment: &Commitment<C>, context: &[u8]) -> Self {
+        Self::new(OF_KEY, C::g1_generator(), commitment.point, &[context])
+    }
+
+    pub(crate) fn of_login(base: C::G1, u: &LoginPoint<C>, login: &[u8]) -> Self {
+        Self::new(OF_LOGIN, base, u.point, &[login])
+    }
+
+    pub(crate) fn of_one_pass(base: C::G1, u: &LoginPoint<C>, time: u32, message: &[u8]) -> Self {
+        Self::new(OF_ONE_PASS, base, u.point, &[&time.to_be_bytes(), message])
+    }
+
+    fn new(context_string: &'static [u8], base: C::G1, image: C::G1, context: &[&[u8]]) -> Self {
+        let hash = context.iter().fold(Sha256::new(), Sha256::chain_update);
+        Self {
+            context_string,
+            base,
+            image,
+            context: hash.finalize().into(),
+        }
+    }
+
+    /// The nonce depends on the whole statement: one nonce under two challenges would reveal `secret`.
+    pub(crate) fn prove(&self, secret: &C::Scalar, fresh: &[u8; 32]) -> KnowledgeProof<C> {
+        let statement = self.statement().digest();
+        let nonce = Zeroizing::new(hedged_nonce::<C>(
+            secret,
+            self.context_string,
+            fresh,
+            &statement,
+        ));
+        let challenge = self.challenge(&C::g1_mul(&self.base, &nonce));
+        KnowledgeProof(Response::<C>::answer(secret, &nonce, challenge))
+    }
+
+    pub(crate) fn verify(&self, proof: &KnowledgeProof<C>) -> Result<(), ProofError> {
+        let expected = self.challenge(&proof.0.first_move(&self.base, &self.image));
+        if !proof.0.has_challenge(&expected) {
+            return Err(ProofError::Refused);
+        }
+        Ok(())
+    }
+
+    fn statement(&self) -> Transcript {
+        Transcript::new()
+            .field(&C::g1_to_compressed(&self.base))
+            .field(&C::g1_to_compressed(&self.image))
+            .field(&self.context)
+    }
+
+    fn challenge(&self, first_move: &C::G1) -> C::Scalar {
+        self.statement()
+            .field(&C::g1_to_compressed(first_move))
+            .hash_to_scalar::<C>(b"Challenge", self.context_string)
+    }
 }
 
 /// What a customer key is bound to: the usual context of a [`KnowledgeProof`].

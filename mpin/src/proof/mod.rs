@@ -1,5 +1,5 @@
-//! A D-TA's proofs: that it knows the `s` behind `C` ([`KnowledgeProof`]), and that it made shares with the same `s`
-//! ([`ShareProof`]).
+//! Proofs that a D-TA knows the `s` behind `C`, or a device the `x` behind `U` ([`KnowledgeProof`]), and that a D-TA
+//! made shares with that `s` ([`ShareProof`]).
 //!
 //! Both are 64 bytes: the challenge `c`, then the response `z = k - c * s`, each a canonical scalar of 32 bytes, big
 //! endian. In what follows `f(x)` is `be16(length of x) || x`, and `H2S` is `hash_to_scalar` of RFC 9497 (RFC 9380
@@ -10,7 +10,7 @@
 //! neither a stuck generator nor a repeated state can reveal `s`.
 //!
 //! Like `s * Q` and the share itself, a share proof lets the thief of a token test PINs offline. So it goes only to the
-//! share's recipient, and is never stored or logged. A [`KnowledgeProof`] concerns only `C` and is public.
+//! share's recipient, and is never stored or logged. A [`KnowledgeProof`] concerns only `C` or `U`, and is public.
 
 mod knowledge;
 mod shares;
@@ -20,9 +20,10 @@ use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 
+pub(crate) use self::knowledge::Relation;
 pub use self::knowledge::{KeyContext, KnowledgeProof};
 pub use self::shares::{MAX_PROOF_STATEMENTS, ShareProof, Statement};
-use crate::{Curve, MasterSecret, RandomError};
+use crate::{Curve, RandomError};
 
 /// Why making, parsing or verifying a proof failed.
 #[derive(Debug, thiserror::Error)]
@@ -74,8 +75,8 @@ struct Response<C: Curve> {
 
 impl<C: Curve> Response<C> {
     /// `z = nonce - challenge * s`.
-    fn answer(secret: &MasterSecret<C>, nonce: &C::Scalar, challenge: C::Scalar) -> Self {
-        let product = C::scalar_mul(&challenge, &secret.scalar);
+    fn answer(secret: &C::Scalar, nonce: &C::Scalar, challenge: C::Scalar) -> Self {
+        let product = C::scalar_mul(&challenge, secret);
         let response = C::scalar_sub(nonce, &product);
         Self {
             challenge,
@@ -154,15 +155,18 @@ impl Transcript {
 /// The hedged nonce: `HKDF-Expand(key, fresh || statement, 64) mod r`, where
 /// `key = HKDF(salt = "dta v1 proof nonce key", ikm = s, info = context string, 32)`.
 fn hedged_nonce<C: Curve>(
-    secret: &MasterSecret<C>,
+    secret: &C::Scalar,
     context_string: &[u8],
     fresh: &[u8; 32],
     statement: &[u8; 32],
 ) -> C::Scalar {
     let mut key = Zeroizing::new([0; 32]);
-    Hkdf::<Sha256>::new(Some(b"dta v1 proof nonce key"), &*secret.to_be_bytes())
-        .expand(context_string, key.as_mut())
-        .expect("32 bytes are within the limit of HKDF");
+    Hkdf::<Sha256>::new(
+        Some(b"dta v1 proof nonce key"),
+        &*C::scalar_to_be_bytes(secret),
+    )
+    .expand(context_string, key.as_mut())
+    .expect("32 bytes are within the limit of HKDF");
     let mut wide = Zeroizing::new([0; 64]);
     Hkdf::<Sha256>::from_prk(key.as_ref())
         .expect("32 bytes are a key of SHA-256")

@@ -78,13 +78,17 @@ impl<C: Curve> MasterSecret<C> {
         let base = batch.sum(|statement| statement.base);
         // Equals the weighted sum of the shares, but takes one multiplication instead of n.
         let image = C::g1_mul(&base, &self.scalar);
-        let nonce = hedged_nonce(self, CONTEXT_STRING, fresh, &batch.seed);
+        let nonce = hedged_nonce::<C>(&self.scalar, CONTEXT_STRING, fresh, &batch.seed);
         let first_moves = [
             C::g1_mul(&C::g1_generator(), &nonce),
             C::g1_mul(&base, &nonce),
         ];
         let challenge = batch.challenge([&base, &image, &first_moves[0], &first_moves[1]]);
-        Ok(ShareProof(Response::answer(self, &nonce, challenge)))
+        Ok(ShareProof(Response::<C>::answer(
+            &self.scalar,
+            &nonce,
+            challenge,
+        )))
     }
 }
 

@@ -104,6 +104,22 @@ impl Visit<'_> {
         {
             self.logins(&status);
         }
+        if !config.require_proof {
+            self.say(
+                Level::Warn,
+                "proof",
+                "logins without a proof of x are accepted, so each account is worth ten guesses a month at any stolen token",
+                "once the portals and your own programs send the proof, set `require_proof = true`",
+            );
+        }
+        if config.stock_clients && !config.app.iter().any(|app| app.stock) {
+            self.say(
+                Level::Warn,
+                "stock clients",
+                "MIRACL's client gets tokens for every application, with the user's name as `sub`",
+                "set `stock = true` in the [[app]] tables of those that use it",
+            );
+        }
         if config.app.is_empty() {
             self.say(
                 Level::Next,
@@ -128,8 +144,17 @@ impl Visit<'_> {
             Some("database") => self.say(
                 Level::Fail,
                 "service",
-                "cannot write to login.db",
-                "free disk space; the verifier's log has the cause",
+                "login.db cannot be written, or something else has changed it",
+                "the verifier's log has the cause; free disk space, or `dta user restore FILE`",
+            ),
+            Some(_) if !counts.waiting_for.is_empty() => self.say(
+                Level::Fail,
+                "service",
+                format!(
+                    "login.db was restored, and lacks revocations that only {} may know",
+                    counts.waiting_for.join(", ")
+                ),
+                "have the D-TA's operators start and unlock it, or overrule with `dta user resume`",
             ),
             Some(_) => self.say(
                 Level::Fail,

@@ -14,6 +14,7 @@ use zeroize::Zeroizing;
 use super::{SetupArgs, Site, at, write_missing};
 use crate::request::{failure, wait};
 use crate::term::{CliError, CliResult, Exit, failed};
+use crate::verifier::database;
 
 const VERIFIER: &str = "dta-verifier";
 const ID_TOKEN_KEYS: [(&str, Algorithm); 2] = [
@@ -56,6 +57,10 @@ pub(super) fn set_up(site: &Site, args: &SetupArgs, issuer: &Origin, customer: &
         certificate,
         args.behind_proxy,
     ));
+    // Running setup again must not fail over the line that an earlier release did not write.
+    texts.retain(|(path, text)| {
+        fs::read_to_string(path).ok() != Some(text.replace("require_proof = true\n", ""))
+    });
     site.refuse_others(texts.iter().map(|(path, text)| (path, text.as_bytes())))?;
     // Do this before writing anything, since a D-TA may be sealed.
     let client = Client::new(config).map_err(failure::client)?;
@@ -82,7 +87,7 @@ pub(super) fn set_up(site: &Site, args: &SetupArgs, issuer: &Origin, customer: &
     if has_tls && given.is_none() && !site.etc("tls.pem").exists() {
         site.certificate(&issuer.host(), "dta-portal")?;
     }
-    Ok(())
+    database::set_up(&site.etc("verifier.toml"))
 }
 
 /// The copies of `customer.toml` and its certificates to store next to `verifier.toml`.
@@ -138,6 +143,7 @@ fn configurations(
             "id_token_keys",
             ID_TOKEN_KEYS.map(|(file, _)| file).to_vec().into(),
         ),
+        ("require_proof", true.into()),
         monitor(0),
     ];
     let mut portal = vec![

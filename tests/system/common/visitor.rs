@@ -100,19 +100,20 @@ impl Visitor {
             unless_refused(self.api("permit", device))?,
             login::random::<64>(),
         );
-        let prove = |y: &Value| {
-            let request = json!({ "prove": { "identity": identity, "token": stored["token"], "pin": pin, "permit": permit, "x": x, "y": y } });
+        let prove = |begun: &Value| {
+            let request = json!({ "prove": { "identity": identity, "token": stored["token"], "pin": pin, "permit": permit, "x": x, "y": begun["y"], "login": begun["login"] } });
             hex::encode(page::answer(request.to_string().as_bytes()).unwrap())
         };
-        let u = prove(&Value::Null);
+        let u = prove(&json!({}));
         let begun = unless_refused(self.api(
             "begin",
             &json!({ "device": device, "purpose": purpose, "day": permit["day"], "u": u }),
         ))?;
-        let (v, [login, y]) = (
-            prove(&begun["y"]),
+        let (mut v, [login, y]) = (
+            prove(&begun),
             ["login", "y"].map(|name| begun[name].as_str().unwrap()),
         );
+        let proof = v.split_off(u.len());
         let key = EcdsaKeyPair::from_pkcs8(
             &ECDSA_P256_SHA256_FIXED_SIGNING,
             &hex::decode(stored["key"].as_str().unwrap()).unwrap(),
@@ -126,7 +127,7 @@ impl Visitor {
                     .as_bytes(),
             )
             .unwrap();
-        Ok(json!({ "login": login, "v": v, "signature": hex::encode(signature) }))
+        Ok(json!({ "login": login, "v": v, "proof": proof, "signature": hex::encode(signature) }))
     }
 
     /// With the right PIN.

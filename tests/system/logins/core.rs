@@ -121,9 +121,15 @@ fn a_revoked_device_stays_out_with_yesterdays_database_and_one_d_ta_down() {
             .contains("not available")
     );
     site.dtas[1].start_proxy();
-    wait_for("one D-TA's answer", || site.run("user status").code == 0);
+    wait_for("one D-TA's answer", || {
+        site.run("user status")
+            .stdout
+            .contains("all revocations of one;")
+    });
+    site.log_in("bob", "pin").failed(1);
+    site.run("user resume").ok();
     assert!(site.log_in("alice", "pin").failed(4).contains("revoked"));
-    assert!(!alice.is_signed_in() && bob.is_signed_in());
+    assert!(!alice.is_signed_in() && !bob.is_signed_in());
     site.log_in("bob", "pin").ok();
 
     // Pending revocations and an invitation that could not be used both survive the outage.

@@ -5,4 +5,5 @@ mod core;
 mod oidc;
 mod outside;
 mod process;
+mod promises;
 mod stock;

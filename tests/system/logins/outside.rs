@@ -37,6 +37,13 @@ fn a_browser_that_met_a_hostile_service_worker_shows_the_honest_page_again() {
     in_chromium(&site, "hostile-worker");
 }
 
+#[test]
+fn after_a_clean_up_a_browser_runs_nothing_that_a_false_portal_left_in_its_cache() {
+    let mut site = LoginSite::prepare("http").running();
+    site.portal = None;
+    in_chromium(&site, "forged-cache");
+}
+
 /// Starts an application whose page shows the user's address, and logs in to it: with RS256, and with ES256.
 fn logs_in(path: &str, application: impl Fn(&LoginSite, u16, &str) -> Command) {
     let site = LoginSite::start();

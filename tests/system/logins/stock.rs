@@ -180,6 +180,17 @@ fn a_stock_client_moves_to_the_real_curve_logs_in_and_is_refused_with_a_wrong_pi
         for_the_shop["jwt"].is_string()
             && client.post("/verification/quickcode", &for_the_shop)["code"].is_null()
     );
+    assert!(
+        site.run("doctor --root .")
+            .stdout
+            .contains("tokens for every application")
+    );
+    site.app("chosen --stock --redirect https://chosen.example/cb");
+    assert_eq!(
+        log_in(&mut client, 1234, "jwt")["info"],
+        "the application is unknown"
+    );
+    site.run("app remove chosen").ok();
     let code = client.post("/verification/quickcode", &for_a_code)["code"].take();
     assert_eq!(
         client.0.api("invitation", &json!({ "code": code }))["error"],

@@ -1,0 +1,61 @@
+//! How much one user, or a stranger, can use up of what belongs to all. `docs/login.md` has the same numbers.
+
+use crate::ids::{DeviceId, UserId};
+use crate::store::Budget;
+use crate::{DAY, HOUR, MINUTE, Seconds};
+
+/// Active devices.
+pub(crate) const DEVICES: usize = 50;
+/// Beyond these three, the user's oldest ends.
+pub(crate) const SESSIONS: u32 = 100;
+pub(crate) const OPEN_CODES: u32 = 64;
+pub(crate) const TOKENS: u32 = 1_000;
+/// In one day. After that, only events that have a budget of their own are recorded.
+pub(crate) const EVENTS: u32 = 1_000;
+
+const MONTH: Seconds = 30 * DAY;
+
+fn budget(what: &'static str, who: impl ToString, most: u32, within: Seconds) -> Budget {
+    Budget {
+        what,
+        who: who.to_string(),
+        most,
+        within,
+    }
+}
+
+/// Stops an attacker who guesses twice a day, between the owner's logins.
+pub(crate) fn tries(device: DeviceId) -> Budget {
+    budget("wrong-pin", device, 10, MONTH)
+}
+
+/// Such a try may test another user's PIN. It counts against the user, because a device's count goes with the device,
+/// and a user can make new ones.
+pub(crate) fn unproven_tries(user: UserId) -> Budget {
+    budget("unproven-pin", user, 10, MONTH)
+}
+
+/// Each one is an entry in every D-TA's log, and a row here for good. An operator's invitation does not count.
+pub(crate) fn enrolments(user: UserId) -> Budget {
+    budget("enrolment", user, 100, MONTH)
+}
+
+/// Requests for shares, also those that fail: a D-TA logs its share even if another is down.
+pub(crate) fn share_fetches(user: UserId) -> Budget {
+    budget("share", user, 120, HOUR)
+}
+
+/// A D-TA holds only so many revocations, and keeps them for good.
+pub(crate) fn revocations(user: UserId) -> Budget {
+    budget("revocation", user, 10, MONTH)
+}
+
+/// Mail that a visitor of the page asks for. No network can take more than a quarter of the site's.
+pub(crate) fn asked_mails(user: UserId, network: &str, per_hour: u32) -> [Budget; 4] {
+    [
+        budget("mail-pause", user, 1, 10 * MINUTE),
+        budget("mail", user, 10, DAY),
+        budget("mail", network, per_hour.div_ceil(4), HOUR),
+        budget("mail", "everybody", per_hour, HOUR),
+    ]
+}

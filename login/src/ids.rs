@@ -1,0 +1,139 @@
+//! The names of things in `login.db`. Each is a type of its own, so that none passes for another.
+
+use std::fmt;
+use std::str::FromStr;
+
+use base::Hex;
+use mpin::Identity;
+use serde::{Deserialize, Serialize};
+
+macro_rules! id {
+    ($(#[$about:meta])* $name:ident, $bytes:literal) => {
+        $(#[$about])*
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+        pub struct $name(pub Hex<$bytes>);
+
+        impl fmt::Display for $name {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                self.0.fmt(f)
+            }
+        }
+
+        impl FromStr for $name {
+            type Err = <Hex<$bytes> as FromStr>::Err;
+
+            fn from_str(text: &str) -> Result<Self, Self::Err> {
+                text.parse().map(Self)
+            }
+        }
+    };
+}
+
+id!(
+    /// Random and permanent: the `sub`.
+    UserId, 16
+);
+id!(
+    /// `SHA-256(mpin_id || public key)`: the identity that the D-TAs know.
+    DeviceId, 32
+);
+id!(
+    /// The `sid`. Unlike the cookie, it stays the same when the same user logs in again.
+    SessionId, 16
+);
+id!(
+    /// One master key from each D-TA, by the sum of their commitments.
+    MasterId, 16
+);
+id!(
+    /// A mail in the outbox.
+    LetterId, 16
+);
+id!(
+    /// A random part of the page's path. A browser has nothing cached under a path that nobody could guess.
+    Epoch, 8
+);
+
+impl From<Identity> for DeviceId {
+    fn from(identity: Identity) -> Self {
+        Self(Hex(*identity.as_bytes()))
+    }
+}
+
+impl From<DeviceId> for Identity {
+    fn from(device: DeviceId) -> Self {
+        Self::from_bytes(device.0.0)
+    }
+}
+
+impl Epoch {
+    /// `/e/EPOCH/`
+    pub fn path(self) -> String {
+        format!("/e/{self}/")
+    }
+
+    /// The epoch at the start of `path`, and the rest from its slash on.
+    pub fn split(path: &str) -> Option<(Self, &str)> {
+        let rest = path.strip_prefix("/e/")?;
+        let (epoch, rest) = rest.split_at(rest.find('/')?);
+        Some((epoch.parse().ok()?, rest))
+    }
+}
+
+/// Who made an invitation. As text: `operator`, `mail`, `app:ID`, or a device's identity.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(into = "String", try_from = "String")]
+pub enum Maker {
+    Operator,
+    /// Somebody who typed the user's name on the page.
+    Mail,
+    App(String),
+    Device(DeviceId),
+}
+
+impl Maker {
+    pub fn device(&self) -> Option<DeviceId> {
+        match self {
+            Self::Device(device) => Some(*device),
+            _ => None,
+        }
+    }
+}
+
+impl fmt::Display for Maker {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Operator => f.write_str("operator"),
+            Self::Mail => f.write_str("mail"),
+            Self::App(id) => write!(f, "app:{id}"),
+            Self::Device(device) => device.fmt(f),
+        }
+    }
+}
+
+impl FromStr for Maker {
+    type Err = <DeviceId as FromStr>::Err;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        Ok(match (text, text.strip_prefix("app:")) {
+            ("operator", _) => Self::Operator,
+            ("mail", _) => Self::Mail,
+            (_, Some(id)) => Self::App(id.to_owned()),
+            _ => Self::Device(text.parse()?),
+        })
+    }
+}
+
+impl From<Maker> for String {
+    fn from(maker: Maker) -> Self {
+        maker.to_string()
+    }
+}
+
+impl TryFrom<String> for Maker {
+    type Error = <Self as FromStr>::Err;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        text.parse()
+    }
+}

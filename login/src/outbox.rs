@@ -1,0 +1,106 @@
+//! Mail that is still to be sent. A letter is written in the transaction of the change that it tells of, and leaves the
+//! outbox only when the mail command has taken it. So a mail may arrive twice, but a restart loses none.
+
+use crate::ids::{DeviceId, LetterId};
+use crate::mail::Mail;
+use crate::records::{Letter, Use, User};
+use crate::{DAY, Error, HOUR, Login, MINUTE, Result, Seconds, Secret, random};
+
+/// An invitation ends sooner, with its code.
+const GIVE_UP_AFTER: Seconds = 7 * DAY;
+
+/// Which letters a mailer takes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Duty {
+    /// So that no invitation, which strangers can ask for, ever holds one up.
+    Announcements,
+    /// Announcements first.
+    All,
+}
+
+impl Login<'_> {
+    /// The next mail to send. It comes again after a pause, unless [`Self::mailed`] hears of it.
+    pub fn next_mail(&self, duty: Duty) -> Result<Option<(LetterId, Mail)>> {
+        self.atomically(|| {
+            while let Some(mut letter) = self.due_letter(duty)? {
+                if self.now - letter.made_at > GIVE_UP_AFTER {
+                    self.note("mail-dropped", letter.user, letter.device, None)?;
+                } else if let Some(mail) = self.write_out(&letter)? {
+                    // Longer than a mail command may take, so that two mailers do not send it at once.
+                    letter.due = Some(self.now + (MINUTE << letter.tries.min(6)).min(HOUR));
+                    letter.tries += 1;
+                    self.store.save_letter(&letter)?;
+                    return Ok(Some((letter.id, mail)));
+                }
+                self.store.drop_letter(letter.id)?;
+            }
+            Ok(None)
+        })
+    }
+
+    /// These letters were sent, or their invitations were handed to the operator.
+    pub fn mailed(&self, letters: &[LetterId]) -> Result<()> {
+        self.atomically(|| {
+            letters
+                .iter()
+                .try_for_each(|id| self.store.drop_letter(*id))
+        })
+    }
+
+    /// At a start: nobody is sending any letter, so all are due.
+    pub fn reopen_outbox(&self) -> Result<()> {
+        self.atomically(|| {
+            self.store.letters()?.into_iter().try_for_each(|letter| {
+                self.store.save_letter(&Letter {
+                    due: Some(self.now),
+                    ..letter
+                })
+            })
+        })
+    }
+
+    /// A letter to `user` that is due now and not saved yet. `None` if no mail can reach them.
+    pub(crate) fn letter(&self, user: &User, device: Option<DeviceId>) -> Option<Letter> {
+        (self.settings.sends_mail && user.email.is_some()).then(|| Letter {
+            id: LetterId(random()),
+            user: user.id,
+            device,
+            language: None,
+            made_at: self.now,
+            due: Some(self.now),
+            tries: 0,
+        })
+    }
+
+    /// The code that this letter carries. It needs the signing key, so a copy of the database does not give it.
+    pub(crate) fn code_of(&self, letter: &Letter) -> Secret {
+        Secret::derived(&self.settings.key, &letter.id.to_string())
+    }
+
+    fn due_letter(&self, duty: Duty) -> Result<Option<Letter>> {
+        match self.store.due_letter(false, self.now)? {
+            None if duty == Duty::All => self.store.due_letter(true, self.now),
+            found => Ok(found),
+        }
+    }
+
+    /// `None` if there is nothing to tell any more: the invitation has ended, or the user has no address.
+    fn write_out(&self, letter: &Letter) -> Result<Option<Mail>> {
+        let (mut user, site) = (self.store.user(letter.user)?, &self.settings.page);
+        user.language = user.language.or_else(|| letter.language.clone());
+        if let Some(device) = letter.device {
+            let (device, page) = (self.store.device(device)?, self.page()?);
+            return Ok(device.and_then(|device| Mail::new_device(&user, &device, &page, site)));
+        }
+        let code = self.code_of(letter);
+        match self.open_code(&code, Use::Enrol) {
+            Err(Error::Refused(_)) => Ok(None),
+            open => Ok(Mail::invitation(
+                &user,
+                &self.address_of(&code, &user)?,
+                open?.pass.expires,
+                site,
+            )),
+        }
+    }
+}

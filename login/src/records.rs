@@ -1,0 +1,208 @@
+//! What the store keeps. Each struct but [`Event`] is a row with a MAC over all its fields.
+
+use serde::{Deserialize, Serialize};
+
+use crate::Seconds;
+use crate::ids::{DeviceId, LetterId, Maker, MasterId, SessionId, UserId};
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct User {
+    pub id: UserId,
+    pub name: String,
+    /// The name in the form that is unique.
+    #[serde(skip)]
+    pub(crate) folded: String,
+    pub email: Option<String>,
+    pub groups: Vec<String>,
+    pub language: Option<String>,
+    #[serde(rename = "disabled", with = "whether")]
+    pub(crate) disabled_at: Option<Seconds>,
+}
+
+impl User {
+    pub fn is_disabled(&self) -> bool {
+        self.disabled_at.is_some()
+    }
+}
+
+/// Operators' programs read `disabled` as true or false.
+mod whether {
+    use serde::{Deserialize, Deserializer, Serializer};
+
+    use crate::Seconds;
+
+    pub(super) fn serialize<S: Serializer>(
+        since: &Option<Seconds>,
+        to: S,
+    ) -> Result<S::Ok, S::Error> {
+        to.serialize_bool(since.is_some())
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(
+        from: D,
+    ) -> Result<Option<Seconds>, D::Error> {
+        Ok(bool::deserialize(from)?.then_some(0))
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum State {
+    Active,
+    /// Locked permanently after too many wrong PINs.
+    Locked,
+    /// Replaced or given up. Only `login.db` records this.
+    Removed,
+    /// Lost. The D-TAs record this too, so restoring an older `login.db` does not bring the device back.
+    Revoked,
+}
+
+impl State {
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Active => "active",
+            Self::Locked => "locked",
+            Self::Removed => "removed",
+            Self::Revoked => "revoked",
+        }
+    }
+
+    /// Whether the user still sees such a device among their own.
+    pub fn is_kept(self) -> bool {
+        matches!(self, Self::Active | Self::Locked)
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Device {
+    pub(crate) identity: DeviceId,
+    pub(crate) user: UserId,
+    /// Orders the user's devices, since several can enrol in one second.
+    pub(crate) number: i64,
+    pub(crate) label: String,
+    /// After a change of keys, the device gets a clear refusal and spends no tries.
+    pub(crate) master: MasterId,
+    pub(crate) added_by: Maker,
+    /// When its invitation was made. A portal that was broken into after that may have seen the invitation.
+    pub(crate) invited_at: Seconds,
+    pub(crate) enrolled_at: Seconds,
+    /// `None` until its first login has used up its invitation.
+    pub(crate) last_login: Option<Seconds>,
+    pub(crate) wrong_in_a_row: u32,
+    /// What happened to it here. [`Self::standing`] also heeds the D-TAs.
+    pub(crate) state: State,
+    /// A D-TA has not confirmed its revocation yet.
+    pub(crate) owed: bool,
+    /// Its revocation was over the user's budget, so the D-TAs were not told.
+    pub(crate) withheld: bool,
+    /// The D-TAs whose lists of revocations name it.
+    pub(crate) listed_by: Vec<String>,
+    /// It has sent a proof of `x`, so it must always send one.
+    pub(crate) proves: bool,
+}
+
+impl Device {
+    pub(crate) fn standing(&self) -> State {
+        match self.listed_by.is_empty() {
+            true => self.state,
+            false => State::Revoked,
+        }
+    }
+}
+
+/// What a single-use code is good for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Use {
+    Enrol,
+    /// A password for RADIUS.
+    Password,
+    /// The steps of [`crate::stock`], in their order. None of them enrols a PIN page device.
+    QuickCode,
+    Activation,
+    FirstLogin,
+    Registration,
+    Claimed,
+}
+
+/// An invitation or another single-use code.
+#[derive(Clone, Debug)]
+pub(crate) struct Pass {
+    /// Keyed, so a copy of the database gives no code.
+    pub(crate) hash: String,
+    pub(crate) user: UserId,
+    pub(crate) purpose: Use,
+    /// Maker and time are those of the enrolment's first code, whatever step it has reached.
+    pub(crate) made_by: Maker,
+    pub(crate) made_at: Seconds,
+    pub(crate) expires: Seconds,
+    pub(crate) label: Option<String>,
+    pub(crate) redirect: Option<String>,
+    /// The last device that began to enrol by it.
+    pub(crate) device: Option<DeviceId>,
+    pub(crate) attempts: u32,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Session {
+    /// Of the cookie, keyed.
+    pub(crate) hash: String,
+    pub(crate) sid: SessionId,
+    pub(crate) user: UserId,
+    pub(crate) device: DeviceId,
+    /// When the PIN was typed.
+    pub(crate) began: Seconds,
+    pub(crate) idle_until: Seconds,
+    pub(crate) expires: Seconds,
+}
+
+/// An authorization code, and later the access token that it bought. It repeats its session's fields, because a token
+/// outlasts a session that merely went idle.
+#[derive(Clone, Debug)]
+pub(crate) struct Grant {
+    /// Of the code, keyed. It stays, so that a second use of the code can end the token.
+    pub(crate) hash: String,
+    pub(crate) token_hash: Option<String>,
+    pub(crate) sid: SessionId,
+    pub(crate) user: UserId,
+    pub(crate) device: DeviceId,
+    pub(crate) began: Seconds,
+    pub(crate) terms: Terms,
+    pub(crate) expires: Seconds,
+}
+
+/// What a code is bound to.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Terms {
+    pub(crate) client: String,
+    pub(crate) redirect: String,
+    pub(crate) scopes: Vec<String>,
+    pub(crate) nonce: Option<String>,
+    pub(crate) challenge: Option<String>,
+}
+
+/// A mail that is still to be sent. Its text is made when it leaves, so the outbox holds no code.
+#[derive(Clone, Debug)]
+pub(crate) struct Letter {
+    pub(crate) id: LetterId,
+    pub(crate) user: UserId,
+    /// The device that it announces. Without one, it is an invitation.
+    pub(crate) device: Option<DeviceId>,
+    /// The page's language, for a user who has none.
+    pub(crate) language: Option<String>,
+    pub(crate) made_at: Seconds,
+    /// `None` while an operator's command is sending it.
+    pub(crate) due: Option<Seconds>,
+    pub(crate) tries: u32,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Event {
+    pub at: Seconds,
+    pub what: String,
+    /// The user's name.
+    pub user: String,
+    pub device: Option<String>,
+    pub client: Option<String>,
+    pub address: String,
+}

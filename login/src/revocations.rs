@@ -1,0 +1,249 @@
+//! How a device ends: here, for good; or at a D-TA, for as long as that D-TA lists it.
+//!
+//! Only what was revoked here goes to the D-TAs. So one D-TA's word, which may be false, never becomes the others'.
+
+use std::collections::HashSet;
+
+use crate::api::DeviceView;
+use crate::context::EVENTS_DROPPED;
+use crate::devices::ancestors;
+use crate::ids::{DeviceId, Maker, UserId};
+use crate::records::{Device, State, User};
+use crate::settings::Master;
+use crate::store::{Codes, Sessions};
+use crate::{DAY, Error, Login, Result, Seconds, budgets};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Ending {
+    Replaced,
+    /// The user says so. Beyond the user's budget it is revoked here all the same, but the D-TAs are not told.
+    ReportedLost,
+    /// The operator says so.
+    Lost,
+}
+
+/// What a D-TA says about revocations.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Listing {
+    /// These, and maybe more.
+    Part,
+    /// These, and no others.
+    Whole,
+}
+
+impl Login<'_> {
+    /// Each entry of `wanted` is a label or the start of an identity. An empty list means all devices, and also ends the
+    /// enrolments that are under way.
+    pub fn revoke(&self, user: &User, wanted: &[String], ending: Ending) -> Result<()> {
+        self.atomically(|| {
+            let all = self.devices(user.id)?;
+            let find = |text: &String| {
+                let is_meant = |one: &&DeviceView| {
+                    (may_end(one) && one.label == *text)
+                        || (text.len() >= 4 && one.identity.to_string().starts_with(text))
+                };
+                match Vec::from_iter(all.iter().filter(is_meant))[..] {
+                    [one] => Ok(one),
+                    ref found => Err(Error::Mistake(format!(
+                        "{} devices of {} match {text:?}; `dta user show` lists their ids",
+                        found.len(),
+                        user.name
+                    ))),
+                }
+            };
+            let chosen: Vec<_> = if wanted.is_empty() {
+                self.store.end_codes(Codes::Of(user.id))?;
+                all.iter().filter(|one| may_end(one)).collect()
+            } else {
+                wanted.iter().map(find).collect::<Result<_>>()?
+            };
+            chosen
+                .into_iter()
+                .try_for_each(|device| self.end(device.identity, ending))
+        })
+    }
+
+    /// Cleans up after a break-in at the portal. Revokes each device that the portal may have seen in that period, and
+    /// those that it has added since. Ends every session and invitation from before the end, and moves the page.
+    pub fn clean(&self, from: Seconds, to: Seconds) -> Result<Vec<(User, DeviceView)>> {
+        self.atomically(|| {
+            self.store.end_sessions(Sessions::BegunUntil(to))?;
+            self.store.end_codes(Codes::MadeUntil(to))?;
+            self.store.draw_epoch()?;
+            let mut ended = Vec::new();
+            for user in self.store.users_active_since(from)? {
+                let exposed = self.exposed(user, from, to)?;
+                let (user, before) = (self.store.user(user)?, self.devices(user)?);
+                exposed
+                    .iter()
+                    .try_for_each(|device| self.end(*device, Ending::Lost))?;
+                let shown = before
+                    .into_iter()
+                    .filter(|device| exposed.contains(&device.identity));
+                ended.extend(shown.map(|device| (user.clone(), device)));
+            }
+            Ok(ended)
+        })
+    }
+
+    /// Blocks the devices that this D-TA lists. A whole list also frees those that it no longer names.
+    pub fn heed_list(
+        &self,
+        master: &Master,
+        dta: &str,
+        named: &[DeviceId],
+        listing: Listing,
+    ) -> Result<()> {
+        self.atomically(|| {
+            for identity in named {
+                let is_news = |device: &Device| {
+                    device.master == master.id
+                        && device.state != State::Revoked
+                        && device.listed_by.iter().all(|one| one != dta)
+                };
+                if let Some(mut device) = self.store.device(*identity)?.filter(is_news) {
+                    device.listed_by.push(dta.to_owned());
+                    self.shut_out(&device)?;
+                    self.note("blocked", device.user, Some(*identity), Some(dta))?;
+                }
+            }
+            if listing == Listing::Part {
+                return Ok(());
+            }
+            let named: HashSet<_> = named.iter().collect();
+            for mut device in self.store.listed_devices(master.id)? {
+                let before = device.listed_by.len();
+                // A D-TA that has left `customer.toml` names nobody.
+                device.listed_by.retain(|one| {
+                    master.dtas.contains(one) && (one != dta || named.contains(&device.identity))
+                });
+                if device.listed_by.len() < before {
+                    self.store.save_device(&device)?;
+                    self.note("unblocked", device.user, Some(device.identity), Some(dta))?;
+                }
+            }
+            let mut awaited = self.store.awaited_lists()?;
+            awaited.retain(|list| *list != master.list_of(dta));
+            self.store.await_lists(awaited)
+        })
+    }
+
+    /// The D-TAs that have not given a whole list since a restore. Any of them may be the only one that knows of a
+    /// revocation, so nobody may log in.
+    pub fn waiting_for(&self) -> Result<Vec<String>> {
+        let awaited = self.store.awaited_lists()?;
+        let lists = self
+            .settings
+            .lists()
+            .filter(|(list, _)| awaited.contains(list));
+        let mut names: Vec<_> = lists.map(|(_, dta)| dta.clone()).collect();
+        names.sort();
+        names.dedup();
+        Ok(names)
+    }
+
+    /// The operator overrules [`Self::waiting_for`], whose last answer this returns.
+    pub fn stop_waiting(&self) -> Result<Vec<String>> {
+        let unheard = self.waiting_for()?;
+        self.store.await_lists(Vec::new())?;
+        Ok(unheard)
+    }
+
+    /// The devices to ask a D-TA about when it has revocations that it cannot name.
+    pub fn active_devices(&self, master: &Master) -> Result<Vec<DeviceId>> {
+        self.store.active_devices(master.id)
+    }
+
+    /// The revocations that a D-TA has not confirmed.
+    pub fn owed(&self, master: &Master) -> Result<Vec<DeviceId>> {
+        Ok(self
+            .store
+            .owed_devices(master.id)?
+            .iter()
+            .map(|device| device.identity)
+            .collect())
+    }
+
+    /// Records that every D-TA has confirmed these revocations.
+    pub fn settle(&self, identities: &[DeviceId]) -> Result<()> {
+        self.atomically(|| {
+            for identity in identities {
+                if let Some(device) = self.store.device(*identity)? {
+                    self.store.save_device(&Device {
+                        owed: false,
+                        ..device
+                    })?;
+                }
+            }
+            Ok(())
+        })
+    }
+
+    pub(crate) fn end(&self, identity: DeviceId, ending: Ending) -> Result<()> {
+        self.atomically(|| {
+            let Some(mut device) = self.store.device(identity)? else {
+                return Ok(());
+            };
+            let (state, is_passed_on) = match (ending, device.state) {
+                (Ending::Lost, State::Revoked) if device.withheld => (State::Revoked, true),
+                (_, State::Revoked) | (Ending::Replaced, State::Removed) => return Ok(()),
+                (Ending::Replaced, _) => (State::Removed, false),
+                (Ending::ReportedLost, _) => (
+                    State::Revoked,
+                    self.afford(&[budgets::revocations(device.user)])?,
+                ),
+                (Ending::Lost, _) => (State::Revoked, true),
+            };
+            device.state = state;
+            device.owed = is_passed_on;
+            device.withheld = state == State::Revoked && !is_passed_on;
+            device.listed_by.retain(|_| state != State::Revoked);
+            self.shut_out(&device)?;
+            let what = if device.withheld {
+                "revoked-here"
+            } else {
+                state.as_str()
+            };
+            self.note(what, device.user, Some(identity), None)
+        })
+    }
+
+    /// Saves a device that may no longer log in, and ends all that came of it. None of that returns if the device does.
+    fn shut_out(&self, device: &Device) -> Result<()> {
+        self.store.save_device(device)?;
+        self.store.drop_permits(device.identity)?;
+        self.store
+            .end_sessions(Sessions::On(device.user, device.identity))?;
+        self.store
+            .end_codes(Codes::MadeBy(device.user, &Maker::Device(device.identity)))
+    }
+
+    /// The user's devices whose PIN, token or invitation the portal may have seen, with those that they added since.
+    fn exposed(&self, user: UserId, from: Seconds, to: Seconds) -> Result<Vec<DeviceId>> {
+        let (all, tried) = (
+            self.store.devices_of(user)?,
+            self.store.devices_tried(user, from, to)?,
+        );
+        let has_gap = self
+            .store
+            .has_event(user, EVENTS_DROPPED, from - from % DAY, to)?;
+        let was_seen = |device: &Device| {
+            let was_used =
+                |last| last >= from && (last <= to || (has_gap && device.enrolled_at <= to));
+            (device.invited_at <= to && device.enrolled_at >= from)
+                || device.last_login.is_some_and(was_used)
+                || tried.contains(&device.identity)
+        };
+        let heirs = ancestors(&all, |device| device.enrolled_at >= from, was_seen);
+        let exposed = all.iter().filter(|device| {
+            (device.state != State::Revoked || device.withheld)
+                && (was_seen(device) || heirs.contains_key(&device.identity))
+        });
+        Ok(exposed.map(|device| device.identity).collect())
+    }
+}
+
+/// Whether revoking it still changes something. A list can free a device again, so one that is only blocked counts.
+fn may_end(device: &DeviceView) -> bool {
+    device.state.is_kept() || device.withheld || !device.listed_by.is_empty()
+}

@@ -1,0 +1,137 @@
+//! The queries about what lets somebody in for a while: invitations, sessions, codes and tokens.
+
+use super::Store;
+use super::columns::Values;
+use crate::ids::{DeviceId, Maker, SessionId, UserId};
+use crate::records::{Grant, Pass, Session};
+use crate::{Result, Seconds};
+
+/// Which single-use codes to end.
+#[derive(Clone, Copy)]
+pub(crate) enum Codes<'a> {
+    One(&'a Pass),
+    Of(UserId),
+    MadeBy(UserId, &'a Maker),
+    /// The user's enrolments, at whatever step: those that one maker began, or all.
+    Enrolments(UserId, Option<&'a Maker>),
+    Passwords(UserId, &'a Maker),
+    MadeUntil(Seconds),
+}
+
+/// Which sessions to end.
+#[derive(Clone, Copy)]
+pub(crate) enum Sessions {
+    One(UserId, SessionId),
+    On(UserId, DeviceId),
+    Of(UserId),
+    BegunUntil(Seconds),
+}
+
+impl Store {
+    pub(crate) fn pass(&self, hash: &str) -> Result<Option<Pass>> {
+        self.one_with("hash", &hash)
+    }
+
+    pub(crate) fn pass_claimed_by(&self, device: DeviceId) -> Result<Option<Pass>> {
+        self.one_with("device", &device)
+    }
+
+    pub(crate) fn save_pass(&self, pass: &Pass) -> Result<()> {
+        self.put(pass)
+    }
+
+    pub(crate) fn end_codes(&self, which: Codes<'_>) -> Result<()> {
+        let end = |filter: &str, values: Values<'_>| {
+            self.run(&format!("DELETE FROM invitation WHERE {filter}"), values)
+        };
+        match which {
+            Codes::One(pass) => end("hash = ?1", &[&pass.hash]),
+            Codes::Of(user) => end("user = ?1", &[&user]),
+            Codes::MadeBy(user, maker) => end("user = ?1 AND made_by = ?2", &[&user, maker]),
+            Codes::Enrolments(user, None) => end("user = ?1 AND purpose != 'password'", &[&user]),
+            Codes::Enrolments(user, Some(maker)) => end(
+                "user = ?1 AND made_by = ?2 AND purpose != 'password'",
+                &[&user, maker],
+            ),
+            Codes::Passwords(user, maker) => end(
+                "user = ?1 AND made_by = ?2 AND purpose = 'password'",
+                &[&user, maker],
+            ),
+            Codes::MadeUntil(time) => end("made_at <= ?1", &[&time]),
+        }
+    }
+
+    pub(crate) fn session(&self, hash: &str) -> Result<Option<Session>> {
+        self.one_with("hash", &hash)
+    }
+
+    pub(crate) fn save_session(&self, session: &Session) -> Result<()> {
+        self.put(session)
+    }
+
+    /// Gives a session a new cookie. What came of it stays.
+    pub(crate) fn renew_session(&self, old: &Session, new: &Session) -> Result<()> {
+        self.atomically(|| {
+            self.run("DELETE FROM session WHERE hash = ?1", &[&old.hash])?;
+            self.put(new)
+        })
+    }
+
+    /// The user's sessions but for the `kept` that were used last.
+    pub(crate) fn surplus_sessions(&self, user: UserId, kept: u32) -> Result<Vec<SessionId>> {
+        let sql =
+            "SELECT sid FROM session WHERE user = ?1 ORDER BY idle_until DESC LIMIT ?2 OFFSET ?2";
+        self.column(sql, &[&user, &kept])
+    }
+
+    /// The one way to end sessions. Their codes and access tokens end with them, also where the session has gone idle.
+    pub(crate) fn end_sessions(&self, which: Sessions) -> Result<()> {
+        let end = |scope: &str, filter: &str, values: Values<'_>| {
+            let theirs = format!("SELECT sid FROM session WHERE {scope} AND {filter}");
+            self.run(
+                &format!("DELETE FROM code WHERE {scope} AND ({filter} OR sid IN ({theirs}))"),
+                values,
+            )?;
+            self.run(
+                &format!("DELETE FROM session WHERE {scope} AND {filter}"),
+                values,
+            )
+        };
+        self.atomically(|| match which {
+            Sessions::One(user, sid) => end("user = ?1", "sid = ?2", &[&user, &sid]),
+            Sessions::On(user, device) => end("user = ?1", "device = ?2", &[&user, &device]),
+            Sessions::Of(user) => end("user = ?1", "true", &[&user]),
+            Sessions::BegunUntil(time) => end("true", "began <= ?1", &[&time]),
+        })
+    }
+
+    pub(crate) fn grant_of_code(&self, hash: &str) -> Result<Option<Grant>> {
+        self.one_with("hash", &hash)
+    }
+
+    pub(crate) fn grant_of_token(&self, hash: &str) -> Result<Option<Grant>> {
+        self.one_with("token_hash", &hash)
+    }
+
+    /// Keeps at most `most` of the user's grants at this stage, code or token. The oldest makes room.
+    pub(crate) fn save_grant(&self, grant: &Grant, most: u32) -> Result<()> {
+        let sql = "DELETE FROM code WHERE hash IN (SELECT hash FROM code WHERE user = ?1 AND (token_hash IS NULL) = ?2
+                   ORDER BY expires DESC LIMIT ?3 OFFSET ?3)";
+        self.atomically(|| {
+            self.run(
+                sql,
+                &[&grant.user, &grant.token_hash.is_none(), &(most - 1)],
+            )?;
+            self.put(grant)
+        })
+    }
+
+    pub(crate) fn end_grant(&self, hash: &str) -> Result<()> {
+        self.run("DELETE FROM code WHERE hash = ?1", &[&hash])
+    }
+
+    pub(super) fn end_codes_and_sessions(&self) -> Result<()> {
+        self.end_codes(Codes::MadeUntil(Seconds::MAX))?;
+        self.end_sessions(Sessions::BegunUntil(Seconds::MAX))
+    }
+}

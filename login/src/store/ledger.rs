@@ -1,0 +1,201 @@
+//! The queries about the service's own books: events, budgets, the outbox, and its one row of `meta`.
+
+use std::time::Duration;
+
+use base::Hash;
+
+use super::Store;
+use super::columns::column;
+use super::schema::WAIT_FOR_LOCK;
+use crate::ids::{DeviceId, Epoch, LetterId, UserId};
+use crate::names::visible;
+use crate::records::{Event, Letter};
+use crate::{DAY, Result, Seconds, random};
+
+/// An event to record.
+pub(crate) struct Note<'a> {
+    pub(crate) what: &'a str,
+    pub(crate) user: UserId,
+    pub(crate) device: Option<DeviceId>,
+    pub(crate) client: Option<&'a str>,
+}
+
+/// How often something may happen to one user, device or network.
+pub(crate) struct Budget {
+    pub(crate) what: &'static str,
+    pub(crate) who: String,
+    pub(crate) most: u32,
+    pub(crate) within: Seconds,
+}
+
+impl Store {
+    pub(crate) fn record(&self, note: &Note<'_>, at: Seconds, address: &str) -> Result<()> {
+        let sql = "INSERT INTO event VALUES (?1, ?2, ?3, ?4, ?5, ?6)";
+        self.run(
+            sql,
+            &[
+                &at,
+                &note.what,
+                &note.user,
+                &note.device,
+                &note.client,
+                &address,
+            ],
+        )
+    }
+
+    /// The last `most` events, for all users or for this one, oldest first.
+    pub(crate) fn events(&self, user: Option<UserId>, most: u32) -> Result<Vec<Event>> {
+        let sql = "SELECT at, what, name, device, client, address FROM event JOIN user ON id = user
+                   WHERE ?1 IS NULL OR id = ?1 ORDER BY event.rowid DESC LIMIT ?2";
+        let mut events = self.rows(sql, &[&user, &most], |row| {
+            // Events have no MAC, and they go to an operator's terminal.
+            let text =
+                |at| column::<Option<String>>(row, at).map(|text| text.as_deref().map(visible));
+            Ok(Event {
+                at: column(row, 0)?,
+                what: text(1)?.unwrap_or_default(),
+                user: text(2)?.unwrap_or_default(),
+                device: text(3)?,
+                client: text(4)?,
+                address: text(5)?.unwrap_or_default(),
+            })
+        })?;
+        events.reverse();
+        Ok(events)
+    }
+
+    pub(crate) fn count_events(&self, user: UserId, since: Seconds) -> Result<u32> {
+        self.value(
+            "SELECT count(*) FROM event WHERE user = ?1 AND at >= ?2",
+            &[&user, &since],
+        )
+    }
+
+    pub(crate) fn has_event(
+        &self,
+        user: UserId,
+        what: &str,
+        from: Seconds,
+        to: Seconds,
+    ) -> Result<bool> {
+        let sql = "SELECT 1 FROM event WHERE user = ?1 AND at BETWEEN ?3 AND ?4 AND what = ?2 ORDER BY at DESC LIMIT 1";
+        Ok(!self
+            .column::<bool>(sql, &[&user, &what, &from, &to])?
+            .is_empty())
+    }
+
+    /// The user's devices on which a PIN was typed in that period, right or wrong.
+    pub(crate) fn devices_tried(
+        &self,
+        user: UserId,
+        from: Seconds,
+        to: Seconds,
+    ) -> Result<Vec<DeviceId>> {
+        let sql = "SELECT DISTINCT device FROM event WHERE user = ?1 AND at BETWEEN ?2 AND ?3 AND device IS NOT NULL
+                   AND what IN ('login', 'wrong-pin', 'locked', 'bad-proof', 'proof-required')";
+        self.column(sql, &[&user, &from, &to])
+    }
+
+    pub(crate) fn left_of(&self, budget: &Budget, now: Seconds) -> Result<u32> {
+        let sql = "SELECT count(*) FROM spent WHERE who = ?1 AND what = ?2 AND expires > ?3";
+        Ok(budget
+            .most
+            .saturating_sub(self.value(sql, &[&budget.who, &budget.what, &now])?))
+    }
+
+    /// Only what has a `receipt` can be refunded.
+    pub(crate) fn spend(&self, budget: &Budget, now: Seconds, receipt: Option<Hash>) -> Result<()> {
+        let sql = "INSERT INTO spent VALUES (?1, ?2, ?3, ?4, ?5)";
+        self.run(
+            sql,
+            &[
+                &budget.what,
+                &budget.who,
+                &now,
+                &(now + budget.within),
+                &receipt,
+            ],
+        )
+    }
+
+    pub(crate) fn refund(&self, budget: &Budget, receipt: Hash) -> Result<()> {
+        let sql = "DELETE FROM spent WHERE who = ?1 AND what = ?2 AND receipt = ?3";
+        self.run(sql, &[&budget.who, &budget.what, &receipt])
+    }
+
+    pub(crate) fn refill(&self, budget: &Budget) -> Result<()> {
+        self.run(
+            "DELETE FROM spent WHERE who = ?1 AND what = ?2",
+            &[&budget.who, &budget.what],
+        )
+    }
+
+    /// The announcement, or else the invitation, that has been due longest.
+    pub(crate) fn due_letter(&self, is_invitation: bool, now: Seconds) -> Result<Option<Letter>> {
+        let filter = "WHERE (device IS NULL) = ?1 AND due <= ?2 ORDER BY due LIMIT 1";
+        Ok(self.select(filter, &[&is_invitation, &now])?.pop())
+    }
+
+    pub(crate) fn letters(&self) -> Result<Vec<Letter>> {
+        self.select("", &[])
+    }
+
+    pub(crate) fn count_letters(&self) -> Result<u32> {
+        self.value("SELECT count(*) FROM outbox", &[])
+    }
+
+    pub(crate) fn save_letter(&self, letter: &Letter) -> Result<()> {
+        self.put(letter)
+    }
+
+    pub(crate) fn drop_letter(&self, id: LetterId) -> Result<()> {
+        self.run("DELETE FROM outbox WHERE id = ?1", &[&id])
+    }
+
+    /// `None` until the first clean-up or restore.
+    pub(crate) fn epoch(&self) -> Result<Option<Epoch>> {
+        self.value("SELECT epoch FROM meta", &[])
+    }
+
+    pub(crate) fn draw_epoch(&self) -> Result<()> {
+        self.run("UPDATE meta SET epoch = ?1", &[&Epoch(random())])
+    }
+
+    pub(crate) fn restored_at(&self) -> Result<Option<Seconds>> {
+        self.value("SELECT restored_at FROM meta", &[])
+    }
+
+    /// The lists of revocations that have not been read since the restore.
+    pub(crate) fn awaited_lists(&self) -> Result<Vec<String>> {
+        self.value("SELECT awaited FROM meta", &[])
+    }
+
+    pub(crate) fn await_lists(&self, lists: Vec<String>) -> Result<()> {
+        self.run(
+            "UPDATE meta SET awaited = ?1 WHERE awaited != ?1",
+            &[&lists],
+        )
+    }
+
+    /// Deletes what has expired, and the events from before `oldest_event`.
+    pub(crate) fn sweep(&self, now: Seconds, oldest_event: Seconds) -> Result<()> {
+        self.atomically(|| {
+            for table in ["invitation", "session", "code", "spent"] {
+                self.run(&format!("DELETE FROM {table} WHERE expires <= ?1"), &[&now])?;
+            }
+            self.run("DELETE FROM session WHERE idle_until <= ?1", &[&now])?;
+            self.run("DELETE FROM permit WHERE day < ?1", &[&(now / DAY)])?;
+            self.run("DELETE FROM event WHERE at < ?1", &[&oldest_event])?;
+            let abandoned = "DELETE FROM device WHERE last_login IS NULL AND owed = 0
+                             AND NOT EXISTS (SELECT 1 FROM invitation WHERE device = identity)";
+            self.run(abandoned, &[])
+        })?;
+        // In write-ahead mode the log still has the old pages. A replicator that is reading it gets its way, and
+        // empties the log itself.
+        self.db.busy_timeout(Duration::ZERO)?;
+        let emptied = self.column::<bool>("PRAGMA wal_checkpoint(TRUNCATE)", &[]);
+        self.db.busy_timeout(WAIT_FOR_LOCK)?;
+        emptied.map(drop)
+    }
+}

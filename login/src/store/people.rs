@@ -1,0 +1,152 @@
+//! The queries about users, their devices, and the devices' news and permits.
+
+use base::Hex;
+
+use super::Store;
+use crate::ids::{DeviceId, MasterId, UserId};
+use crate::records::{Device, State, User};
+use crate::{Error, Result, Seconds};
+
+/// The devices that may log in, apart from their tries.
+const IN_USE: &str =
+    "FROM device JOIN user ON id = user WHERE master = ?1 AND state = 'active' AND listed_by = '[]'
+    AND disabled_at IS NULL AND last_login IS NOT NULL";
+
+impl Store {
+    pub(crate) fn users(&self) -> Result<Vec<User>> {
+        self.select("ORDER BY folded", &[])
+    }
+
+    pub(crate) fn find_user(&self, id: UserId) -> Result<Option<User>> {
+        self.one_with("id", &id)
+    }
+
+    /// The user that a genuine row refers to.
+    pub(crate) fn user(&self, id: UserId) -> Result<User> {
+        self.find_user(id)?
+            .ok_or_else(|| Error::Forged(format!("the absence of the user {id}")))
+    }
+
+    pub(crate) fn user_named(&self, folded: &str) -> Result<Option<User>> {
+        self.one_with("folded", &folded)
+    }
+
+    /// `None` unless exactly one user has this address, ASCII case aside.
+    pub(crate) fn user_at(&self, address: &str) -> Result<Option<User>> {
+        let mut found: Vec<User> = self.select("WHERE email = ?1 LIMIT 2", &[&address])?;
+        let has_it = |user: &User| {
+            user.email
+                .as_ref()
+                .is_some_and(|own| own.eq_ignore_ascii_case(address))
+        };
+        Ok(found.pop().filter(|user| found.is_empty() && has_it(user)))
+    }
+
+    /// The enabled users who have never had a device and have no invitation.
+    pub(crate) fn newcomers(&self, now: Seconds) -> Result<Vec<User>> {
+        let filter = "WHERE disabled_at IS NULL
+            AND NOT EXISTS (SELECT 1 FROM device WHERE user = id AND last_login IS NOT NULL)
+            AND NOT EXISTS (SELECT 1 FROM invitation WHERE user = id AND expires > ?1) ORDER BY folded";
+        self.select(filter, &[&now])
+    }
+
+    pub(crate) fn save_user(&self, user: &User) -> Result<()> {
+        self.put(user)
+    }
+
+    pub(crate) fn count_enabled_users(&self) -> Result<u32> {
+        self.value("SELECT count(*) FROM user WHERE disabled_at IS NULL", &[])
+    }
+
+    pub(crate) fn device(&self, identity: DeviceId) -> Result<Option<Device>> {
+        self.one_with("identity", &identity)
+    }
+
+    /// Oldest first, with those that have not finished enrolling.
+    pub(crate) fn devices_of(&self, user: UserId) -> Result<Vec<Device>> {
+        let mut devices: Vec<Device> = self.all_with("user", &user)?;
+        devices.sort_by_key(|device| device.number);
+        Ok(devices)
+    }
+
+    /// Every device under `master` that has not ended here.
+    pub(crate) fn active_devices(&self, master: MasterId) -> Result<Vec<DeviceId>> {
+        self.column(
+            "SELECT identity FROM device WHERE master = ?1 AND state = 'active'",
+            &[&master],
+        )
+    }
+
+    pub(crate) fn listed_devices(&self, master: MasterId) -> Result<Vec<Device>> {
+        self.select("WHERE master = ?1 AND listed_by != '[]'", &[&master])
+    }
+
+    pub(crate) fn owed_devices(&self, master: MasterId) -> Result<Vec<Device>> {
+        self.select("WHERE master = ?1 AND owed = 1", &[&master])
+    }
+
+    /// The users with a device that was enrolled, used or tried since `from`.
+    pub(crate) fn users_active_since(&self, from: Seconds) -> Result<Vec<UserId>> {
+        let sql = "SELECT user FROM device WHERE enrolled_at >= ?1 OR last_login >= ?1
+                   UNION SELECT id FROM event JOIN user ON id = user WHERE at >= ?1";
+        self.column(sql, &[&from])
+    }
+
+    pub(crate) fn save_device(&self, device: &Device) -> Result<()> {
+        self.put(device)
+    }
+
+    /// One conditional write: of several tries that read the same row, one is granted.
+    pub(crate) fn spend_try(&self, before: &Device, after: &Device) -> Result<bool> {
+        self.swap(before, after)
+    }
+
+    /// Only for a device that never logged in. The others stay, so that no identity gets a second share.
+    pub(crate) fn forget_device(&self, identity: DeviceId) -> Result<()> {
+        self.run("DELETE FROM device WHERE identity = ?1", &[&identity])
+    }
+
+    pub(crate) fn count_devices(&self, state: State) -> Result<u32> {
+        let sql = "SELECT count(*) FROM device WHERE state = ?1 AND listed_by = '[]' AND last_login IS NOT NULL";
+        self.value(sql, &[&state])
+    }
+
+    pub(crate) fn tell_other_devices(&self, about: &Device) -> Result<()> {
+        let sql = "INSERT INTO news SELECT identity, ?1 FROM device WHERE user = ?2 AND state = 'active' AND identity != ?1
+                   ON CONFLICT DO NOTHING";
+        self.run(sql, &[&about.identity, &about.user])
+    }
+
+    /// The devices that were enrolled since this one last asked.
+    pub(crate) fn take_news(&self, device: DeviceId) -> Result<Vec<DeviceId>> {
+        self.atomically(|| {
+            self.column(
+                "DELETE FROM news WHERE device = ?1 RETURNING about",
+                &[&device],
+            )
+        })
+    }
+
+    pub(crate) fn permit(&self, device: DeviceId, day: u32) -> Result<Option<Hex<48>>> {
+        let sql = "SELECT permit FROM permit WHERE device = ?1 AND day = ?2";
+        Ok(self.column(sql, &[&device, &day])?.pop())
+    }
+
+    pub(crate) fn lacking_permits(&self, master: MasterId, day: u32) -> Result<Vec<DeviceId>> {
+        let sql = format!(
+            "SELECT identity {IN_USE} AND NOT EXISTS (SELECT 1 FROM permit WHERE device = identity AND day = ?2)"
+        );
+        self.column(&sql, &[&master, &day])
+    }
+
+    /// Skips a device that ended while its permit was on the way.
+    pub(crate) fn keep_permit(&self, device: DeviceId, day: u32, permit: Hex<48>) -> Result<()> {
+        let sql = "INSERT INTO permit SELECT identity, ?2, ?3 FROM device
+                   WHERE identity = ?1 AND state = 'active' AND listed_by = '[]' ON CONFLICT DO NOTHING";
+        self.run(sql, &[&device, &day, &permit])
+    }
+
+    pub(crate) fn drop_permits(&self, device: DeviceId) -> Result<()> {
+        self.run("DELETE FROM permit WHERE device = ?1", &[&device])
+    }
+}

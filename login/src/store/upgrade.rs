@@ -1,0 +1,131 @@
+//! Takes a database of version 1, which has no MACs, to today's.
+//!
+//! Sealing its rows blesses whatever they say. That is right once, at the upgrade. Afterwards, whoever writes the file
+//! could forge rows and call them version 1. So the upgrade leaves a fingerprint of each user and device beside the
+//! database, and a later version 1 may hold only those.
+
+use std::collections::HashSet;
+use std::fs;
+
+use serde::Deserialize;
+
+use super::columns::column;
+use super::home::{Home, at};
+use super::{Store, schema};
+use crate::ids::{DeviceId, SessionId, UserId};
+use crate::records::{Grant, Session, Terms};
+use crate::secrets::Key;
+use crate::settings::Settings;
+use crate::{Result, Seconds};
+
+pub(super) const FINGERPRINTS: &str = "login.upgraded";
+
+/// A session as version 1 packed it.
+#[derive(Deserialize)]
+struct Packed {
+    id: SessionId,
+    user: UserId,
+    device: DeviceId,
+    auth_time: Seconds,
+}
+
+impl Store {
+    pub(super) fn leave_fingerprints(&self, home: &Home, key: &Key) -> Result<()> {
+        let scratch = home.scratch()?;
+        fs::write(&scratch, self.fingerprints(key)?.join("\n")).map_err(at(&scratch))?;
+        home.keep(scratch, FINGERPRINTS)
+    }
+
+    /// Whether the upgrade saw each of these users and devices, with the same name, address, groups and owner.
+    pub(super) fn has_known_fingerprints(&self, home: &Home, key: &Key) -> Result<bool> {
+        let Ok(known) = fs::read_to_string(home.path(FINGERPRINTS)) else {
+            return Ok(false);
+        };
+        let known: HashSet<_> = known.lines().collect();
+        Ok(self
+            .fingerprints(key)?
+            .iter()
+            .all(|one| known.contains(one.as_str())))
+    }
+
+    fn fingerprints(&self, key: &Key) -> Result<Vec<String>> {
+        let sql = "SELECT json_array(id, name, folded, email, groups) FROM user
+                   UNION ALL SELECT json_array(identity, user, master) FROM device WHERE last_login IS NOT NULL";
+        self.rows(sql, &[], |row| {
+            Ok(key.tag(&["version 1", &column::<String>(row, 0)?]))
+        })
+    }
+
+    /// Part of the caller's transaction, which also wraps the key and seals the rows.
+    pub(super) fn upgrade(&self, settings: &Settings, now: Seconds) -> Result<()> {
+        self.db.execute_batch(include_str!("upgrade_aside.sql"))?;
+        schema::create(&self.db)?;
+        self.carry_over_sessions(&settings.key, now)?;
+        self.drop_forged_invitations(&settings.key)?;
+        Ok(self.db.execute_batch(include_str!("upgrade_copy.sql"))?)
+    }
+
+    fn carry_over_sessions(&self, key: &Key, now: Seconds) -> Result<()> {
+        self.rows(
+            "SELECT hash, content, idle_until FROM old_session",
+            &[],
+            |row| {
+                let hash: String = column(row, 0)?;
+                let Some((expires, old)) =
+                    key.unpack_dated::<Packed>(&hash, &column::<String>(row, 1)?, now)
+                else {
+                    return Ok(());
+                };
+                self.put(&Session {
+                    hash,
+                    sid: old.id,
+                    user: old.user,
+                    device: old.device,
+                    began: old.auth_time,
+                    idle_until: column(row, 2)?,
+                    expires,
+                })
+            },
+        )?;
+        self.rows(
+            "SELECT hash, token_hash, content FROM old_code",
+            &[],
+            |row| {
+                let (hash, token_hash): (String, Option<String>) =
+                    (column(row, 0)?, column(row, 1)?);
+                let packed_for = token_hash.as_ref().unwrap_or(&hash);
+                let Some((expires, (terms, old))) = key.unpack_dated::<(Terms, Packed)>(
+                    packed_for,
+                    &column::<String>(row, 2)?,
+                    now,
+                ) else {
+                    return Ok(());
+                };
+                self.put(&Grant {
+                    hash,
+                    token_hash,
+                    sid: old.id,
+                    user: old.user,
+                    device: old.device,
+                    began: old.auth_time,
+                    terms,
+                    expires,
+                })
+            },
+        )?;
+        Ok(())
+    }
+
+    fn drop_forged_invitations(&self, key: &Key) -> Result<()> {
+        let sql = "SELECT hash, bond, user, cast(expires AS TEXT) FROM old_invitation";
+        let all = self.rows(sql, &[], |row| {
+            Ok(<(String, String, String, String)>::try_from(row)?)
+        })?;
+        for (hash, bond, user, expires) in all {
+            if !key.vouches(&bond, &["bond", &hash, &user, &expires]) {
+                self.run("DELETE FROM old_invitation WHERE hash = ?1", &[&hash])?;
+            }
+        }
+        Ok(())
+    }
+}
