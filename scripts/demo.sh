@@ -231,7 +231,7 @@ why "A test device enrols: the client share is split into a stored token and a P
 printf 4711 >"$DEMO/shop/pin"; printf 1174 >"$DEMO/shop/wrong-pin"
 run dta device enroll --config "$DEMO/shop/customer.toml" --id alice@example.com --device "$DEMO/shop/alice.device" --pin-file "$DEMO/shop/pin"
 why "A test M-Pin server that demands today's permit."
-start mpin-server dta device server --server-share "$DEMO/shop/server.share" --listen 127.0.0.1:0 --require-permit
+start mpin-server dta device server --server-share "$DEMO/shop/server.share" --listen 127.0.0.1:0 --require-permit --require-proof
 await mpin-server listening grep -q '127.0.0.1:' "$DEMO/mpin-server.out"
 SERVER=$(grep -o -m1 '127\.0\.0\.1:[0-9]*' "$DEMO/mpin-server.out")
 LOGIN=(dta device login --device "$DEMO/shop/alice.device" --server "$SERVER")

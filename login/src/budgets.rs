@@ -45,6 +45,11 @@ pub(crate) fn share_fetches(user: UserId) -> Budget {
     budget("share", user, 120, HOUR)
 }
 
+/// The same for permits that were not fetched ahead.
+pub(crate) fn permit_fetches(user: UserId) -> Budget {
+    budget("permit", user, 120, HOUR)
+}
+
 /// A D-TA holds only so many revocations, and keeps them for good.
 pub(crate) fn revocations(user: UserId) -> Budget {
     budget("revocation", user, 10, MONTH)

@@ -4,7 +4,7 @@ use crate::ids::{DeviceId, Epoch, UserId};
 use crate::records::Event;
 use crate::settings::Settings;
 use crate::store::{Backup, Budget, Note, Store};
-use crate::{DAY, Result, Seconds, budgets};
+use crate::{DAY, Refusal, Result, Seconds, budgets};
 
 /// The event after which a user's routine events are not recorded, until midnight UTC.
 pub(crate) const EVENTS_DROPPED: &str = "events-dropped";
@@ -98,6 +98,13 @@ impl<'a> Login<'a> {
             .iter()
             .try_for_each(|budget| self.store.spend(budget, self.now, None))?;
         Ok(true)
+    }
+
+    pub(crate) fn spend_or_refuse(&self, budget: Budget) -> Result<()> {
+        match self.atomically(|| self.afford(&[budget]))? {
+            true => Ok(()),
+            false => Err(Refusal::TooMany.into()),
+        }
     }
 
     pub(crate) fn note(

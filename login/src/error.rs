@@ -17,7 +17,7 @@ pub enum Error {
     #[error("login.db: {0}")]
     Database(#[from] rusqlite::Error),
     /// A row, a value or a part of the schema.
-    #[error("login.db was changed by something else: the verifier did not write {0}")]
+    #[error("login.db was changed by something else: {0} is not as the verifier left it")]
     Forged(String),
     /// The database cannot be opened, and an operator knows what to do about it.
     #[error("{what}")]

@@ -99,6 +99,7 @@ impl Login<'_> {
                 life,
                 None,
                 |pass| {
+                    pass.made_with = Some(self.name_of_secret(app));
                     pass.label = order.label.map(shortened);
                     pass.redirect = order.redirect.map(str::to_owned);
                 },
@@ -157,10 +158,7 @@ impl Login<'_> {
 
     /// Counts a request for shares before it goes to the D-TAs.
     pub fn ask_for_shares(&self, user: UserId) -> Result<()> {
-        match self.atomically(|| self.afford(&[budgets::share_fetches(user)]))? {
-            true => Ok(()),
-            false => Err(Refusal::TooMany.into()),
-        }
+        self.spend_or_refuse(budgets::share_fetches(user))
     }
 
     /// Checks the user's one-time password, and uses it up.
@@ -262,6 +260,7 @@ impl Login<'_> {
     ) -> Result<Pass> {
         let next = Pass {
             made_at: old.made_at,
+            made_with: old.made_with.clone(),
             ..self.pass(code, purpose, old.user, old.made_by.clone(), life)
         };
         self.keep(&next)?;
@@ -387,6 +386,7 @@ impl Login<'_> {
             redirect: None,
             device: None,
             attempts: 0,
+            made_with: None,
         }
     }
 
@@ -406,7 +406,13 @@ impl Login<'_> {
         let maker_may = match &pass.made_by {
             Maker::Operator => true,
             Maker::Mail => self.mail_enrols(user)?,
-            Maker::App(id) => self.settings.app(id).is_some_and(|app| app.may_enrol),
+            Maker::App(id) => self.settings.app(id).is_some_and(|app| {
+                app.may_enrol
+                    && pass
+                        .made_with
+                        .as_ref()
+                        .is_none_or(|secret| *secret == self.name_of_secret(app))
+            }),
             Maker::Device(maker) => self.store.device(*maker)?.is_some_and(|device| {
                 device.standing() == State::Active
                     && self
@@ -416,6 +422,13 @@ impl Login<'_> {
             }),
         };
         Ok(maker_may && pass.expires > self.now && !user.is_disabled())
+    }
+
+    fn name_of_secret(&self, app: &App) -> String {
+        let hash = app.secret_sha256.map(|hash| hash.to_string());
+        self.settings
+            .key
+            .tag(&["application", &hash.unwrap_or_default()])
     }
 
     fn mail_enrols(&self, user: &User) -> Result<bool> {

@@ -4,8 +4,8 @@ use base::Hex;
 use mpin::server::PermitPolicy;
 
 use crate::api::DeviceName;
-use crate::ids::DeviceId;
-use crate::{DAY, Login, Result, Seconds};
+use crate::ids::{DeviceId, UserId};
+use crate::{DAY, Login, Result, Seconds, budgets};
 
 /// A D-TA issues permits at most this many days ahead.
 const MOST_DAYS: u32 = 31;
@@ -15,6 +15,11 @@ impl Login<'_> {
     pub fn permit(&self, name: &DeviceName, day: u32) -> Result<Option<Hex<48>>> {
         let (_, device) = self.recognise(&self.settings.master, name)?;
         self.store.permit(device.identity, day)
+    }
+
+    /// Counts a request for a permit that is not stored, before it goes to the D-TAs.
+    pub fn ask_for_permit(&self, user: UserId) -> Result<()> {
+        self.spend_or_refuse(budgets::permit_fetches(user))
     }
 
     /// The identities that need a permit for `day`.

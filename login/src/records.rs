@@ -141,6 +141,8 @@ pub(crate) struct Pass {
     /// The last device that began to enrol by it.
     pub(crate) device: Option<DeviceId>,
     pub(crate) attempts: u32,
+    /// Names the secret of the application that made it, so that a stolen secret's invitations end with the secret.
+    pub(crate) made_with: Option<String>,
 }
 
 #[derive(Clone, Debug)]

@@ -84,15 +84,21 @@ pub(crate) fn begin_anew(loaded: &Loaded) -> CliResult {
 pub(crate) fn restore(loaded: &Loaded, backup: &Path, trust: Trust) -> CliResult<Restored> {
     let directory = made(&loaded.config.state_dir)?;
     let _owner = give_back(directory);
-    Store::restore(directory, backup, trust, &loaded.settings, now()).map_err(|error| match error {
-        Error::Unusable { .. } => explained(error),
-        _ => CliError::new(
+    Store::restore(directory, backup, trust, &loaded.settings, now()).map_err(|error| {
+        // The store calls every database login.db.
+        let why = match error {
+            Error::Unusable { .. } => return explained(error),
+            Error::Database(cause) => cause.to_string(),
+            Error::Forged(part) => format!("{part} is not as the verifier left it"),
+            other => other.to_string(),
+        };
+        CliError::new(
             Exit::Refused,
-            format!("cannot restore {}: {error}", backup.display()),
+            format!("cannot restore {}: {why}", backup.display()),
         )
         .with_remedy(Some(
             "name a whole, unchanged file that `dta user backup` wrote",
-        )),
+        ))
     })
 }
 

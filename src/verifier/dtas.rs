@@ -46,6 +46,8 @@ impl Turn {
         }
         if permit.is_none() {
             let _place = self.place_at_dtas(device.user())?;
+            self.decide(|login| login.ask_for_permit(device.user()))
+                .await?;
             self.fetch_permits(&[device.id()], day).await?;
             permit = self.decide(|login| login.permit(device, day)).await?;
         }

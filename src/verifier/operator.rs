@@ -227,6 +227,11 @@ pub(super) async fn answer(turn: &Turn, body: &[u8]) -> Result<Answer> {
 
 async fn resume(turn: &Turn) -> Result<Status> {
     let unheard = turn.on_store(|login| login.stop_waiting()).await?;
+    if unheard.is_empty() {
+        return Err(Error::Mistake(
+            "no restore is waiting for a D-TA; see `dta user status`".to_owned(),
+        ));
+    }
     tracing::warn!(
         ?unheard,
         by = turn.address,

@@ -8,7 +8,7 @@ use rusqlite::Connection;
 use serde::Serialize;
 use tempfile::TempPath;
 
-use super::home::{ANCHOR, DATABASE, ENDINGS, Home, REPLACED, anchored_in, at};
+use super::home::{ANCHOR, DATABASE, ENDINGS, Home, anchored_in, at};
 use super::row_key::{RowKey, guards};
 use super::upgrade::FINGERPRINTS;
 use super::{Store, schema};
@@ -125,7 +125,7 @@ impl Store {
                 store.wrap_key(settings)?;
             }
             if found == Found::OlderCopy {
-                store.mark_restored(settings, now)?;
+                store.mark_restored(&home, settings, now)?;
             }
             store.follow_keys(settings)
         })?;
@@ -180,14 +180,14 @@ impl Store {
             if version < schema::VERSION {
                 store.upgrade(settings, now)?;
             }
-            store.mark_restored(settings, now)?;
+            store.mark_restored(&home, settings, now)?;
             store.seal_rows()?;
             store.wrap_key(settings)
         })?;
         let (users, generation) = (store.count_enabled_users()?, store.generation()?);
         store.close_copy()?;
 
-        let replaced = home.set_aside()?.then(|| home.path(REPLACED));
+        let replaced = home.set_aside()?;
         home.install(scratch)?;
         home.drop_anchor(generation)?;
         Ok(Restored {
@@ -204,10 +204,10 @@ impl Store {
 
     /// The files that [`Self::restore`] and [`Self::begin_anew`] may create in the state directory.
     pub fn files() -> impl Iterator<Item = String> {
-        let databases = [DATABASE, REPLACED]
+        let database = ENDINGS.map(|ending| format!("{DATABASE}{ending}"));
+        database
             .into_iter()
-            .flat_map(|name| ENDINGS.map(|ending| format!("{name}{ending}")));
-        databases.chain([ANCHOR, FINGERPRINTS].map(str::to_owned))
+            .chain([ANCHOR, FINGERPRINTS].map(str::to_owned))
     }
 
     /// SQLite makes the copy, so it is whole in every journal mode, and holds nothing that was deleted.
@@ -249,7 +249,7 @@ impl Store {
         let changes = self.value("PRAGMA schema_version", &[])?;
         if changes != home.schema.get() {
             if schema::examine(&self.db)? != schema::VERSION {
-                return Err(Error::Forged("this version".to_owned()));
+                return Err(Error::Forged("its version".to_owned()));
             }
             home.schema.set(changes);
         }
@@ -287,6 +287,7 @@ impl Store {
         let store = Self::over(schema::connect_to_write(&scratch)?);
         store.atomically(|| {
             schema::create(&store.db)?;
+            store.overtake(home)?;
             store.wrap_key(settings)
         })?;
         let generation = store.generation()?;
@@ -325,8 +326,18 @@ impl Store {
         self.value("SELECT generation FROM meta", &[])
     }
 
+    /// Counts on from the anchor, so that every copy of the database that this one replaces is older.
+    fn overtake(&self, home: &Home) -> Result<()> {
+        let anchored = home.anchored().filter(|anchored| *anchored < i64::MAX);
+        self.run(
+            "UPDATE meta SET generation = ?1 WHERE generation < ?1",
+            &[&anchored],
+        )
+    }
+
     /// An older copy has invitations that were used and sessions that were ended since, and lacks revocations.
-    fn mark_restored(&self, settings: &Settings, now: Seconds) -> Result<()> {
+    fn mark_restored(&self, home: &Home, settings: &Settings, now: Seconds) -> Result<()> {
+        self.overtake(home)?;
         self.end_codes_and_sessions()?;
         self.draw_epoch()?;
         self.await_lists(settings.lists().map(|(list, _)| list).collect())?;

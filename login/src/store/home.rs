@@ -13,10 +13,8 @@ use crate::{Error, Result};
 pub(super) const DATABASE: &str = "login.db";
 /// The number of the last commit. A database with a lower one was put back.
 pub(super) const ANCHOR: &str = "login.anchor";
-/// What a restore found in the database's place.
-pub(super) const REPLACED: &str = "login.replaced.db";
 /// The database, and the files that SQLite keeps beside it.
-pub(super) const ENDINGS: [&str; 4] = ["-journal", "-wal", "-shm", ""];
+pub(super) const ENDINGS: [&str; 4] = ["", "-journal", "-wal", "-shm"];
 const SCRATCH: &str = ".login-scratch-";
 
 pub(super) struct Home {
@@ -77,24 +75,29 @@ impl Home {
             .map_err(at(&path))
     }
 
-    /// Moves the database and its journals out of the way. Returns whether there was one.
-    pub(super) fn set_aside(&self) -> Result<bool> {
+    /// Gives the database and its journals a second name that no file has, and returns it. `None` if there is none.
+    pub(super) fn set_aside(&self) -> Result<Option<PathBuf>> {
         if self.is_empty() {
-            return Ok(false);
+            return Ok(None);
         }
-        // In this order, a kill leaves either the whole old database or none, never one without its journal.
+        let is_free = |name: &String| {
+            ENDINGS
+                .iter()
+                .all(|ending| !self.path(&format!("{name}{ending}")).exists())
+        };
+        let name = (1..)
+            .map(|number| format!("login.replaced-{number}.db"))
+            .find(is_free)
+            .unwrap_or_default();
         for ending in ENDINGS {
-            ignore_missing(fs::remove_file(self.path(&format!("{REPLACED}{ending}"))))
-                .map_err(at(&self.directory))?;
+            let [from, to] = [DATABASE, &name].map(|name| self.path(&format!("{name}{ending}")));
+            ignore_missing(fs::hard_link(&from, to)).map_err(at(&from))?;
         }
-        for ending in ENDINGS.into_iter().rev() {
-            let [from, to] = [DATABASE, REPLACED].map(|name| self.path(&format!("{name}{ending}")));
-            ignore_missing(fs::rename(&from, to)).map_err(at(&from))?;
-        }
-        Ok(true)
+        self.lock.sync_all().map_err(at(&self.directory))?;
+        Ok(Some(self.path(&name)))
     }
 
-    /// Puts a new database in place of none, or of an empty one.
+    /// Puts a new database in place. The old one goes first, so a kill never leaves it there without its journal.
     pub(super) fn install(&self, scratch: TempPath) -> Result<()> {
         for ending in ENDINGS {
             let stale = self.path(&format!("{DATABASE}{ending}"));

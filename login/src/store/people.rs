@@ -24,7 +24,7 @@ impl Store {
     /// The user that a genuine row refers to.
     pub(crate) fn user(&self, id: UserId) -> Result<User> {
         self.find_user(id)?
-            .ok_or_else(|| Error::Forged(format!("the absence of the user {id}")))
+            .ok_or_else(|| Error::Forged(format!("the user {id}")))
     }
 
     pub(crate) fn user_named(&self, folded: &str) -> Result<Option<User>> {

@@ -89,7 +89,7 @@ pub(super) fn examine(db: &Connection) -> Result<i64> {
     match objects(db)?.symmetric_difference(&objects(&model)?).next() {
         None => Ok(version),
         Some((name, kind, _)) => Err(Error::Forged(format!(
-            "the {} `{}` as it is now",
+            "the {} `{}`",
             shortened(kind),
             shortened(name)
         ))),

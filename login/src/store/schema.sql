@@ -65,6 +65,7 @@ CREATE TABLE invitation (
     redirect TEXT,
     device TEXT UNIQUE,
     attempts INTEGER NOT NULL,
+    made_with TEXT,
     mac TEXT NOT NULL
 ) STRICT;
 CREATE INDEX invitation_by_user ON invitation (user);

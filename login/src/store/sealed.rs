@@ -55,7 +55,7 @@ sealed! {
     User in "user": id name folded email groups language disabled_at;
     Device in "device": identity user number label master added_by invited_at enrolled_at last_login wrong_in_a_row
         state owed withheld listed_by proves;
-    Pass in "invitation": hash user purpose made_by made_at expires label redirect device attempts;
+    Pass in "invitation": hash user purpose made_by made_at expires label redirect device attempts made_with;
     Session in "session": hash sid user device began idle_until expires;
     Grant in "code": hash token_hash sid user device began terms expires;
     Letter in "outbox": id user device language made_at due tries;

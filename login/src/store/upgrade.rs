@@ -36,7 +36,7 @@ impl Store {
         home.keep(scratch, FINGERPRINTS)
     }
 
-    /// Whether the upgrade saw each of these users and devices, with the same name, address, groups and owner.
+    /// Whether the upgrade saw each of these users and devices, with the same name, address, groups, owner and state.
     pub(super) fn has_known_fingerprints(&self, home: &Home, key: &Key) -> Result<bool> {
         let Ok(known) = fs::read_to_string(home.path(FINGERPRINTS)) else {
             return Ok(false);
@@ -49,8 +49,10 @@ impl Store {
     }
 
     fn fingerprints(&self, key: &Key) -> Result<Vec<String>> {
-        let sql = "SELECT json_array(id, name, folded, email, groups) FROM user
-                   UNION ALL SELECT json_array(identity, user, master) FROM device WHERE last_login IS NOT NULL";
+        let sql =
+            "SELECT json_array(id, name, folded, email, groups, disabled_at IS NULL) FROM user
+                   UNION ALL SELECT json_array(identity, user, master, state, owed) FROM device
+                   WHERE last_login IS NOT NULL OR owed";
         self.rows(sql, &[], |row| {
             Ok(key.tag(&["version 1", &column::<String>(row, 0)?]))
         })

@@ -16,7 +16,7 @@ INSERT INTO spent SELECT 'wrong-pin', device, at, at + 2592000, NULL FROM wrong_
 INSERT INTO news SELECT * FROM old_news;
 INSERT INTO permit SELECT * FROM old_permit;
 INSERT INTO invitation
-SELECT hash, user, purpose, made_by, made_at, expires, label, redirect, device, attempts, '' FROM old_invitation;
+SELECT hash, user, purpose, made_by, made_at, expires, label, redirect, device, attempts, NULL, '' FROM old_invitation;
 
 DROP TABLE wrong_pin;
 DROP TABLE old_news;

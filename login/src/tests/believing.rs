@@ -46,7 +46,7 @@ fn swapped_names_are_refused_at_once_in_a_backup_and_at_a_start() {
 }
 
 #[test]
-fn the_macs_survive_a_new_signing_key_and_new_id_token_keys_in_turn() {
+fn the_macs_survive_a_new_signing_key_new_id_token_keys_and_a_new_master_key() {
     let mut world = World::new();
     let (phone, code) = (world.enrol(&world.invite("alice")), world.invite("bob"));
     let half_way = world.claim(&code).unwrap();
@@ -56,6 +56,13 @@ fn the_macs_survive_a_new_signing_key_and_new_id_token_keys_in_turn() {
     world.settings.id_tokens = id_token_keys();
     world.restart().unwrap();
     world.sign_in(&phone);
+    let next = World::new();
+    (world.secret, world.settings.master) = (next.secret, next.settings.master);
+    world.restart().unwrap();
+    assert_eq!(
+        world.enrol(&world.invite("alice")).name.user(),
+        phone.name.user()
+    );
     (world.settings.key, world.settings.id_tokens) = (Key::derive(b"signing key"), id_token_keys());
     says(world.restart(), "neither the signing key nor");
 }

@@ -191,6 +191,9 @@ fn a_program_names_a_user_exactly_or_by_sub_and_no_name_is_a_sub() {
         );
     }
     let code = verified(&world, Who::Sub(sub)).unwrap();
+    world.settings.apps[0].secret_sha256 = Some(crate::random());
+    refused(world.claim(&code), Refusal::UnknownCode);
+    let code = verified(&world, Who::Sub(sub)).unwrap();
     world.settings.apps[0].may_enrol = false;
     refused(world.claim(&code), Refusal::UnknownCode);
 }

@@ -89,6 +89,22 @@ fn however_an_older_database_comes_back_its_invitations_and_sessions_end() {
 }
 
 #[test]
+fn a_restore_keeps_every_database_that_it_replaces_and_knows_them_as_older() {
+    let mut world = World::new();
+    let night = backup(&world);
+    (0..9).for_each(|number| drop(world.user(&format!("u{number}"))));
+    let [first, second] = [(); 2].map(|()| {
+        restore(&mut world, &night, Trust::Macs)
+            .unwrap()
+            .replaced
+            .unwrap()
+    });
+    fs::rename(first, world.path("login.db")).unwrap();
+    assert_eq!(world.restart().unwrap(), Found::OlderCopy);
+    assert!(world.login().users().unwrap().len() == 9 && second.exists());
+}
+
+#[test]
 fn a_bad_backup_changes_nothing_and_an_operator_can_vouch_for_one_without_keys() {
     let mut world = World::new();
     let phone = world.enrol(&world.invite("alice"));
@@ -229,6 +245,12 @@ fn version_1_is_upgraded_whole_and_only_once_on_trust() {
     version_1(&mut world, "[]");
     assert_eq!(world.restart().unwrap(), Found::OlderCopy);
     refused(world.claim(&code), Refusal::UnknownCode);
+    version_1(&mut world, "[]");
+    world
+        .file()
+        .execute_batch("UPDATE device SET owed = 1")
+        .unwrap();
+    says(world.restart(), "is back at version 1");
     version_1(&mut world, r#"["admins"]"#);
     says(world.restart(), "is back at version 1");
     let bytes = fs::read(world.path("login.db")).unwrap();

@@ -51,6 +51,8 @@ fn a_user_enrols_a_hundred_times_a_month_but_an_operator_can_always_invite() {
     world.enrol(&world.invite("ann"));
     let asks = (0..200).filter(|_| world.login().ask_for_shares(phone.name.user()).is_ok());
     assert_eq!(asks.count(), 120);
+    let asks = (0..200).filter(|_| world.login().ask_for_permit(phone.name.user()).is_ok());
+    assert_eq!(asks.count(), 120);
 }
 
 #[test]

@@ -128,6 +128,11 @@ fn a_revoked_device_stays_out_with_yesterdays_database_and_one_d_ta_down() {
     });
     site.log_in("bob", "pin").failed(1);
     site.run("user resume").ok();
+    assert!(
+        site.run("user resume")
+            .failed(4)
+            .contains("no restore is waiting")
+    );
     assert!(site.log_in("alice", "pin").failed(4).contains("revoked"));
     assert!(!alice.is_signed_in() && !bob.is_signed_in());
     site.log_in("bob", "pin").ok();
