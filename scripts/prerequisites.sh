@@ -16,11 +16,12 @@ needs=(
 # Packages that only the tests need, and those that only the long tests need.
 if [ "${1:-}" = tests ] || [ "${1:-}" = long-tests ]; then
   needs+=("python3:/usr/bin/python3" "python3-venv:/var/lib/dpkg/info/python3-venv.list" "python3-cryptography:/usr/lib/python3/dist-packages/cryptography/__init__.py" "faketime:faketime" "valgrind:valgrind")
-  needs+=("nodejs:node" "npm:npm" "chromium:chromium" "git:git" "jq:jq" "openssh-client:ssh-keygen" "libp11-kit-dev:/usr/include/p11-kit-1/p11-kit/pkcs11.h")
+  needs+=("nodejs:node" "npm:npm" "chromium:chromium" "git:git" "jq:jq" "openssh-client:ssh-keygen" "systemd:systemd-analyze" "libp11-kit-dev:/usr/include/p11-kit-1/p11-kit/pkcs11.h")
 fi
 if [ "${1:-}" = long-tests ]; then
   needs+=("apache2-bin:/usr/sbin/apache2" "libapache2-mod-auth-openidc:/usr/lib/apache2/modules/mod_auth_openidc.so"
-    "debootstrap:/usr/sbin/debootstrap" "iproute2:ip")
+    "debootstrap:/usr/sbin/debootstrap" "iproute2:ip" "qemu-user:qemu-x86_64" "podman:podman" "runc:runc"
+    "systemd-container:systemd-nspawn")
   # Other vendors' PKCS#11 modules, and Kryoptic's build dependencies.
   for package in opensc opencryptoki p11-kit p11-kit-modules procps libtpm2-pkcs11-1 libtpm2-pkcs11-tools tpm2-tools tpm2-abrmd \
     libtss2-tcti-swtpm0 libtss2-tcti-tabrmd0 swtpm dbus libssl-dev pkg-config libclang-14-dev; do

@@ -1,47 +1,11 @@
 #!/usr/bin/env bash
-# Runs as root in a fresh Debian, with the package in /root. No systemd runs there: `start` does what it would do.
-set -euo pipefail
+# Runs as root in a fresh Debian, with the package in /root. Its systemd runs the units, each in its sandbox.
+set -Eeuo pipefail
 cd /root
-trap 'echo "failed in line $LINENO"; tail -n 25 ./*.log' ERR
+exec 3>&1
+trap '{ echo "failed in line $LINENO"; tail -n 25 ./*.log; journalctl --lines 40 --unit "dta*"; } >&3' ERR
 ok() { echo "ok $*"; }
 says() { local said; said=$("${@:2}" 2>&1) || true; grep -q -- "$1" <<<"$said" || { echo "$said"; false; }; }
-await() { for _ in $(seq 600); do "$@" >/dev/null 2>&1 && return; sleep 0.1; done; "$@"; }
-
-# setting UNIT KIND KEY, of the instance $name
-name=east
-setting() { cat "/lib/systemd/system/dta-$1@.$2" "/etc/systemd/system/dta-$1@$name.$2.d"/* 2>/dev/null | sed -n "s/%i/$name/g; s/^$3=[+-]\?//p" || true; }
-
-# Runs a unit's commands as its user, with its environment, its credential and its socket.
-start() (
-  user=$(setting "$1" service User) port=$(setting "$1" socket ListenStream | tail -n 1)
-  setting "$1" service ExecStartPre | sh -ef
-  umask 077
-  cd /
-  if [ -n "$(setting "$1" service LoadCredential)" ]; then
-    export CREDENTIALS_DIRECTORY=/run/credentials-east
-    install -d -o "$user" "$CREDENTIALS_DIRECTORY"
-    install -o "$user" -m 400 "$(setting "$1" service LoadCredential | cut -d: -f2)" "$CREDENTIALS_DIRECTORY"
-    set -a
-    # shellcheck disable=SC1090
-    . "$(setting "$1" service EnvironmentFile)"
-  fi
-  # shellcheck disable=SC2046
-  exec ${port:+systemd-socket-activate --listen "$port"} setpriv --reuid "$user" --regid "$user" --init-groups $(setting "$1" service ExecStart)
-)
-
-systemctl() {
-  command systemctl enable "${@: -1}"
-  if [ $name = login ]; then
-    for role in verifier portal; do start $role >$role.log 2>&1 & done
-    await dta user status
-    await curl -sf --cacert fullchain.pem https://login.example/jwks
-    return
-  fi
-  for role in hsm authority proxy; do start $role >$role.log 2>&1 & done
-  await dta ping hsm --config /etc/dta/east/hsm.toml
-  await curl -sf http://127.0.0.1:9464/metrics
-  await dta ping proxy --config /etc/dta/east/proxy.toml
-}
 
 # Stands in for the holder's keyboard.
 dta() {
@@ -69,12 +33,25 @@ ok "systemd-analyze verify has nothing to say"
 
 says '"issuing":true' curl -sf http://127.0.0.1:9464/health
 says '"issuing":true' curl -sf http://127.0.0.1:9465/health
-bash healthcheck >/dev/null
-ok "both processes answer /health, and the container's health check passes"
+ok "both processes answer /health"
 
-for chore in backup verify archive; do start $chore >$chore.log 2>&1; done
+# In a container, systemd leaves out what it has no right to set up.
+authority=/proc/$(systemctl show --value --property MainPID dta-authority@east)
+[ "$(readlink "$authority/ns/net")" != "$(readlink /proc/self/ns/net)" ]
+says "Read-only file system" nsenter --mount="$authority/ns/mnt" touch /etc/dta/written
+ok "the units' sandboxes are in force"
+
+# Fill a shard of the log, so that there is one to archive.
+echo "audit_shard_mib = 1" >>/etc/dta/east/authority.toml
+systemctl restart dta-authority@east
+dta unlock --share ceremony/*-1-1.share --holder-key alice.holder >unlock.log 2>&1
+seq -f %064g 20000 >identities
+dta request time-permit --from-file identities --out permits.ndjson >permits.log 2>&1
+systemctl start dta-{backup,verify,archive}@east.service
 dta backup inspect /var/backups/dta/east/*.backup >/dev/null
-ok "the timers' commands work as their user"
+archived=(/var/backups/dta/east/audit/*)
+dta audit verify --log "${archived[0]}" --vkey ceremony/authority.vkey >archive.log 2>&1
+ok "the timers' services back up, verify and archive"
 
 says "$(sha256sum </usr/bin/dta | cut -d' ' -f1)" dta audit show --log /var/lib/dta/east/audit --event start --json
 ok "the log names the SHA-256 of the packaged program: $(dta --version)"
@@ -89,7 +66,6 @@ says "FAIL.*dta-proxy cannot read /etc/dta/east/tls.key" dta doctor
 chown dta-proxy /etc/dta/east/tls.key
 ok "the doctor is content, and finds a key that the proxy cannot read"
 
-name=login
 openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=login.example -addext subjectAltName=DNS:login.example \
   -addext basicConstraints=CA:FALSE -keyout privkey.pem -out fullchain.pem 2>/dev/null
 dpkg-deb --fsys-tarfile ./*.deb | tar -xO ./usr/share/doc/dta/login.md | sed -n '/^## Install/,/^```$/p' | sed '1,/^```sh/d; $d' >commands
@@ -99,7 +75,10 @@ grep '^https://login.example/' login.log >invitation
 echo 904711 >pin
 dta device enroll --invitation invitation --device alice.device --pin-file pin --ca-file fullchain.pem >/dev/null
 dta app add shop --redirect https://shop.example/callback >/dev/null 2>&1
-start login-backup >login-backup.log 2>&1
+touch -d '40 days ago' /var/backups/dta-login/login/nightly-old.db
+systemctl start dta-login-backup@login.service
+[ ! -e /var/backups/dta-login/login/nightly-old.db ]
+test -s /var/backups/dta-login/login/nightly-*.db
 dta doctor login
 said=$(systemd-analyze verify --man=no dta-login@login.target dta-{verifier,portal,login-backup}@login.service dta-portal@login.socket 2>&1) || true
 [ -z "$said" ] || { echo "$said"; false; }

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs the package in a fresh Debian root and follows the guide there; then builds it again elsewhere and compares.
+# Installs the package in a fresh Debian under systemd and follows the guide there; then builds it again elsewhere and compares.
 # Needs root. With the argument `install` or `again` it does only that half.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
@@ -10,12 +10,25 @@ if [ "${1:-install}" = install ]; then
   [ "$(id -u)" = 0 ] || { echo "error: a Debian root can only be made by root" >&2; exit 1; }
   debootstrap --variant=minbase --include=systemd,softhsm2,openssl,curl,expect bookworm "$work/debian" >"$work/log" ||
     { tail "$work/log"; exit 1; }
-  cp target/deb/*.deb tests/package/inside.sh packaging/healthcheck "$work/debian/root"
-  # Its own processes, mounts and loopback: nothing outlives it, and it reaches nothing outside.
-  # shellcheck disable=SC2016
-  unshare --pid --fork --kill-child --mount --net sh -ec '
-    ip link set lo up; mount -t proc proc "$1/proc"; mount --rbind /dev "$1/dev"
-    exec env -i HOME=/root PATH=/usr/sbin:/usr/bin TERM=dumb chroot "$1" bash /root/inside.sh' - "$work/debian"
+  cp target/deb/*.deb tests/package/inside.sh "$work/debian/root"
+  cat >"$work/debian/etc/systemd/system/inside.service" <<UNIT
+[Unit]
+SuccessAction=exit
+FailureAction=exit
+[Service]
+User=root
+Environment=TERM=dumb
+ExecStart=bash /root/inside.sh
+StandardOutput=file:/root/said
+UNIT
+  # It boots with its own processes, mounts and loopback: nothing outlives it, and it reaches nothing outside.
+  boot=(systemd-nspawn --directory "$work/debian" --register=no --private-network --console=pipe
+    --capability=CAP_IPC_LOCK) # or it has no mlock
+  [ -d /run/systemd/system ] || boot+=(--keep-unit)
+  unshare --mount "${boot[@]}" --boot -- --unit=inside.service </dev/null >"$work/log" 2>&1 ||
+    { tail "$work/log"; cat "$work/debian/root/said"; exit 1; }
+  cat "$work/debian/root/said"
+  grep -q '^ok a purge' "$work/debian/root/said"
 fi
 
 if [ "${1:-again}" = again ]; then
