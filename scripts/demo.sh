@@ -7,6 +7,7 @@
 # Every step prints a one-line explanation and the command it runs.
 set -euo pipefail
 export no_proxy=localhost,127.0.0.1
+SCRIPT=$(realpath --no-symlinks "$0")
 [ -n "${DTA_DEMO_DIR:-}" ] || cd "$(dirname "$0")/.."
 DEMO=${DTA_DEMO_DIR:-target/demo}
 PROGRAM=${DTA_DEMO_PROGRAM:-$PWD/target/release/dta}
@@ -35,13 +36,53 @@ refused() {
 
 # --- Processes and ports -------------------------------------------------------------------------
 
-stop_all() {
-  local pid
-  for pid in $(cat "$DEMO"/*.pid 2>/dev/null); do kill "$pid" 2>/dev/null || true; done
-  for pid in $(cat "$DEMO"/*.pid 2>/dev/null); do
-    for _ in $(seq 50); do kill -0 "$pid" 2>/dev/null || break; sleep 0.1; done
-  done
-  rm -f "$DEMO"/*.pid
+# The shell that the user starts only supervises. A second one takes the steps, in a process group of its own, so that
+# one signal reaches every server and tool. Their inherited locks show when the last of them has gone:
+#   $DEMO             is locked by the supervisor and the group
+#   $DEMO/.dta-demo   is locked by the group alone
+
+# await_end FD: waits until that file is no longer locked. A process that ignores SIGTERM is killed.
+await_end() {
+  flock --wait 30 "$1" && return
+  kill -KILL -- "-$(<"$DEMO/group")" 2>/dev/null || true
+  flock --wait 30 "$1" || die "a process of the demo does not stop; \`fuser -v $DEMO\` names it"
+}
+
+# Stops the demo that runs in $DEMO, if any, and removes its files. Without a lock, its process ids may be others' by now.
+remove() {
+  local directory pid
+  [ -d "$DEMO" ] || return 0
+  exec {directory}<"$DEMO"
+  if ! flock --nonblock "$directory"; then
+    kill -- "-$(<"$DEMO/group")" 2>/dev/null || true
+    await_end "$directory"
+  elif [ ! -e "$DEMO/group" ]; then
+    # The demo of an earlier release has no group, only a file for each server.
+    for pid in $(cat "$DEMO"/*.pid 2>/dev/null); do
+      grep -qsx dta "/proc/$pid/comm" && kill "$pid" && timeout 30 tail --pid "$pid" -s 0.1 -f /dev/null || true
+    done
+  fi
+  rm -rf "$DEMO"
+  exec {directory}<&-
+}
+
+# The steps last as long as this shell keeps a pipe to them open, so they stop even if it is killed.
+supervise() {
+  exec {DIRECTORY}<"$DEMO" {MARKER}<"$DEMO/.dta-demo"
+  flock "$DIRECTORY"
+  trap 'exit 130' INT TERM HUP
+  exec {LIFELINE}> >(exec setsid "$BASH" "$SCRIPT" steps)
+  trap 'trap "" INT TERM HUP; exec {LIFELINE}>&-; await_end "$MARKER"; wait' EXIT
+  wait $!
+}
+
+join_supervisor() {
+  echo $$ >"$DEMO/group"
+  exec {MARKER}<"$DEMO/.dta-demo" {LIFELINE}<&0 </dev/null
+  flock "$MARKER"
+  trap 'trap "" TERM; kill 0; wait' EXIT
+  trap 'exit 130' TERM
+  { read -ru "$LIFELINE" || kill 0; } & # nothing is ever written, so `read` returns when the pipe closes
 }
 
 # start NAME COMMAND...: a server in the background, its log in NAME.log
@@ -70,22 +111,25 @@ free_port() {
   while port=$((20000 + RANDOM % 12000)); do port_is_open "$port" || { echo "$port"; return; }; done
 }
 
+# --- A clean start -------------------------------------------------------------------------------
+
 if [ -n "$(ls -A "$DEMO" 2>/dev/null)" ] && [ ! -e "$DEMO/.dta-demo" ] && [ ! -e "$DEMO/ceremony-two.log" ]; then
   die "$DEMO holds files that no demo made; name another directory with --dir"
 fi
-if [ "${1:-}" = clean ]; then stop_all; rm -rf "$DEMO"; echo "removed $DEMO"; exit 0; fi
+case ${1:-} in
+  clean) remove; echo "removed $DEMO"; exit ;;
+  steps) join_supervisor ;;
+  *)
+    [ -x "$PROGRAM" ] || die "$PROGRAM is missing: run \`make demo\`"
+    { [ -e "$MODULE" ] && command -v softhsm2-util && command -v openssl; } >/dev/null ||
+      die "SoftHSM2 or openssl is missing; try: sudo apt-get install softhsm2 openssl"
+    remove; mkdir -p "$DEMO"; chmod 700 "$DEMO"; touch "$DEMO/.dta-demo"
+    supervise; exit ;;
+esac
 
-# --- A clean start -------------------------------------------------------------------------------
-
-[ -x "$PROGRAM" ] || die "$PROGRAM is missing: run \`make demo\`"
-{ [ -e "$MODULE" ] && command -v softhsm2-util && command -v openssl; } >/dev/null ||
-  die "SoftHSM2 or openssl is missing; try: sudo apt-get install softhsm2 openssl"
-stop_all; rm -rf "$DEMO"; mkdir -p "$DEMO"; chmod 700 "$DEMO"; touch "$DEMO/.dta-demo"
 mkdir "$DEMO/bin"; ln -s "$PROGRAM" "$DEMO/bin/dta"
 BIN=$(realpath "$DEMO/bin")
 export PATH="$BIN:$PATH"
-trap stop_all EXIT
-trap 'exit 130' INT TERM HUP
 umask 077
 START=$SECONDS
 
@@ -312,4 +356,4 @@ Then $APP knows you. If your browser is on another machine, run this there first
 
   ssh -L $LOGIN_PORT:localhost:$LOGIN_PORT -L $APP_PORT:localhost:$APP_PORT $(id -un)@$HOSTNAME
 TEXT
-while :; do sleep 3600 & wait $!; done
+wait

@@ -1,8 +1,13 @@
 //! `dta demo`: runs `scripts/demo.sh`, which is embedded in the binary.
 
+use std::fs::File;
+use std::io::Write;
+use std::os::fd::AsRawFd;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::Command;
+
+use rustix::fs::{MemfdFlags, memfd_create};
 
 use super::failed;
 use crate::term::CliResult;
@@ -27,8 +32,12 @@ pub(crate) struct DemoArgs {
 }
 
 pub(crate) fn demo(args: &DemoArgs) -> CliResult {
+    // The shell inherits the script as a file in memory. As an argument, it would fill the screen of `ps`.
+    let mut script = File::from(memfd_create("dta-demo", MemfdFlags::empty()).map_err(failed)?);
+    script.write_all(SCRIPT.as_bytes()).map_err(failed)?;
     let mut bash = Command::new("bash");
-    bash.args(["-c", SCRIPT, "dta-demo"])
+    bash.arg0("dta-demo")
+        .arg(format!("/dev/fd/{}", script.as_raw_fd()))
         .args(args.clean.then_some("clean"));
     bash.env("DTA_DEMO_DIR", &args.dir)
         .env("DTA_DEMO_PROGRAM", std::env::current_exe().map_err(failed)?);
