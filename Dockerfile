@@ -1,6 +1,6 @@
 # syntax=docker/dockerfile:1
 # One image for every role, each with its own user: `docker run --user dta-proxy IMAGE proxy --config FILE`.
-# docs/operations.md explains how the containers share /run/dta.
+# docs/operations.md explains how to build it, and which volumes the containers share.
 #
 # The image contains no PKCS#11 library. For the role `hsm`, mount the vendor's library or add it to an
 # image built FROM this one. Configuration, PIN file and state are mounted, never copied in.
@@ -26,6 +26,14 @@ RUN apt-get update \
               --shell /usr/sbin/nologin "${user#*:}" || exit; \
     done \
  && useradd --non-unique --uid 10001 --gid dta --home-dir /nonexistent --no-create-home --shell /usr/sbin/nologin dta \
+ && for user in 10004:dta-verifier 10005:dta-portal; do \
+      groupadd --gid "${user%:*}" "${user#*:}" \
+      && useradd --uid "${user%:*}" --gid "${user#*:}" --home-dir /nonexistent --no-create-home \
+                 --shell /usr/sbin/nologin "${user#*:}" || exit; \
+    done \
+ && install -d /var/lib/dta-login /run/dta-login \
+ && install -d -o dta-verifier -g dta-verifier -m 0700 /var/lib/dta-login/login \
+ && install -d -o dta-verifier -g dta-verifier /run/dta-login/login \
  && install -d -o dta-authority -g dta -m 0700 /var/lib/dta /var/lib/dta-anchor \
  && install -d -o root -g dta -m 1771 /run/dta
 COPY --from=build /out/dta /usr/bin/dta

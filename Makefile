@@ -30,7 +30,7 @@ test: ## every test, and target/release/dta
 	cargo build --release --locked
 	@scripts/test.sh
 
-test-long: ## the same with 1,000 or more repetitions, plus other HSMs and OpenID clients, and the package
+test-long: ## the same with 1,000 or more repetitions, plus other HSMs and OpenID clients, the package, old processors and the image
 	@scripts/prerequisites.sh long-tests
 	@scripts/schemathesis.sh
 	@scripts/clients.sh install
@@ -40,6 +40,8 @@ test-long: ## the same with 1,000 or more repetitions, plus other HSMs and OpenI
 	@scripts/relying-parties.sh
 	@packaging/build.sh
 	@tests/package/run.sh
+	@tests/package/processors.sh
+	@tests/package/image.sh
 	@scripts/wasm.sh compare
 
 fuzz: ## fuzz every parser of untrusted input for 10 seconds (SECONDS=60: longer)

@@ -1,17 +1,20 @@
 //! `dta ping`: checks that a process answers. Supervisors use it to decide on restarts, so a sealed authority counts as
 //! alive.
 
-use std::io::{Read, Write};
+use std::fmt::Display;
+use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::path::PathBuf;
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::failed;
 use crate::ceremony_cli::hsm_error;
 use crate::cli::socket::SocketArgs;
+use crate::request::wait;
 use crate::service::config::load;
 use crate::term::{CliResult, print_json};
-use crate::{authority, proxy};
+use crate::{authority, portal, proxy, verifier};
 
 const PATIENCE: Duration = Duration::from_secs(3);
 
@@ -20,9 +23,9 @@ const PATIENCE: Duration = Duration::from_secs(3);
 #[command(after_help = "Example: dta ping proxy --config /etc/dta/east/proxy.toml")]
 pub(crate) struct PingArgs {
     /// The process to check.
-    #[arg(value_parser = ["hsm", "authority", "proxy"])]
+    #[arg(value_parser = ["hsm", "authority", "proxy", "verifier", "portal"])]
     role: String,
-    /// Its configuration file; by default /etc/dta/ROLE.toml.
+    /// Its configuration file; by default the one that the process itself reads.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     /// Print one JSON object.
@@ -31,9 +34,10 @@ pub(crate) struct PingArgs {
 }
 
 pub(crate) fn ping(PingArgs { role, config, json }: &PingArgs) -> CliResult {
-    let path = config
-        .clone()
-        .unwrap_or_else(|| format!("/etc/dta/{role}.toml").into());
+    let path = config.clone().unwrap_or_else(|| match role.as_str() {
+        "verifier" | "portal" => format!("/etc/dta/login/{role}.toml").into(),
+        _ => format!("/etc/dta/{role}.toml").into(),
+    });
     match role.as_str() {
         "hsm" => drop(
             hsm::Config::read(&path)
@@ -46,12 +50,17 @@ pub(crate) fn ping(PingArgs { role, config, json }: &PingArgs) -> CliResult {
             }
             .status()?,
         ),
+        "verifier" => {
+            let socket = verifier::Config::read(&path)?.operator_socket;
+            knock(role, socket.display(), wait(connect_unix(&socket))?)?;
+        }
+        "portal" => {
+            let address = portal::Config::read(&path)?.listen;
+            knock(role, address, connect_tcp(address))?;
+        }
         _ => {
             let address = load::<proxy::Config>(&path)?.listen;
-            knock(address).map_err(|error| {
-                failed(format!("no proxy answers on {address}: {error}"))
-                    .with_remedy(Some("check the log of `dta proxy`"))
-            })?;
+            knock(role, address, connect_tcp(address))?;
         }
     }
     if *json {
@@ -61,10 +70,31 @@ pub(crate) fn ping(PingArgs { role, config, json }: &PingArgs) -> CliResult {
     Ok(())
 }
 
-/// The kernel accepts connections even for a frozen process. Only a live one rejects input that is not TLS.
-fn knock(address: SocketAddr) -> std::io::Result<()> {
-    let mut stream = TcpStream::connect_timeout(&address, PATIENCE)?;
+/// The kernel accepts connections even for a frozen process. Only a live one rejects input that is neither TLS nor HTTP.
+fn knock(role: &str, place: impl Display, stream: io::Result<impl Read + Write>) -> CliResult {
+    let answer = stream.and_then(|mut stream| {
+        stream.write_all(b"ping\n")?;
+        stream.read(&mut [0])
+    });
+    answer.map(drop).map_err(|error| {
+        let remedy = match error.kind() {
+            io::ErrorKind::PermissionDenied => format!("run this as root or as the {role}'s user"),
+            _ => format!("check the log of `dta {role}`"),
+        };
+        failed(format!("no {role} answers on {place}: {error}")).with_remedy(Some(remedy))
+    })
+}
+
+fn connect_tcp(address: SocketAddr) -> io::Result<TcpStream> {
+    let stream = TcpStream::connect_timeout(&address, PATIENCE)?;
     stream.set_read_timeout(Some(PATIENCE))?;
-    stream.write_all(b"ping\n")?;
-    stream.read(&mut [0]).map(drop)
+    Ok(stream)
+}
+
+/// A blocking `connect` would hang once a frozen process's backlog is full.
+async fn connect_unix(path: &Path) -> io::Result<UnixStream> {
+    let stream = tokio::net::UnixStream::connect(path).await?.into_std()?;
+    stream.set_nonblocking(false)?;
+    stream.set_read_timeout(Some(PATIENCE))?;
+    Ok(stream)
 }

@@ -1,0 +1,69 @@
+#!/usr/bin/env bash
+# Builds the Dockerfile and runs every role in a container, with the commands of docs/operations.md. Needs root.
+# It pulls nothing: the base images are made here, with debootstrap and this machine's Rust.
+#   image.sh [PROGRAM]      with a program, the build stage is left out
+set -euo pipefail
+program=${1:+$(realpath "$1")}
+cd "$(dirname "$0")/../.."
+[ "$(id -u)" = 0 ] || { echo "error: a Debian root can only be made by root" >&2; exit 1; }
+work=$(mktemp -d /var/tmp/dta-image.XXXXXX)
+trap 'rm -rf --one-file-system "$work"' EXIT
+quietly() { "$@" >"$work/log" 2>&1 || { tail -n 40 "$work/log"; exit 1; }; }
+
+# Podman keeps all its files in $work. It asks for no higher limits than this shell has, and uses runc, since crun refuses
+# a machine with both versions of cgroups.
+mkdir "$work"/{tmp,root}
+export CONTAINERS_CONF=$work/containers.conf CONTAINERS_STORAGE_CONF=$work/storage.conf TMPDIR=$work/tmp DISABLE_HC_SYSTEMD=true
+echo "127.0.0.1 localhost login.example" >"$work/hosts"
+cat >"$CONTAINERS_STORAGE_CONF" <<TOML
+[storage]
+driver = "overlay"
+graphroot = "$work/storage"
+runroot = "$work/run"
+TOML
+cat >"$CONTAINERS_CONF" <<TOML
+[containers]
+base_hosts_file = "$work/hosts"
+default_ulimits = ["nofile=$(ulimit -Hn):$(ulimit -Hn)", "nproc=4096:4096"]
+log_driver = "k8s-file"
+[engine]
+cgroup_manager = "cgroupfs"
+events_logger = "none"
+lock_type = "file"
+runtime = "runc"
+tmp_dir = "$work/engine"
+TOML
+
+# Its mounts end with each command.
+podman() {
+  if [ "$1" = build ]; then set -- build --pull-never --network host ${program:+--build-context "build=$work/built"} "${@:2}"; fi
+  unshare --mount podman "$@"
+}
+import() { tar -C "$work/debian" -c . | podman import "${@:2}" - "$1"; }
+base() { sed -n "s/^FROM \($1:[^ ]*\).*/\1/p" Dockerfile; }
+
+quietly debootstrap --variant=minbase bookworm "$work/debian"
+quietly import "$(base debian)"
+if [ -n "$program" ]; then
+  install -D "$program" "$work/built/out/dta"
+else
+  # Like the official image, it has Rust and a C compiler. It reaches the crates the way this machine does.
+  [[ $(base rust) == rust:$(rustc --version | grep -om1 '[0-9]*\.[0-9]*' | head -n 1)-* ]] ||
+    echo "note: the Dockerfile names $(base rust), and $(rustc --version) stands in for it"
+  quietly chroot "$work/debian" apt-get install --yes --no-install-recommends gcc libc6-dev
+  cp -r "$(rustc --print sysroot)"/{bin,lib} "$work/debian/usr/local"
+  install -Dm644 -t "$work/debian/etc/ssl/certs" /etc/ssl/certs/ca-certificates.crt
+  mkdir "$work/debian/usr/local/cargo"
+  settings=${CARGO_HOME:-$HOME/.cargo}/config.toml
+  [ ! -e "$settings" ] || cp "$settings" "$work/debian/usr/local/cargo"
+  quietly import "$(base rust)" --change 'ENV CARGO_HOME=/usr/local/cargo' --change 'ENV PATH=/usr/local/bin:/usr/bin'
+fi
+
+started=$SECONDS
+sed -n '/^### In containers/,/^### Several/ s/^# //p' docs/operations.md >"$work/commands"
+mapfile -t builds < <(grep 'podman build' "$work/commands")
+for build in "${builds[@]}"; do quietly eval "$build"; done
+echo "ok the image builds in $((SECONDS - started)) s, and has $(podman images --format '{{.Size}}' localhost/dta:latest)"
+
+# Its own processes, mounts and loopback: nothing outlives it, and it reaches nothing outside.
+unshare --pid --fork --kill-child --mount-proc --net tests/package/containers.sh "$work"
