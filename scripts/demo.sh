@@ -139,7 +139,8 @@ certificates() {
   openssl req -new -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj "/CN=demo D-TA" \
     -keyout "$DEMO/tls.key" -out "$DEMO/tls.csr" 2>/dev/null
   openssl x509 -req -in "$DEMO/tls.csr" -CA "$DEMO/ca.pem" -CAkey "$DEMO/ca.key" -CAcreateserial -days 30 \
-    -extfile <(printf 'subjectAltName=IP:127.0.0.1\nbasicConstraints=CA:FALSE\n') -out "$DEMO/tls.pem" 2>/dev/null
+    -extfile <(printf 'subjectAltName=IP:127.0.0.1\nbasicConstraints=CA:FALSE\nextendedKeyUsage=serverAuth\n') \
+    -out "$DEMO/tls.pem" 2>/dev/null
 }
 
 # A SoftHSM2 token and the three configuration files of the D-TA in $DEMO/$1.
