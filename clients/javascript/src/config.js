@@ -1,34 +1,62 @@
-// customer.toml, the file that `dta request` reads too (docs/formats.md).
+// customer.toml (docs/formats.md). It accepts and refuses the same files as `dta request`.
 import fs from 'node:fs';
+import { isIPv4, isIPv6 } from 'node:net';
 import { homedir } from 'node:os';
-import { dirname, resolve } from 'node:path';
+import { dirname, isAbsolute, resolve } from 'node:path';
 
 import { ConfigError, reason } from './errors.js';
-import { nodeKey, privateKey } from './keys.js';
+import { keyid, p256Key, privateKey, verifierKey } from './keys.js';
 import { mpin } from './mpin.js';
+import { tlsOptions, trustAnchors } from './tls.js';
 
 /** @typedef {{version: string, suite: string, commitment: string}} MasterKey */
+/**
+ * @typedef {object} Endpoint
+ * @property {string} host A name in lower case, or an IP address without brackets.
+ * @property {string} shown The host as in a URL: an IPv6 address has brackets.
+ * @property {number} port
+ * @property {string} signed The form that requests sign: with the port, unless that is 443.
+ */
 /** @typedef {ReturnType<typeof readPins>} Pins */
 /** @typedef {ReturnType<typeof readConfig>} Config */
+
+const [STRING, NUMBER, LIST, TABLE] = ['a string', 'a whole number', 'a list', 'a table'];
+const SUITES = ['RO', 'NU', 'MILAGRO'];
+/** Timers count milliseconds in 31 bits, which last 24 days. */
+const MOST_SECONDS = 2_000_000;
 
 /** @param {string} path */
 export function readConfig(path) {
   const directory = dirname(path);
-  return reading(path, (bytes) => {
-    const table = JSON.parse(mpin('toml', bytes).toString());
-    checkKeys(table, ['key_file', 'dta'], ['timeout_seconds', 'attempts', 'deadline_seconds', 'seen_dir', 'together']);
+  return within(path, () => {
+    // JSON.parse would take 2.0 for a whole number.
+    const table = JSON.parse(
+      mpin('toml', fs.readFileSync(path))
+        .toString()
+        .replace(/((?:_seconds|"attempts)":\d+)\.0\b/g, '$1.5'),
+    );
+    const optional = {
+      timeout_seconds: NUMBER,
+      attempts: NUMBER,
+      deadline_seconds: NUMBER,
+      seen_dir: STRING,
+      together: TABLE,
+    };
+    checkKeys(table, { key_file: STRING, dta: LIST }, optional);
+    if (table.attempts >= 2 ** 32) throw new Error('attempts: expected at most 4294967295');
     const dtas = Array.from(table.dta, (dta) => readPins(dta, directory));
-    if (!dtas.length || new Set(dtas.flatMap((dta) => [dta.name, dta.authority])).size < 2 * dtas.length) {
-      throw new Error('expected at least one [[dta]], each with its own name and authority');
-    }
+    checkDistinct(dtas);
+    /** @type {Map<string, Record<string, string>>} */
+    const together = new Map(Object.entries(table.together ?? {}));
+    for (const [name, versions] of together) within(`together.${name}`, () => checkTogether(versions, dtas));
     return {
       dtas,
       key: readSigningKey(resolve(directory, table.key_file)),
-      timeoutMs: 1000 * count(table, 'timeout_seconds', 15),
+      timeoutMs: 1000 * Math.min(count(table, 'timeout_seconds', 15), MOST_SECONDS),
       attempts: count(table, 'attempts', 3),
-      deadlineMs: 1000 * count(table, 'deadline_seconds', 60),
-      seenDir: table.seen_dir ? resolve(directory, table.seen_dir) : usualSeenDir(directory),
-      together: /** @type {Map<string, Record<string, string>>} */ (new Map(Object.entries(table.together ?? {}))),
+      deadlineMs: 1000 * Math.min(count(table, 'deadline_seconds', 60), MOST_SECONDS),
+      seenDir: 'seen_dir' in table ? resolve(directory, table.seen_dir) : usualSeenDir(directory),
+      together,
     };
   });
 }
@@ -53,71 +81,177 @@ export function masterKeys({ dtas, together }, which) {
 }
 
 /**
+ * Names the file or the key in which an error is found.
  * @template T
- * @param {string} path @param {(bytes: Buffer) => T} parse
+ * @param {string} place @param {() => T} read
  */
-function reading(path, parse) {
+function within(place, read) {
   try {
-    return parse(fs.readFileSync(path));
+    return read();
   } catch (error) {
-    throw error instanceof ConfigError ? error : new ConfigError(`${path}: ${reason(error)}`);
+    throw new ConfigError(`${place}: ${reason(error)}`);
   }
 }
 
-/** @param {object} table @param {string[]} required @param {string[]} optional */
+/** @param {unknown} value */
+function kindOf(value) {
+  if (typeof value === 'string') return STRING;
+  if (Number.isInteger(value)) return NUMBER;
+  if (Array.isArray(value)) return LIST;
+  return value && typeof value === 'object' ? TABLE : undefined;
+}
+
+/** @param {object} table @param {Record<string, string>} required @param {Record<string, string>} [optional] */
 function checkKeys(table, required, optional) {
-  const known = [...required, ...optional];
-  const unknown = Object.keys(table).find((key) => !known.includes(key));
-  if (unknown) throw new Error(`unknown key ${unknown}; known keys: ${known.join(' ')}`);
-  const missing = required.find((key) => !(key in table));
+  if (kindOf(table) !== TABLE) throw new Error('expected a table');
+  const known = new Map(Object.entries({ ...required, ...optional }));
+  for (const [key, value] of Object.entries(table)) {
+    if (!known.has(key)) throw new Error(`unknown key ${key}; known keys: ${[...known.keys()].join(' ')}`);
+    if (kindOf(value) !== known.get(key)) throw new Error(`${key}: expected ${known.get(key)}`);
+  }
+  const missing = Object.keys(required).find((key) => !Object.hasOwn(table, key));
   if (missing) throw new Error(`'${missing}' is missing`);
 }
 
-/** @param {Record<string, unknown>} table @param {string} key @param {number} usual */
+/** @param {Record<string, number>} table @param {string} key @param {number} usual */
 function count(table, key, usual) {
-  const value = Number(table[key] ?? usual);
-  if (!Number.isInteger(value) || value < 1) throw new Error(`${key}: expected 1 or more`);
+  const value = table[key] ?? usual;
+  if (value < 1) throw new Error(`${key}: expected 1 or more`);
   return value;
 }
 
 /** @param {Record<string, any>} table @param {string} directory */
 function readPins(table, directory) {
-  const optional = ['ca_file', 'customer', 'node_key', 'node_key_p256', 'more_node_keys', 'keys'];
-  checkKeys(table, ['name', 'url', 'authority'], optional);
-  if (!/^https:\/\/[^/?#@\s]+\/?$/i.test(table.url)) throw new Error('url: expected https://HOST or https://HOST:PORT');
-  if (!/^[0-9a-f]{64}$/i.test(table.authority)) throw new Error('authority: expected 64 hexadecimal digits');
-  return {
-    name: String(table.name),
-    /** The host in the form that is signed: with its port, unless that is 443. */
-    host: new URL(table.url).host,
-    ca: table.ca_file ? reading(resolve(directory, table.ca_file), (bytes) => mpin('text', bytes)) : undefined,
-    authority: String(table.authority).toLowerCase(),
-    nodeKeys: [table.node_key ?? table.node_key_p256 ?? '', ...(table.more_node_keys ?? [])].map(nodeKey),
-    keys: Object.entries(table.keys ?? {}).map(([version, key]) => {
-      checkKeys(key, ['suite', 'commitment'], []);
-      return /** @type {MasterKey} */ ({ ...key, version });
-    }),
+  const optional = {
+    ca_file: STRING,
+    customer: STRING,
+    node_key: STRING,
+    node_key_p256: STRING,
+    more_node_keys: LIST,
+    keys: TABLE,
   };
+  checkKeys(table, { name: STRING, url: STRING, authority: STRING }, optional);
+  if (!/^\P{Cc}{1,64}$/u.test(table.name))
+    throw new Error('dta: name: expected 1 to 64 characters and no control characters');
+  return within(`dta ${table.name}`, () => {
+    const endpoint = readEndpoint(table.url);
+    if (!/^[0-9a-f]{64}$/i.test(table.authority)) throw new Error('authority: expected 64 hexadecimal digits');
+    if ('node_key' in table === 'node_key_p256' in table)
+      throw new Error('expected exactly one of `node_key` and `node_key_p256`');
+    const first =
+      'node_key' in table
+        ? within('node_key', () => verifierKey(table.node_key))
+        : within('node_key_p256', () => p256Key(table.node_key_p256));
+    const more = within('more_node_keys', () =>
+      Array.from(table.more_node_keys ?? [], (text) =>
+        (String(text).startsWith('-----BEGIN') ? p256Key : verifierKey)(String(text)),
+      ),
+    );
+    const ca =
+      'ca_file' in table
+        ? within('ca_file', () => trustAnchors(fs.readFileSync(resolve(directory, table.ca_file))))
+        : undefined;
+    return {
+      name: String(table.name),
+      endpoint,
+      tls: tlsOptions(endpoint.host, ca),
+      authority: String(table.authority).toLowerCase(),
+      nodeKeys: [first, ...more],
+      keys: Object.entries(table.keys ?? {}).map(([version, key]) =>
+        within(`keys.${version}`, () => readMasterKey(version, key)),
+      ),
+    };
+  });
+}
+
+/**
+ * `URL` would rewrite some hosts, such as 127.1, and the D-TA expects a signature over the host as it is written.
+ * @param {string} url
+ * @returns {Endpoint}
+ */
+function readEndpoint(url) {
+  const [, written = '', digits = 443] = /^https:\/\/([\w.-]+|\[[0-9a-f:.]+\])(?::(\d+))?\/?(?:#.*)?$/i.exec(url) ?? [];
+  const [shown, port] = [written.toLowerCase(), Number(digits)];
+  const host = shown.replace(/[[\]]/g, '');
+  const labels = host.replace(/\.$/, '').split('.');
+  const isName =
+    host.length <= 253 &&
+    labels.every((label) => /^(?!-)[\w-]{1,63}(?<!-)$/.test(label)) &&
+    /\D/.test(labels[labels.length - 1]);
+  if (!(host === shown ? isName || isIPv4(host) : isIPv6(host)) || port < 1 || port > 65535) {
+    throw new Error('url: expected https://HOST or https://HOST:PORT');
+  }
+  return { host, shown, port, signed: port === 443 ? shown : `${shown}:${port}` };
+}
+
+/** @param {string} version @param {MasterKey} table @returns {MasterKey} */
+function readMasterKey(version, table) {
+  checkKeys(table, { suite: STRING, commitment: STRING });
+  if (!/^k[1-9]\d*$/.test(version) || Number(version.slice(1)) >= 2 ** 32)
+    throw new Error('expected a key version such as k1');
+  if (!SUITES.includes(table.suite)) throw new Error(`suite: expected one of ${SUITES.join(', ')}`);
+  // The sum of one point is that point, if it is one.
+  const commitment = within('commitment', () => mpin('add-g1', 'compressed', table.commitment).toString('hex'));
+  return { version, suite: table.suite, commitment };
+}
+
+/** @param {Pins[]} dtas */
+function checkDistinct(dtas) {
+  if (!dtas.length) throw new Error('expected at least one [[dta]]');
+  /** @type {Map<string, Pins>} */
+  const owners = new Map();
+  for (const dta of dtas) {
+    const own = [
+      ['name', dta.name],
+      ['authority id', dta.authority],
+      ['node key', keyid(dta.nodeKeys[0])],
+    ];
+    for (const mark of [...own, ...dta.keys.map((key) => ['commitment', key.commitment])]) {
+      const first = owners.get(mark.join()) ?? dta;
+      if (first !== dta) {
+        throw new Error(
+          `D-TAs ${first.name} and ${dta.name} have the same ${mark[0]}; ` +
+            'configure D-TAs run by different operators: a single operator could impersonate your users',
+        );
+      }
+      owners.set(mark.join(), dta);
+    }
+  }
+}
+
+/** @param {Record<string, string>} versions @param {Pins[]} dtas */
+function checkTogether(versions, dtas) {
+  checkKeys(versions, Object.fromEntries(dtas.map(({ name }) => [name, STRING])));
+  const suites = dtas.map(({ name, keys }) => {
+    const key = keys.find(({ version }) => version === versions[name]);
+    if (!key) throw new Error(`${name}: ${versions[name]} is not pinned`);
+    return key.suite;
+  });
+  if (new Set(suites).size > 1) throw new Error('expected master keys of one suite');
 }
 
 /** @param {string} path */
 function readSigningKey(path) {
-  return reading(path, (bytes) => {
+  return within(path, () => {
     const { mode, uid } = fs.statSync(path);
     if (process.platform !== 'win32' && mode & (uid === 0 ? 0o037 : 0o077)) {
       throw new Error('other users can read it; try: chmod 600, or mode 0440 with root as the owner');
     }
-    return privateKey(mpin('text', bytes));
+    return privateKey(fs.readFileSync(path));
   });
 }
 
-/** @param {string} directory */
+/**
+ * `seen` beside the file. If that is missing and cannot be created, `seen` in the user's state directory.
+ * @param {string} directory
+ */
 function usualSeenDir(directory) {
   const beside = resolve(directory, 'seen');
   try {
     if (!fs.existsSync(beside)) fs.accessSync(directory, fs.constants.W_OK);
     return beside;
   } catch {
-    return resolve(process.env.XDG_STATE_HOME || resolve(homedir(), '.local/state'), 'dta/seen');
+    const state = process.env.XDG_STATE_HOME ?? '';
+    return resolve(isAbsolute(state) ? state : resolve(homedir(), '.local/state'), 'dta/seen');
   }
 }

@@ -2,6 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 
+import { Dialler, Final } from './dial.js';
 import { Refused, Unavailable } from './errors.js';
 import { send, signedPost, verify } from './http.js';
 import { ed25519Key, keyid, sha256 } from './keys.js';
@@ -22,7 +23,7 @@ export class Dta {
   constructor(config, pins, agent) {
     this.config = config;
     this.pins = pins;
-    this.agent = agent;
+    this.agent = agent ?? new Dialler(pins);
     this.log = new Seen(config.seenDir, pins, 'checkpoint', checkpointMark);
     this.certificate = new Seen(config.seenDir, pins, 'response-key', certificateMark);
   }
@@ -50,34 +51,40 @@ export class Dta {
   async post(path, body) {
     const end = performance.now() + this.config.deadlineMs;
     for (let attempt = 1; ; attempt += 1) {
+      const limit = new AbortController();
+      const timer = setTimeout(() => limit.abort(), Math.min(this.config.timeoutMs, end - performance.now()));
       try {
-        return await this.#postOnce(path, body);
+        return await this.#postOnce(path, body, limit.signal).finally(() => clearTimeout(timer));
       } catch (error) {
         const waitMs = 1000 * waitAfter(error, attempt);
-        if (attempt >= this.config.attempts || performance.now() + waitMs > end) throw error;
+        if (attempt >= this.config.attempts || performance.now() + waitMs >= end) throw error;
         await sleep(waitMs);
       }
     }
   }
 
-  /** @param {string} path @param {object} body */
-  async #postOnce(path, body) {
-    let key = this.#responseKey ?? (await this.#fetchResponseKey());
+  /**
+   * One attempt. All its requests together have time until `signal` is aborted.
+   * @param {string} path @param {object} body @param {AbortSignal} signal
+   */
+  async #postOnce(path, body, signal) {
+    let key = this.#responseKey ?? (await this.#fetchResponseKey(signal));
     const before = await this.log.newest();
     const request = signedPost(this.pins, this.config.key, path, JSON.stringify(body));
-    const reply = await this.#send(request);
+    const reply = await this.#send(request, signal);
     // Each unlock creates a new response key.
-    if (!reply.fields['signature-input']?.includes(keyid(key))) key = await this.#fetchResponseKey();
+    if (!reply.fields['signature-input']?.includes(keyid(key))) key = await this.#fetchResponseKey(signal);
     await this.log.compare(before, verify(reply, request, key));
     if (reply.status !== 200) throw new Refused(this.pins.name, json(reply.body), true);
     return { base: request.base, reply: json(reply.body) };
   }
 
-  async #fetchResponseKey() {
+  /** @param {AbortSignal} signal */
+  async #fetchResponseKey(signal) {
     const before = await this.certificate.newest();
     // While a D-TA is not issuing, it returns its response key only if the request has no extra header fields.
     const request = { method: 'GET', path: '/v1/authority', fields: {} };
-    const reply = await this.#send(request);
+    const reply = await this.#send(request, signal);
     const certificate = json(reply.body).response_key;
     await this.certificate.compare(before, JSON.stringify(certificate));
     const key = ed25519Key(Buffer.from(certificate.statement.public_key, 'hex'));
@@ -86,14 +93,27 @@ export class Dta {
     return key;
   }
 
-  /** @param {import('./http.js').Request} request */
-  async #send(request) {
-    const reply = await send(this.pins, request, this.config.timeoutMs, this.agent);
+  /** @param {import('./http.js').Request} request @param {AbortSignal} signal */
+  async #send(request, signal) {
+    const reply = await send(this.pins, request, signal, this.agent);
     const { name } = this.pins;
-    if (reply.fields.signature) return reply;
-    if (reply.fields['content-type'] === 'application/problem+json') throw new Refused(name, json(reply.body), false);
+    // A D-TA never signs a failure.
+    if (reply.fields.signature && reply.status < 500) return reply;
+    const problem = problemIn(reply);
+    if (problem) throw new Refused(name, problem, false);
     if (reply.status >= 500) throw new Unavailable(name, `a proxy or load balancer answered with status ${reply.status}`);
     throw new Error(`its reply, with status ${reply.status}, is not signed`);
+  }
+}
+
+/** @param {import('./http.js').Reply} reply */
+function problemIn({ status, body }) {
+  try {
+    const { type, detail, retry_after: wait } = json(body);
+    if (!type.startsWith('/problems/') || typeof detail !== 'string') return undefined;
+    return { type, detail, status, retry_after: Number.isInteger(wait) && wait < 2 ** 32 ? wait : 0 };
+  } catch {
+    return undefined;
   }
 }
 
@@ -103,7 +123,8 @@ export class Dta {
  */
 function waitAfter(error, attempt) {
   const backoff = (2 ** Math.min(attempt, 6) * (1 + Math.random())) / 16;
-  if (!(error instanceof Refused)) return error instanceof Unavailable ? backoff : Infinity;
+  if (!(error instanceof Refused))
+    return error instanceof Unavailable && !(error.cause instanceof Final) ? backoff : Infinity;
   if (error.signed && error.type === 'rate-limited') return backoff + error.retryAfter;
   const passes = error.status >= 500 && !['sealed', 'hsm-unavailable'].includes(error.type);
   return passes ? backoff + Math.min(error.retryAfter, 10) : Infinity;

@@ -2,6 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import https from 'node:https';
 
+import { Final } from './dial.js';
 import { Unavailable, reason } from './errors.js';
 import { algorithm, hasSigned, keyid, sha256, sign } from './keys.js';
 
@@ -33,7 +34,7 @@ function signatureBase(covered, parameters) {
  */
 export function signedPost(pins, key, path, body) {
   const content = { 'content-digest': digest(body), 'content-type': 'application/json', 'dta-authority': pins.authority };
-  const values = { '@method': 'POST', '@authority': pins.host, '@path': path, '@query': '?', ...content };
+  const values = { '@method': 'POST', '@authority': pins.endpoint.signed, '@path': path, '@query': '?', ...content };
   const now = unixSeconds();
   const { input, base } = signatureBase(
     Object.entries(values).map(([name, value]) => [`"${name}"`, value]),
@@ -73,27 +74,43 @@ export function verify({ status, fields, body }, request, key) {
 }
 
 /**
- * @param {Pins} pins @param {Request} request @param {number} timeoutMs @param {Agent} [agent]
+ * Gives up when `signal` is aborted.
+ * @param {Pins} pins @param {Request} request @param {AbortSignal} signal @param {Agent} agent
  * @returns {Promise<Reply>}
  */
-export async function send({ name, host, ca }, { method, path, fields, body }, timeoutMs, agent) {
-  const signal = AbortSignal.timeout(timeoutMs);
-  /** @type {https.RequestOptions & {autoSelectFamily: boolean}} */
-  const options = { method, headers: fields, ca, minVersion: 'TLSv1.3', autoSelectFamily: true, agent, signal };
+export async function send({ name, endpoint, tls }, { method, path, fields, body }, signal, agent) {
+  const { host, port, signed } = endpoint;
+  const options = {
+    ...tls,
+    host,
+    port,
+    method,
+    path,
+    headers: { host: signed, ...fields },
+    agent,
+    signal,
+    dialSignal: signal,
+  };
   try {
+    signal.throwIfAborted();
     /** @type {IncomingMessage} */
     const response = await new Promise((resolve, reject) => {
-      https.request(`https://${host}${path}`, options, resolve).on('error', reject).end(body);
+      // A request that has no connection yet reports its abort only once it gets one.
+      signal.addEventListener('abort', reject);
+      https.request(options, resolve).on('error', reject).end(body);
     });
     const pieces = [];
     let length = 0;
     for await (const piece of response) {
       length += piece.length;
-      if (length > LONGEST_REPLY) throw new Error('the reply is too long');
+      if (length > LONGEST_REPLY) throw new Final(`the reply is longer than ${LONGEST_REPLY} bytes`);
       pieces.push(piece);
     }
+    // A body without a length ends with its connection, also when the abort closed that.
+    signal.throwIfAborted();
     return { status: response.statusCode ?? 0, fields: response.headers, body: Buffer.concat(pieces) };
   } catch (error) {
-    throw new Unavailable(name, `no answer from ${host}: ${signal.aborted ? 'timed out' : reason(error)}`);
+    const failure = new Unavailable(name, `no answer from ${signed}: ${signal.aborted ? 'timed out' : reason(error)}`);
+    throw Object.assign(failure, { cause: signal.aborted ? signal.reason : error });
   }
 }

@@ -39,7 +39,7 @@ export class Client {
 
   /**
    * @param {string} [config] The path of customer.toml.
-   * @param {{agent?: import('node:http').Agent}} [options] An agent of your own, such as one for a proxy.
+   * @param {{agent?: import('node:http').Agent}} [options] An agent of your own. With one, HTTPS_PROXY is ignored.
    */
   constructor(config = 'customer.toml', { agent } = {}) {
     this.#config = readConfig(config);

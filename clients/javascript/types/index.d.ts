@@ -11,7 +11,7 @@ export function newIdentity(user: string): {
 export class Client {
     /**
      * @param {string} [config] The path of customer.toml.
-     * @param {{agent?: import('node:http').Agent}} [options] An agent of your own, such as one for a proxy.
+     * @param {{agent?: import('node:http').Agent}} [options] An agent of your own. With one, HTTPS_PROXY is ignored.
      */
     constructor(config?: string, { agent }?: {
         agent?: import("node:http").Agent;

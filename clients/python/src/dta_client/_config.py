@@ -1,18 +1,39 @@
-"""customer.toml, the file that `dta request` reads too (docs/formats.md)."""
+"""customer.toml (docs/formats.md). It accepts and refuses the same files as `dta request`."""
 
 import json
 import os
 import re
 import ssl
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
+from ipaddress import IPv4Address, IPv6Address
+from itertools import combinations
 from pathlib import Path
 from typing import Any
 
-from . import _keys
+from . import _keys, _tls
 from ._errors import ConfigError
 from ._mpin import mpin
+
+_TOP = {
+    "key_file": str,
+    "timeout_seconds": int,
+    "attempts": int,
+    "deadline_seconds": int,
+    "seen_dir": str,
+    "dta": list,
+    "together": dict,
+}
+_DTA: dict[str, type] = {
+    **dict.fromkeys(["name", "url", "ca_file", "authority", "customer", "node_key", "node_key_p256"], str),
+    "more_node_keys": list,
+    "keys": dict,
+}
+_KINDS = {str: "a string", int: "a whole number", list: "a list", dict: "a table"}
+_SUITES = ("RO", "NU", "MILAGRO")
+# Timers count milliseconds in 31 bits, which last 24 days.
+_MOST_SECONDS = 2_000_000
 
 
 @dataclass(frozen=True)
@@ -23,11 +44,27 @@ class MasterKey:
 
 
 @dataclass(frozen=True)
+class Endpoint:
+    """`shown` is the host as in a URL: an IPv6 address has brackets."""
+
+    shown: str
+    port: int
+
+    @property
+    def host(self) -> str:
+        return self.shown.strip("[]")
+
+    def __str__(self) -> str:
+        """The form that requests sign."""
+        return self.shown if self.port == 443 else f"{self.shown}:{self.port}"
+
+
+@dataclass(frozen=True)
 class Pins:
-    """The pins of one D-TA. `host` is in the form that is signed: with its port, unless that is 443."""
+    """The pins of one D-TA."""
 
     name: str
-    host: str
+    endpoint: Endpoint
     tls: ssl.SSLContext
     authority: str
     node_keys: list[_keys.PublicKey]
@@ -37,24 +74,26 @@ class Pins:
 class Config:
     def __init__(self, path: Path) -> None:
         directory = path.absolute().parent
-        with _reading(path):
-            table = json.loads(mpin("toml", path.read_bytes()))
-            _only(table, "key_file timeout_seconds attempts deadline_seconds seen_dir dta together")
+        with _within(path):
+            table = _checked(json.loads(mpin("toml", path.read_bytes())), _TOP)
+            self.timeout = min(_count(table, "timeout_seconds", 15), _MOST_SECONDS)
+            self.attempts = _count(table, "attempts", 3)
+            self.deadline = min(_count(table, "deadline_seconds", 60), _MOST_SECONDS)
+            if self.attempts >= 1 << 32:
+                raise ValueError("attempts: expected at most 4294967295")
             self.dtas = [_pins(dta, directory) for dta in table["dta"]]
-            self.timeout = float(table.get("timeout_seconds", 15))
-            self.attempts = int(table.get("attempts", 3))
-            self.deadline = float(table.get("deadline_seconds", 60))
-            self.seen_dir: Path = directory / table["seen_dir"] if "seen_dir" in table else _usual_seen_dir(directory)
+            _check_distinct(self.dtas)
             self._together: dict[str, dict[str, str]] = table.get("together", {})
-            names, authorities = {dta.name for dta in self.dtas}, {dta.authority for dta in self.dtas}
-            if not 0 < len(self.dtas) == len(names) == len(authorities):
-                raise ValueError("expected at least one [[dta]], each with its own name and authority")
+            for name, versions in self._together.items():
+                with _within(f"together.{name}"):
+                    _check_together(versions, self.dtas)
+            self.seen_dir: Path = directory / table["seen_dir"] if "seen_dir" in table else _usual_seen_dir(directory)
             key_file = directory / table["key_file"]
-        with _reading(key_file):
+        with _within(key_file):
             facts = key_file.stat()
             if os.name == "posix" and facts.st_mode & (0o037 if facts.st_uid == 0 else 0o077):
                 raise ValueError("other users can read it; try: chmod 600, or mode 0440 with root as the owner")
-            self.key = _keys.private_key(mpin("text", key_file.read_bytes()))
+            self.key = _keys.private_key(key_file.read_bytes())
 
     def master_keys(self, which: str | None) -> list[MasterKey]:
         """Picks one master key per D-TA: by [together.NAME] table, by version, or the only pinned key."""
@@ -72,40 +111,113 @@ class Config:
 
 
 @contextmanager
-def _reading(path: Path) -> Iterator[None]:
+def _within(place: Path | str) -> Iterator[None]:
+    """Names the file or the key in which an error is found."""
     try:
         yield
     except KeyError as missing:
-        raise ConfigError(f"{path}: {missing} is missing") from None
+        raise ConfigError(f"{place}: {missing} is missing") from None
     except (OSError, ValueError, TypeError, AttributeError) as error:
-        raise ConfigError(f"{path}: {error}") from None
+        raise ConfigError(f"{place}: {error}") from None
 
 
-def _only(table: dict[str, Any], known: str) -> None:
-    if unknown := table.keys() - known.split():
-        raise ValueError(f"unknown key {min(unknown)}; known keys: {known}")
+def _checked(table: Any, known: dict[str, type]) -> dict[str, Any]:
+    if not isinstance(table, dict):
+        raise ValueError("expected a table")
+    for key, value in table.items():
+        if key not in known:
+            raise ValueError(f"unknown key {key}; known keys: {' '.join(known)}")
+        if type(value) is not known[key]:
+            raise ValueError(f"{key}: expected {_KINDS[known[key]]}")
+    return table
 
 
-def _pins(table: dict[str, Any], directory: Path) -> Pins:
-    _only(table, "name url ca_file authority customer node_key node_key_p256 more_node_keys keys")
-    url = re.fullmatch(r"https://([^/?#@\s]+?)(:443)?/?", table["url"].lower())
-    if not url:
+def _count(table: dict[str, Any], key: str, usual: int) -> int:
+    count: int = table.get(key, usual)
+    if count < 1:
+        raise ValueError(f"{key}: expected 1 or more")
+    return count
+
+
+def _pins(table: Any, directory: Path) -> Pins:
+    name = _checked(table, _DTA)["name"]
+    if not re.fullmatch(r"[^\x00-\x1f\x7f-\x9f]{1,64}", name):
+        raise ValueError("dta: name: expected 1 to 64 characters and no control characters")
+    with _within(f"dta {name}"):
+        endpoint = _endpoint(table["url"])
+        if not re.fullmatch("[0-9a-fA-F]{64}", table["authority"]):
+            raise ValueError("authority: expected 64 hexadecimal digits")
+        if ("node_key" in table) == ("node_key_p256" in table):
+            raise ValueError("expected exactly one of `node_key` and `node_key_p256`")
+        kind, read = ("node_key", _keys.verifier_key) if "node_key" in table else ("node_key_p256", _keys.p256_key)
+        with _within(kind):
+            node_keys = [read(table[kind])]
+        with _within("more_node_keys"):
+            for text in table.get("more_node_keys", []):
+                node_keys.append(_keys.p256_key(text) if text.startswith("-----BEGIN") else _keys.verifier_key(text))
+        with _within("ca_file"):
+            tls = _tls.context((directory / table["ca_file"]).read_bytes() if "ca_file" in table else None)
+        keys = {version: _master_key(version, key) for version, key in table.get("keys", {}).items()}
+        return Pins(name, endpoint, tls, table["authority"].lower(), node_keys, keys)
+
+
+def _endpoint(url: str) -> Endpoint:
+    parts = re.fullmatch(r"https://([\w.-]+|\[[0-9a-f:.]+\])(?::(\d+))?/?(?:#.*)?", url, re.ASCII | re.IGNORECASE)
+    if not parts or not _is_host(parts[1]) or not 0 < int(parts[2] or 443) < 65536:
         raise ValueError("url: expected https://HOST or https://HOST:PORT")
-    if not re.fullmatch("[0-9a-fA-F]{64}", table["authority"]):
-        raise ValueError("authority: expected 64 hexadecimal digits")
-    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    tls.minimum_version = ssl.TLSVersion.TLSv1_3
-    if "ca_file" in table:
-        roots = mpin("text", (directory / table["ca_file"]).read_bytes())
-        tls.load_verify_locations(cadata=roots.decode("ascii", "ignore"))
-    else:
-        tls.load_default_certs()
-    node_keys = [table.get("node_key_p256") or table["node_key"], *table.get("more_node_keys", [])]
-    keys = {name: MasterKey(name, key["suite"], key["commitment"]) for name, key in table.get("keys", {}).items()}
-    return Pins(table["name"], url[1], tls, table["authority"].lower(), [*map(_keys.node_key, node_keys)], keys)
+    return Endpoint(parts[1].lower(), int(parts[2] or 443))
+
+
+def _is_host(shown: str) -> bool:
+    """Whether a certificate can name it."""
+    with suppress(ValueError):
+        return bool(IPv6Address(shown[1:-1]) if shown.startswith("[") else IPv4Address(shown))
+    labels = shown.removesuffix(".").split(".")
+    is_name = all(re.fullmatch(r"(?!-)[\w-]{1,63}(?<!-)", label) for label in labels)
+    return is_name and len(shown) <= 253 and not labels[-1].isdigit()
+
+
+def _master_key(version: str, table: Any) -> MasterKey:
+    with _within(f"keys.{version}"):
+        _checked(table, {"suite": str, "commitment": str})
+        if not re.fullmatch("k[1-9][0-9]{0,9}", version) or int(version[1:]) >= 1 << 32:
+            raise ValueError("expected a key version such as k1")
+        if table["suite"] not in _SUITES:
+            raise ValueError(f"suite: expected one of {', '.join(_SUITES)}")
+        commitment = table["commitment"]
+        with _within("commitment"):
+            # The sum of one point is that point, if it is one.
+            return MasterKey(version, table["suite"], mpin("add-g1", "compressed", commitment).hex())
+
+
+def _check_distinct(dtas: list[Pins]) -> None:
+    def marks(dta: Pins) -> set[tuple[str, str]]:
+        own = {("name", dta.name), ("authority id", dta.authority), ("node key", _keys.keyid(dta.node_keys[0]))}
+        return own | {("commitment", key.commitment) for key in dta.keys.values()}
+
+    if not dtas:
+        raise ValueError("expected at least one [[dta]]")
+    for first, second in combinations(dtas, 2):
+        if same := marks(first) & marks(second):
+            raise ValueError(
+                f"D-TAs {first.name} and {second.name} have the same {min(same)[0]}; configure D-TAs run by different "
+                "operators: a single operator could impersonate your users"
+            )
+
+
+def _check_together(versions: Any, dtas: list[Pins]) -> None:
+    _checked(versions, {dta.name: str for dta in dtas})
+    for dta in dtas:
+        if versions[dta.name] not in dta.keys:
+            raise ValueError(f"{dta.name}: {versions[dta.name]} is not pinned")
+    if len({dta.keys[versions[dta.name]].suite for dta in dtas}) > 1:
+        raise ValueError("expected master keys of one suite")
 
 
 def _usual_seen_dir(directory: Path) -> Path:
-    if (directory / "seen").exists() or os.access(directory, os.W_OK):
-        return directory / "seen"
-    return Path(os.environ.get("XDG_STATE_HOME") or Path.home() / ".local/state") / "dta/seen"
+    """`seen` beside the file. If that is missing and cannot be created, `seen` in the user's state directory."""
+    if not (directory / "seen").exists() and not os.access(directory, os.W_OK):
+        for state in (os.environ.get("XDG_STATE_HOME", ""), os.path.expanduser("~/.local/state")):
+            if os.path.isabs(state):
+                return Path(state, "dta/seen")
+    return directory / "seen"

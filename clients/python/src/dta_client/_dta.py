@@ -4,6 +4,7 @@ import json
 import random
 import secrets
 import time
+from contextlib import suppress
 from hashlib import sha256
 from typing import Any
 
@@ -38,34 +39,35 @@ class Dta:
         mpin(f"check-{what}", key.suite, key.commitment, context.encode(), proof, *statements)
 
     def post(self, path: str, body: dict[str, Any]) -> tuple[Request, Any]:
-        end = time.monotonic() + self._config.deadline
-        for attempt in range(self._config.attempts - 1):
+        deadline, attempt = time.monotonic() + self._config.deadline, 0
+        while True:
             try:
-                return self._post_once(path, body)
+                return self._post_once(path, body, min(deadline, time.monotonic() + self._config.timeout))
             except DtaError as error:
                 wait = _wait_after(error, attempt)
-                if wait is None or time.monotonic() + wait > end:
+                attempt += 1
+                if wait is None or attempt >= self._config.attempts or time.monotonic() + wait >= deadline:
                     raise
                 time.sleep(wait)
-        return self._post_once(path, body)
 
-    def _post_once(self, path: str, body: dict[str, Any]) -> tuple[Request, Any]:
-        key = self._response_key or self._fetch_response_key()
+    def _post_once(self, path: str, body: dict[str, Any], end: float) -> tuple[Request, Any]:
+        """One attempt. All its requests together have time until `end`."""
+        key = self._response_key or self._fetch_response_key(end)
         before = self._log.newest()
         request = signed_post(self._pins, self._config.key, path, json.dumps(body).encode())
-        reply = self._send(request)
+        reply = self._send(request, end)
         if keyid(key) not in reply.fields["signature-input"]:
             # Each unlock creates a new response key.
-            key = self._fetch_response_key()
+            key = self._fetch_response_key(end)
         self._log.compare(before, verify(reply, request, key))
         if reply.status != 200:
             raise self._refusal(reply, signed=True)
         return request, json.loads(reply.body)
 
-    def _fetch_response_key(self) -> Ed25519PublicKey:
+    def _fetch_response_key(self, end: float) -> Ed25519PublicKey:
         before = self._certificate.newest()
         request = Request("GET", "/v1/authority")
-        reply = self._send(request)
+        reply = self._send(request, end)
         certificate = json.loads(reply.body)["response_key"]
         self._certificate.compare(before, json.dumps(certificate))
         key = Ed25519PublicKey.from_public_bytes(bytes.fromhex(certificate["statement"]["public_key"]))
@@ -73,11 +75,12 @@ class Dta:
         self._response_key = key
         return key
 
-    def _send(self, request: Request) -> Reply:
-        reply = send(self._pins, request, self._config.timeout)
-        if "signature" in reply.fields:
+    def _send(self, request: Request, end: float) -> Reply:
+        reply = send(self._pins, request, end)
+        # A D-TA never signs a failure.
+        if "signature" in reply.fields and reply.status < 500:
             return reply
-        if reply.fields.get("content-type") == "application/problem+json":
+        with suppress(ValueError, LookupError, TypeError, AttributeError):
             raise self._refusal(reply, signed=False)
         if reply.status >= 500:
             raise Unavailable(self.name, f"a proxy or load balancer answered with status {reply.status}")
@@ -85,12 +88,15 @@ class Dta:
 
     def _refusal(self, reply: Reply, *, signed: bool) -> Refused:
         problem = json.loads(reply.body)
+        if not problem["type"].startswith("/problems/") or not isinstance(problem["detail"], str):
+            raise ValueError("its refusal does not have the documented form")
+        retry_after = problem.get("retry_after")
         return Refused(
             self.name,
             type=problem["type"].removeprefix("/problems/"),
             detail=problem["detail"],
             status=reply.status,
-            retry_after=max(0, int(problem.get("retry_after", 0))),
+            retry_after=retry_after if type(retry_after) is int and 0 < retry_after < 1 << 32 else 0,
             signed=signed,
         )
 
@@ -99,7 +105,7 @@ def _wait_after(error: DtaError, attempt: int) -> float | None:
     """Seconds until the next attempt, if a retry can help (docs/api.md, Retries)."""
     backoff = 0.25 * (1 << min(attempt, 5)) * random.uniform(0.5, 1)
     if not isinstance(error, Refused):
-        return backoff
+        return backoff if isinstance(error, Unavailable) and not error._is_final else None
     if error.signed and error.type == "rate-limited":
         return backoff + error.retry_after
     if error.status >= 500 and error.type not in ("sealed", "hsm-unavailable"):

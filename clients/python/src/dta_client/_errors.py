@@ -16,6 +16,9 @@ class DtaError(Exception):
 class Unavailable(DtaError):
     """No connection, or no answer in time."""
 
+    # Set if another attempt would fail in the same way.
+    _is_final = False
+
 
 class Unverified(DtaError):
     """The reply failed verification. None of it was used."""

@@ -4,16 +4,15 @@ import re
 import secrets
 import time
 from base64 import b64decode, b64encode
-from contextlib import closing
 from dataclasses import dataclass, field
 from hashlib import sha256
-from http.client import HTTPException, HTTPSConnection
-from urllib.parse import unquote, urlsplit
-from urllib.request import getproxies, proxy_bypass
+from http.client import HTTPException
 
 from . import _keys
 from ._config import Pins
+from ._dial import dial, exchange
 from ._errors import Unavailable
+from ._tls import Distrusted
 
 _LONGEST_REPLY = 1 << 20
 
@@ -36,7 +35,7 @@ class Reply:
 
 def signed_post(pins: Pins, key: _keys.PrivateKey, path: str, body: bytes) -> Request:
     fields = {"content-digest": _digest(body), "content-type": "application/json", "dta-authority": pins.authority}
-    values = {"@method": "POST", "@authority": pins.host, "@path": path, "@query": "?", **fields}
+    values = {"@method": "POST", "@authority": str(pins.endpoint), "@path": path, "@query": "?", **fields}
     covered = {f'"{name}"': value for name, value in values.items()}
     now = int(time.time())
     parameters = (
@@ -76,32 +75,26 @@ def verify(reply: Reply, request: Request, key: _keys.PublicKey) -> str:
     return b64decode(reply.fields["dta-checkpoint"].strip(":")).decode()
 
 
-def send(pins: Pins, request: Request, timeout: float) -> Reply:
+def send(pins: Pins, request: Request, end: float) -> Reply:
+    """Gives up at `end`, a time of `time.monotonic()`."""
+    # While a D-TA is not issuing, it returns its response key only if the request has no extra header fields.
+    line, fields = f"{request.method} {request.path}", {"host": str(pins.endpoint), **request.fields}
     try:
-        with closing(_connection(pins, timeout)) as connection:
-            # While a D-TA is not issuing, it returns its response key only if the request has no extra header fields.
-            connection.putrequest(request.method, request.path, skip_accept_encoding=True)
-            for name, value in request.fields.items():
-                connection.putheader(name, value)
-            connection.endheaders(request.body)
-            response = connection.getresponse()
-            body = response.read(_LONGEST_REPLY)
-            if response.length or len(body) == _LONGEST_REPLY:
-                raise HTTPException("the reply was cut short, or is too long")
-            return Reply(response.status, {name.lower(): value for name, value in response.getheaders()}, body)
+        with dial(pins.endpoint, pins.tls, end) as stream, exchange(stream, line, fields, request.body, end) as reply:
+            body = reply.read(_LONGEST_REPLY + 1)
+            if len(body) > _LONGEST_REPLY:
+                raise _TooLong(f"the reply is longer than {_LONGEST_REPLY} bytes")
+            if reply.length:
+                raise HTTPException("the reply was cut short")
+            return Reply(reply.status, {name.lower(): value for name, value in reply.getheaders()}, body)
     except (OSError, HTTPException) as error:
-        raise Unavailable(pins.name, f"no answer from {pins.host}: {error}") from error
+        failure = Unavailable(pins.name, f"no answer from {pins.endpoint}: {error}")
+        failure._is_final = isinstance(error, Distrusted | _TooLong)
+        raise failure from error
 
 
-def _connection(pins: Pins, timeout: float) -> HTTPSConnection:
-    named = getproxies().get("https")
-    if not named or proxy_bypass(pins.host):
-        return HTTPSConnection(pins.host, timeout=timeout, context=pins.tls)
-    proxy = urlsplit(named if "://" in named else f"http://{named}")
-    connection = HTTPSConnection(proxy.hostname or "", proxy.port or 80, timeout=timeout, context=pins.tls)
-    credentials = b64encode(unquote(f"{proxy.username}:{proxy.password or ''}").encode()).decode()
-    connection.set_tunnel(pins.host, headers={"proxy-authorization": f"Basic {credentials}"} if proxy.username else {})
-    return connection
+class _TooLong(HTTPException):
+    pass
 
 
 def _digest(body: bytes) -> str:

@@ -1,11 +1,15 @@
 """Ed25519 and P-256 keys behind one interface."""
 
-from base64 import b64decode, urlsafe_b64encode
+import re
+from base64 import b64decode, b64encode, urlsafe_b64encode
+from contextlib import suppress
 from hashlib import sha256
 
-from cryptography.exceptions import InvalidSignature
+from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, utils
+
+from ._mpin import mpin
 
 PublicKey = ed25519.Ed25519PublicKey | ec.EllipticCurvePublicKey
 PrivateKey = ed25519.Ed25519PrivateKey | ec.EllipticCurvePrivateKey
@@ -13,30 +17,53 @@ PrivateKey = ed25519.Ed25519PrivateKey | ec.EllipticCurvePrivateKey
 _ECDSA = ec.ECDSA(hashes.SHA256())
 
 
-def private_key(pem: bytes) -> PrivateKey:
-    if b"ENCRYPTED" in pem:
+def pem_blocks(file: bytes, label: str) -> list[bytes]:
+    """The content of each block whose label matches, in any text encoding. A file that is not text has none."""
+    try:
+        text = mpin("text", file).decode()
+    except ValueError:
+        return []
+    return [b64decode(body) for body in re.findall(f"-----BEGIN {label}-----(.*?)-----END ", text, re.DOTALL)]
+
+
+def private_key(file: bytes) -> PrivateKey:
+    """PKCS#8 or SEC 1, as PEM or DER; or OpenSSH."""
+    if b"ENCRYPTED" in file:
         raise ValueError("it is encrypted; try: openssl pkey -in FILE -out FILE.plain")
-    load = serialization.load_ssh_private_key if b"OPENSSH" in pem else serialization.load_pem_private_key
-    key = load(pem, None)
-    if isinstance(key, ed25519.Ed25519PrivateKey):
-        return key
-    if isinstance(key, ec.EllipticCurvePrivateKey) and isinstance(key.curve, ec.SECP256R1):
-        return key
-    raise ValueError("it is neither an Ed25519 nor a P-256 key; try: dta request new-key --out new.key")
-
-
-def node_key(text: str) -> PublicKey:
-    """A verifier key, NAME+HASH+BASE64(01 || key), or PEM for P-256."""
-    if text.startswith("-----BEGIN"):
-        key = serialization.load_pem_public_key(text.encode())
-        if isinstance(key, ec.EllipticCurvePublicKey):
+    content, *_ = pem_blocks(file, "[A-Z ]*PRIVATE KEY") or [file]
+    with suppress(ValueError, TypeError, UnsupportedAlgorithm):
+        key: object
+        if content.startswith(b"openssh-key-v1"):
+            label = "OPENSSH PRIVATE KEY"
+            pem = f"-----BEGIN {label}-----\n{b64encode(content).decode()}\n-----END {label}-----\n"
+            key = serialization.load_ssh_private_key(pem.encode(), None)
+        else:
+            key = serialization.load_der_private_key(content, None)
+        if isinstance(key, ed25519.Ed25519PrivateKey):
             return key
-    elif text.count("+") >= 2:
+        if isinstance(key, ec.EllipticCurvePrivateKey) and isinstance(key.curve, ec.SECP256R1):
+            return key
+    raise ValueError(
+        "expected a private Ed25519 or P-256 key that is not encrypted; try: dta request new-key --out new.key"
+    )
+
+
+def verifier_key(text: str) -> PublicKey:
+    """NAME+HASH+BASE64(01 || key)"""
+    with suppress(ValueError):
         name, digest, encoded = text.split("+", 2)
         typed = b64decode(encoded)
-        if sha256(f"{name}\n".encode() + typed).hexdigest()[:8] == digest:
+        if typed[:1] == b"\1" and sha256(f"{name}\n".encode() + typed).hexdigest()[:8] == digest:
             return ed25519.Ed25519PublicKey.from_public_bytes(typed[1:])
-    raise ValueError("a node key is malformed; copy it exactly as the operators published it")
+    raise ValueError("expected a verifier key; copy it exactly as the operators published it")
+
+
+def p256_key(pem: str) -> PublicKey:
+    with suppress(ValueError, UnsupportedAlgorithm):
+        key = serialization.load_pem_public_key(pem.encode())
+        if isinstance(key, ec.EllipticCurvePublicKey) and isinstance(key.curve, ec.SECP256R1):
+            return key
+    raise ValueError("expected a P-256 key as PEM; copy it exactly as the operators published it")
 
 
 def keyid(key: PublicKey) -> str:

@@ -1,0 +1,197 @@
+// Opens a TLS connection to a D-TA: to whichever address answers, through the proxy that the environment names.
+import dns from 'node:dns/promises';
+import { once } from 'node:events';
+import http from 'node:http';
+import https from 'node:https';
+import net from 'node:net';
+import { unescape } from 'node:querystring';
+import tls from 'node:tls';
+
+import { reason } from './errors.js';
+import { isDistrust } from './tls.js';
+
+/** @import { Endpoint, Pins } from './config.js' */
+/** @typedef {{host: string, port: number, fields: Record<string, string>}} Proxy */
+
+/** How long to wait for one address before also trying the next. */
+const HEAD_START_MS = 2000;
+/** How long an unused connection is kept. */
+const IDLE_MS = 5000;
+const PROXY = /^(?:http:\/\/)?(?:([^/?#@\s]*)@)?([\w.-]+|\[[0-9a-f:.]+\])(?::(\d{1,5}))?(?:\/\S*)?$/i;
+
+/** A failure that another attempt would meet again. */
+export class Final extends Error {}
+
+/** The connections to one D-TA. A request passes its signal as `dialSignal`, because agents are not given `signal`. */
+export class Dialler extends https.Agent {
+  #pins;
+
+  /** @param {Pins} pins */
+  constructor(pins) {
+    super({ keepAlive: true, timeout: IDLE_MS });
+    this.#pins = pins;
+  }
+
+  /** All connections are alike. Some releases of Node.js would reuse none, because of `checkServerIdentity`. */
+  getName() {
+    return 'dta';
+  }
+
+  /**
+   * @param {https.RequestOptions & {dialSignal?: AbortSignal}} options
+   * @param {(error: Error | null, stream: any) => void} [done]
+   * @returns {undefined}
+   */
+  createConnection({ dialSignal = new AbortController().signal }, done) {
+    dial(this.#pins, dialSignal).then(
+      (stream) => done?.(null, stream),
+      (error) => done?.(error, undefined),
+    );
+  }
+}
+
+/** @param {Pins} pins @param {AbortSignal} signal @returns {Promise<tls.TLSSocket>} */
+async function dial({ endpoint, tls: options }, signal) {
+  const proxy = proxyFor(endpoint);
+  const { host, port } = proxy ?? endpoint;
+
+  /** @param {string} address @param {AbortSignal} signal */
+  async function connect(address, signal) {
+    const tcp = net.connect({ host: address, port, noDelay: true });
+    try {
+      await once(tcp, 'connect', { signal });
+      if (proxy) await tunnel(tcp, proxy, endpoint, signal);
+      return await handshake(tcp, { ...options, host: endpoint.host }, signal);
+    } catch (error) {
+      tcp.destroy();
+      throw error;
+    }
+  }
+
+  try {
+    const found = await dns.lookup(host, { all: true });
+    return await firstToAnswer(
+      found.map(({ address }) => connect.bind(null, address)),
+      signal,
+    );
+  } catch (error) {
+    if (!proxy || error instanceof Final) throw error;
+    throw new Error(`HTTPS_PROXY ${host}:${port}: ${reason(error)}; set NO_PROXY=${endpoint.host} to bypass it`);
+  }
+}
+
+/**
+ * Starts the attempts one after another. A slow attempt keeps running, because it may be the only one that works.
+ * @param {((signal: AbortSignal) => Promise<tls.TLSSocket>)[]} waiting @param {AbortSignal} signal
+ * @returns {Promise<tls.TLSSocket>}
+ */
+function firstToAnswer(waiting, signal) {
+  signal.throwIfAborted();
+  return new Promise((resolve, reject) => {
+    /** @type {Set<AbortController>} */
+    const running = new Set();
+    /** @type {NodeJS.Timeout | undefined} */
+    let timer;
+    let failure = new Error('the host name resolves to no address');
+
+    function stop() {
+      signal.removeEventListener('abort', stop);
+      clearTimeout(timer);
+      waiting.length = 0;
+      for (const attempt of running) attempt.abort();
+    }
+
+    function next() {
+      clearTimeout(timer);
+      const connect = waiting.shift();
+      if (!connect) {
+        if (running.size) return;
+        stop();
+        return reject(failure);
+      }
+      const attempt = new AbortController();
+      running.add(attempt);
+      timer = setTimeout(next, HEAD_START_MS);
+      connect(attempt.signal).then(
+        (stream) => {
+          if (attempt.signal.aborted) return stream.destroy();
+          running.delete(attempt);
+          stop();
+          return resolve(stream);
+        },
+        (error) => {
+          running.delete(attempt);
+          // A certificate error is more useful than a closed port at another address.
+          if (!(failure instanceof Final)) failure = error;
+          next();
+        },
+      );
+    }
+
+    signal.addEventListener('abort', stop);
+    next();
+  });
+}
+
+/**
+ * CONNECT (RFC 9110, section 9.3.6). The proxy sees nothing but TLS afterwards.
+ * @param {net.Socket} tcp @param {Proxy} proxy @param {Endpoint} endpoint @param {AbortSignal} signal
+ */
+async function tunnel(tcp, proxy, { shown, port }, signal) {
+  const path = `${shown}:${port}`;
+  const headers = { host: path, connection: 'keep-alive', ...proxy.fields };
+  const request = http.request({ method: 'CONNECT', path, headers, createConnection: () => tcp });
+  // After an abort, closing the socket raises an error that nobody waits for.
+  request.on('error', () => {}).end();
+  const [{ statusCode }] = await once(request, 'connect', { signal });
+  if (statusCode < 200 || statusCode > 299) throw new Error(`the proxy answered ${statusCode}`);
+}
+
+/** @param {net.Socket} socket @param {tls.ConnectionOptions} options @param {AbortSignal} signal */
+async function handshake(socket, options, signal) {
+  const stream = tls.connect({ ...options, socket }).on('error', () => {});
+  try {
+    await once(stream, 'secureConnect', { signal });
+    return stream;
+  } catch (error) {
+    stream.destroy();
+    if (!isDistrust(error)) throw error;
+    throw new Final(`the TLS handshake failed: ${reason(error).trim()}; check \`url\` and \`ca_file\` in customer.toml`);
+  }
+}
+
+/** @param {Endpoint} endpoint @returns {Proxy | undefined} */
+function proxyFor(endpoint) {
+  const [named, exceptions] = ['https_proxy', 'no_proxy'].map(
+    (name) => process.env[name] || process.env[name.toUpperCase()] || '',
+  );
+  if (!named || exceptions.split(',').some((entry) => exempts(entry.trim().toLowerCase(), endpoint))) return undefined;
+  const [, user, host, port = 80] = PROXY.exec(named) ?? [];
+  // The value may hold a password.
+  if (!host || Number(port) > 65535)
+    throw new Error(`HTTPS_PROXY: expected http://HOST:PORT; set NO_PROXY=${endpoint.host} to bypass it`);
+  /** @type {Record<string, string>} */
+  const fields = {};
+  if (user !== undefined) {
+    fields['proxy-authorization'] =
+      `Basic ${Buffer.from(unescape(user.includes(':') ? user : `${user}:`)).toString('base64')}`;
+  }
+  return { host: host.replace(/[[\]]/g, ''), port: Number(port), fields };
+}
+
+/**
+ * Whether this entry of NO_PROXY covers the D-TA (docs/api.md, Proxies and TLS).
+ * @param {string} written @param {Endpoint} endpoint
+ */
+function exempts(written, { host, port }) {
+  if (written === '*') return true;
+  const entry = net.isIPv6(written) ? written : written.replace(new RegExp(`:${port}$`), '').replace(/^\[|\]$/g, '');
+  const family = net.isIP(host);
+  if (!family) return entry !== '' && `.${host}`.endsWith(`.${entry.replace(/^\./, '')}`);
+  const [type, bits] = family === 4 ? /** @type {const} */ (['ipv4', 32]) : /** @type {const} */ (['ipv6', 128]);
+  const [, first = '', prefix = bits] = /^([^/]+)(?:\/(\d+))?$/.exec(entry) ?? [];
+  if (net.isIP(first) !== family || Number(prefix) > bits) return false;
+  const network = new net.BlockList();
+  network.addSubnet(first, Number(prefix), type);
+  return network.check(host, type);
+}

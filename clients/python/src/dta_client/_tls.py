@@ -1,0 +1,59 @@
+"""TLS 1.3 to D-TAs. OpenSSL verifies; the rules here make it accept what `dta request` accepts (docs/api.md)."""
+
+import socket
+import ssl
+
+from cryptography import x509
+
+from ._keys import pem_blocks
+
+
+class Distrusted(OSError):
+    """The peer's certificate or protocol is refused, and would be refused again."""
+
+
+def context(ca_file: bytes | None) -> ssl.SSLContext:
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    tls.minimum_version = ssl.TLSVersion.TLSv1_3
+    tls.hostname_checks_common_name = False
+    if ca_file is None:
+        tls.load_default_certs()
+        return tls
+    certificates = pem_blocks(ca_file, "CERTIFICATE")
+    if not certificates:
+        raise ValueError("expected at least one PEM certificate")
+    # A chain may end at an issuing CA. This flag would also let it end at a server's certificate without its issuer.
+    tls.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+    for der in certificates:
+        if _is_ca(der) or _is_self_issued(der):
+            tls.load_verify_locations(cadata=der)
+    return tls
+
+
+def handshake(tcp: socket.socket, tls: ssl.SSLContext, host: str) -> ssl.SSLSocket:
+    try:
+        stream = tls.wrap_socket(tcp, server_hostname=host.removesuffix("."))
+    except (ssl.SSLEOFError, ssl.SSLSyscallError, ssl.SSLZeroReturnError):
+        raise
+    except ssl.SSLError as error:
+        raise _distrusted(str(error)) from error
+    if _is_ca(stream.getpeercert(binary_form=True) or b""):
+        stream.close()
+        raise _distrusted("its certificate is a CA's, not a server's")
+    return stream
+
+
+def _distrusted(why: str) -> Distrusted:
+    return Distrusted(f"the TLS handshake failed: {why}; check `url` and `ca_file` in customer.toml")
+
+
+def _is_ca(der: bytes) -> bool:
+    """Asks OpenSSL, because `cryptography` refuses to parse some public roots."""
+    store = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    store.load_verify_locations(cadata=der)
+    return store.cert_store_stats()["x509_ca"] > 0
+
+
+def _is_self_issued(der: bytes) -> bool:
+    certificate = x509.load_der_x509_certificate(der)
+    return certificate.issuer == certificate.subject
