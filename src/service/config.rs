@@ -19,11 +19,20 @@ pub(crate) const OTHER_FILES: u64 = 64;
 
 /// Reads and parses `path` as the configuration of a role.
 pub(crate) fn load<T: DeserializeOwned>(path: &Path) -> Result<T, ConfigError> {
+    load_with_table(path).map(|(config, _)| config)
+}
+
+/// Like [`load`]. The table shows which keys the file sets.
+pub(crate) fn load_with_table<T: DeserializeOwned>(
+    path: &Path,
+) -> Result<(T, toml::Table), ConfigError> {
     let text = base::text::read(path).map_err(|source| ConfigError::Read {
         path: path.to_owned(),
         source,
     })?;
-    base::text::parse(&text, |text| parse(text, path))
+    base::text::parse(&text, |text| {
+        Ok((parse(text, path)?, text.parse().unwrap_or_default()))
+    })
 }
 
 /// `host[:port]` as customers write it in their URL and sign it in `@authority`: lower case, and no port if it is 443.

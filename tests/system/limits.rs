@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 use crate::common::customer::{Customer, new_identity};
 use crate::common::http::Answer;
 use crate::common::process::Ran;
+use crate::common::typed::says;
 use crate::common::{Dta, write_private};
 use crate::requests::day;
 
@@ -122,4 +123,71 @@ fn the_proxy_refuses_a_customer_from_outside_its_ranges() {
     )
     .ok();
     assert_eq!(customer.client_share(&dta, &new_identity()).status, 200);
+}
+
+#[test]
+fn a_policy_file_that_sets_nothing_is_refused_and_lifts_nothing() {
+    let dta = Dta::unlocked("empty-policy");
+    let customer = Customer::of(&[&dta], "acme");
+    set(&dta, &customer, "operations = [\"time-permit\"]").ok();
+    let (kept, file) = (policy(&dta), customer.arg("policy.toml"));
+    let empty: [&[u8]; 8] = [
+        b"",
+        b" \t\r\n\n",
+        b"# operations = []\n",
+        b"\xef\xbb\xbf",
+        b"\xef\xbb\xbf# nothing\r\n",
+        b"\xff\xfe\r\0\n\0",
+        "\u{a0}\u{200b}\n".as_bytes(),
+        b"[rates]\n",
+    ];
+    for bytes in empty {
+        std::fs::write(&file, bytes).unwrap();
+        let ran = dta.operator(&["customer", "policy", "set", "acme", "--file", &file]);
+        let said = ran.failed(2);
+        says(&said, "policy.toml is empty");
+        says(&said, "write only `permit_window_days = 2`");
+    }
+    assert_eq!(policy(&dta), kept);
+    set(&dta, &customer, "permit_window_days = 2").ok();
+    assert_eq!(policy(&dta), json!(state::Policy::default()));
+}
+
+#[test]
+fn setting_a_policy_names_what_it_loosens_and_nothing_else() {
+    let dta = Dta::unlocked("loosened");
+    let customer = Customer::of(&[&dta], "acme");
+    let loosened = |policy: &str| {
+        let ran = set(&dta, &customer, policy);
+        assert_eq!(ran.code, 0, "{ran:?}");
+        ran.stderr
+    };
+    let strict = r#"operations = ["time-permit"]
+        max_batch = 5
+        suites = []
+        ip_ranges = ["192.0.2.0/24"]
+        require_sealed = ["client-share", "server-share"]
+        rates.time-permit = { per_minute = 1, burst = 2 }"#;
+    assert_eq!(loosened(strict), "");
+    assert_eq!(loosened(strict), "");
+    assert_eq!(
+        loosened("permit_window_days = 3\nmax_batch = 6\norigins = [\"https://app.example\"]"),
+        "loosened `operations`: now allows client-share, server-share (the default, because the file omits it)
+loosened `permit_window_days`: from 2 to 3
+loosened `max_batch`: from 5 to 6
+loosened `suites`: now allows RO (the default, because the file omits it)
+loosened `ip_ranges`: now allows every address (the default, because the file omits it)
+loosened `require_sealed`: no longer covers client-share (the default, because the file omits it)
+loosened `origins`: now allows https://app.example
+loosened `rates.time-permit.per_minute`: from 1 to 60000 (the default, because the file omits it)
+loosened `rates.time-permit.burst`: from 2 to 31000 (the default, because the file omits it)
+"
+    );
+    let ranges = |ranges: &[&str]| loosened(&format!("max_batch = 6\nip_ranges = {ranges:?}"));
+    assert_eq!(ranges(&["10.0.0.0/25", "10.0.0.128/25", "::/0"]), "");
+    assert_eq!(ranges(&["10.0.0.0/24", "2001:db8::1"]), "");
+    assert_eq!(
+        ranges(&["10.0.0.7", "10.0.0.0/23", "::a00:0/120"]),
+        "loosened `ip_ranges`: now allows 10.0.0.0/23, ::a00:0/120\n"
+    );
 }

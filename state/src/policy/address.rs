@@ -24,6 +24,31 @@ impl IpRange {
         address.is_ipv4() == self.first.is_ipv4()
             && network(address, self.prefix) == network(self.first, self.prefix)
     }
+
+    /// Whether `ranges` together contain each of its addresses.
+    pub fn is_within<'a>(&self, ranges: impl IntoIterator<Item = &'a Self>) -> bool {
+        let alike = |range: &&Self| range.first.is_ipv4() == self.first.is_ipv4();
+        let mut spans: Vec<_> = ranges.into_iter().filter(alike).map(Self::span).collect();
+        spans.sort_unstable();
+        let (mut next, end) = self.span();
+        for (first, last) in spans {
+            if (first..=last).contains(&next) {
+                if last >= end {
+                    return true;
+                }
+                next = last + 1;
+            }
+        }
+        false
+    }
+
+    /// Its first and last address, as numbers.
+    fn span(&self) -> (u128, u128) {
+        let unused = if self.first.is_ipv4() { 96 } else { 0 };
+        let hosts = u128::MAX.checked_shr(unused + u32::from(self.prefix));
+        let first = network(self.first, self.prefix);
+        (first, first | hosts.unwrap_or(0))
+    }
 }
 
 /// The address as a number, with all bits after the prefix cleared.
