@@ -2,6 +2,7 @@
 //!
 //! Messages give line numbers and causes. They never quote a cell, which may hold a user's name.
 
+use std::cmp::Reverse;
 use std::collections::HashSet;
 
 use base::text;
@@ -16,6 +17,9 @@ pub(super) const REMEDY: &str = "put one identity on each line, as 64 hexadecima
 /// How many bad lines are listed. The rest are only counted.
 const MOST_NAMED: usize = 10;
 
+/// How many rows decide which sign separates the cells.
+const SAMPLED_ROWS: usize = 200;
+
 #[derive(Debug, Default)]
 pub(super) struct List {
     /// In file order, without duplicates.
@@ -26,15 +30,19 @@ pub(super) struct List {
 
 pub(super) fn parse(bytes: &[u8]) -> Result<List, String> {
     let text = text::tidy(&text::decode(bytes).map_err(|error| error.to_string())?);
-    let (column, first_line) = find_column(&text)?;
+    let delimiter = find_delimiter(&text)?;
+    let (column, first_line) = find_column(&text, delimiter)?;
     let (mut list, mut seen) = (List::default(), HashSet::new());
     let (mut named, mut wrong, mut doubles) = (Vec::new(), 0, 0);
-    if rows(&text).next().is_some_and(|row| row.line < first_line) {
+    if rows(&text, delimiter)
+        .next()
+        .is_some_and(|row| row.line < first_line)
+    {
         list.notes.push(format!(
             "treating everything before line {first_line} as a heading"
         ));
     }
-    for row in rows(&text).skip_while(|row| row.line < first_line) {
+    for row in rows(&text, delimiter).skip_while(|row| row.line < first_line) {
         match row.identity(column) {
             Ok(identity) if seen.insert(identity) => list.identities.push(identity),
             Ok(_) => doubles += 1,
@@ -54,6 +62,77 @@ pub(super) fn parse(bytes: &[u8]) -> Result<List, String> {
     }
 }
 
+/// The sign that separates the cells. Other cells may hold the other signs, as `staff;vpn` does. So each sign of the
+/// first row is tried, and the one that reads the table best wins.
+fn find_delimiter(text: &str) -> Result<u8, String> {
+    let first = text.lines().find(|line| looks_like_data(line));
+    let mut trials: Vec<_> = b"\t;|,"
+        .iter()
+        .filter(|sign| **sign == b',' || first.is_some_and(|row| row.as_bytes().contains(sign)))
+        .map(|sign| Trial::of(text, *sign))
+        .collect();
+    trials.sort_by_key(|trial| Reverse(trial.merit()));
+    match trials.as_slice() {
+        [best, next, ..]
+            if best.wrong == 0 && best.merit() == next.merit() && best.found != next.found =>
+        {
+            Err(format!(
+                "both {:?} and {:?} could separate the cells, and they give different identities",
+                char::from(best.delimiter),
+                char::from(next.delimiter)
+            ))
+        }
+        _ => Ok(trials[0].delimiter),
+    }
+}
+
+/// What the first rows give with one delimiter.
+#[derive(Default)]
+struct Trial {
+    delimiter: u8,
+    has_heading: bool,
+    found: Vec<IdentityHex>,
+    wrong: usize,
+    /// Wrong rows with a cell of digits alone. They make the message name the damaged identity, not its neighbour.
+    damaged: usize,
+}
+
+impl Trial {
+    fn of(text: &str, delimiter: u8) -> Self {
+        let mut trial = Self {
+            delimiter,
+            ..Self::default()
+        };
+        let Ok((column, first_line)) = find_column(text, delimiter) else {
+            return trial;
+        };
+        let is_digits =
+            |cell: &str| cell.len() >= 16 && cell.bytes().all(|byte| byte.is_ascii_hexdigit());
+        let data = rows(text, delimiter).skip_while(|row| row.line < first_line);
+        for row in data.take(SAMPLED_ROWS) {
+            match row.identity(column) {
+                Ok(identity) => trial.found.push(identity),
+                Err(_) => {
+                    trial.wrong += 1;
+                    trial.damaged += usize::from(row.cells().any(is_digits));
+                }
+            }
+        }
+        trial.has_heading =
+            matches!(column, Column::Named(_)) && trial.found.len() + trial.damaged > 0;
+        trial
+    }
+
+    fn merit(&self) -> impl Ord + use<> {
+        (
+            self.has_heading,
+            self.found.len(),
+            Reverse(self.wrong),
+            self.damaged,
+        )
+    }
+}
+
 /// Which cell of a row holds the identity.
 #[derive(Clone, Copy)]
 enum Column {
@@ -64,9 +143,9 @@ enum Column {
 }
 
 /// The column, and the line on which the data begins.
-fn find_column(text: &str) -> Result<(Column, usize), String> {
+fn find_column(text: &str, delimiter: u8) -> Result<(Column, usize), String> {
     let mut column = Column::Any;
-    for row in rows(text) {
+    for row in rows(text, delimiter) {
         if matches!(column, Column::Named(_)) || row.cells().any(looks_like_data) {
             return Ok((column, row.line));
         }
@@ -98,19 +177,11 @@ struct Row {
 }
 
 /// The non-empty rows.
-fn rows(text: &str) -> impl Iterator<Item = Row> {
-    let sample = text
-        .lines()
-        .find(|line| looks_like_data(line))
-        .unwrap_or_default();
-    let outside_quotes = || sample.split('"').step_by(2).flat_map(str::bytes);
-    let delimiter = b"\t;|,"
-        .iter()
-        .find(|sign| outside_quotes().any(|byte| byte == **sign));
+fn rows(text: &str, delimiter: u8) -> impl Iterator<Item = Row> {
     let reader = csv::ReaderBuilder::new()
         .has_headers(false)
         .flexible(true)
-        .delimiter(*delimiter.unwrap_or(&b','))
+        .delimiter(delimiter)
         .from_reader(text.as_bytes());
     let row = |record: csv::Result<csv::StringRecord>| {
         let record = record.expect("UTF-8 in memory, with rows of any length");

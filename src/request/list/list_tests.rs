@@ -33,6 +33,28 @@ fn a_table_out_of_a_spreadsheet_gives_each_identity_once() {
 }
 
 #[test]
+fn another_cell_may_hold_any_other_separator() {
+    let wanted = [0xab, 0xcd].map(|byte| IdentityHex::from_bytes([byte; 32]));
+    let signs = ["\t", ";", "|", ","];
+    for (between, within) in signs.iter().flat_map(|one| signs.map(|other| (one, other))) {
+        for table in [
+            "identity_groups\nX_staff~vpn\nY_staff",
+            "groups~roles_identity\nstaff~vpn~a~b_X\nstaff~vpn_Y",
+            "X_staff~vpn\nY_staff~vpn",
+            "X_~vpn\nY_staff",
+            "a~b_X_c~d\ne_Y_f",
+            "\"a~\nb\"_X\nc_Y",
+            "old_identity\nY~a_X\nX~b_Y",
+        ] {
+            if *between != within {
+                let text = table.replace('_', between).replace('~', within);
+                assert_eq!(parsed(&text).expect(&text).identities, wanted, "{text}");
+            }
+        }
+    }
+}
+
+#[test]
 fn what_is_no_identity_is_named_by_line_and_cause() {
     for (text, expected) in [
         ("", "the file contains no identities"),
@@ -46,6 +68,11 @@ fn what_is_no_identity_is_named_by_line_and_cause() {
             "X\nbob@example.com\nab-c",
             "line 2: this is a user's name, not the SHA-256 of an mpin_id; line 3: character 3",
         ),
+        (
+            "X0,staff;vpn",
+            "line 1: expected 64 hexadecimal digits, got 65",
+        ),
+        ("X;a,Y", "both ';' and ',' could separate the cells"),
         ("X,Y", "line 1: more than one cell"),
         ("X,\"a\nY,b", "line 1: a quotation mark"),
         ("identity,user\n,a\nX,b", "line 2: expected 64"),
