@@ -103,6 +103,8 @@ pub enum CheckpointError {
     Unnamed(#[source] AppendError),
     #[error("the HSM did not sign the audit checkpoint in time")]
     Busy,
+    #[error("the disk that holds {} did not store the audit checkpoint in time", path.display())]
+    Stalled { path: PathBuf },
     /// The copy in the anchor directory differs from the one that this log last wrote.
     #[error("the checkpoint {} was changed by somebody else", path.display())]
     AnchorChanged { path: PathBuf },
@@ -115,6 +117,9 @@ impl CheckpointError {
             Self::Signature(_) => Some("check that the token belongs to this authority"),
             Self::Unnamed(error) => error.remedy(),
             Self::Busy => Some("check the HSM with `dta status`"),
+            Self::Stalled { .. } => {
+                Some("check that disk; checkpoints resume automatically once it responds")
+            }
             Self::Write { .. } => {
                 Some("check that the directory exists, is mounted and has free space")
             }

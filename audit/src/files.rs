@@ -196,13 +196,18 @@ impl CheckpointFiles {
     }
 
     /// Writes a new checkpoint to every location. Replaces the copy in the anchor directory only if it is the one that
-    /// this log last wrote.
-    pub(crate) fn store(&mut self, checkpoint: &Checkpoint) -> Result<(), CheckpointError> {
+    /// this log last wrote. `turn_to` learns of each file before it is touched, because its disk may hang.
+    pub(crate) fn store(
+        &mut self,
+        checkpoint: &Checkpoint,
+        turn_to: impl Fn(&Path),
+    ) -> Result<(), CheckpointError> {
         let failed = |path: &Path| {
             let path = path.to_owned();
             |source| CheckpointError::Write { path, source }
         };
         if let Some(anchor) = &self.anchor {
+            turn_to(&anchor.path);
             let found = read_if_there(&anchor.path).map_err(failed(&anchor.path))?;
             let Some(found) = found else {
                 let path = anchor.path.clone();
@@ -215,8 +220,10 @@ impl CheckpointFiles {
             }
         }
         let note = checkpoint.note();
+        turn_to(&self.own);
         write_atomically(&self.own, note.as_bytes()).map_err(failed(&self.own))?;
         if let Some(anchor) = &mut self.anchor {
+            turn_to(&anchor.path);
             anchor.tried = Some(note.to_owned());
             write_atomically(&anchor.path, note.as_bytes()).map_err(failed(&anchor.path))?;
             note.clone_into(&mut anchor.content);

@@ -191,6 +191,8 @@ pub(crate) struct Latest {
     pub(crate) checkpoint: Checkpoint,
     pub(crate) tried: Option<Instant>,
     pub(crate) kept: Instant,
+    /// See [`Log::unstored`].
+    pub(crate) unstored: Option<PathBuf>,
 }
 
 impl Log {
@@ -317,7 +319,7 @@ impl Log {
     /// Waits until `deadline` for another caller's checkpoint.
     ///
     /// # Errors
-    /// As [`Log::checkpoint`], and [`CheckpointError::Busy`].
+    /// As [`Log::checkpoint`], [`CheckpointError::Busy`] and [`CheckpointError::Stalled`].
     pub fn cover<E>(
         &self,
         size: u64,
@@ -336,7 +338,8 @@ impl Log {
                     return self.sign_into(&mut files.into_inner(), sign).map(drop);
                 }
                 Err(TryLockError::WouldBlock) if Instant::now() >= deadline => {
-                    return Err(CheckpointError::Busy);
+                    let stalled = |path| CheckpointError::Stalled { path };
+                    return Err(self.unstored().map_or(CheckpointError::Busy, stalled));
                 }
                 Err(TryLockError::WouldBlock) => std::thread::sleep(LOOK_AGAIN),
             }
@@ -355,12 +358,13 @@ impl Log {
         self.name_unsigned().map_err(CheckpointError::Unnamed)?;
         let now = Instant::now();
         lock(&self.latest).tried = Some(now);
-        let checkpoint = seal_checkpoint(self.tree_head(), &self.key, sign)?;
+        let checkpoint = seal_checkpoint(self.tree_head(), &self.key, sign)
+            .inspect_err(|_| lock(&self.latest).unstored = None)?;
         // Wait briefly, so that readers of the checkpoint find its tiles unless there is a large backlog.
         let size = checkpoint.head().size;
         self.tiler.want(size);
         self.tiler.wait(size, TILES_WAIT);
-        files.store(&checkpoint).inspect_err(|error| {
+        self.store(files, &checkpoint).inspect_err(|error| {
             if let CheckpointError::Write { path, source } = error
                 && is_disk_full(source)
                 && *path == self.directory.join(CHECKPOINT)
@@ -370,6 +374,24 @@ impl Log {
         })?;
         self.set_latest(&checkpoint, now);
         Ok(checkpoint)
+    }
+
+    fn store(
+        &self,
+        files: &mut CheckpointFiles,
+        checkpoint: &Checkpoint,
+    ) -> Result<(), CheckpointError> {
+        files.store(checkpoint, |path| {
+            lock(&self.latest).unstored = Some(path.to_owned())
+        })?;
+        lock(&self.latest).unstored = None;
+        Ok(())
+    }
+
+    /// The file at which the newest signed checkpoint waits, or has failed. While there is one, a missing checkpoint
+    /// is the fault of that file's disk, not of the signer.
+    pub fn unstored(&self) -> Option<PathBuf> {
+        lock(&self.latest).unstored.clone()
     }
 
     /// Records a stored checkpoint as the latest. Any entry that it does not cover came after `signed_at`.
@@ -629,7 +651,7 @@ impl Log {
         let (tree, time) = paused.recv().map_err(|_| RotateError::NotNow)?;
         let stopped = Instant::now();
         let checkpoint = seal_checkpoint(tree.head(), &self.key, sign)?;
-        kept.store(&checkpoint)?;
+        self.store(&mut kept, &checkpoint)?;
         // The writer may have timed out and resumed without this rotation.
         self.set_latest(&checkpoint, stopped);
         closing.read_on()?;

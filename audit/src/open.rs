@@ -409,6 +409,7 @@ fn start(
             checkpoint,
             tried: None,
             kept: Instant::now(),
+            unstored: None,
         }),
         tiler,
         directory: directory.to_owned(),

@@ -139,7 +139,7 @@ impl Upkeep {
                 match now {
                     Some(blocked) => tracing::error!(
                         reason = blocked.word(),
-                        remedy = blocked.remedy(),
+                        remedy = self.remedy(blocked),
                         "issuing is blocked: {}",
                         blocked.what()
                     ),
@@ -151,6 +151,21 @@ impl Upkeep {
                 last = now.map(|blocked| (blocked, SystemClock.now()));
             }
             tokio::time::sleep(CHECKPOINT_TICK).await;
+        }
+    }
+
+    /// A disk that hangs returns no error, so nothing else in the log would name it.
+    fn remedy(&self, blocked: Hindrance) -> String {
+        match self
+            .log
+            .unstored()
+            .filter(|_| blocked == Hindrance::Unsigned)
+        {
+            Some(path) => format!(
+                "the HSM has signed, but {} cannot be stored; check its disk, and issuing resumes automatically",
+                path.display()
+            ),
+            None => blocked.remedy().to_owned(),
         }
     }
 

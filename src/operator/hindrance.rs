@@ -77,8 +77,9 @@ impl Hindrance {
             }
             Self::Stalled => "check that disk; issuing resumes automatically once it responds",
             Self::Unsigned => {
-                "check `dta hsm`, because the HSM signs checkpoints. If it is working, the authority's log shows the \
-                 cause, and what to do if signing does not resume automatically"
+                "check the disk that holds `anchor_dir`, or the HSM if `dta status` shows it as unavailable: each \
+                 checkpoint needs both. The authority's log shows the cause, and what to do if checkpoints do not \
+                 resume automatically"
             }
             Self::Sealed => "have the holders run `dta unlock`",
         }
