@@ -9,7 +9,7 @@
 #
 #   DTA_URL        https://HOST or https://HOST:PORT
 #   DTA_AUTHORITY  the D-TA's authority id, 64 hex digits   ("authority" in customer.toml)
-#   DTA_NODE_KEY   its node key, an Ed25519 verifier key    ("node_key" in customer.toml)
+#   DTA_NODE_KEY   its node key                             ("node_key" or "node_key_p256" in customer.toml)
 #   DTA_KEY        your signing key, made by: openssl genpkey -algorithm ed25519 -out acme.key
 #   DTA_CA         the CA of its TLS certificate, PEM; unset: the system's CAs
 #   DTA_KEY_VERSION  which of your master keys, such as k2; required if you have several
@@ -98,17 +98,30 @@ verifies() {
   openssl pkeyutl -verify -rawin -pubin -keyform DER -inkey "$1" -in "$work/base" -sigfile "$work/signature" >/dev/null 2>&1
 }
 
+# node_signed HEX: whether this is the pinned node key's signature over $work/base.
+node_signed() {
+  if [[ $DTA_NODE_KEY == *-----BEGIN* ]]; then
+    # openssl takes a P-256 signature as DER, not as r || s.
+    printf 'asn1=SEQUENCE:s\n[s]\nr=INTEGER:0x%s\ns=INTEGER:0x%s\n' "${1:0:64}" "${1:64}" >"$work/asn1"
+    printf '%s\n' "$DTA_NODE_KEY" >"$work/node.pem"
+    { openssl asn1parse -genconf "$work/asn1" -noout -out "$work/signature" &&
+      openssl dgst -sha256 -verify "$work/node.pem" -signature "$work/signature" "$work/base"; } >/dev/null 2>&1
+  else
+    local vkey=${DTA_NODE_KEY#*+}
+    base64 -d <<<"${vkey#*+}" | tail -c 32 | ed25519_der >"$work/node.der"
+    unhex <<<"$1" >"$work/signature"
+    verifies "$work/node.der"
+  fi
+}
+
 # 1. Fetch the response key. The pinned node key must certify it, and it must have signed this reply.
-vkey=${DTA_NODE_KEY#*+}
-base64 -d <<<"${vkey#*+}" | tail -c 32 | ed25519_der >"$work/node.der"
 status=$(send GET /v1/authority)
 [ "$status" = 200 ] || unproven "$status"
 certificate=$(grep -o '"statement":{[^}]*},"signature":"[0-9a-f]*"' "$work/body") || die 'the reply has no response key'
 response_key=$(member public_key <<<"$certificate")
 printf 'dta response key v1\n{"authority":"%s","created":%s,"node":"%s","public_key":"%s","v":1}' "$DTA_AUTHORITY" \
   "$(member created <<<"$certificate")" "$(member node <<<"$certificate")" "$response_key" >"$work/base"
-sed 's/.*"signature":"//; s/"$//' <<<"$certificate" | unhex >"$work/signature"
-verifies "$work/node.der" || die 'the response key is not certified by the pinned node key'
+node_signed "$(sed 's/.*"signature":"//; s/"$//' <<<"$certificate")" || die 'the response key is not certified by the pinned node key'
 unhex <<<"$response_key" | ed25519_der >"$work/response.der"
 reply_is_signed 200 GET /v1/authority || die 'the description of the D-TA is not signed by its response key'
 

@@ -141,8 +141,8 @@ impl HsmClient {
         self.expect_done(&Request::TryData {}, &[])
     }
 
-    /// Creates a signing key: Ed25519 (`CKM_EC_EDWARDS_KEY_PAIR_GEN`) if the token supports it, otherwise ECDSA P-256
-    /// (`CKM_EC_KEY_PAIR_GEN`). Verifies a test signature outside the token.
+    /// Creates a signing key: Ed25519 (`CKM_EC_EDWARDS_KEY_PAIR_GEN`) if the token signs the longest message with it,
+    /// otherwise ECDSA P-256 (`CKM_EC_KEY_PAIR_GEN`). Verifies that signature outside the token.
     pub fn create_node_key(&self, label: &str) -> Result<NodeKey, HsmError> {
         self.expect_node_key(&Request::CreateNodeKey {
             label: label.parse()?,
@@ -225,7 +225,7 @@ impl HsmClient {
         self.expect_bytes(&request, &sealed.ciphertext)
     }
 
-    /// Signs `message` (at most 32,768 bytes) with the node key. Returns 64 bytes: Ed25519 over the message, or P-256
+    /// Signs `message` (at most 131,072 bytes) with the node key. Returns 64 bytes: Ed25519 over the message, or P-256
     /// `r || s` over its SHA-256. The caller adds its own domain prefix.
     pub fn sign(&self, label: &str, message: &[u8]) -> Result<Vec<u8>, HsmError> {
         let bytes = self.expect_bytes(

@@ -10,6 +10,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::types::{PinState, TokenId};
 
+/// How the problem of a [`HsmError::PinUnusable`] ends if the token's code did not say whether the PIN was wrong.
+const NOT_AGAIN: &str = "which may have cost a try, so the PIN is not offered again";
+
 /// Why a request to the HSM or to `dta hsm` failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 #[serde(tag = "cause", rename_all = "kebab-case", deny_unknown_fields)]
@@ -56,7 +59,7 @@ pub enum HsmError {
     /// The token locked the user PIN after too many wrong tries.
     #[error("the user PIN of token {token} is locked")]
     PinLocked { token: TokenId },
-    /// The token has no user PIN yet, requires a PIN change, or has only one try left.
+    /// The token has no user PIN yet, requires a PIN change, has only one try left, or failed a login without saying why.
     #[error("the user PIN of token {token} is not usable: {problem}")]
     PinUnusable { token: TokenId, problem: String },
     #[error("the token {token} refused the security officer's PIN ({tries})")]
@@ -361,6 +364,12 @@ impl HsmError {
         }
     }
 
+    /// `answer` is the call and its code.
+    pub(crate) fn not_offered_again(token: TokenId, answer: &str) -> Self {
+        let problem = format!("{answer}, {NOT_AGAIN}");
+        Self::PinUnusable { token, problem }
+    }
+
     pub(crate) fn timeout(doing: &str, waited: Duration) -> Self {
         let milliseconds = u64::try_from(waited.as_millis()).unwrap_or(u64::MAX);
         Self::Timeout {
@@ -381,6 +390,18 @@ fn list_tokens(tokens: &[TokenId]) -> String {
 /// Remedies for return codes that an operator can fix. They have no error variants, because an older authority could
 /// not parse new ones.
 fn remedy_for_answer(said: &str) -> Option<&'static str> {
+    if said.ends_with(NOT_AGAIN) {
+        return Some(
+            "check the PIN in `pin_file`, and the HSM's own log: some tokens answer so to a wrong PIN, and some now and \
+             then to the right one. To offer the PIN once more, run `systemctl restart dta-hsm@NAME` (the authority \
+             stays unlocked), or repeat the check or ceremony",
+        );
+    }
+    if said == "C_GenerateKeyPair returned CKR_FUNCTION_FAILED" {
+        return Some(
+            "check that this user may create keys; NetHSM's module needs an `administrator` in its own configuration",
+        );
+    }
     said.split([' ', '(', ')']).find_map(|word| {
         Some(match word {
             "FINAL_TRY" => {
@@ -394,7 +415,8 @@ fn remedy_for_answer(said: &str) -> Option<&'static str> {
             "CKR_USER_PIN_NOT_INITIALIZED" => {
                 "have the security officer set the user PIN, write it to `pin_file`, then `systemctl restart dta-hsm@NAME`"
             }
-            "CKR_DEVICE_MEMORY" => "the token is full: use the vendor's tool to remove unused objects",
+            "CKR_DEVICE_MEMORY" => "the token is full: use the vendor's tool to remove unused objects, or to read out a \
+             YubiHSM2's audit log",
             "CKR_SESSION_COUNT" => "the token has no free sessions: stop other programs that use it, or raise its limit",
             "CKR_TOKEN_WRITE_PROTECTED" | "CKR_SESSION_READ_ONLY" => {
                 "let this user write to the token; if the library stores files, add their directory to ReadWritePaths of dta-hsm@NAME"

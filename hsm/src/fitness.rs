@@ -12,6 +12,7 @@ use crate::client::HsmClient;
 use crate::error::HsmError;
 use crate::officer::Officer;
 use crate::pin::Pin;
+use crate::protocol::MAX_MESSAGE_BYTES;
 use crate::seal_key::SealKey;
 use crate::types::{KeyLabel, LastTry, NodeKeyAlg, PinState, THROW_AWAY, TokenInfo};
 
@@ -60,7 +61,7 @@ impl Fitness {
             let _ = client.destroy_key(left.as_str());
         }
         fitness.seal_key(client, info, planned);
-        fitness.node_key(client);
+        fitness.node_key(client, info);
         if fitness.will_do() {
             fitness.note(
                 Level::Ok,
@@ -216,7 +217,17 @@ impl Fitness {
             "token",
             format!("{}: {make}, firmware {}", info.id(), info.firmware),
         );
-        if info.id().lacks_serial() {
+        if info.id().hides_serial() {
+            self.findings.push(Finding {
+                level: Level::Fail,
+                topic: "token",
+                what: "its module cannot read the serial number".to_owned(),
+                remedy: Some(
+                    "give NetHSM's module an `administrator` in its own configuration; in a namespace, also set \
+                     `token_serial` in hsm.toml (docs/hsm.md)",
+                ),
+            });
+        } else if info.id().lacks_serial() {
             self.note(
                 Level::Info,
                 "token",
@@ -229,6 +240,13 @@ impl Fitness {
             .any(|name| make.to_lowercase().contains(name))
         {
             self.keeps_files("an nShield");
+        }
+        if make.contains("NetHSM") {
+            self.note(
+                Level::Info,
+                "backups",
+                "a NetHSM's backups contain its keys: a destroyed seal key survives in every older backup",
+            );
         }
         match info.pin {
             PinState::Normal => self.note(
@@ -318,28 +336,27 @@ impl Fitness {
         Ok(())
     }
 
-    fn node_key(&mut self, client: &HsmClient) {
+    fn node_key(&mut self, client: &HsmClient, info: &TokenInfo) {
+        const MESSAGE: &[u8] = b"dta hsm check v1\n";
         let tried = self.with_label(client, |label| {
-            Ok((
-                timed(|| client.create_node_key(label))?,
-                timed(|| client.sign(label, b"dta hsm check v1\n"))?.1,
-            ))
+            let made = timed(|| client.create_node_key(label))?;
+            Ok((made, timed(|| client.sign(label, MESSAGE))?.1))
         });
-        match tried {
-            Ok(((key, making), signing)) => {
-                self.making += making;
-                self.signing = signing;
-                self.note(
-                    Level::Ok,
-                    "node key",
-                    match key.alg {
-                        NodeKeyAlg::Ed25519 => "Ed25519",
-                        NodeKeyAlg::EcdsaP256 => "ECDSA P-256",
-                    },
-                );
-            }
-            Err(error) => self.fail("node key", &error),
-        }
+        let ((key, making), signing) = match tried {
+            Ok(tried) => tried,
+            Err(error) => return self.fail("node key", &error),
+        };
+        self.making += making;
+        self.signing = signing;
+        let what = match (key.alg, info.node_key_alg) {
+            (NodeKeyAlg::Ed25519, _) => "Ed25519".to_owned(),
+            (NodeKeyAlg::EcdsaP256, Some(NodeKeyAlg::Ed25519)) => format!(
+                "ECDSA P-256, because the token cannot sign {} KiB with Ed25519",
+                MAX_MESSAGE_BYTES / 1_024
+            ),
+            (NodeKeyAlg::EcdsaP256, _) => "ECDSA P-256".to_owned(),
+        };
+        self.note(Level::Ok, "node key", what);
     }
 
     fn anchor(&mut self, client: &HsmClient) {

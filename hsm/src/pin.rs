@@ -97,6 +97,10 @@ impl Pin {
         AuthPin::from(self.0.as_str())
     }
 
+    pub(crate) fn duplicate(&self) -> Self {
+        Self(self.0.clone())
+    }
+
     /// Compares two of our own reads of the same file, so timing leaks nothing.
     pub(crate) fn is_same(&self, other: &Self) -> bool {
         *self.0 == *other.0

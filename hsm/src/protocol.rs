@@ -4,7 +4,7 @@
 //!
 //! ```text
 //! offset  bytes  what
-//! 0       4      length of the rest, big endian, 3 to 65,536
+//! 0       4      length of the rest, big endian, 3 to 262,144
 //! 4       1      protocol version, 1
 //! 5       2      length H of the head, big endian
 //! 7       H      head: one JSON object
@@ -33,12 +33,13 @@ pub(crate) use self::io::{Broken, has_left, receive, send, wait_for_input};
 
 pub const VERSION: u8 = 1;
 /// The maximum size of a frame, excluding its length field.
-pub const MAX_FRAME_BYTES: usize = 65_536;
+pub const MAX_FRAME_BYTES: usize = 262_144;
 /// The maximum number of random bytes per request.
 pub const MAX_RANDOM_BYTES: usize = 4_096;
-/// The maximum size of a plaintext, message or data object. A ciphertext is 16 bytes longer. This leaves room for the
-/// head.
+/// The maximum size of a plaintext or data object. A ciphertext is 16 bytes longer.
 pub const MAX_BODY_BYTES: usize = 32_768;
+/// The maximum size of a message to sign. The longest is the transcript of a ceremony with three full sets of holders.
+pub const MAX_MESSAGE_BYTES: usize = 131_072;
 /// The maximum size of the AAD, which travels as hex in the head.
 pub const MAX_AAD_BYTES: usize = 4_096;
 
@@ -142,6 +143,7 @@ impl Request {
     pub(crate) fn check_body(&self, body: &[u8]) -> Result<(), HsmError> {
         let limit = match self {
             Self::Open { .. } => MAX_BODY_BYTES + TAG_BYTES,
+            Self::Sign { .. } => MAX_MESSAGE_BYTES,
             _ => MAX_BODY_BYTES,
         };
         if body.len() <= limit {

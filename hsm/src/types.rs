@@ -32,9 +32,12 @@ pub(crate) fn random<const N: usize>() -> Result<[u8; N], HsmError> {
 pub struct KeyLabel(String);
 
 impl KeyLabel {
-    /// A fresh label for a temporary object.
+    /// A fresh label for a temporary object. It is as long as a seal key's can be, since tokens treat long ones differently.
     pub(crate) fn throw_away() -> Result<Self, HsmError> {
-        Ok(Self(format!("{THROW_AWAY}{}", hex::encode(random::<8>()?))))
+        Ok(Self(format!(
+            "{THROW_AWAY}{}",
+            hex::encode(random::<21>()?)
+        )))
     }
 
     pub fn as_str(&self) -> &str {
@@ -150,7 +153,12 @@ pub struct TokenId {
 impl TokenId {
     /// TPMs and NSS report zeros, so their serial number does not identify a token.
     pub fn lacks_serial(&self) -> bool {
-        self.serial.bytes().all(|digit| digit == b'0')
+        self.serial.bytes().all(|digit| digit == b'0') || self.hides_serial()
+    }
+
+    /// NetHSM's module shows the serial number only if it has an Administrator.
+    pub(crate) fn hides_serial(&self) -> bool {
+        self.serial == "unknown"
     }
 }
 
@@ -227,7 +235,7 @@ pub struct TokenInfo {
     pub firmware: String,
     /// The state of the user PIN.
     pub pin: PinState,
-    /// The algorithm that a new node key would have. `None` if the token supports neither.
+    /// The algorithm that is tried first for a new node key. `None` if the token supports neither.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub node_key_alg: Option<NodeKeyAlg>,
     /// The mechanisms' PKCS#11 names, sorted. Omits mechanisms that the binding does not recognise.

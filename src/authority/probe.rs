@@ -16,9 +16,16 @@ pub(super) struct Probe {
     last: Mutex<Option<Arc<Question>>>,
 }
 
+/// Why an HSM is not ready, and what to do.
+#[derive(Clone)]
+pub(super) struct NotReady {
+    pub(super) reason: String,
+    pub(super) remedy: Option<&'static str>,
+}
+
 pub(super) struct Question {
     asked: Instant,
-    answer: Mutex<Option<Result<Duration, String>>>,
+    answer: Mutex<Option<Result<Duration, NotReady>>>,
     answered: Condvar,
 }
 
@@ -47,7 +54,10 @@ impl Probe {
         });
         let (token, open) = (self.token.clone(), Arc::clone(&question));
         std::thread::spawn(move || {
-            let checked = token.check_key(&chain).map_err(|error| error.to_string());
+            let checked = token.check_key(&chain).map_err(|error| NotReady {
+                reason: error.to_string(),
+                remedy: error.remedy(),
+            });
             *lock(&open.answer) = Some(checked.map(|_| open.asked.elapsed()));
             open.answered.notify_all();
         });
@@ -57,17 +67,17 @@ impl Probe {
 
 impl Question {
     /// How long the HSM took, or why it is not ready.
-    pub(super) fn wait(&self) -> Result<Duration, String> {
+    pub(super) fn wait(&self) -> Result<Duration, NotReady> {
         let left = PATIENCE.saturating_sub(self.asked.elapsed());
         let waited = self
             .answered
             .wait_timeout_while(lock(&self.answer), left, |answer| answer.is_none());
         let answer = waited.unwrap_or_else(PoisonError::into_inner).0.clone();
         answer.unwrap_or_else(|| {
-            Err(format!(
-                "the HSM did not answer within {} s",
-                PATIENCE.as_secs()
-            ))
+            Err(NotReady {
+                reason: format!("the HSM did not answer within {} s", PATIENCE.as_secs()),
+                remedy: None,
+            })
         })
     }
 }

@@ -18,7 +18,7 @@ use super::drill_book::DrillBook;
 use super::other_hsms::Member;
 use super::owed::KeyBook;
 use super::phase::Phase;
-use super::probe::Probe;
+use super::probe::{NotReady, Probe};
 use super::token::Token;
 use crate::operator::{
     AcceptedShare, AuditReport, AuditState, AuthorityState, Hindrance, HsmState, OpenDrill,
@@ -222,7 +222,7 @@ impl StatusSource {
     }
 
     /// The current status, for a caller that has already asked the HSM.
-    pub(super) fn with_hsm(&self, hsm_reason: Option<String>) -> StatusReport {
+    pub(super) fn with_hsm(&self, not_ready: Option<NotReady>) -> StatusReport {
         let blocked = self.hindrance().filter(|one| *one != Hindrance::Sealed);
         let chain = lock(&self.chain).clone();
         let unlock = &chain.current().unlock;
@@ -246,12 +246,16 @@ impl StatusSource {
                 .as_ref()
                 .map_or_else(Vec::new, |(accepted, _)| accepted.clone()),
             session: session.map(|(_, report)| report),
-            hsm: if hsm_reason.is_none() {
+            hsm: if not_ready.is_none() {
                 HsmState::Ready
             } else {
                 HsmState::Unavailable
             },
-            hsm_reason,
+            hsm_remedy: not_ready
+                .as_ref()
+                .and_then(|one| one.remedy)
+                .map(str::to_owned),
+            hsm_reason: not_ready.map(|one| one.reason),
             audit: AuditReport {
                 size: self.log.statistics().entries,
                 state: blocked.map_or(AuditState::Ready, |_| AuditState::Blocked),

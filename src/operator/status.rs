@@ -25,6 +25,9 @@ pub(crate) struct StatusReport {
     /// Why the HSM is unavailable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) hsm_reason: Option<String>,
+    /// What to do about that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) hsm_remedy: Option<String>,
     /// The audit log.
     pub(crate) audit: AuditReport,
     /// The drill status of each set that opens backups.

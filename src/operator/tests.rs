@@ -147,6 +147,7 @@ fn a_reply_carries_either_a_value_or_a_problem() {
         }),
         hsm: HsmState::Ready,
         hsm_reason: None,
+        hsm_remedy: None,
         audit: AuditReport {
             size: 12,
             state: AuditState::Ready,
@@ -203,6 +204,7 @@ fn the_status_report_has_the_documented_members() {
         session: None,
         hsm: HsmState::Unavailable,
         hsm_reason: Some("the token was removed".into()),
+        hsm_remedy: Some("plug it in".into()),
         audit: AuditReport {
             size: 0,
             state: AuditState::Blocked,
@@ -223,6 +225,7 @@ fn the_status_report_has_the_documented_members() {
             "accepted": [],
             "hsm": "unavailable",
             "hsm_reason": "the token was removed",
+            "hsm_remedy": "plug it in",
             "audit": {"size": 0, "state": "blocked", "reason": "disk-full"},
             "version": "0.1.0",
         })

@@ -184,18 +184,22 @@ fn verdict(report: &StatusReport) -> CliResult {
     let failed = |exit, what: &str, remedy: &str| {
         Err(CliError::new(exit, what.to_owned()).with_remedy(Some(remedy)))
     };
+    let hsm_remedy = report.hsm_remedy.as_deref();
     if let Some(blocked) = report.hindrance().filter(|one| *one != Hindrance::Sealed) {
+        // The HSM signs the checkpoints.
+        let of_hsm = hsm_remedy.filter(|_| blocked == Hindrance::Unsigned);
         return failed(
             Exit::AuditBlocked,
             &format!("{}, so nothing is issued", blocked.what()),
-            blocked.remedy(),
+            of_hsm.unwrap_or(blocked.remedy()),
         );
     }
     if report.hsm == HsmState::Unavailable {
         return failed(
             Exit::Hsm,
             "the HSM is not responding with the expected key",
-            "check `dta hsm` and its token; the authority reconnects automatically",
+            hsm_remedy
+                .unwrap_or("check `dta hsm` and its token; the authority reconnects automatically"),
         );
     }
     match report.state {
@@ -234,6 +238,7 @@ mod tests {
             session: None,
             hsm: HsmState::Ready,
             hsm_reason: None,
+            hsm_remedy: None,
             audit: AuditReport {
                 size: 7,
                 state: AuditState::Ready,

@@ -80,7 +80,7 @@ pub(super) fn try_one(session: &Session, readers: Readers, label: &KeyLabel) -> 
     tried.map(drop)
 }
 
-/// NetHSM has no data objects, and reports that as being out of memory.
+/// Some tokens without data objects report that as being out of memory.
 fn keeps_none(error: &Error) -> bool {
     is_unsupported(error) || matches!(error, Error::Pkcs11(RvError::DeviceMemory, _))
 }
@@ -95,8 +95,9 @@ pub(super) fn create(
     session.create_object(&[
         Attribute::Class(ObjectClass::DATA),
         Attribute::Token(true),
-        Attribute::Private(readers == Readers::User),
+        // YubiHSM2's library refuses both, but keeps its mutex if it comes to `CKA_PRIVATE`. Behind p11-kit it has one.
         Attribute::Modifiable(false),
+        Attribute::Private(readers == Readers::User),
         Attribute::Application(format!("dta:{number}").into()),
         Attribute::Label(label.as_str().into()),
         Attribute::Value(bytes.into()),

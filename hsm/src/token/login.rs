@@ -1,17 +1,91 @@
-//! The user's login: tries the PIN once and returns the session.
+//! The user's login, and the rule that keeps it from locking the token.
+//!
+//! Tokens refuse a wrong PIN with all sorts of codes, and many do not report their count of tries. So a PIN that fails
+//! in `C_Login` is not offered again, whatever the code, unless the token shows that it spent no try. A person lifts
+//! that by changing the PIN file or by restarting the process. No PIN is offered while only one try is left.
 
 use cryptoki::context::Pkcs11;
 use cryptoki::error::{Error, RvError};
 use cryptoki::session::{Session, SessionState, UserType};
 use cryptoki::slot::Slot;
 
-use super::fault::{Fault, to_error};
+use super::fault::{Fault, answer, to_error};
 use super::keys::CheckedKeys;
 use super::module::Module;
 use super::sealing::GcmCalls;
 use crate::error::HsmError;
 use crate::pin::Pin;
 use crate::types::{LastTry, PinState, TokenId};
+
+/// What came of the PINs that this process has offered.
+#[derive(Default)]
+pub(super) struct Offers {
+    accepted: Option<Pin>,
+    refused: Option<(Pin, HsmError)>,
+    /// `--spend-last-try` applies only to the first PIN.
+    has_offered: bool,
+    /// The token has reported a wrong try. Until then, a clean count may only mean that it reports none.
+    reports_tries: bool,
+}
+
+impl Offers {
+    /// Offers `pin` once, unless it has failed before.
+    pub(super) fn log_in(
+        &mut self,
+        module: &Module,
+        (slot, id): (Slot, TokenId),
+        pin: Pin,
+        last_try: LastTry,
+    ) -> Result<Login, Fault> {
+        if let Some((_, error)) = self.refused.as_ref().filter(|(old, _)| old.is_same(&pin)) {
+            return Err(error.clone().into());
+        }
+        self.refused = None;
+        let before = module.pin_state(slot).unwrap_or(PinState::Normal);
+        self.reports_tries |= before != PinState::Normal;
+        let last_try = match self.has_offered {
+            true => LastTry::Spare,
+            false => last_try,
+        };
+        spare_last_try(before, last_try, &id)?;
+        let session = module.library().open_rw_session(slot)?;
+        self.has_offered = true;
+        let failure = match session.login(UserType::User, Some(&pin.to_auth())) {
+            Ok(()) | Err(Error::Pkcs11(RvError::UserAlreadyLoggedIn, _)) => {
+                self.accepted = Some(pin);
+                return Ok(Login::new(module, (slot, id), session));
+            }
+            Err(failure) => failure,
+        };
+        // YubiHSM2's library goes on describing a device that is gone.
+        let is_gone = matches!(failure, Error::Pkcs11(RvError::DeviceRemoved, _));
+        let after = module.pin_state(slot).filter(|_| !is_gone);
+        self.reports_tries |= after.is_some_and(|tries| tries != PinState::Normal);
+        let error = match login_error(&failure, &id, after.unwrap_or(PinState::Normal)) {
+            Some(error) => error,
+            None if never_saw_the_pin(&failure) || self.spent_no_try(&pin, after) => {
+                return Err(failure.into());
+            }
+            None => HsmError::not_offered_again(id, &answer(&failure)),
+        };
+        self.refused = Some((pin, error.clone()));
+        Err(error.into())
+    }
+
+    /// Whether a PIN is being held back.
+    pub(super) fn holds_back(&self) -> bool {
+        self.refused.is_some()
+    }
+
+    /// Judges a failure whose code leaves it open, by what the token reports afterwards.
+    fn spent_no_try(&self, pin: &Pin, after: Option<PinState>) -> bool {
+        match after {
+            Some(tries) => self.reports_tries && tries == PinState::Normal,
+            // The token went away during the call, and a PIN that it has accepted before is not the reason.
+            None => self.accepted.as_ref().is_some_and(|old| old.is_same(pin)),
+        }
+    }
+}
 
 /// A logged-in user session, with the facts cached during it.
 pub(super) struct Login {
@@ -27,32 +101,17 @@ pub(super) struct Login {
 }
 
 impl Login {
-    /// Tries `pin` once.
-    pub(super) fn new(
-        module: &Module,
-        (slot, id): (Slot, TokenId),
-        pin: &Pin,
-    ) -> Result<Self, Fault> {
-        let pkcs11 = module.library();
-        let session = pkcs11.open_rw_session(slot)?;
-        match session.login(UserType::User, Some(&pin.to_auth())) {
-            Ok(()) | Err(Error::Pkcs11(RvError::UserAlreadyLoggedIn, _)) => {}
-            Err(e) => {
-                return Err(login_error(&e, &id, module.pin_state(slot))
-                    .ok_or(e)?
-                    .into());
-            }
-        }
-        Ok(Self {
+    fn new(module: &Module, (slot, id): (Slot, TokenId), session: Session) -> Self {
+        Self {
             state: state_of(&session),
             session,
-            pkcs11,
+            pkcs11: module.library(),
             slot,
             id,
             keys: CheckedKeys::default(),
             gcm: GcmCalls::default(),
             last_iv: Vec::new(),
-        })
+        }
     }
 
     /// In a logged-out session, a search succeeds but finds nothing, so a key would appear to be destroyed.
@@ -60,8 +119,8 @@ impl Login {
         state_of(&self.session) != self.state
     }
 
-    /// Opens a new session, to abandon a refused operation that is still active. The login is per process, so it
-    /// survives.
+    /// Opens a new session, to abandon a refused operation that is still active. The standard carries the login over,
+    /// but NetHSM's module does not. So call this only when an operation really is active.
     pub(super) fn renew_session(&mut self) -> Result<(), Fault> {
         self.session = self.pkcs11.open_rw_session(self.slot)?;
         Ok(())
@@ -89,7 +148,25 @@ pub(super) fn spare_last_try(
     }
 }
 
-/// The error for a refused login, or `None` if the PIN was not the cause.
+/// Whether the code means that `C_Login` stopped before it looked at the PIN.
+pub(super) fn never_saw_the_pin(error: &Error) -> bool {
+    use RvError as R;
+    matches!(
+        error,
+        Error::Pkcs11(
+            R::CryptokiNotInitialized
+                | R::SessionCount
+                | R::SessionHandleInvalid
+                | R::SessionReadOnlyExists
+                | R::TokenNotPresent
+                | R::UserAnotherAlreadyLoggedIn
+                | R::UserTooManyTypes,
+            _
+        )
+    )
+}
+
+/// The error for a refused login, or `None` if the code does not blame the PIN.
 pub(super) fn login_error(error: &Error, token: &TokenId, tries: PinState) -> Option<HsmError> {
     use RvError as R;
     let Error::Pkcs11(code, _) = error else {

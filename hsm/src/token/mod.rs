@@ -6,9 +6,6 @@
 //!
 //! Callers queue here, with a time limit. A token serves one caller at a time anyway, objects must not be created
 //! concurrently, and vendors' libraries have crashed under concurrency.
-//!
-//! A refused PIN is never tried again, because three retries would lock the token. No PIN is tried while the token
-//! reports only one try left.
 
 mod data;
 mod facts;
@@ -34,15 +31,14 @@ use zeroize::Zeroizing;
 
 use self::data::Readers;
 use self::fault::Fault;
-use self::login::{Login, spare_last_try};
+use self::login::{Login, Offers};
 use self::module::{Module, node_key_algs};
 use self::queue::{Held, Queue};
 use crate::config::Config;
 use crate::error::HsmError;
 use crate::oaep::OaepHash;
-use crate::pin::Pin;
 use crate::protocol::{MAX_RANDOM_BYTES, has_left};
-use crate::types::{KeyLabel, LastTry, NodeKey, Sealed, TokenId, TokenInfo};
+use crate::types::{KeyLabel, NodeKey, NodeKeyAlg, Sealed, TokenId, TokenInfo};
 
 /// How long a caller waits for another caller's PKCS#11 call to return.
 const QUEUE_WITHIN: Duration = Duration::from_secs(15);
@@ -69,17 +65,9 @@ struct State {
     // Declared before the module, so the session closes before the library is dropped.
     login: Option<Login>,
     module: Option<Module>,
-    refused: Option<RefusedPin>,
+    offers: Offers,
     /// The token of the last login. Distinguishes a removed token from one that was never present.
     seen: Option<TokenId>,
-    /// `--spend-last-try` applies only to the first PIN that this process tries.
-    has_offered: bool,
-}
-
-/// A PIN that the token refused, and the error.
-struct RefusedPin {
-    pin: Pin,
-    error: HsmError,
 }
 
 /// When to retry an operation in a new session.
@@ -130,34 +118,43 @@ impl Token<'_> {
     }
 
     pub(crate) fn create_seal_key(&self, label: &KeyLabel) -> Result<(), HsmError> {
-        self.create(
-            label,
-            |login, _| keys::generate_seal_key(login, label),
-            sealing::check,
-        )
+        let generate = |login: &Login| keys::generate_seal_key(login, label);
+        self.create(&mut *self.turn()?, label, generate, sealing::check)
     }
 
     pub(crate) fn create_rsa_seal_key(&self, label: &KeyLabel) -> Result<Vec<u8>, HsmError> {
-        self.create(
-            label,
-            |login, _| rsa::generate(login, label),
-            rsa::public_key,
-        )
+        let generate = |login: &Login| rsa::generate(login, label);
+        self.create(&mut *self.turn()?, label, generate, rsa::public_key)
     }
 
+    /// Prefers Ed25519, but only if it signs the longest message. Tokens that list it fail at it in many ways: by policy,
+    /// by the size of their buffer, by a wrong signature length. With P-256 the token sees only a digest.
     pub(crate) fn create_node_key(&self, label: &KeyLabel) -> Result<NodeKey, HsmError> {
-        let generate = |login: &Login, module: &Module| {
-            nodekey::generate(
-                login,
-                label,
-                &node_key_algs(&module.mechanisms(login.slot)?),
-            )
+        let state = &mut *self.turn()?;
+        let algs = self.run(state, Repeat::IfLost, |login, module| {
+            keys::refuse_taken(&login.session, label)?;
+            Ok(node_key_algs(&module.mechanisms(login.slot)?))
+        })?;
+        let create = |state: &mut State, algs: &[NodeKeyAlg]| {
+            let generate = |login: &Login| nodekey::generate(login, label, algs);
+            self.create(state, label, generate, nodekey::accept)
         };
-        self.create(label, generate, nodekey::find)
+        let [NodeKeyAlg::Ed25519, NodeKeyAlg::EcdsaP256] = algs[..] else {
+            return create(state, &algs);
+        };
+        create(state, &algs[..1]).or_else(|error| {
+            tracing::info!(%error, "the token's Ed25519 will not do; trying P-256");
+            // A failed signature may still be active in the session.
+            state.start_over();
+            create(state, &algs[1..])
+        })
     }
 
+    /// Some libraries answer this from what they saw long ago, so it takes a new start.
     pub(crate) fn list_keys(&self, prefix: &KeyLabel) -> Result<Vec<KeyLabel>, HsmError> {
-        self.with(Repeat::IfLost, |login, _| {
+        let state = &mut *self.turn()?;
+        state.start_over();
+        self.run(state, Repeat::IfLost, |login, _| {
             keys::list(&login.session, prefix)
         })
     }
@@ -169,9 +166,7 @@ impl Token<'_> {
     }
 
     pub(crate) fn seal_key_exists(&self, label: &KeyLabel) -> Result<bool, HsmError> {
-        self.with(Repeat::IfLost, |login, _| {
-            keys::seal_key_exists(login, label)
-        })
+        self.look_twice(|login| keys::seal_key_exists(login, label))
     }
 
     pub(crate) fn check_seal_key(&self, label: &KeyLabel) -> Result<(), HsmError> {
@@ -257,21 +252,37 @@ impl Token<'_> {
 
     /// Returns the number of objects destroyed.
     pub(crate) fn destroy_key(&self, label: &KeyLabel) -> Result<usize, HsmError> {
-        self.with(Repeat::IfLost, |login, _| keys::destroy(login, label))
+        self.look_twice(|login| keys::destroy(login, label))
+    }
+
+    /// Runs `work`. If it finds nothing, runs it again on a newly started library: tpm2-pkcs11 and YubiHSM2's library do
+    /// not see a key that another process has made since the login.
+    fn look_twice<T: Default + PartialEq>(
+        &self,
+        work: impl Fn(&mut Login) -> Result<T, Fault>,
+    ) -> Result<T, HsmError> {
+        let state = &mut *self.turn()?;
+        let was_logged_in = state.login.is_some();
+        let found = self.run(state, Repeat::IfLost, |login, _| work(login))?;
+        if found != T::default() || !was_logged_in {
+            return Ok(found);
+        }
+        state.start_over();
+        self.run(state, Repeat::IfLost, |login, _| work(login))
     }
 
     /// Creates a key, runs the first-use checks, and destroys the key if they fail.
     fn create<T>(
         &self,
+        state: &mut State,
         label: &KeyLabel,
-        generate: impl Fn(&Login, &Module) -> Result<(), Fault>,
+        generate: impl Fn(&Login) -> Result<(), Fault>,
         accept: impl Fn(&mut Login, &KeyLabel) -> Result<T, Fault>,
     ) -> Result<T, HsmError> {
-        let state = &mut *self.turn()?;
         // Safe to retry: if the lost session created the key, its label is taken.
-        self.run(state, Repeat::IfLost, |login, module| {
+        self.run(state, Repeat::IfLost, |login, _| {
             keys::refuse_taken(&login.session, label)?;
-            generate(login, module)
+            generate(login)
         })?;
         let accepted = self.run(state, Repeat::IfLost, |login, _| accept(login, label));
         if accepted.is_err() {
@@ -337,7 +348,7 @@ impl Token<'_> {
         }
         let outcome = outcome.map_err(|fault| state.give_up(fault));
         // A refused PIN does not count as a missing token: a restarted process would try that PIN again.
-        if state.login.is_some() || state.refused.is_some() {
+        if state.login.is_some() || state.offers.holds_back() {
             *lock(&self.shared.away_since) = None;
         }
         outcome
@@ -351,9 +362,8 @@ impl Token<'_> {
         let State {
             login,
             module,
-            refused,
+            offers,
             seen,
-            has_offered,
         } = state;
         let module = match module {
             Some(module) => module,
@@ -363,7 +373,7 @@ impl Token<'_> {
             Some(login) => login,
             None => {
                 let made = self
-                    .log_in(module, refused, has_offered)
+                    .log_in(module, offers)
                     .map_err(|f| removed(f, seen.as_ref()))?;
                 tracing::info!(token = %made.id, "logged in");
                 *seen = Some(made.id.clone());
@@ -373,42 +383,11 @@ impl Token<'_> {
         work(login, module)
     }
 
-    fn log_in(
-        &self,
-        module: &mut Module,
-        refused: &mut Option<RefusedPin>,
-        has_offered: &mut bool,
-    ) -> Result<Login, Fault> {
+    fn log_in(&self, module: &mut Module, offers: &mut Offers) -> Result<Login, Fault> {
+        let config = &self.shared.config;
         module.start()?;
-        let (slot, id) = module.find_token(
-            &self.shared.config.token_label,
-            self.shared.config.token_serial.as_deref(),
-        )?;
-        let pin = self.shared.config.pin_file.read()?;
-        if let Some(earlier) = refused.as_ref().filter(|earlier| earlier.pin.is_same(&pin)) {
-            return Err(earlier.error.clone().into());
-        }
-        *refused = None;
-        let last_try = if *has_offered {
-            LastTry::Spare
-        } else {
-            self.shared.config.last_try
-        };
-        spare_last_try(module.pin_state(slot), last_try, &id)?;
-        *has_offered = true;
-        let login = Login::new(module, (slot, id), &pin);
-        if let Err(Fault::Told(
-            error @ (HsmError::WrongPin { .. }
-            | HsmError::PinLocked { .. }
-            | HsmError::PinUnusable { .. }),
-        )) = &login
-        {
-            *refused = Some(RefusedPin {
-                pin,
-                error: error.clone(),
-            });
-        }
-        login
+        let token = module.find_token(&config.token_label, config.token_serial.as_deref())?;
+        offers.log_in(module, token, config.pin_file.read()?, config.last_try)
     }
 }
 

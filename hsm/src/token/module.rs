@@ -44,14 +44,21 @@ impl Module {
     }
 
     /// `C_Initialize`, unless that has been done.
+    ///
+    /// We never make two calls at once, so the library need not lock. That is safer too: YubiHSM2's library keeps its
+    /// mutex after some refusals, and the next call would hang. p11-kit starts only with locks.
     pub(super) fn start(&mut self) -> Result<(), HsmError> {
         if self.running {
             return Ok(());
         }
-        match self
-            .pkcs11
-            .initialize(CInitializeArgs::new(CInitializeFlags::OS_LOCKING_OK))
-        {
+        let initialize = |flags| self.pkcs11.initialize(CInitializeArgs::new(flags));
+        let started = match initialize(CInitializeFlags::empty()) {
+            Err(Error::Pkcs11(RvError::CantLock | RvError::ArgumentsBad, _)) => {
+                initialize(CInitializeFlags::OS_LOCKING_OK)
+            }
+            started => started,
+        };
+        match started {
             Ok(()) | Err(Error::Pkcs11(RvError::CryptokiAlreadyInitialized, _)) => {
                 self.running = true;
                 Ok(())
@@ -84,6 +91,9 @@ impl Module {
     ) -> Result<(Slot, TokenId), Fault> {
         let mut present = Vec::new();
         for slot in self.pkcs11.get_slots_with_token()? {
+            if self.is_empty(slot) {
+                continue;
+            }
             match self.facts(slot) {
                 Ok(facts) if facts.is_initialised() => present.push((slot, facts.id())),
                 Ok(_) => {}
@@ -129,10 +139,10 @@ impl Module {
         self.pkcs11.clone()
     }
 
-    /// The state of the user PIN, or `Normal` if the token does not answer.
-    pub(super) fn pin_state(&self, slot: Slot) -> PinState {
-        self.facts(slot)
-            .map_or(PinState::Normal, |facts| facts.pin_state())
+    /// The state of the user PIN, or `None` if the token does not answer.
+    pub(super) fn pin_state(&self, slot: Slot) -> Option<PinState> {
+        let facts = self.facts(slot).ok().filter(|_| !self.is_empty(slot));
+        facts.map(|facts| facts.pin_state())
     }
 
     /// What the token reports about its security officer.
@@ -145,6 +155,11 @@ impl Module {
 
     pub(super) fn token_info(&self, slot: Slot, id: &TokenId) -> Result<TokenInfo, Fault> {
         let facts = self.facts(slot)?;
+        // NetHSM's module reports `unknown` when its request for the serial number fails, also once.
+        if id.lacks_serial() && !facts.id().lacks_serial() {
+            let problem = "its serial number could not be read at the login".to_owned();
+            return Err(Fault::Lost { problem });
+        }
         let known = self.pkcs11.get_mechanism_list(slot)?;
         let mut mechanisms: Vec<String> = known.iter().map(ToString::to_string).collect();
         mechanisms.sort();
@@ -160,6 +175,13 @@ impl Module {
             node_key_alg: node_key_algs(&known).first().copied(),
             mechanisms,
         })
+    }
+
+    /// NetHSM's module lists and describes a locked device as a token. Only the slot tells, and a login would fail as
+    /// with a wrong PIN.
+    fn is_empty(&self, slot: Slot) -> bool {
+        let info = self.pkcs11.get_slot_info(slot);
+        info.is_ok_and(|info| !info.token_present())
     }
 
     fn facts(&self, slot: Slot) -> Result<TokenFacts, Fault> {

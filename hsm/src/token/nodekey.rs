@@ -4,8 +4,10 @@
 //! against the public key that the token reports.
 
 use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED, ED25519, UnparsedPublicKey};
+use cryptoki::error::{Error, RvError};
 use cryptoki::mechanism::Mechanism;
 use cryptoki::mechanism::eddsa::{EddsaParams, EddsaSignatureScheme};
+use cryptoki::mechanism::elliptic_curve::{EcKdf, Ecdh1DeriveParams};
 use cryptoki::object::{Attribute, AttributeType, KeyType, ObjectClass, ObjectHandle};
 use sha2::{Digest, Sha256};
 
@@ -13,6 +15,7 @@ use super::fault::{Fault, is_unsupported};
 use super::keys::{Expected, check_flags, find_one, generate_pair, needs};
 use super::login::Login;
 use crate::error::HsmError;
+use crate::protocol::MAX_MESSAGE_BYTES;
 use crate::types::{KeyLabel, NodeKey, NodeKeyAlg};
 
 /// DER of the object identifier of Ed25519 (RFC 8410): 1.3.101.112.
@@ -39,8 +42,9 @@ const NODE_KEY: Expected = Expected {
         AttributeType::Sign,
     ],
     no: &[AttributeType::Extractable],
-    // No mechanism decrypts or recovers with a key on these curves, whatever its attributes say.
-    never: &[AttributeType::Unwrap, AttributeType::Derive],
+    // No mechanism decrypts or recovers with a key on these curves, whatever its attributes say. `refuse_deriving`
+    // deals with `CKA_DERIVE`.
+    never: &[AttributeType::Unwrap],
 };
 
 /// Creates a key pair with the first of `algs` that the token accepts.
@@ -84,10 +88,29 @@ pub(super) fn find(login: &mut Login, label: &KeyLabel) -> Result<NodeKey, Fault
         public_key: public_key(login, public, alg, label)?,
     };
     if !login.keys.node.contains_key(label) {
-        self_test(login, label, private, &key)?;
+        refuse_deriving(login, label, private, &key)?;
+        self_test(login, label, private, &key, SELF_TEST)?;
         login.keys.node.insert(label.clone(), (private, alg));
     }
     Ok(key)
+}
+
+/// As [`find`], for a new key. It must also sign a message of the greatest length: Ed25519 takes the whole message into
+/// the token, and a YubiHSM2 has room for 2 or 3 KB.
+pub(super) fn accept(login: &mut Login, label: &KeyLabel) -> Result<NodeKey, Fault> {
+    let key = find(login, label)?;
+    let (private, _) = private_key(login, label)?;
+    let mut message = SELF_TEST.to_vec();
+    message.resize(MAX_MESSAGE_BYTES, b'.');
+    match self_test(login, label, private, &key, &message) {
+        Err(Fault::Told(_)) if key.alg == NodeKeyAlg::Ed25519 => {
+            Err(Fault::Told(HsmError::MechanismUnsupported {
+                token: login.id.clone(),
+                mechanism: format!("CKM_EDDSA over {} KiB", MAX_MESSAGE_BYTES / 1_024),
+            }))
+        }
+        tested => tested.map(|()| key),
+    }
 }
 
 /// 64 bytes: Ed25519, or `r || s` over SHA-256.
@@ -193,19 +216,51 @@ fn sign_with(
     .into())
 }
 
-fn self_test(
+/// NetHSM's module reports `CKA_DERIVE` for every key on a curve, though it cannot derive. So a key that reports it is
+/// accepted if the token refuses a key agreement outright.
+fn refuse_deriving(
     login: &Login,
     label: &KeyLabel,
     private: ObjectHandle,
     key: &NodeKey,
 ) -> Result<(), Fault> {
-    let signature = sign_with(login, private, key.alg, SELF_TEST)?;
+    use RvError as R;
+    let session = &login.session;
+    let reported = session.get_attributes(private, &[AttributeType::Derive])?;
+    if !reported.contains(&Attribute::Derive(true)) {
+        return Ok(());
+    }
+    let with_itself = Ecdh1DeriveParams::new(EcKdf::null(), &key.public_key);
+    let secret = [
+        Attribute::Class(ObjectClass::SECRET_KEY),
+        Attribute::KeyType(KeyType::GENERIC_SECRET),
+        Attribute::Token(false),
+    ];
+    match session.derive_key(&Mechanism::Ecdh1Derive(with_itself), private, &secret) {
+        Err(Error::Pkcs11(
+            R::FunctionNotSupported | R::MechanismInvalid | R::KeyFunctionNotPermitted,
+            _,
+        )) => return Ok(()),
+        Ok(derived) => session.destroy_object(derived)?,
+        Err(_) => {}
+    }
+    Err(unsafe_key(label, "CKA_DERIVE is true, expected false"))
+}
+
+fn self_test(
+    login: &Login,
+    label: &KeyLabel,
+    private: ObjectHandle,
+    key: &NodeKey,
+    message: &[u8],
+) -> Result<(), Fault> {
+    let signature = sign_with(login, private, key.alg, message)?;
     let verified = match key.alg {
         NodeKeyAlg::Ed25519 => {
-            UnparsedPublicKey::new(&ED25519, &key.public_key).verify(SELF_TEST, &signature)
+            UnparsedPublicKey::new(&ED25519, &key.public_key).verify(message, &signature)
         }
         NodeKeyAlg::EcdsaP256 => UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, &key.public_key)
-            .verify(SELF_TEST, &signature),
+            .verify(message, &signature),
     };
     verified.map_err(|_| unsafe_key(label, "its signature does not verify under its public key"))
 }

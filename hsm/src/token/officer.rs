@@ -8,7 +8,7 @@ use cryptoki::slot::Slot;
 
 use super::data::{self, Readers};
 use super::fault::{Fault, answer, to_error};
-use super::login::{Login, spare_last_try};
+use super::login::{Login, Offers, never_saw_the_pin, spare_last_try};
 use super::module::{Module, node_key_algs};
 use super::{keys, nodekey};
 use crate::error::HsmError;
@@ -20,7 +20,8 @@ pub(crate) struct OfficerToken {
     // Declared before the module, so the session closes before the library is dropped.
     login: Option<OfficerLogin>,
     module: Module,
-    refused: Option<Pin>,
+    /// The last SO PIN that may have cost a try.
+    refused: Option<(Pin, HsmError)>,
 }
 
 struct OfficerLogin {
@@ -66,15 +67,8 @@ impl OfficerToken {
         self.log_out();
         let info = self.look(token)?;
         refuse_hopeless(&info, last_try)?;
-        if self
-            .refused
-            .as_ref()
-            .is_some_and(|earlier| earlier.is_same(&pin))
-        {
-            return Err(HsmError::WrongSoPin {
-                token: token.clone(),
-                tries: info.so_pin,
-            });
+        if let Some((_, error)) = self.refused.as_ref().filter(|(old, _)| old.is_same(&pin)) {
+            return Err(error.clone());
         }
         let session = self
             .slot(token)
@@ -85,10 +79,13 @@ impl OfficerToken {
                 self.look(token)
                     .map_or(PinState::Normal, |info| info.so_pin)
             });
-            if matches!(told, Some(HsmError::WrongSoPin { .. })) {
-                self.refused = Some(pin);
+            let cost_nothing =
+                never_saw_the_pin(&error) || matches!(told, Some(HsmError::OfficerBlocked { .. }));
+            let told = told.unwrap_or_else(|| Fault::from(error).into_error(Some(token)));
+            if !cost_nothing {
+                self.refused = Some((pin, told.clone()));
             }
-            return Err(told.unwrap_or_else(|| Fault::from(error).into_error(Some(token))));
+            return Err(told);
         }
         self.login = Some(OfficerLogin {
             session,
@@ -217,7 +214,8 @@ impl OfficerToken {
     fn renew_user_pin(&self, token: &TokenId, pin: &Pin) -> Result<(), HsmError> {
         let renew = || {
             let slot = self.slot(token)?;
-            spare_last_try(self.module.pin_state(slot), LastTry::Spare, token)?;
+            let tries = self.module.pin_state(slot).unwrap_or(PinState::Normal);
+            spare_last_try(tries, LastTry::Spare, token)?;
             let session = self.module.library().open_rw_session(slot)?;
             match session.login(UserType::User, Some(&pin.to_auth())) {
                 Ok(()) | Err(Error::Pkcs11(RvError::PinExpired, _)) => {
@@ -237,11 +235,9 @@ impl OfficerToken {
     ) -> Result<(), HsmError> {
         self.log_out();
         let done = self.slot(token).and_then(|slot| {
-            spare_last_try(self.module.pin_state(slot), LastTry::Spare, token)?;
-            work(
-                &mut Login::new(&self.module, (slot, token.clone()), pin)?,
-                &self.module,
-            )
+            let (token, pin) = ((slot, token.clone()), pin.duplicate());
+            let mut login = Offers::default().log_in(&self.module, token, pin, LastTry::Spare)?;
+            work(&mut login, &self.module)
         });
         done.map_err(|fault| fault.into_error(Some(token)))
     }

@@ -3,7 +3,7 @@
 use aws_lc_rs::encoding::AsDer;
 use aws_lc_rs::rsa::{PublicEncryptingKey, PublicKeyComponents};
 use cryptoki::context::Function;
-use cryptoki::error::Error;
+use cryptoki::error::{Error, RvError};
 use cryptoki::mechanism::rsa::{PkcsMgfType, PkcsOaepParams, PkcsOaepSource};
 use cryptoki::mechanism::{Mechanism, MechanismType};
 use cryptoki::object::{Attribute, AttributeType, ObjectClass, ObjectHandle};
@@ -87,8 +87,12 @@ pub(super) fn open(
         Err(error @ Error::Pkcs11(_, Function::Decrypt)) => {
             let own =
                 oaep::encrypt(&public_key(login, label)?, hash, PROBE_AAD, &[]).ok_or(error)?;
-            login.renew_session()?;
-            decrypt(login, key, hash, &own).map_err(|e| needs(login, mechanism, e))?;
+            let mut probed = decrypt(login, key, hash, &own);
+            if matches!(probed, Err(Error::Pkcs11(RvError::OperationActive, _))) {
+                login.renew_session()?;
+                probed = decrypt(login, key, hash, &own);
+            }
+            probed.map_err(|e| needs(login, mechanism, e))?;
             None
         }
         Err(error) => return Err(needs(login, mechanism, error)),

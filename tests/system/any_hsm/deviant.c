@@ -1,5 +1,5 @@
 /*
- * A PKCS#11 module that gives SoftHSM2 the habits of other HSMs, as their manuals describe them.
+ * A PKCS#11 module that gives SoftHSM2 the habits of other HSMs, as their manuals or their modules' sources show them.
  *
  * DTA_HSM_MODULE  the module behind it
  * DTA_HSM_HABITS  names with blanks between them; each is explained where it takes effect
@@ -18,12 +18,14 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-enum { TRIES = 3, LONG_IV = 16 };
+enum { TRIES = 3, LONG_IV = 16, LONGEST_EDDSA = 2026 };
 
 static CK_FUNCTION_LIST *real;
 static CK_BYTE long_iv[LONG_IV];
 static CK_USER_TYPE logged_in;
-static bool started_blind;
+static CK_SESSION_HANDLE session_of_login;
+static CK_MECHANISM_TYPE signing_with;
+static bool started_blind, keeps_mutex;
 
 static bool has(const char *habit)
 {
@@ -64,11 +66,32 @@ static CK_ATTRIBUTE *find(CK_ATTRIBUTE *template, CK_ULONG length, CK_ATTRIBUTE_
 
 #define PUT(field, text) memcpy(memset(field, ' ', sizeof field), text, strlen(text))
 
-/* tpm2-pkcs11 reads its objects once: one that starts while the counter "blind" is set finds none. */
+/* tpm2-pkcs11 reads its objects once, and YubiHSM2's module its long labels. One
+ * that starts while the counter "blind" is set finds none. */
 static CK_RV initialize(void *arguments)
 {
+    bool locks = ((CK_C_INITIALIZE_ARGS *)arguments)->flags & CKF_OS_LOCKING_OK;
+    if (has("needs-locks") && !locks) /* p11-kit */
+        return CKR_CANT_LOCK;
+    remember("locks", locks);
     started_blind = recall("blind");
     return real->C_Initialize(arguments);
+}
+
+/* A NetHSM that is locked, as after a reboot, is still listed as a token. */
+static CK_RV slot_info(CK_SLOT_ID slot, CK_SLOT_INFO *info)
+{
+    CK_RV code = real->C_GetSlotInfo(slot, info);
+    if (recall("locked"))
+        info->flags &= ~CKF_TOKEN_PRESENT;
+    return code;
+}
+
+static CK_RV begin_finding(CK_SESSION_HANDLE session, CK_ATTRIBUTE *template, CK_ULONG length)
+{
+    while (keeps_mutex)
+        pause();
+    return real->C_FindObjectsInit(session, template, length);
 }
 
 static CK_RV find_objects(CK_SESSION_HANDLE session, CK_OBJECT_HANDLE *objects, CK_ULONG room, CK_ULONG *found)
@@ -88,12 +111,18 @@ static CK_RV token_info(CK_SLOT_ID slot, CK_TOKEN_INFO *info)
         PUT(info->label, "Coffre  du sous-sol, salle du S\xc3");
     if (has("nshield"))
         PUT(info->manufacturerID, "nCipher Corp. Ltd");
+    if (has("nethsm"))
+        PUT(info->model, "NetHSM");
+    if (has("no-administrator") || recall("no-serial")) /* NetHSM: only an Administrator may ask, and asking may fail */
+        PUT(info->serialNumber, "unknown");
     if (has("blank-clock")) {
         info->flags |= CKF_CLOCK_ON_TOKEN;
         PUT(info->utcTime, "");
     }
     if (recall("wrong") == TRIES - 1)
         info->flags |= CKF_USER_PIN_FINAL_TRY;
+    if (has("hides-tries")) /* YubiHSM2, NetHSM, TPMs */
+        info->flags &= ~(CKF_USER_PIN_COUNT_LOW | CKF_USER_PIN_FINAL_TRY);
     return code;
 }
 
@@ -111,14 +140,32 @@ static CK_RV login(CK_SESSION_HANDLE session, CK_USER_TYPE who, CK_BYTE *pin, CK
 {
     while (recall("hang"))
         usleep(10000);
-    if (who == CKU_SO && has("no-officer")) /* nShield, CloudHSM */
+    remember("logins", recall("logins") + 1);
+    if (who == CKU_SO && has("no-officer")) /* nShield, CloudHSM, YubiHSM2 */
         return CKR_USER_TYPE_INVALID;
+    /* These two fail once, whatever the PIN, and count no try. The first has the code for its size. */
+    CK_RV stumble = recall("stumble");
+    remember("stumble", 0);
+    if (stumble)
+        return stumble;
+    if (recall("vanish")) {
+        remember("vanish", 0);
+        remember("locked", 1);
+        return CKR_DEVICE_ERROR;
+    }
     if (who == CKU_USER && recall("wrong") >= TRIES)
         return CKR_PIN_LOCKED;
     CK_RV code = real->C_Login(session, who, pin, length);
     if (who == CKU_USER)
         remember("wrong", code == CKR_PIN_INCORRECT ? recall("wrong") + 1 : 0);
     logged_in = who;
+    session_of_login = session;
+    if (code == CKR_PIN_INCORRECT && has("nethsm"))
+        return CKR_USER_TYPE_INVALID;
+    if (code == CKR_PIN_INCORRECT && has("vague"))
+        return CKR_GENERAL_ERROR;
+    if (code == CKR_PIN_INCORRECT && has("vendor-code"))
+        return CKR_VENDOR_DEFINED + 1;
     return code;
 }
 
@@ -142,9 +189,18 @@ static CK_RV change_pin(CK_SESSION_HANDLE session, CK_BYTE *old, CK_ULONG old_le
 /* A D-TA creates nothing but data objects this way. */
 static CK_RV create(CK_SESSION_HANDLE session, CK_ATTRIBUTE *template, CK_ULONG length, CK_OBJECT_HANDLE *made)
 {
-    if (has("no-data")) /* CloudHSM, YubiKey */
+    /* YubiHSM2's module stops at the first attribute that it dislikes, and forgets to unlock after one of them. */
+    for (CK_ULONG at = 0; has("yubihsm") && at < length; at++) {
+        if (template[at].type == CKA_MODIFIABLE)
+            return CKR_ATTRIBUTE_TYPE_INVALID;
+        if (template[at].type == CKA_PRIVATE && *(CK_BBOOL *)template[at].pValue) {
+            keeps_mutex = recall("locks");
+            return CKR_ATTRIBUTE_VALUE_INVALID;
+        }
+    }
+    if (has("no-data") || has("nethsm")) /* CloudHSM, YubiKey */
         return CKR_ATTRIBUTE_VALUE_INVALID;
-    if (has("no-data-memory")) /* NetHSM */
+    if (has("no-data-memory"))
         return CKR_DEVICE_MEMORY;
     if (logged_in == CKU_SO && has("no-notes"))
         return CKR_USER_NOT_LOGGED_IN;
@@ -156,6 +212,16 @@ static CK_RV generate_pair(CK_SESSION_HANDLE session, CK_MECHANISM *mechanism, C
 {
     if (recall("expired"))
         return CKR_PIN_EXPIRED;
+    if (has("no-administrator"))
+        return CKR_FUNCTION_FAILED;
+    if (has("forbids-eddsa") && mechanism->mechanism == CKM_EC_EDWARDS_KEY_PAIR_GEN) /* YubiHSM2: not delegated */
+        return CKR_FUNCTION_REJECTED;
+    if (has("short-labels") && find(private, private_length, CKA_LABEL)->ulValueLen > 40) /* YubiHSM2 without put-opaque */
+        return CKR_FUNCTION_REJECTED;
+    static CK_BBOOL yes = CK_TRUE;
+    CK_ATTRIBUTE *derive = find(private, private_length, CKA_DERIVE);
+    if (has("derives") && derive && mechanism->mechanism != CKM_RSA_PKCS_KEY_PAIR_GEN) /* a broken one */
+        derive->pValue = &yes;
     /* CloudHSM */
     if (has("picky") && (find(public, public_length, CKA_PRIVATE) || find(private, private_length, CKA_SIGN_RECOVER)))
         return CKR_ATTRIBUTE_TYPE_INVALID;
@@ -168,7 +234,24 @@ static CK_RV attributes(CK_SESSION_HANDLE session, CK_OBJECT_HANDLE object, CK_A
     CK_ATTRIBUTE *extractable = find(template, length, CKA_EXTRACTABLE);
     if (has("extractable") && extractable && extractable->pValue)
         *(CK_BBOOL *)extractable->pValue = CK_TRUE;
+    CK_ATTRIBUTE *derive = find(template, length, CKA_DERIVE), curve = {CKA_EC_PARAMS, NULL, 0};
+    if (has("nethsm") && derive && derive->pValue && real->C_GetAttributeValue(session, object, &curve, 1) == CKR_OK)
+        *(CK_BBOOL *)derive->pValue = CK_TRUE;
     return code;
+}
+
+static CK_RV derive(CK_SESSION_HANDLE session, CK_MECHANISM *mechanism, CK_OBJECT_HANDLE key, CK_ATTRIBUTE *template,
+                    CK_ULONG length, CK_OBJECT_HANDLE *made)
+{
+    return has("nethsm") ? CKR_FUNCTION_NOT_SUPPORTED : real->C_DeriveKey(session, mechanism, key, template, length, made);
+}
+
+/* NetHSM's module keeps the passphrase with the session that logged in. */
+static CK_RV begin_opening(CK_SESSION_HANDLE session, CK_MECHANISM *mechanism, CK_OBJECT_HANDLE key)
+{
+    if (has("nethsm") && session != session_of_login)
+        return CKR_USER_NOT_LOGGED_IN;
+    return real->C_DecryptInit(session, mechanism, key);
 }
 
 static CK_RV begin_signing(CK_SESSION_HANDLE session, CK_MECHANISM *mechanism, CK_OBJECT_HANDLE key)
@@ -178,7 +261,20 @@ static CK_RV begin_signing(CK_SESSION_HANDLE session, CK_MECHANISM *mechanism, C
         real->C_Logout(session);
     if (has("slow")) /* a smart card */
         usleep(100000);
+    signing_with = mechanism->mechanism;
     return real->C_SignInit(session, mechanism, key);
+}
+
+static CK_RV sign(CK_SESSION_HANDLE session, CK_BYTE *message, CK_ULONG message_length, CK_BYTE *signature, CK_ULONG *length)
+{
+    bool too_long = signature && signing_with == CKM_EDDSA && message_length > LONGEST_EDDSA;
+    if (too_long && has("cuts-messages")) /* a broken one */
+        message_length = LONGEST_EDDSA;
+    CK_RV code = real->C_Sign(session, message, message_length, signature, length);
+    /* NetHSM's module asks for too small a buffer, which fails the next call and leaves the operation active. */
+    if (has("nethsm") && signing_with == CKM_EDDSA && !signature)
+        *length = 62;
+    return too_long && has("yubihsm") ? CKR_DATA_LEN_RANGE : code;
 }
 
 /* A D-TA encrypts on the token with nothing but AES-GCM. */
@@ -220,6 +316,8 @@ CK_RV C_GetFunctionList(CK_FUNCTION_LIST **list)
         return CKR_GENERAL_ERROR;
     table = *real;
     table.C_Initialize = initialize;
+    table.C_GetSlotInfo = slot_info;
+    table.C_FindObjectsInit = begin_finding;
     table.C_FindObjects = find_objects;
     table.C_GetTokenInfo = token_info;
     table.C_GetMechanismList = mechanisms;
@@ -230,6 +328,9 @@ CK_RV C_GetFunctionList(CK_FUNCTION_LIST **list)
     table.C_GenerateKeyPair = generate_pair;
     table.C_GetAttributeValue = attributes;
     table.C_SignInit = begin_signing;
+    table.C_Sign = sign;
+    table.C_DeriveKey = derive;
+    table.C_DecryptInit = begin_opening;
     table.C_EncryptInit = begin_sealing;
     table.C_Encrypt = seal;
     *list = &table;

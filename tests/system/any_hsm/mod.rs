@@ -1,6 +1,9 @@
 //! One suite for every HSM. `scripts/hsms.sh` runs the tests that are ignored here.
 
+mod largest;
 mod life;
+mod makers;
+mod pins;
 mod refusals;
 mod rig;
 mod whole_path;

@@ -11,6 +11,9 @@ fn check_plan_and_run_name_every_lack_and_leave_nothing() {
             &["CKM_AES_GCM", "CKM_EDDSA"][..],
         ),
         ("extractable", &["CKA_EXTRACTABLE is true"]),
+        ("derives no-eddsa", &["CKA_DERIVE is true"]),
+        ("short-labels", &["CKR_FUNCTION_REJECTED"]),
+        ("yubihsm no-ecdsa", &["CKM_EDDSA over 128 KiB"]),
         ("wants-zeros no-oaep", &["a fresh IV each time"]),
         ("repeats-iv no-oaep", &["a fresh IV each time"]),
     ] {

@@ -23,6 +23,9 @@ pub(super) const FOUND: &str =
     "ceremony run plan.toml --state-dir state --hsm-config hsm/hsm.toml --out out";
 pub(super) const CHECK: &str = "hsm check --config hsm/hsm.toml";
 pub(super) const OFFICER: &str = "--so-pin-file hsm/so-pin";
+/// The habits of two makers' modules.
+pub(super) const YUBIHSM: &str = "yubihsm no-gcm no-officer hides-tries";
+pub(super) const NETHSM: &str = "nethsm no-gcm hides-tries";
 
 pub(super) struct Rig {
     pub(super) service: Option<Server>,

@@ -4,7 +4,7 @@ use std::fs;
 
 use base::seal::SealWay::{self, AesGcm, RsaOaepSha1, RsaOaepSha256};
 
-use super::rig::{ADMIN, ADMIN_SET, CHECK, FOUND, HOLDERS, OFFICER, Rig, says};
+use super::rig::{ADMIN, ADMIN_SET, CHECK, FOUND, HOLDERS, NETHSM, OFFICER, Rig, YUBIHSM, says};
 use crate::common::copy_directory;
 use crate::common::customer::Customer;
 use crate::common::process::{Server, dta, wait_for};
@@ -28,10 +28,11 @@ macro_rules! hsms {
 hsms! {
     softhsm: Rig::softhsm(), AesGcm, With;
     like_a_luna_in_fips_mode: Rig::deviant("appends-iv"), AesGcm, With;
-    like_a_nethsm: Rig::deviant("no-gcm no-data-memory"), RsaOaepSha1, Without;
+    like_a_nethsm: Rig::deviant(NETHSM), RsaOaepSha1, Without;
+    like_a_yubihsm: Rig::deviant(YUBIHSM), RsaOaepSha1, Without;
     like_a_cloudhsm: Rig::deviant("wants-zeros replaces-iv picky no-data no-officer no-eddsa"), AesGcm, Without;
     #[ignore] like_a_protectserver: Rig::deviant("wants-zeros replaces-iv"), AesGcm, With;
-    #[ignore] like_a_yubihsm: Rig::deviant("no-gcm no-officer"), RsaOaepSha1, Without;
+    #[ignore] like_a_full_token: Rig::deviant("no-gcm no-data-memory"), RsaOaepSha1, Without;
     #[ignore] like_an_nshield: Rig::deviant("nshield no-officer"), AesGcm, Without;
     #[ignore] like_a_smart_card: Rig::deviant("slow short-pins blank-clock"), AesGcm, Without;
     #[ignore] with_its_own_iv: Rig::deviant("replaces-iv"), AesGcm, With;
@@ -183,14 +184,14 @@ fn an_hsm_of_another_kind_is_added_and_another_is_recovered_onto() {
     rig.dta.start_authority();
     rig.unlock("out");
     rig.run(&["backup --out any.backup"]).ok();
-    let mut heir = Rig::deviant("no-gcm no-data");
+    let mut heir = Rig::deviant(NETHSM);
     let copy = format!(
         "-a holders dora.holder any.backup out {}",
         heir.dta.arg(".")
     );
     rig.command("cp".as_ref(), &copy).status().unwrap();
 
-    let mut spare = Rig::deviant("zero-serial no-gcm no-data");
+    let mut spare = Rig::deviant(&format!("zero-serial {YUBIHSM}"));
     let socket = spare.dta.hsm.socket().display().to_string();
     let add = |spare: &mut Rig| {
         spare.serve();

@@ -1,0 +1,146 @@
+//! The habits that the modules of YubiHSM2 and NetHSM show in their sources, one by one.
+
+use base::seal::SealWay;
+use hsm::protocol::MAX_MESSAGE_BYTES;
+use hsm::{HsmError, NodeKeyAlg, SealKey};
+
+use super::rig::{CHECK, FOUND, HOLDERS, NETHSM, Rig, YUBIHSM, in_project, says};
+use super::whole_path::issued;
+use crate::common::customer::Customer;
+use crate::common::faulty_hsm::objects;
+use crate::common::process::Ran;
+
+#[test]
+fn a_refused_data_object_leaves_no_mutex_locked() {
+    for (habits, locks) in [("", 0), ("needs-locks", 1)] {
+        let rig = Rig::deviant(&format!("{YUBIHSM} {habits}"));
+        says(
+            &rig.run(&[CHECK]),
+            0,
+            &[
+                "cannot store data objects",
+                "suitable only without an admin set",
+            ],
+        );
+        assert_eq!(rig.read("hsm/locks").len(), locks);
+    }
+}
+
+#[test]
+fn the_node_key_is_p256_where_ed25519_cannot_sign_the_longest_message() {
+    for (habits, alg) in [
+        ("", NodeKeyAlg::Ed25519),
+        (YUBIHSM, NodeKeyAlg::EcdsaP256),
+        (NETHSM, NodeKeyAlg::EcdsaP256),
+        ("forbids-eddsa", NodeKeyAlg::EcdsaP256),
+        ("cuts-messages", NodeKeyAlg::EcdsaP256),
+    ] {
+        let mut rig = Rig::deviant(habits);
+        rig.serve();
+        let client = rig.client();
+        assert_eq!(client.create_node_key("node").unwrap().alg, alg);
+        assert_eq!(client.list_keys("node").unwrap().len(), 1);
+        client.sign("node", &vec![7; MAX_MESSAGE_BYTES]).unwrap();
+        let longer = client.sign("node", &vec![7; MAX_MESSAGE_BYTES + 1]);
+        assert!(matches!(longer, Err(HsmError::TooLarge { .. })));
+    }
+    says(
+        &Rig::deviant(YUBIHSM).run(&[CHECK]),
+        0,
+        &["ECDSA P-256, because the token cannot sign 128 KiB with Ed25519"],
+    );
+}
+
+#[test]
+fn the_shell_client_pins_a_p256_node_key() {
+    let mut rig = Rig::deviant("no-eddsa");
+    rig.run(&[FOUND, HOLDERS]).ok();
+    rig.serve();
+    rig.dta.start_authority();
+    rig.dta.start_proxy();
+    rig.unlock("out");
+    let customer = Customer::of(&[&rig.dta], "shop");
+    let share = issued(&rig, &customer);
+    let config = std::fs::read_to_string(customer.path("customer.toml")).unwrap();
+    let config: toml::Table = config.parse().unwrap();
+    let pin = |name: &str| config["dta"][0][name].as_str().unwrap().to_owned();
+    let ask = |node_key: String| -> Ran {
+        let line = format!("client-share {}", "07".repeat(32));
+        rig.command(&in_project("docs/examples/request.sh"), &line)
+            .env("DTA_URL", pin("url"))
+            .env("DTA_AUTHORITY", pin("authority"))
+            .env("DTA_NODE_KEY", node_key)
+            .env(
+                "DTA_KEY",
+                customer.path(config["key_file"].as_str().unwrap()),
+            )
+            .env("DTA_CA", rig.dta.path("ca.pem"))
+            .output()
+            .unwrap()
+            .into()
+    };
+    says(&ask(pin("node_key_p256")), 0, &[&share]);
+    let other = rcgen::KeyPair::generate().unwrap().public_key_pem();
+    says(&ask(other), 1, &["not certified by the pinned node key"]);
+}
+
+#[test]
+fn a_key_that_the_library_has_not_seen_yet_is_listed_found_and_destroyed() {
+    let mut rig = Rig::deviant("");
+    rig.serve();
+    rig.client().create_seal_key("late").unwrap();
+    let mut stale = || {
+        rig.write("hsm/blind", "1");
+        rig.serve();
+        rig.client().token_info().unwrap();
+        rig.write("hsm/blind", "");
+        rig.client()
+    };
+    assert_eq!(stale().list_keys("late").unwrap().len(), 1);
+    assert!(stale().seal_key_exists("late").unwrap());
+    stale().destroy_key("late").unwrap();
+    assert_eq!(objects(&rig.dta.hsm), 0);
+}
+
+#[test]
+fn a_bad_ciphertext_is_named_where_a_new_session_would_not_be_logged_in() {
+    let mut rig = Rig::deviant(NETHSM);
+    rig.serve();
+    let (client, label) = (&rig.client(), "seal");
+    let seal = &SealKey::make(client, label, SealWay::RsaOaepSha1).unwrap();
+    let key = SealKey {
+        client,
+        label,
+        seal,
+    };
+    let mut sealed = key.seal(b"aad", b"secret").unwrap();
+    sealed.ciphertext[100] ^= 1;
+    let refused = key.open(b"aad", &sealed).unwrap_err();
+    assert!(matches!(refused, HsmError::DoesNotOpen { .. }), "{refused}");
+}
+
+#[test]
+fn a_nethsm_without_an_administrator_is_told_to_get_one() {
+    let rig = Rig::deviant(&format!("{NETHSM} no-administrator"));
+    says(
+        &rig.run(&[CHECK]),
+        5,
+        &["FAIL token", "give NetHSM's module an `administrator`"],
+    );
+    rig.configure("token_serial", "east");
+    says(
+        &rig.run(&[CHECK]),
+        5,
+        &["(serial east)", "FAIL node key", "needs an `administrator`"],
+    );
+}
+
+#[test]
+fn a_serial_number_that_could_not_be_read_at_the_login_is_read_again() {
+    let mut rig = Rig::deviant(NETHSM);
+    rig.write("hsm/no-serial", "1");
+    rig.serve();
+    assert_eq!(rig.client().token_info().unwrap().serial, "unknown");
+    rig.write("hsm/no-serial", "");
+    assert_eq!(rig.client().token_info().unwrap().serial.len(), 16);
+}
