@@ -338,7 +338,7 @@ mod tests {
             encode(&request, &[7; MAX_FRAME_BYTES])
                 .unwrap_err()
                 .to_string(),
-            "the frame is 73868 bytes long; the limit is 65536"
+            "the frame is 270476 bytes long; the limit is 262144"
         );
     }
 
