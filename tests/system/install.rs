@@ -1,10 +1,14 @@
-//! `dta setup` and `dta doctor` under a test directory. `tests/package` does the same with real users.
+//! `dta setup`, `doctor`, `ping` and `demo` under a test directory, and the units. `tests/package` has real users.
 
 use std::fs;
+use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
 
-use crate::common::process::{Ran, Server, dta, free_port, run};
+use rustix::process::Signal;
+
+use crate::common::login_site::{ETC, LoginSite};
+use crate::common::process::{Ran, Server, children_of, dta, free_port, run, wait_for};
 use crate::common::{PASSPHRASE, write_private};
 
 fn setup(root: &Path, port: u16) -> Ran {
@@ -81,7 +85,7 @@ fn setup_and_the_steps_that_it_names_lead_to_a_share() {
         typed(root, "audit vkey").ok(),
         fs::read_to_string(root.join("ceremony/authority.vkey")).unwrap()
     );
-    crate::common::process::wait_for("the doctor", || {
+    wait_for("the doctor", || {
         typed(root, "doctor --root .")
             .stdout
             .contains("it is issuing")
@@ -181,6 +185,142 @@ fn the_doctor_names_each_mistake_with_what_to_do() {
             "{mistake}: {failed:?}"
         );
     }
+}
+
+#[test]
+fn ping_tells_a_live_verifier_or_portal_from_a_frozen_or_stopped_one() {
+    // The portal may speak TLS or plain HTTP.
+    for scheme in ["https", "http"] {
+        let mut site = LoginSite::prepare(scheme).running();
+        for (role, server) in [
+            ("verifier", site.verifier.take()),
+            ("portal", site.portal.take()),
+        ] {
+            let server = server.unwrap();
+            let ping = || site.run(&format!("ping {role} --config {ETC}/{role}.toml"));
+            let silence = format!("no {role} answers on");
+            wait_for("an answer", || {
+                ping().stdout == format!("dta {role} answers\n")
+            });
+            server.signal(Signal::STOP);
+            assert!(ping().failed(1).contains(&silence));
+            drop(server);
+            assert!(ping().failed(1).contains(&silence));
+        }
+    }
+}
+
+#[test]
+fn every_service_has_an_exposure_of_at_most_2() {
+    let units = fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/systemd")).unwrap();
+    let services: Vec<_> = units
+        .map(|unit| unit.unwrap().path())
+        .filter(|path| path.extension().is_some_and(|end| end == "service"))
+        .collect();
+    assert!(!services.is_empty());
+    for service in services {
+        // The threshold is in tenths.
+        let output = Command::new("systemd-analyze")
+            .args(["security", "--offline=true", "--threshold=20"])
+            .arg(&service)
+            .output()
+            .expect("scripts/prerequisites.sh tests installs systemd");
+        assert!(Ran::from(output).ok().contains("Overall exposure level"));
+    }
+}
+
+#[test]
+fn the_demo_leaves_no_process_behind_however_and_whenever_it_is_stopped() {
+    for (signal, when) in [
+        (Signal::INT, "== 2."),
+        (Signal::HUP, "dta ceremony run"),
+        (Signal::KILL, "== 4."),
+        (Signal::TERM, "Now open this"),
+    ] {
+        let directory = tempfile::tempdir().unwrap();
+        let (mut demo, processes) = demo_until(directory.path(), when);
+        demo.signal(signal);
+        let code = demo.wait_for_end();
+        if signal == Signal::KILL {
+            wait_for("the end of the demo", || {
+                command_lines(&processes).is_empty()
+            });
+        } else {
+            assert_eq!(code, 130, "{signal:?}: {}", demo.log());
+            assert_eq!(command_lines(&processes), [""; 0], "{signal:?}");
+        }
+    }
+}
+
+#[test]
+fn the_demo_shows_no_script_in_ps_and_clean_ends_all_its_processes() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_demo, processes) = demo_until(directory.path(), "Now open this");
+    let lines = command_lines(&processes);
+    assert!(lines.iter().any(|line| line.starts_with("dta portal")));
+    assert!(lines.iter().all(|line| !line.contains('\n')), "{lines:?}");
+    assert_eq!(
+        typed(directory.path(), "demo --clean").ok(),
+        "removed dta-demo\n"
+    );
+    assert_eq!(command_lines(&processes), [""; 0]);
+    assert!(!directory.path().join("dta-demo").exists());
+}
+
+#[test]
+fn clean_spares_a_process_that_got_the_id_of_a_demo_that_is_gone() {
+    let directory = tempfile::tempdir().unwrap();
+    let demo = directory.path().join("dta-demo");
+    let mut other = Command::new("sleep");
+    other.arg("infinity").process_group(0);
+    let mut other = Server::start(other, &directory.path().join("log"));
+    for files in [
+        &[".dta-demo", "portal.pid", "group"][..],
+        &[".dta-demo", "portal.pid"],
+    ] {
+        fs::create_dir(&demo).unwrap();
+        for file in files {
+            fs::write(demo.join(file), other.id().to_string()).unwrap();
+        }
+        typed(directory.path(), "demo --clean").ok();
+        assert!(!demo.exists() && !other.has_ended(), "{files:?}");
+    }
+}
+
+/// Runs `dta demo` until it has printed `text`. Returns it with the ids of all its processes, its own included.
+fn demo_until(directory: &Path, text: &str) -> (Server, Vec<u32>) {
+    let log = directory.join("log");
+    let printed = || fs::read_to_string(&log).unwrap();
+    // A test run in the background, or under nohup, would pass on that these signals are ignored.
+    let mut command = Command::new("env");
+    command
+        .arg("--default-signal=INT,HUP")
+        .arg(dta())
+        .arg("demo")
+        .current_dir(directory);
+    let mut demo = Server::start(command, &log);
+    let mut seen = String::new();
+    while !seen.contains(text) {
+        demo.wait_until("a step further", || printed() != seen);
+        seen = printed();
+    }
+    let (mut processes, mut next) = (vec![demo.id()], 0);
+    while let Some(&parent) = processes.get(next) {
+        processes.extend(children_of(parent));
+        next += 1;
+    }
+    assert!(processes.len() > 1);
+    (demo, processes)
+}
+
+/// What `ps` shows of those that still run.
+fn command_lines(processes: &[u32]) -> Vec<String> {
+    processes
+        .iter()
+        .filter_map(|id| fs::read_to_string(format!("/proc/{id}/cmdline")).ok())
+        .filter(|line| !line.is_empty())
+        .map(|line| line.replace('\0', " "))
+        .collect()
 }
 
 #[test]
