@@ -356,6 +356,13 @@ pub enum Event {
         slot: u8,
         holder: String,
     },
+    /// A new holder whose key needs an age plugin signed a one-time key. The holder's shares are sealed to it.
+    ReshareKey {
+        session: String,
+        holder: String,
+        /// The key, as an age recipient.
+        recipient: String,
+    },
     /// A new holder opened the new share and confirmed it.
     ReshareConfirmed {
         session: String,

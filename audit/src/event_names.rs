@@ -36,6 +36,7 @@ impl Event {
             Self::ChangeRecovered { .. } => "change-recovered",
             Self::ReshareOpened { .. } => "reshare-opened",
             Self::ReshareConsent { .. } => "reshare-consent",
+            Self::ReshareKey { .. } => "reshare-key",
             Self::ReshareConfirmed { .. } => "reshare-confirmed",
             Self::ReshareWaiver { .. } => "reshare-waiver",
             Self::ReshareClosed { .. } => "reshare-closed",
@@ -67,7 +68,7 @@ impl Event {
     }
 
     /// The names of all events, in the order of their definition.
-    pub const NAMES: [&str; 57] = [
+    pub const NAMES: [&str; 58] = [
         "ceremony-init",
         "ceremony-recover",
         "start",
@@ -98,6 +99,7 @@ impl Event {
         "change-recovered",
         "reshare-opened",
         "reshare-consent",
+        "reshare-key",
         "reshare-confirmed",
         "reshare-waiver",
         "reshare-closed",

@@ -78,6 +78,7 @@ pub fn rehearse(mut rehearsal: Rehearsal<'_>) -> Result<(), InitError> {
     let rehearsed = with_keys(plan, &mut rehearsal.keys)?;
     let total = init::sequence(plan).len() + init::drill(plan).len();
     let mut desk = RehearsalDesk {
+        plan,
         keys: &rehearsal.keys,
         own,
         papers: &rehearsal.papers,
@@ -244,6 +245,8 @@ fn open_copy(
 }
 
 struct RehearsalDesk<'a> {
+    /// The real plan.
+    plan: &'a Plan,
     /// The holders' own keys first, then the throw-away keys.
     keys: &'a [HolderSecrets],
     own: usize,
@@ -319,6 +322,11 @@ impl Desk for RehearsalDesk<'_> {
     }
 
     fn medium(&mut self, seat: Seat<'_>, copy: u8) -> Result<Medium, DeskError> {
+        // The real ceremony offers no paper to such a holder, whatever key stands in today.
+        let set = self.plan.set(seat.set);
+        if set.is_some_and(|set| set.has_hardware_key(&seat.holder.name)) {
+            return Ok(Medium::File);
+        }
         match &mut self.practice {
             _ if self.papers.contains(&seat.copy(copy)) => Ok(Medium::Paper),
             Some(practice) => practice.medium(seat, copy),

@@ -5,7 +5,7 @@
 use std::fmt::Debug;
 use std::sync::LazyLock;
 
-use ceremony::reshare::{Confirmation, SignedProposal, Waiver};
+use ceremony::reshare::{Confirmation, SignedOneTimeKey, SignedProposal, Waiver, split_new_share};
 use libfuzzer_sys::fuzz_target;
 use quorum::ManifestChain;
 use serde::Serialize;
@@ -30,6 +30,22 @@ fuzz_target!(|bytes: &[u8]| {
     let manifest = CHAIN.current();
     if let Some(proposal) = read::<SignedProposal>(bytes) {
         assert!(!proposal.is_signed_by(&manifest.node_keys[0]));
+    }
+    if let Some(signed) = read::<SignedOneTimeKey>(bytes) {
+        let mut roster = manifest.unlock.roster().iter();
+        assert!(
+            !(signed.is_signed() && roster.any(|holder| holder.sign_key == signed.key.sign_key))
+        );
+        assert!(
+            !signed
+                .key
+                .checked()
+                .is_ok_and(|recipient| recipient.is_hardware())
+        );
+    }
+    if let Ok(entry) = std::str::from_utf8(bytes) {
+        let (key, share) = split_new_share(entry);
+        assert_eq!([key.unwrap_or(""), share].concat(), entry);
     }
     let (confirmation, waiver) = (read::<Confirmation>(bytes), read::<Waiver>(bytes));
     for holder in manifest.unlock.roster() {

@@ -200,6 +200,7 @@ impl Desk {
             op @ (Op::ReshareOpen { .. }
             | Op::ReshareGet {}
             | Op::ReshareConsent { .. }
+            | Op::ReshareKey { .. }
             | Op::ReshareConfirm { .. }
             | Op::ReshareConfirmDomain { .. }
             | Op::ReshareWaive { .. }

@@ -7,7 +7,7 @@ use std::str::FromStr;
 use ceremony::files::FileError;
 use ceremony::hand_over::{self, HandOverError, NewCopy, Printed};
 use ceremony::holder::HolderName;
-use ceremony::paper::Page;
+use ceremony::paper::{Page, PaperError};
 use ceremony::pin::SharePin;
 use ceremony::plan::{Plan, SetPlan};
 use ceremony::room::{CopyName, OnPaper, PaperAtHand, PinAtHand, console, prompts, screens};
@@ -249,14 +249,22 @@ impl NewCopies {
     }
 }
 
-/// The copies to make on paper.
+/// The copies to make on paper. Refuses one for a hardware key now, before any holder has come.
 pub(super) fn on_paper(given: &[ForCopy<Medium>], dealt: Dealt<'_>) -> CliResult<Vec<CopyName>> {
     let mut papers = Vec::new();
     for copy in given {
         let name = copy.copy_of(dealt)?;
-        if copy.value == Medium::Paper {
-            papers.push(name);
+        if copy.value != Medium::Paper {
+            continue;
         }
+        if let Dealt::Planned(plan) = dealt
+            && plan
+                .set(name.set)
+                .is_some_and(|set| set.has_hardware_key(&name.holder))
+        {
+            return Err(PaperError::PluginRecipient.into());
+        }
+        papers.push(name);
     }
     Ok(papers)
 }

@@ -5,7 +5,7 @@ use ceremony::admin::AdminError;
 use ceremony::approval::{CannotApprove, NotApproved};
 use ceremony::drill::DrillError;
 use ceremony::files::FileError;
-use ceremony::holder::{HolderPublicError, HolderSecretsError};
+use ceremony::holder::{HolderPublicError, HolderSecretsError, UnusableKey};
 use ceremony::hsms::{HsmAnswerFault, HsmChangeError};
 use ceremony::init::InitError;
 use ceremony::paper::PaperError;
@@ -68,6 +68,7 @@ into_cli_error! {
         _ => Exit::Refused,
     },
     HsmAnswerFault => |_| Exit::Refused,
+    UnusableKey => |_| Exit::Refused,
     NotMyShare => |_| Exit::Refused,
     RequestFault => |_| Exit::Refused,
     AnswerFault => |_| Exit::Refused,
@@ -230,6 +231,7 @@ fn admin_exit(error: &AdminError) -> Exit {
         | AdminError::OfficerApproves(_)
         | AdminError::HoldsTwo(_)
         | AdminError::NotApproved(_)
+        | AdminError::UnusableKey(_)
         | AdminError::Chain(_) => Exit::Refused,
         AdminError::Hsm(_) => Exit::Hsm,
         AdminError::Log(_) => Exit::AuditBlocked,

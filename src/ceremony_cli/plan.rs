@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use base::seal::SealWay;
 use ceremony::approval::Approved;
-use ceremony::holder::{HolderName, HolderPublic, LONGEST_PUBLIC_FILE};
+use ceremony::holder::{HolderName, HolderPublic, LONGEST_PUBLIC_FILE, try_plugin};
 use ceremony::plan::{
     self, AnyPlan, Approvable, ApprovalPlan, HsmPlan, Plan, PlannedChange, Predecessor, SetPlan,
     TemplateInput, TemplateSet, TokenChoice,
@@ -167,6 +167,8 @@ pub(super) fn run_check(args: CheckArgs) -> CliResult {
         let plan = file.text;
         let _: StatusReport = SocketArgs { socket }.call(Op::ReshareCheck { plan })?;
     }
+    let mut notices = plan.notices();
+    notices.extend(try_plugins(&plan)?);
     if args.json {
         let size = |set: &SetPlan| json!({"m": set.threshold.m(), "n": set.threshold.n()});
         return print_json(&json!({
@@ -180,14 +182,31 @@ pub(super) fn run_check(args: CheckArgs) -> CliResult {
             "succeeds": plan.succeeds,
             "follows": plan.follows,
             "approvals_needed": plan.approval.as_ref().map_or(0, |approval| approval.m),
-            "notices": plan.notices(),
+            "notices": notices,
             "mistakes": [],
         }));
     }
     screens::print_wrapped("", &format!("{}: no mistakes", args.plan.display()));
-    print_notices(&plan.notices());
+    print_notices(&notices);
     print_summary(&plan);
     Ok(())
+}
+
+/// Has each holder's plugin seal a text. A missing plugin is only a notice, because reviewers check on their own
+/// machines, and a remote holder needs none here.
+fn try_plugins(plan: &Plan) -> CliResult<Vec<String>> {
+    let mut notices = Vec::new();
+    for holder in plan.holders() {
+        match try_plugin(&holder.name, &holder.recipient) {
+            Err(error) if error.lacks_plugin() => notices.push(format!(
+                "The plugin of {0} is not on this machine's PATH, so {0} cannot take the share here, and the \
+                 recipient was not checked.",
+                holder.name
+            )),
+            tried => tried?,
+        }
+    }
+    Ok(notices)
 }
 
 fn report_hsm_plan(args: &CheckArgs, plan: &HsmPlan) -> CliResult {

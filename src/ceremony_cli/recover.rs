@@ -91,6 +91,7 @@ pub(super) fn run(args: RecoverArgs) -> CliResult {
     let backup = read_backup(&args.backup)?;
     let checkpoint = args.checkpoint.as_deref().map(read_note).transpose()?;
     let pins = read_pins(&args.pins, backup.chain().authority_id())?;
+    plan.sets().try_for_each(|(_, set)| set.try_plugins())?;
     let mut desk = desk(&args, &plan)?;
     if !args.json {
         print_notices(&plan.notices());

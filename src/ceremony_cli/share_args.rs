@@ -6,7 +6,7 @@ use ceremony::holder::HolderSecrets;
 use ceremony::paper::{self, Page, PaperError};
 use ceremony::room::{AskError, prompts, screens};
 use ceremony::sharefile::ShareLabel;
-use ceremony::sharefile::{self, OpenedShare, ShareFileError};
+use ceremony::sharefile::{self, OpenedShare, ShareFileError, Unsealed};
 use quorum::SetId;
 
 use crate::term::{CliError, CliResult, Exit};
@@ -130,15 +130,13 @@ impl Table {
         };
         for path in given.shares {
             let pin = pins.next();
-            let opened = table.open(path, |key| {
-                prompts::open_share(sharefile::unseal(path, key)?, pin)
-            })?;
+            let opened = table.open(path, pin, |key| Ok(sharefile::unseal(path, key)?))?;
             judge(&table.offered(path, &opened))?;
             table.shares.push(opened);
         }
         for path in given.pages {
             let (page, pin) = (read_page(path)?, pins.next());
-            let opened = table.open(path, |key| prompts::open_share(page.unseal(key)?, pin))?;
+            let opened = table.open(path, pin, |key| Ok(page.unseal(key)?))?;
             judge(&table.offered(path, &opened))?;
             table.shares.push(opened);
         }
@@ -158,17 +156,17 @@ impl Table {
     fn open(
         &self,
         path: &Path,
-        open: impl Fn(&HolderSecrets) -> Result<OpenedShare, AskError>,
+        pin_file: Option<&Path>,
+        unseal: impl Fn(&HolderSecrets) -> Result<Unsealed, AskError>,
     ) -> CliResult<(usize, OpenedShare)> {
-        for (at, (_, key)) in self.keys.iter().enumerate() {
-            match open(key) {
-                Ok(share) => return Ok((at, share)),
-                Err(
-                    AskError::Share(ShareFileError::NotForThisHolder { .. })
-                    | AskError::Page(PaperError::NotForThisHolder(_)),
-                ) => {}
-                Err(error) => return Err(error.into()),
-            }
+        match prompts::try_keys(self.keys.iter().map(|(_, key)| key), unseal) {
+            Ok((at, unsealed)) => return Ok((at, prompts::open_share(unsealed, pin_file)?)),
+            Err(
+                AskError::Share(ShareFileError::NotForThisHolder { .. })
+                | AskError::Page(PaperError::NotForThisHolder(_)),
+            ) => {}
+            Err(_) if self.keys.is_empty() => {}
+            Err(error) => return Err(error.into()),
         }
         let message = format!("none of the keys you passed opens {}", path.display());
         let remedy = Some("pass --holder-key with the key of the share's holder");

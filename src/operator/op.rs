@@ -2,7 +2,7 @@
 
 use ceremony::approval::SignedApproval;
 use ceremony::confirmation::SetConfirmation;
-use ceremony::reshare::{Confirmation, Waiver};
+use ceremony::reshare::{Confirmation, SignedOneTimeKey, Waiver};
 use ceremony::session::{Envelope, SignedSession};
 use quorum::ManifestSignature;
 use serde::{Deserialize, Serialize};
@@ -64,6 +64,9 @@ pub(crate) enum Op {
         /// The holder's signature over the proposed manifest, as `quorum` defines it.
         signature: ManifestSignature,
     },
+    /// Submits the one-time key of a new holder whose key needs an age plugin:
+    /// [`ReshareProgress`](super::ReshareProgress).
+    ReshareKey { key: SignedOneTimeKey },
     /// Submits a new holder's confirmation: [`ReshareProgress`](super::ReshareProgress).
     ReshareConfirm { confirmation: Confirmation },
     /// Submits the confirmation of a holder of the new domain set: [`ReshareProgress`](super::ReshareProgress).

@@ -14,8 +14,8 @@ pub(crate) struct ReshareReply {
     /// The signed session document, with the purpose `reshare`.
     pub(crate) session: SignedSession,
     pub(crate) proposal: SignedProposal,
-    /// The new share files, each sealed to its holder, in index order. The unlock set's come first, then those of any
-    /// new domain set.
+    /// The new shares, each sealed to its holder, in index order. The unlock set's come first, then those of any new
+    /// domain set. An entry is empty while it waits for a one-time key.
     pub(crate) shares: Vec<String>,
     pub(crate) plan: String,
     pub(crate) approvals: Vec<SignedApproval>,
@@ -31,6 +31,9 @@ pub(crate) struct ReshareProgress {
     pub(crate) missing: Option<String>,
     /// The old holders who have consented.
     pub(crate) consented: Vec<AcceptedShare>,
+    /// The new holders who have brought a one-time key.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) one_time_keys: Vec<String>,
     /// The new holders who have confirmed their shares.
     pub(crate) confirmed: Vec<AcceptedShare>,
     /// The holders of a new domain set who have confirmed their shares.

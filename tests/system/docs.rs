@@ -81,7 +81,7 @@ fn sh_blocks(text: &str) -> String {
 }
 
 /// The commands of the ceremony pages in `CEREMONY_ORDER`, which must cover every block once.
-fn ceremony_commands() -> String {
+pub fn ceremony_commands() -> String {
     let mut sections = BTreeMap::new();
     for page in CEREMONY_PAGES {
         let text = read_guide(page);

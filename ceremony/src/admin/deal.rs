@@ -15,6 +15,7 @@ use super::steps::AdminStep;
 use crate::files;
 use crate::hand_over::NewCopy;
 use crate::holder::HolderSecrets;
+use crate::paper::PaperError;
 use crate::plan::{PlannedHolder, SetPlan};
 use crate::room::{CopyName, Desk, DeskError, Seat};
 use crate::sharefile::{self, OpenedShare};
@@ -251,4 +252,16 @@ pub(super) fn refuse_stray_copies(desk: &dyn Desk, plan: &SetPlan) -> Result<(),
         (_, Some((holder, copy))) => Err(AdminError::StrayPaper { holder, copy }),
         (None, None) => Ok(()),
     }
+}
+
+/// Checks that every copy can be sealed, before the SO PIN is assembled. An absent holder's share needs the plugin too.
+pub(super) fn check_hardware_keys(desk: &dyn Desk, plan: &SetPlan) -> Result<(), AdminError> {
+    if desk
+        .papers_ordered()
+        .iter()
+        .any(|copy| plan.has_hardware_key(&copy.holder))
+    {
+        return Err(AdminError::Ask(PaperError::PluginRecipient.into()));
+    }
+    Ok(plan.try_plugins()?)
 }

@@ -10,6 +10,7 @@ use state::StateError;
 use crate::approval::NotApproved;
 use crate::files::FileError;
 use crate::hand_over::HandOverError;
+use crate::holder::UnusableKey;
 use crate::plan::HoldsTwo;
 use crate::reshare::HOLDER_APPROVES_REMEDY;
 use crate::room::{AskError, DeskError};
@@ -77,6 +78,8 @@ pub enum AdminError {
     StrayPin { holder: Name, copy: u8 },
     #[error("copy {copy} for {holder} was requested on paper, but the new set has no such copy")]
     StrayPaper { holder: Name, copy: u8 },
+    #[error(transparent)]
+    UnusableKey(#[from] UnusableKey),
     #[error("there is no admin set number {number}")]
     NoSuchSet { number: u32 },
     #[error(
@@ -209,6 +212,7 @@ impl AdminError {
             Self::StrayPin { .. } | Self::StrayPaper { .. } => {
                 Some("check the holders' names and the number of copies; nothing was changed")
             }
+            Self::UnusableKey(error) => error.remedy(),
             Self::OpenBoth { .. } => Some("choose other admin holders, or a higher M"),
             Self::OpenBothAfterwards { .. } => Some(
                 "choose other unlock holders, or a higher M; or first hand the SO PIN to other people with dta ceremony admin renew",

@@ -14,7 +14,7 @@ use state::StateDir;
 
 use super::apart::keep_from_others;
 use super::collect::{Quorum, Stage, names};
-use super::deal::{Deal, Fresh, refuse_stray_copies, same_again};
+use super::deal::{Deal, Fresh, check_hardware_keys, refuse_stray_copies, same_again};
 use super::error::AdminError;
 use super::planned::PlannedSet;
 use super::standing::standing;
@@ -136,6 +136,7 @@ impl Run<'_> {
         let approval = paper.and_then(|plan| plan.approval.as_ref());
         keep_from_others(&plan, paper, self.order.state)?;
         refuse_stray_copies(self.stage.desk, &plan)?;
+        check_hardware_keys(self.stage.desk, &plan)?;
         self.stage.total = AdminStep::count(self.order.hsms.len(), &plan, approval);
         for hsm in &mut *self.order.hsms {
             let info = hsm.look()?;

@@ -8,6 +8,7 @@ mod identity;
 mod key;
 mod name;
 mod recipient;
+mod trial;
 
 use base::json;
 use quorum::{HolderKey, HolderSignature, Purpose};
@@ -20,6 +21,7 @@ pub use key::{HolderSecrets, HolderSecretsError, key_path, public_path};
 pub use name::{BadName, HolderName};
 pub(crate) use recipient::CannotSeal;
 pub use recipient::{BadRecipient, ShareRecipient};
+pub use trial::{UnusableKey, try_key, try_plugin, try_plugins_of_quorum};
 
 /// The message is the canonical JSON of a `.holder.pub` file without its `signature`.
 const SELF_SIGNATURE: Purpose = Purpose::new("dta holder v1");

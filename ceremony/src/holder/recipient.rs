@@ -127,8 +127,17 @@ impl FromStr for ShareRecipient {
             Some(("age1tagpq", _)) => Kind::TagPq(Box::new(text.parse().map_err(BadRecipient)?)),
             _ => text.parse().map(Kind::X25519).or_else(plugin)?,
         };
+        if matches!(kind, Kind::X25519(_)) && has_small_order(text) {
+            return Err(BadRecipient("its key is a point of small order"));
+        }
         Ok(Self(kind))
     }
+}
+
+/// Anybody could open what is sealed to such an X25519 key, and age panics on it.
+fn has_small_order(recipient: &str) -> bool {
+    bech32::decode(recipient)
+        .is_ok_and(|(_, point)| base::hpke::seal(&point, &[], &[], &[]).is_none())
 }
 
 impl fmt::Display for ShareRecipient {
@@ -194,6 +203,21 @@ mod tests {
             assert!(
                 error.starts_with("neither an age X25519 recipient"),
                 "{bad}: {error}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_key_of_small_order_is_refused() {
+        for first in [0, 1] {
+            let mut point = [0; 32];
+            point[0] = first;
+            let age = bech32::Hrp::parse("age").unwrap();
+            let text = bech32::encode::<bech32::Bech32>(age, &point).unwrap();
+            let error = text.parse::<ShareRecipient>().unwrap_err().to_string();
+            assert!(
+                error.ends_with("its key is a point of small order"),
+                "{error}"
             );
         }
     }

@@ -81,7 +81,9 @@ impl PaperError {
             Self::NotForThisHolder(_) => {
                 Some("use your own share; a holder cannot enter somebody else's")
             }
-            Self::PluginRecipient => Some("protect the page with a passphrase instead"),
+            Self::PluginRecipient => Some(
+                "keep the share as a file, and make a page under a passphrase with `dta holder duplicate --onto paper --without-key`",
+            ),
             Self::DigitsAlone => Some("choose a passphrase of five or six unrelated words"),
             Self::CannotMake(_) => None,
             Self::Pin(error) => error.remedy(),

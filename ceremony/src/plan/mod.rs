@@ -11,6 +11,7 @@ mod reader;
 mod sets;
 mod template;
 
+use std::collections::HashSet;
 use std::fmt;
 
 use base::Hex;
@@ -21,7 +22,7 @@ use quorum::{
     SetKind, Threshold,
 };
 
-use crate::holder::{HolderName, HolderSecrets, ShareRecipient};
+use crate::holder::{HolderName, HolderSecrets, ShareRecipient, UnusableKey, try_plugin};
 
 pub use check::{Mistakes, check, check_any};
 pub use hsm_change::{HsmPlan, HsmTemplate, PlannedChange, check_hsm, hsm_template};
@@ -135,6 +136,22 @@ pub struct SetPlan {
 }
 
 impl SetPlan {
+    /// Checks that this machine has a working plugin for every holder whose key needs one.
+    ///
+    /// # Errors
+    /// Names the first holder for whom it has none.
+    pub fn try_plugins(&self) -> Result<(), UnusableKey> {
+        let mut holders = self.holders.iter();
+        holders.try_for_each(|holder| try_plugin(&holder.name, &holder.recipient))
+    }
+
+    /// Whether this holder's key is in hardware. Such a key cannot open a page.
+    #[must_use]
+    pub fn has_hardware_key(&self, name: &HolderName) -> bool {
+        let mut holders = self.holders.iter();
+        holders.any(|holder| holder.name == *name && holder.recipient.is_hardware())
+    }
+
     /// The set as a manifest describes it, once it is dealt.
     ///
     /// # Errors
@@ -299,6 +316,13 @@ impl Plan {
         names.expect("a suite name is a few capital letters")
     }
 
+    /// The holders of every planned set. Somebody who is in two sets appears once.
+    pub fn holders(&self) -> impl Iterator<Item = &PlannedHolder> {
+        let mut seen = HashSet::new();
+        let holders = self.sets().flat_map(|(_, set)| &set.holders);
+        holders.filter(move |holder| seen.insert((holder.sign_key, holder.recipient.to_string())))
+    }
+
     /// All holders and approvers.
     fn names(&self) -> impl Iterator<Item = &HolderName> {
         let holders = self
@@ -326,6 +350,10 @@ impl Plan {
         }
         notices.extend(notice_of_approvers(self.approval.as_ref(), self.succeeds));
         notices.extend(notice_of_names(self.names()));
+        notices.extend(
+            self.holders()
+                .filter_map(|holder| self.notice_of_plugin(holder)),
+        );
         notices.extend(self.token.notice());
         if self.suites.contains(&Suite::Milagro) {
             notices.push(
@@ -333,6 +361,18 @@ impl Plan {
             );
         }
         notices
+    }
+
+    fn notice_of_plugin(&self, holder: &PlannedHolder) -> Option<String> {
+        let (name, plugin) = (&holder.name, holder.recipient.plugin()?);
+        let mut notice = format!(
+            "The key of {name} needs age-plugin-{plugin} on the machine where {name} takes the share."
+        );
+        if self.succeeds.is_some() {
+            notice +=
+                &format!(" In a reshare, {name} cannot be waived, and answers twice if remote.");
+        }
+        Some(notice)
     }
 }
 

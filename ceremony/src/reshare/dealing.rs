@@ -194,7 +194,7 @@ impl<'a> Split<'a> {
                 kind,
                 index: share.index(),
                 encoded: share.encode(),
-                recipient: planned.recipient.clone(),
+                holder: planned.clone(),
             }
         };
         let shares = self.values.into_iter().zip(&self.plan.holders);

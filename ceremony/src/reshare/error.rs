@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use quorum::{ChainError, CombineError, Name, SetError, ShareIndex, Verdict};
+use quorum::{ChainError, CombineError, HolderKey, Name, SetError, ShareIndex, Verdict};
 
 use super::sealed::CannotSeal;
 use crate::approval::NotApproved;
@@ -49,6 +49,19 @@ pub enum ReshareError {
     /// The new domain shares combine to a different key from the manifest's.
     #[error("the new domain shares do not match the domain key in the new manifest")]
     OtherDomainKey,
+    #[error("no new holder who needs a one-time key has the signing key {0}")]
+    KeyNotNeeded(HolderKey),
+    #[error("the one-time key of {holder} is not valid: {why}")]
+    BadKey { holder: Name, why: &'static str },
+    /// The share has already left under the first key.
+    #[error("{0} has already brought a different one-time key")]
+    SecondKey(Name),
+    #[error(
+        "{0} cannot have the new share yet, because the authority has no one-time key to seal it to"
+    )]
+    NoKeyYet(Name),
+    #[error(transparent)]
+    NotWaivable(#[from] NotWaivable),
     #[error("cannot seal share {index} to its holder")]
     Seal {
         index: ShareIndex,
@@ -64,9 +77,15 @@ impl ReshareError {
             Self::NotApproved(error) => error.remedy(),
             Self::Refused(refused) => refused.remedy(),
             Self::Share(verdict) => verdict.remedy(),
-            Self::Seal { .. } => Some(
-                "in the plan, use the X25519 recipient that `dta holder new` creates for this holder",
+            Self::Seal { .. } => Some("check this holder's recipient in the plan"),
+            Self::KeyNotNeeded(_) | Self::BadKey { .. } | Self::NoKeyYet(_) => Some(
+                "send the holder the request again, and have them answer with the key that the plan names",
             ),
+            Self::SecondKey(_) => Some(
+                "if the holder answered the same request twice, write the request again and send it to them; if not, \
+                 somebody else has their key file, so abort the reshare",
+            ),
+            Self::NotWaivable(error) => error.remedy(),
             Self::OtherProposal => Some("start again with the proposal that is open now"),
             Self::Incomplete(_) => Some(
                 "call the missing holders; the old set stays valid until the reshare is complete",
@@ -86,6 +105,22 @@ impl ReshareError {
     }
 }
 
+/// The authority cannot write a share file for an absent holder whose key needs a plugin, so the share would be lost.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "{0} cannot be waived: their key needs an age plugin, so only their own tool can write the share"
+)]
+pub struct NotWaivable(pub(super) Name);
+
+impl NotWaivable {
+    #[must_use]
+    pub fn remedy(&self) -> Option<&'static str> {
+        Some(
+            "leave out --waive; the holder can answer from elsewhere, after `dta ceremony reshare plan.toml --open`",
+        )
+    }
+}
+
 /// What is still missing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Missing {
@@ -97,6 +132,8 @@ pub struct Missing {
     pub domain: Vec<Name>,
     /// How many more new holders must confirm in person, regardless of waivers.
     pub present: usize,
+    /// Those among the unconfirmed holders who must first bring a one-time key.
+    pub keys: Vec<Name>,
 }
 
 impl fmt::Display for Missing {
@@ -122,6 +159,10 @@ impl fmt::Display for Missing {
         if !self.domain.is_empty() {
             let names: Vec<_> = self.domain.iter().map(Name::as_str).collect();
             write!(f, "; domain shares not confirmed by {}", names.join(", "))?;
+        }
+        if !self.keys.is_empty() {
+            let names: Vec<_> = self.keys.iter().map(Name::as_str).collect();
+            write!(f, "; no one-time key yet from {}", names.join(", "))?;
         }
         Ok(())
     }

@@ -9,13 +9,15 @@ use quorum::{
 };
 
 use super::change::SetChange;
+use super::error::NotWaivable;
 use super::papers::{CONFIRMATION, Confirmation, SignedProposal, WAIVER, Waiver, dealt, slot_of};
+use super::sealed::{OneTimeKey, SignedOneTimeKey};
 use crate::approval::{Approved, NotApproved, SignedApproval};
 use crate::confirmation::SetConfirmation;
 use crate::holder::{HolderName, HolderSecrets};
 use crate::plan::{HoldsTwo, Plan, PlanHash, SetPlan};
 use crate::session::SignedSession;
-use crate::sharefile::OpenedShare;
+use crate::sharefile::{OpenedShare, ShareFileError};
 
 /// What a holder was shown.
 #[derive(Clone, Copy, Debug)]
@@ -58,6 +60,8 @@ pub enum ExamineError {
     NoSuccessor(&'static str),
     #[error("cannot sign the manifest")]
     NotAHolder(#[from] NotAHolder),
+    #[error(transparent)]
+    NotWaivable(#[from] NotWaivable),
 }
 
 impl ExamineError {
@@ -74,6 +78,7 @@ impl ExamineError {
             ),
             Self::NotApproved(_) => Some("do not sign; this plan is not approved yet"),
             Self::NotAHolder(_) => Some("use the key of a holder in the current set"),
+            Self::NotWaivable(error) => error.remedy(),
             _ => Some("do not sign; tell the operator and the other holders"),
         }
     }
@@ -155,6 +160,20 @@ pub fn check_plan(plan: &Plan, in_force: &Manifest) -> Result<(), ExamineError> 
     // A newly dealt domain set was checked when the plan was read. One that stays is not in the plan, so check it here.
     match (&plan.domain, in_force.set(SetKind::Domain)) {
         (None, Some(kept)) => Ok(plan.check_apart(SetKind::Unlock, (SetKind::Domain, kept))?),
+        _ => Ok(()),
+    }
+}
+
+/// Checks that the new holder `name` may be waived.
+///
+/// # Errors
+/// [`ExamineError::NotWaivable`]
+pub fn check_waivable(plan: &Plan, name: &str) -> Result<(), ExamineError> {
+    let mut holders = plan.unlock.holders.iter();
+    match holders.find(|holder| holder.name.as_str() == name) {
+        Some(holder) if holder.recipient.plugin().is_some() => {
+            Err(NotWaivable(holder.name.to_name()).into())
+        }
         _ => Ok(()),
     }
 }
@@ -261,6 +280,14 @@ impl<'a> Reviewed<'a> {
         dealt(self.manifest(), self.candidate.chain.current())
     }
 
+    /// Makes and signs the key that a new holder with a plugin's key brings for their shares.
+    ///
+    /// # Errors
+    /// When the plugin is missing, or the hardware key does not open what the plugin sealed. Nothing is signed.
+    pub fn one_time_key(&self, holder: &HolderSecrets) -> Result<SignedOneTimeKey, ShareFileError> {
+        Ok(OneTimeKey::make(self.manifest().hash(), holder)?.sign(holder))
+    }
+
     /// Signs a new holder's confirmation of the share they opened.
     ///
     /// # Errors
@@ -330,6 +357,11 @@ impl<'a> Reviewed<'a> {
             ("threshold", share.threshold != set.threshold()),
             ("index", share.index() != slot.index),
             ("holder", share.holder != slot.name),
+            // With a one-time key, the share opens even if the plan has another recipient than the holder's.
+            (
+                "recipient",
+                slot.recipient != holder.public().recipient.to_recipient(),
+            ),
             ("value", !set.commitments().accept(&share.value)),
             (
                 "encoding",
@@ -344,6 +376,7 @@ impl<'a> Reviewed<'a> {
 
     /// Signs an old holder's waiver, so that the new holder `absent` need not confirm.
     pub fn waive(&self, holder: &HolderSecrets, absent: &Holder) -> Result<Waiver, ExamineError> {
+        check_waivable(self.candidate.plan, absent.name.as_str())?;
         let signers = &self.candidate.chain.current().unlock;
         let signer = signers
             .holder_by_key(&holder.public().sign_key)

@@ -12,16 +12,16 @@ use std::fmt;
 use std::time::Instant;
 
 use quorum::{
-    Collector, Holder, Manifest, ManifestChain, ManifestSignature, Name, NodeSignature, Purpose,
-    QuorumSecret, SetDescription, SetKind, ShareIndex, SignedManifest, Verdict,
+    Collector, Holder, HolderKey, Manifest, ManifestChain, ManifestSignature, Name, NodeSignature,
+    Purpose, QuorumSecret, SetDescription, SetKind, ShareIndex, SignedManifest, Verdict,
 };
 use zeroize::Zeroizing;
 
-use super::error::{Missing, ReshareError};
+use super::error::{Missing, NotWaivable, ReshareError};
 use super::papers::{Confirmation, SignedProposal, Waiver, dealt};
-use super::sealed;
+use super::sealed::{self, OneTimeKey, SignedOneTimeKey};
 use crate::confirmation::SetConfirmation;
-use crate::holder::ShareRecipient;
+use crate::plan::PlannedHolder;
 use crate::session::{Envelope, QuorumSession, Refused};
 
 /// A reshare that is waiting for its holders.
@@ -31,6 +31,8 @@ pub struct Reshare {
     proposal: SignedProposal,
     node_signature: NodeSignature,
     shares: Vec<Slot>,
+    /// By their holders' signing keys. One serves all of a holder's new shares.
+    keys: BTreeMap<HolderKey, OneTimeKey>,
     consents: BTreeMap<ShareIndex, ManifestSignature>,
     confirmed: BTreeMap<ShareIndex, Confirmation>,
     /// The holders of a new domain set who have confirmed.
@@ -53,7 +55,13 @@ pub(super) struct Slot {
     pub(super) kind: SetKind,
     pub(super) index: ShareIndex,
     pub(super) encoded: Zeroizing<Vec<u8>>,
-    pub(super) recipient: ShareRecipient,
+    pub(super) holder: PlannedHolder,
+}
+
+impl Slot {
+    fn needs_key(&self) -> bool {
+        self.holder.recipient.plugin().is_some()
+    }
 }
 
 /// An accepted message and its signer.
@@ -99,6 +107,7 @@ impl Reshare {
             proposal,
             node_signature,
             shares,
+            keys: BTreeMap::new(),
             consents: BTreeMap::new(),
             confirmed: BTreeMap::new(),
             escrowed: BTreeMap::new(),
@@ -123,13 +132,16 @@ impl Reshare {
         &self.proposal.proposal.manifest
     }
 
-    /// The new shares as share files, each sealed to its holder, in index order. Unlock shares come first, then any new
-    /// domain shares.
+    /// The new shares, each sealed to its holder, in index order. Unlock shares come first, then any new domain shares.
+    /// An entry is empty until its holder has brought the one-time key that it needs.
     pub fn sealed_shares(&self) -> Result<Vec<String>, ReshareError> {
         let seal = |slot: &Slot| {
-            sealed::seal(&slot.encoded, &slot.recipient).map_err(|source| ReshareError::Seal {
-                index: slot.index,
-                source: Box::new(source),
+            let key = self.one_time_key(&slot.holder.sign_key);
+            sealed::seal(&slot.encoded, &slot.holder.recipient, key).map_err(|source| {
+                ReshareError::Seal {
+                    index: slot.index,
+                    source: Box::new(source),
+                }
             })
         };
         self.shares.iter().map(seal).collect()
@@ -166,6 +178,50 @@ impl Reshare {
         Ok(Taken { holder, first })
     }
 
+    /// Checks a one-time key without accepting it, so that the caller can log it before a share leaves.
+    ///
+    /// The first key stays. If a second could replace it, a thief of the key file could fetch the share beside its
+    /// holder, and nobody would notice.
+    pub fn check_key(&self, signed: &SignedOneTimeKey) -> Result<Taken, ReshareError> {
+        let key = &signed.key;
+        self.check_proposal(&key.manifest)?;
+        let mut slots = self.shares.iter();
+        let holder = slots
+            .find(|slot| slot.needs_key() && slot.holder.sign_key == key.sign_key)
+            .and_then(|slot| self.manifest().set(slot.kind)?.holder(slot.index))
+            .ok_or(ReshareError::KeyNotNeeded(key.sign_key))?
+            .clone();
+        if !signed.is_signed() {
+            return Err(ReshareError::NotSigned(holder.name));
+        }
+        if let Err(why) = key.checked() {
+            return Err(ReshareError::BadKey {
+                holder: holder.name,
+                why,
+            });
+        }
+        match self.one_time_key(&key.sign_key) {
+            Some(before) if before != key => Err(ReshareError::SecondKey(holder.name)),
+            before => Ok(Taken {
+                holder,
+                first: before.is_none(),
+            }),
+        }
+    }
+
+    /// Accepts a one-time key. From now on [`Reshare::sealed_shares`] has its holder's shares.
+    pub fn take_key(&mut self, signed: &SignedOneTimeKey) -> Result<Taken, ReshareError> {
+        let taken = self.check_key(signed)?;
+        self.keys.insert(signed.key.sign_key, signed.key.clone());
+        Ok(taken)
+    }
+
+    /// The one-time key that this holder has brought, if any.
+    #[must_use]
+    pub fn one_time_key(&self, holder: &HolderKey) -> Option<&OneTimeKey> {
+        self.keys.get(holder)
+    }
+
     /// Accepts a new holder's confirmation.
     pub fn confirm(&mut self, confirmation: &Confirmation) -> Result<Taken, ReshareError> {
         self.check_proposal(&confirmation.manifest)?;
@@ -174,6 +230,7 @@ impl Reshare {
         if !confirmation.is_signed_by(&holder.sign_key) {
             return Err(ReshareError::NotSigned(holder.name));
         }
+        self.check_released(SetKind::Unlock, &holder)?;
         let before = self.confirmed.insert(holder.index, confirmation.clone());
         let first = before.is_none();
         Ok(Taken { holder, first })
@@ -186,6 +243,7 @@ impl Reshare {
         let holder = named(set, word.index, &word.name)?.clone();
         word.check(self.manifest().hash(), (SetKind::Domain, set))
             .map_err(|_| ReshareError::NotSigned(holder.name.clone()))?;
+        self.check_released(SetKind::Domain, &holder)?;
         let before = self.escrowed.insert(holder.index, word.clone());
         let first = before.is_none();
         Ok(Taken { holder, first })
@@ -195,6 +253,12 @@ impl Reshare {
     pub fn waive(&mut self, waiver: &Waiver) -> Result<Taken, ReshareError> {
         self.check_proposal(&waiver.manifest)?;
         let absent = named(&self.manifest().unlock, waiver.index, &waiver.holder)?.index;
+        if self
+            .slot(SetKind::Unlock, absent)
+            .is_some_and(Slot::needs_key)
+        {
+            return Err(NotWaivable(waiver.holder.clone()).into());
+        }
         let signer = self
             .old()
             .holder(waiver.signer)
@@ -256,7 +320,15 @@ impl Reshare {
             .map_or(&[][..], SetDescription::roster)
             .iter();
         let domain = domain.filter(|holder| !self.escrowed.contains_key(&holder.index));
+        let mut keys = Vec::new();
+        for slot in self.shares.iter().filter(|slot| self.awaits_key(slot)) {
+            let name = slot.holder.name.to_name();
+            if !keys.contains(&name) {
+                keys.push(name);
+            }
+        }
         let missing = Missing {
+            keys,
             consents: usize::from(self.old().threshold().m()).saturating_sub(self.consents.len()),
             confirmations: open.map(|holder| holder.name.clone()).collect(),
             domain: domain.map(|holder| holder.name.clone()).collect(),
@@ -331,6 +403,23 @@ impl Reshare {
 
     fn old(&self) -> &SetDescription {
         &self.chain.current().unlock
+    }
+
+    fn slot(&self, kind: SetKind, index: ShareIndex) -> Option<&Slot> {
+        let mut slots = self.shares.iter();
+        slots.find(|slot| slot.kind == kind && slot.index == index)
+    }
+
+    fn awaits_key(&self, slot: &Slot) -> bool {
+        slot.needs_key() && !self.keys.contains_key(&slot.holder.sign_key)
+    }
+
+    /// Refuses a confirmation for a share that has not left the authority.
+    fn check_released(&self, kind: SetKind, holder: &Holder) -> Result<(), ReshareError> {
+        match self.slot(kind, holder.index) {
+            Some(slot) if self.awaits_key(slot) => Err(ReshareError::NoKeyYet(holder.name.clone())),
+            _ => Ok(()),
+        }
     }
 
     fn is_waived(&self, index: ShareIndex) -> bool {

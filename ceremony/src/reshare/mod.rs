@@ -6,7 +6,8 @@
 //! 2. M old holders [`examine`] the proposal and sign the successor manifest. They prove that they still have their
 //!    shares by sealing them to the session.
 //! 3. Each new holder opens their share, checks it against the manifest's commitments and signs a [`Confirmation`]. For
-//!    one who cannot come, M old holders sign a [`Waiver`].
+//!    one who cannot come, M old holders sign a [`Waiver`]. One whose key needs an age plugin first brings a
+//!    [`OneTimeKey`], and cannot be waived.
 //! 4. [`Reshare`] returns a [`Successor`] once it has all of these.
 //!
 //! A plan with `[domain]` also deals a new domain set. All its holders must confirm, and every escrow is recreated for
@@ -31,8 +32,10 @@ mod transcript;
 
 pub use change::{SetChange, Size};
 pub use dealing::{Dealing, Facts};
-pub use error::{Missing, ReshareError};
-pub use holder::{Candidate, ExamineError, NotMyShare, Reviewed, check_plan, examine};
+pub use error::{Missing, NotWaivable, ReshareError};
+pub use holder::{
+    Candidate, ExamineError, NotMyShare, Reviewed, check_plan, check_waivable, examine,
+};
 pub(crate) use holder::{HOLDER_APPROVES_REMEDY, differs_from, holder_who_approves};
 pub use machine::{Reshare, Successor, Taken};
 pub use papers::{
@@ -42,7 +45,10 @@ pub use remote::{
     AnswerFault, ChangeRequest, Consent, LONGEST_RESHARE_ANSWER, OtherPlan, RequestFault,
     ReshareAnswer,
 };
-pub use sealed::CannotSeal;
+pub use sealed::{
+    CannotSeal, ONE_TIME_KEY, OneTimeKey, SignedOneTimeKey, awaits_key, open_new_share,
+    split_new_share,
+};
 pub use steps::{Minutes, ReshareStep};
 pub use table::TableStep;
 pub use transcript::{

@@ -133,7 +133,7 @@ impl World {
             kind: quorum::SetKind::Unlock,
             index: index(number),
             encoded: encoded.clone(),
-            recipient: planned.recipient.clone(),
+            holder: planned.clone(),
         });
         Reshare::begin(Beginning {
             session: open_session(&self.room.old, self.room.opened),

@@ -6,8 +6,8 @@
 //! request  {"approvals":[SIGNED APPROVAL,...],"chain":[SIGNED MANIFEST,...],"plan":TEXT,"proposal":SIGNED PROPOSAL,
 //!           "session":SIGNED SESSION,"shares":[SHARE FILE,...],"v":1}
 //! answer   {"confirmation":CONFIRMATION,"consent":{"envelope":ENVELOPE,"signature":MANIFEST SIGNATURE},
-//!           "domain_confirmation":SET CONFIRMATION,"session":"32 hex","v":1,"waivers":[WAIVER,...]};
-//!           all but `session` and `v` only where there are any
+//!           "domain_confirmation":SET CONFIRMATION,"one_time_key":ONE-TIME KEY,"session":"32 hex","v":1,
+//!           "waivers":[WAIVER,...]}; all but `session` and `v` only where there are any
 //! ```
 
 use base::json;
@@ -17,6 +17,7 @@ use quorum::{
 use serde::{Deserialize, Serialize};
 
 use super::papers::{Confirmation, SignedProposal, Waiver, dealt};
+use super::sealed::SignedOneTimeKey;
 use crate::approval::SignedApproval;
 use crate::armour::{ArmourError, Armoured};
 use crate::confirmation::SetConfirmation;
@@ -37,8 +38,8 @@ pub struct ChangeRequest {
     /// The text of the plan that the authority received.
     pub plan: String,
     pub approvals: Vec<SignedApproval>,
-    /// The new shares as share files, each sealed to its holder, in index order. Unlock shares come first, then any new
-    /// domain shares.
+    /// The new shares, each sealed to its holder, in index order. Unlock shares come first, then any new domain shares.
+    /// See [`super::awaits_key`] and [`super::open_new_share`].
     pub shares: Vec<String>,
 }
 
@@ -203,6 +204,9 @@ pub struct ReshareAnswer {
     /// The confirmation of a holder of the new domain set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub domain_confirmation: Option<SetConfirmation>,
+    /// The first answer of a new holder whose key needs a plugin has this in place of the confirmations.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub one_time_key: Option<SignedOneTimeKey>,
     /// An old holder's waivers for new holders who cannot confirm.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub waivers: Vec<Waiver>,
@@ -255,6 +259,7 @@ impl ReshareAnswer {
             consent: None,
             confirmation: None,
             domain_confirmation: None,
+            one_time_key: None,
             waivers: Vec::new(),
         }
     }
@@ -264,6 +269,7 @@ impl ReshareAnswer {
         self.consent.is_none()
             && self.confirmation.is_none()
             && self.domain_confirmation.is_none()
+            && self.one_time_key.is_none()
             && self.waivers.is_empty()
     }
 

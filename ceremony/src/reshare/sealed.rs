@@ -1,34 +1,189 @@
-//! A new share as the authority sends it. It is already the share file that the holder keeps.
+//! A new share on its way from the authority to its holder.
 //!
-//! The authority seals only to age X25519 recipients. For a plugin's recipient, the process that holds all the D-TA's
-//! secrets would have to run the plugin.
+//! The authority never runs an age plugin, because its process has all the D-TA's secrets. It seals a share to an X25519
+//! or a tagged recipient itself, and the result is already a share file. A holder whose key needs a plugin first brings
+//! a [`OneTimeKey`]:
+//!
+//! 1. The holder's tool makes an X25519 key, seals its secret half to the hardware key, and signs both halves.
+//! 2. The authority seals the share to the public half, and sends it with the sealed secret half.
+//! 3. The holder's tool opens the one with the hardware key and the other with that.
+//!
+//! The secret half is never stored in the clear. The tool keeps nothing between steps 1 and 3, so a crash loses nothing.
+//!
+//! ```text
+//! one-time key  {"key":{"manifest":"64 hex","recipient":"age1...","sealed":AGE FILE,"sign_key":"64 hex","v":1},
+//!                "signature":"128 hex"}
+//!               signed by `sign_key` over "dta reshare key v1\n" || canonical JSON of `key`
+//! ```
 
+use std::path::Path;
+
+use age::secrecy::ExposeSecret;
+use base::json;
+use quorum::{HolderKey, HolderSignature, ManifestHash, Purpose, Version1};
+use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
-use crate::holder::ShareRecipient;
+use crate::holder::{HolderSecrets, ShareRecipient};
+use crate::sharefile::{self, ARMOR_BEGINS, OpenedShare, PLAIN, ShareFileError, Unsealed};
 
-/// The first line of a share file without a PIN; see [`crate::sharefile`].
-const HEADER: &[u8] = b"dta share file v1 plain\n";
+/// The domain separator for a holder's signature on a one-time key.
+pub const ONE_TIME_KEY: Purpose = Purpose::new("dta reshare key v1");
+/// The maximum size of a sealed secret half, in bytes. A request must have room for 32 of them.
+const LONGEST_SEALED_KEY: usize = 16 * 1024;
 
-/// Why a share cannot be sealed.
+/// A key to which the authority seals one holder's shares, in one reshare.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct OneTimeKey {
+    pub v: Version1,
+    /// The successor manifest. It has a random set id, so no other reshare has the same.
+    pub manifest: ManifestHash,
+    /// The holder's signing key in that manifest.
+    pub sign_key: HolderKey,
+    /// The public half.
+    pub recipient: quorum::Recipient,
+    /// The secret half, as an armoured age file for the holder's hardware key.
+    pub sealed: String,
+}
+
+/// A one-time key signed by its holder.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct SignedOneTimeKey {
+    pub key: OneTimeKey,
+    pub signature: HolderSignature,
+}
+
+impl OneTimeKey {
+    /// Makes a key for the reshare that leads to `manifest`, and checks that the hardware key opens it.
+    pub(super) fn make(
+        manifest: ManifestHash,
+        holder: &HolderSecrets,
+    ) -> Result<Self, ShareFileError> {
+        let identity = age::x25519::Identity::generate();
+        let secret = identity.to_string();
+        let public = holder.public();
+        let sealed = sharefile::seal_and_open(
+            secret.expose_secret().as_bytes(),
+            &public.recipient,
+            holder,
+            Path::new("the one-time key"),
+        )?;
+        Ok(Self {
+            v: Version1,
+            manifest,
+            sign_key: public.sign_key,
+            recipient: ShareRecipient::from(identity.to_public()).to_recipient(),
+            sealed,
+        })
+    }
+
+    pub(super) fn sign(self, holder: &HolderSecrets) -> SignedOneTimeKey {
+        SignedOneTimeKey {
+            signature: holder.sign(ONE_TIME_KEY, &json::canonical(&self)),
+            key: self,
+        }
+    }
+
+    /// The public half, if both halves have the right form.
+    ///
+    /// # Errors
+    /// Says which half is wrong.
+    pub fn checked(&self) -> Result<ShareRecipient, &'static str> {
+        let is_text = |byte: u8| byte == b'\n' || byte == b' ' || byte.is_ascii_graphic();
+        let sealed = &self.sealed;
+        if sealed.len() > LONGEST_SEALED_KEY
+            || !sealed.starts_with(ARMOR_BEGINS)
+            || !sealed.bytes().all(is_text)
+        {
+            return Err("its secret half is not an armoured age file of at most 16 KiB");
+        }
+        let recipient = self.recipient.as_str().parse::<ShareRecipient>().ok();
+        recipient
+            .filter(|recipient| !recipient.is_hardware())
+            .ok_or("its public half is not a valid X25519 recipient")
+    }
+}
+
+impl SignedOneTimeKey {
+    /// Whether the key that it names has signed it.
+    #[must_use]
+    pub fn is_signed(&self) -> bool {
+        let message = json::canonical(&self.key);
+        let signer = &self.key.sign_key;
+        signer
+            .verify(ONE_TIME_KEY, &message, &self.signature)
+            .is_ok()
+    }
+}
+
+/// Why the authority cannot seal a share.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum CannotSeal {
-    /// Not an X25519 recipient.
-    #[error("{0} needs an age plugin, and the authority does not run plugins")]
-    Plugin(String),
-    #[error(transparent)]
-    Age(#[from] age::EncryptError),
+#[error("{0}")]
+pub struct CannotSeal(String);
+
+/// Seals an encoded share for the holder with this recipient. The text is empty while a one-time key is awaited.
+pub(super) fn seal(
+    encoded: &[u8],
+    recipient: &ShareRecipient,
+    key: Option<&OneTimeKey>,
+) -> Result<String, CannotSeal> {
+    // Neither recipient that is used below needs a plugin.
+    let (before, recipient) = match (recipient.plugin(), key) {
+        (None, _) => ("", recipient.clone()),
+        (Some(_), Some(key)) => {
+            let recipient = key.checked().map_err(|why| CannotSeal(why.to_owned()))?;
+            (key.sealed.as_str(), recipient)
+        }
+        (Some(_), None) => return Ok(String::new()),
+    };
+    let mut plaintext = Zeroizing::new(Vec::with_capacity(PLAIN.len() + encoded.len()));
+    plaintext.extend_from_slice(PLAIN);
+    plaintext.extend_from_slice(encoded);
+    let sealed = recipient.seal(&plaintext);
+    let sealed = sealed.map_err(|error| CannotSeal(error.to_string()))?;
+    Ok(format!("{before}{sealed}"))
 }
 
-/// Seals an encoded share into a share file for `recipient`.
-pub(super) fn seal(encoded: &[u8], recipient: &ShareRecipient) -> Result<String, CannotSeal> {
-    let recipient = recipient.to_string();
-    let key: age::x25519::Recipient = recipient
-        .parse()
-        .map_err(|_| CannotSeal::Plugin(recipient))?;
-    let mut plaintext = Zeroizing::new(Vec::with_capacity(HEADER.len() + encoded.len()));
-    plaintext.extend_from_slice(HEADER);
-    plaintext.extend_from_slice(encoded);
-    Ok(age::encrypt_and_armor(&key, &plaintext)?)
+/// Whether this entry of a request's `shares` still waits for its holder's one-time key.
+#[must_use]
+pub fn awaits_key(sealed: &str) -> bool {
+    sealed.is_empty()
 }
+
+/// Separates an entry of a request's `shares` into the sealed one-time key, if there is one, and the share file.
+#[must_use]
+pub fn split_new_share(sealed: &str) -> (Option<&str>, &str) {
+    match sealed.rfind(ARMOR_BEGINS) {
+        Some(at @ 1..) => (Some(&sealed[..at]), &sealed[at..]),
+        _ => (None, sealed),
+    }
+}
+
+/// Opens an entry of a request's `shares` with its holder's key.
+///
+/// # Errors
+/// When it is damaged or another holder's, or the holder's plugin fails.
+pub fn open_new_share(sealed: &str, holder: &HolderSecrets) -> Result<OpenedShare, ShareFileError> {
+    let name = holder.name();
+    let called = format!("the new share of {name}");
+    let (Some(key), share) = split_new_share(sealed) else {
+        return sharefile::open_text(sealed, &called, holder);
+    };
+    let path = Path::new(&called);
+    let secret = sharefile::decrypt(path, key.as_bytes(), holder)?;
+    let identity: age::x25519::Identity = std::str::from_utf8(&secret)
+        .ok()
+        .and_then(|text| text.parse().ok())
+        .ok_or_else(|| ShareFileError::Damaged {
+            path: path.to_owned(),
+            reason: "its one-time key is not an X25519 identity",
+        })?;
+    let plaintext = sharefile::decrypt_with(path, share.as_bytes(), &identity, name)?;
+    Unsealed::parse(&plaintext, path)?.without_pin()
+}
+
+#[cfg(test)]
+#[path = "sealed_tests.rs"]
+mod tests;

@@ -8,6 +8,7 @@ use std::fmt::Display;
 use base::seal::SealWay;
 use quorum::Timestamp;
 
+use super::sealed::OneTimeKey;
 use crate::approval::approved_by;
 use crate::plan::Plan;
 use crate::transcript::{StepRecord, TranscriptToken};
@@ -51,11 +52,15 @@ pub enum ReshareStep<'a> {
     Share {
         index: &'a dyn Display,
         name: &'a dyn Display,
+        /// The one-time key that the share was sealed to, if any.
+        key: Option<&'a OneTimeKey>,
     },
     /// A holder of the new domain set confirmed.
     DomainShare {
         index: &'a dyn Display,
         name: &'a dyn Display,
+        /// The one-time key that the share was sealed to, if any.
+        key: Option<&'a OneTimeKey>,
     },
     /// An old holder signed a waiver.
     Waiver {
@@ -121,12 +126,14 @@ impl ReshareStep<'_> {
             Self::Consent { name } => {
                 format!("{name} presented the old share and signed the new manifest")
             }
-            Self::Share { index, name } => format!(
-                "share {index} of {}: {name} has opened it, compared it with the manifest and confirmed it",
-                threshold.n()
+            Self::Share { index, name, key } => format!(
+                "share {index} of {}: {name} has opened it, compared it with the manifest and confirmed it{}",
+                threshold.n(),
+                sent_to(*key)
             ),
-            Self::DomainShare { index, name } => format!(
-                "domain share {index}: {name} has opened it, compared it with the manifest and confirmed it"
+            Self::DomainShare { index, name, key } => format!(
+                "domain share {index}: {name} has opened it, compared it with the manifest and confirmed it{}",
+                sent_to(*key)
             ),
             Self::Waiver { signer, name } => {
                 format!("{signer} signed a waiver: {name} need not confirm the new share")
@@ -148,6 +155,12 @@ impl ReshareStep<'_> {
         names.extend(["k-hsm", "manifest"]);
         names
     }
+}
+
+fn sent_to(key: Option<&OneTimeKey>) -> String {
+    key.map_or(String::new(), |key| {
+        format!("; it was sent under the one-time key {}", key.recipient)
+    })
 }
 
 /// The steps completed so far.

@@ -277,6 +277,7 @@ impl Room {
             steps.push(ReshareStep::Share {
                 index: &confirmation.index,
                 name: &confirmation.holder,
+                key: None,
             });
         }
         steps.push(ReshareStep::OpenSet);

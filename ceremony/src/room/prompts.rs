@@ -118,22 +118,43 @@ pub(crate) fn open_with_any(
     pin_file: Option<&Path>,
     keys: &[HolderSecrets],
 ) -> Result<Brought, AskError> {
+    let (at, unsealed) = try_keys(keys, |key| unseal(path, key))?;
+    let share = open_share(unsealed, pin_file)?;
+    let key = keys[at].twin();
+    Ok(Brought { key, share })
+}
+
+/// Finds the key with which `unseal` succeeds, and returns its position.
+///
+/// Hardware keys come last, and a plugin that fails does not end the search. So one holder's hardware need not be
+/// plugged in for another holder's share.
+///
+/// # Errors
+/// The first failure of a plugin, or else why the last key does not fit.
+pub fn try_keys<'k>(
+    keys: impl IntoIterator<Item = &'k HolderSecrets>,
+    unseal: impl Fn(&HolderSecrets) -> Result<Unsealed, AskError>,
+) -> Result<(usize, Unsealed), AskError> {
+    let mut keys: Vec<_> = keys.into_iter().enumerate().collect();
+    keys.sort_by_key(|(_, key)| key.public().recipient.is_hardware());
     let mut refusal = AskError::Desk(DeskError::NoTerminal(Needed::KEY_FILE));
-    for key in keys {
-        match unseal(path, key) {
-            Ok(unsealed) => {
-                let share = open_share(unsealed, pin_file)?;
-                let key = key.twin();
-                return Ok(Brought { key, share });
-            }
+    let mut failure = None;
+    for (at, key) in keys {
+        match unseal(key) {
+            Ok(unsealed) => return Ok((at, unsealed)),
             Err(
                 error @ (AskError::Share(ShareFileError::NotForThisHolder { .. })
                 | AskError::Page(PaperError::NotForThisHolder(_))),
             ) => refusal = error,
+            Err(
+                error @ AskError::Share(ShareFileError::NoPlugin(_) | ShareFileError::Plugin(_)),
+            ) => {
+                failure.get_or_insert(error);
+            }
             Err(error) => return Err(error),
         }
     }
-    Err(refusal)
+    Err(failure.unwrap_or(refusal))
 }
 
 /// Reads a page line by line from the terminal or standard input. At a terminal, asks again for a refused line and

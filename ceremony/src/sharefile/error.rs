@@ -21,6 +21,9 @@ pub enum ShareFileError {
     SealedToAPassphrase(PathBuf),
     #[error("{} is not sealed to the key of {holder}: it is another holder's share", path.display())]
     NotForThisHolder { path: PathBuf, holder: String },
+    /// The key and the recipient do not belong together, or the wrong hardware key is plugged in.
+    #[error("the key of {holder} does not open what was just sealed to its recipient")]
+    OtherKey { holder: String },
     /// The age plugin that the holder's key needs is not installed.
     #[error(transparent)]
     NoPlugin(#[from] MissingPlugin),
@@ -82,6 +85,9 @@ impl ShareFileError {
             Self::NotForThisHolder { .. } => {
                 Some("use your own share; a holder cannot enter somebody else's")
             }
+            Self::OtherKey { .. } => Some(
+                "plug in the right hardware key; if it is, run `dta holder new` again with the recipient that its plugin lists",
+            ),
             Self::NoPlugin(_) => Some("install the plugin, or use the machine that has it"),
             Self::Plugin(_) => Some("plug in the hardware key and try again"),
             Self::Damaged { .. } | Self::Share { .. } => {

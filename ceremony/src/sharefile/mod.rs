@@ -20,13 +20,13 @@ pub use name::{BadShareFileName, ShareFileName, ShareLabel};
 
 use crate::files::{self, Privacy};
 use crate::holder::PluginDialogue;
-use crate::holder::{CannotSeal, HolderSecrets, ShareRecipient};
+use crate::holder::{CannotSeal, HolderName, HolderSecrets, ShareRecipient};
 use crate::pin::{self, PinCost, PinnedShare, SharePin};
 
-const PLAIN: &[u8] = b"dta share file v1 plain\n";
+pub(crate) const PLAIN: &[u8] = b"dta share file v1 plain\n";
 const UNDER_PIN: &[u8] = b"dta share file v1 pin\n";
 const HEADER_BEGINS: &[u8] = b"dta share file ";
-const ARMOR_BEGINS: &[u8] = b"-----BEGIN AGE ENCRYPTED FILE-----";
+pub(crate) const ARMOR_BEGINS: &str = "-----BEGIN AGE ENCRYPTED FILE-----";
 pub(crate) const LONGEST_FILE: u64 = 256 * 1024;
 const LONGEST_PLAINTEXT: usize = 1024;
 
@@ -226,16 +226,41 @@ pub fn write<'a>(
     };
     let path = dir.join(copy.label.unwrap_or(&ShareLabel::default()).file_name(name));
     let plaintext = plaintext(copy, share, &path)?;
-    let sealed = recipient.seal(&plaintext).map_err(|error| match error {
+    let sealed = seal(&plaintext, recipient, &path)?;
+    files::create(&path, sealed.as_bytes(), Privacy::Secret)?;
+    Ok(path)
+}
+
+/// Seals `plaintext` as an armoured age file, through the recipient's plugin if it has one. `path` names it in errors.
+pub(crate) fn seal(
+    plaintext: &[u8],
+    recipient: &ShareRecipient,
+    path: &Path,
+) -> Result<String, ShareFileError> {
+    recipient.seal(plaintext).map_err(|error| match error {
         CannotSeal::Plugin(missing) => ShareFileError::NoPlugin(missing),
         failed @ CannotSeal::PluginFailed { .. } => ShareFileError::Plugin(failed.to_string()),
         CannotSeal::Age(source) => ShareFileError::Seal {
-            path: path.clone(),
+            path: path.to_owned(),
             source: Box::new(source),
         },
-    })?;
-    files::create(&path, sealed.as_bytes(), Privacy::Secret)?;
-    Ok(path)
+    })
+}
+
+/// Like [`seal`], and checks that the holder's key opens the result.
+pub(crate) fn seal_and_open(
+    plaintext: &[u8],
+    recipient: &ShareRecipient,
+    holder: &HolderSecrets,
+    path: &Path,
+) -> Result<String, ShareFileError> {
+    let sealed = seal(plaintext, recipient, path)?;
+    match decrypt(path, sealed.as_bytes(), holder) {
+        Err(ShareFileError::NotForThisHolder { holder, .. }) => {
+            Err(ShareFileError::OtherKey { holder })
+        }
+        opened => opened.map(|_| sealed),
+    }
 }
 
 /// The plaintext to seal. `path` names the file in errors.
@@ -314,13 +339,17 @@ pub fn look_at(path: &Path) -> Result<Outside, ShareFileError> {
     })
 }
 
-fn decrypt(
+/// Decrypts an age file with a holder's key. At a terminal, the holder may try a hardware key again.
+pub(crate) fn decrypt(
     path: &Path,
     sealed: &[u8],
     holder: &HolderSecrets,
 ) -> Result<Zeroizing<Vec<u8>>, ShareFileError> {
     loop {
-        match decrypt_once(path, sealed, holder) {
+        let identity = holder.identity().map_err(ShareFileError::from);
+        match identity
+            .and_then(|identity| decrypt_with(path, sealed, identity.as_ref(), holder.name()))
+        {
             Err(error @ (ShareFileError::Plugin(_) | ShareFileError::NoPlugin(_)))
                 if PluginDialogue::tries_again(&error) => {}
             outcome => return outcome,
@@ -328,20 +357,21 @@ fn decrypt(
     }
 }
 
-fn decrypt_once(
+/// Decrypts an age file with an identity that belongs to `holder`.
+pub(crate) fn decrypt_with(
     path: &Path,
     sealed: &[u8],
-    holder: &HolderSecrets,
+    identity: &dyn age::Identity,
+    holder: &HolderName,
 ) -> Result<Zeroizing<Vec<u8>>, ShareFileError> {
     let decryptor = decryptor(path, sealed)?;
     let path = || path.to_owned();
-    let identity = holder.identity()?;
     let reader = decryptor
-        .decrypt(std::iter::once(identity.as_ref()))
+        .decrypt(std::iter::once(identity))
         .map_err(|error| match error {
             age::DecryptError::NoMatchingKeys => ShareFileError::NotForThisHolder {
                 path: path(),
-                holder: holder.name().to_string(),
+                holder: holder.to_string(),
             },
             age::DecryptError::Plugin(errors) => ShareFileError::Plugin(
                 errors
@@ -350,6 +380,10 @@ fn decrypt_once(
                     .collect::<Vec<_>>()
                     .join("; "),
             ),
+            // The header is already in memory, so only the pipe to a plugin can fail here.
+            age::DecryptError::Io(error) => {
+                ShareFileError::Plugin(format!("it ended without an answer ({error})"))
+            }
             _ => ShareFileError::Damaged {
                 path: path(),
                 reason: "its header was changed",
@@ -373,7 +407,7 @@ fn decryptor<'s>(
 ) -> Result<age::Decryptor<impl Read + 's>, ShareFileError> {
     let path = || path.to_owned();
     let decryptor = age::Decryptor::new_buffered(ArmoredReader::new(sealed)).map_err(|_| {
-        match sealed.starts_with(ARMOR_BEGINS) {
+        match sealed.starts_with(ARMOR_BEGINS.as_bytes()) {
             true => ShareFileError::Damaged {
                 path: path(),
                 reason: "its text was changed or truncated",

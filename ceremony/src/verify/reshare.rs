@@ -11,7 +11,8 @@ use super::checks::{Change, check_approvals, check_verifier, find_change, same, 
 use super::{Misfit, Proven};
 use crate::plan::Plan;
 use crate::reshare::{
-    ReshareStep, ReshareTranscript, SetChange, SignedReshareTranscript, dealt, differs_from,
+    ReshareStep, ReshareTranscript, SetChange, SignedReshareTranscript, check_waivable, dealt,
+    differs_from,
 };
 use crate::transcript::{CeremonyKind, clock_note};
 
@@ -42,11 +43,13 @@ pub fn verify_reshare(papers: ResharePapers<'_>) -> Result<Proven, Misfit> {
     let approvals = check_approvals(&transcript.approvals, plan)?;
     check_consents(transcript, &change)?;
     let waived = check_confirmations(transcript, &change)?;
+    check_waived(&waived, plan)?;
     check_domain(transcript, &change)?;
     check_steps(transcript, plan)?;
     check_verifier(papers.verifier, papers.chain.authority_id(), node)?;
     let mut proven = proven(&papers, node, approvals);
     proven.extend(waivers(transcript, &waived, &change.before.unlock));
+    proven.extend(one_time_keys(plan));
     proven.extend(circumstances(&papers));
     Ok(Proven(proven))
 }
@@ -102,6 +105,17 @@ fn waivers<'a>(
             absent.name,
             names.collect::<Vec<_>>().join(", ")
         )
+    })
+}
+
+/// Lists the holders whose shares the authority could not seal to the recipients in the manifest.
+fn one_time_keys(plan: &Plan) -> impl Iterator<Item = String> {
+    plan.holders().filter_map(|holder| {
+        let (name, plugin) = (&holder.name, holder.recipient.plugin()?);
+        Some(format!(
+            "{name} has confirmed a share for age-plugin-{plugin}; the audit log records the one-time key that it was \
+             sent under as `reshare-key`"
+        ))
     })
 }
 
@@ -292,6 +306,16 @@ fn check_confirmations<'c>(
         return Err(Misfit::TooFewConfirmed { have, need });
     }
     Ok(absent)
+}
+
+/// No waiver replaces the confirmation of a holder whose key needs a plugin: nobody would have that share.
+fn check_waived(waived: &[&Holder], plan: &Plan) -> Result<(), Misfit> {
+    waived.iter().try_for_each(|holder| {
+        check_waivable(plan, holder.name.as_str()).map_err(|_| Misfit::Word {
+            what: "confirmation",
+            name: holder.name.to_string(),
+        })
+    })
 }
 
 /// Checks that every holder of a new domain set confirmed. An unchanged domain set must have no confirmations.

@@ -31,8 +31,10 @@ impl Place {
             "session-opened" | "session-extended" | "session-closed" | "unlock-share"
             | "unlocked" | "unlock-failed" | "locked" => Self::Unlocks,
             "ceremony-init" | "ceremony-recover" | "reshare-opened" | "reshare-consent"
-            | "reshare-confirmed" | "reshare-waiver" | "reshare-closed" | "reshared" | "drill"
-            | "drill-overdue" | "backup-made" | "restored" => Self::Ceremonies,
+            | "reshare-key" | "reshare-confirmed" | "reshare-waiver" | "reshare-closed"
+            | "reshared" | "drill" | "drill-overdue" | "backup-made" | "restored" => {
+                Self::Ceremonies
+            }
             "hsm-change-opened" | "hsm-change-signed" | "hsm-change-closed" | "hsm-added"
             | "hsm-removed" | "hsm-declared-gone" | "seal-key-destroyed" | "admin-pin-used"
             | "admin-renewed" | "user-pin-reset" => Self::Hsms,

@@ -29,7 +29,7 @@ use ceremony::logbook::{audit_set, participant};
 use ceremony::plan::Plan;
 use ceremony::reshare::{
     Confirmation, Consenting, Minutes, Missing, Reshare, ReshareError, ReshareStep,
-    SignedReshareTranscript, Successor, Taken, Waiver,
+    SignedOneTimeKey, SignedReshareTranscript, Successor, Taken, Waiver, awaits_key,
 };
 use ceremony::session::{Envelope, SessionId};
 use ceremony::transcript::{CeremonyKind, TranscriptToken};
@@ -93,10 +93,14 @@ impl Resharing {
             holder: waiver.holder.to_string(),
             signer: waiver.signer.get(),
         };
+        let with_key = self.plan.holders();
+        let with_key =
+            with_key.filter(|holder| self.reshare.one_time_key(&holder.sign_key).is_some());
         let deadline = self.reshare.deadline();
         ReshareProgress {
             missing: self.reshare.missing().as_ref().map(Missing::to_string),
             consented: self.reshare.consented().map(reported).collect(),
+            one_time_keys: with_key.map(|holder| holder.name.to_string()).collect(),
             confirmed: self.reshare.confirmed().map(reported).collect(),
             domain_confirmed: self.reshare.domain_confirmed().map(reported).collect(),
             waivers: self.reshare.waivers().map(waiver).collect(),
@@ -148,6 +152,7 @@ impl Desk {
                 envelope,
                 signature,
             } => self.consent(desk, &envelope, &signature).map(Answer::from),
+            Op::ReshareKey { key } => self.take_key(desk, &key).map(Answer::from),
             Op::ReshareConfirm { confirmation } => {
                 self.confirm(desk, &confirmation).map(Answer::from)
             }
@@ -205,6 +210,36 @@ impl Desk {
         )
     }
 
+    /// Seals a holder's shares to their one-time key. No share leaves before the log names the key.
+    fn take_key(
+        &self,
+        desk: &mut DeskState,
+        signed: &SignedOneTimeKey,
+    ) -> Result<ReshareProgress, Problem> {
+        let resharing = open(desk)?;
+        let refused = |error| refusal(&error);
+        let taken = resharing.reshare.check_key(signed).map_err(refused)?;
+        self.log_all(&mut resharing.unlogged)?;
+        if taken.first {
+            let event = Event::ReshareKey {
+                session: resharing.id(),
+                holder: taken.holder.name.to_string(),
+                recipient: signed.key.recipient.to_string(),
+            };
+            tracing::info!(event = event.name(), "reshare: a step");
+            self.log(event)?;
+        }
+        resharing.reshare.take_key(signed).map_err(refused)?;
+        let sealed = resharing.reshare.sealed_shares().map_err(refused)?;
+        // The other entries stay as they are: a waived holder's file is compared with its entry.
+        for (entry, sealed) in resharing.shares.iter_mut().zip(sealed) {
+            if awaits_key(entry) {
+                *entry = sealed;
+            }
+        }
+        Ok(resharing.progress())
+    }
+
     fn confirm(
         &self,
         desk: &mut DeskState,
@@ -219,7 +254,12 @@ impl Desk {
             holder: taken.holder.name.to_string(),
             kind: None,
         };
+        let key = resharing
+            .reshare
+            .one_time_key(&taken.holder.sign_key)
+            .cloned();
         let step = ReshareStep::Share {
+            key: key.as_ref(),
             index: &confirmation.index,
             name: &confirmation.holder,
         };
@@ -240,7 +280,12 @@ impl Desk {
             holder: taken.holder.name.to_string(),
             kind: Some(SetKind::Domain.as_str().to_owned()),
         };
+        let key = resharing
+            .reshare
+            .one_time_key(&taken.holder.sign_key)
+            .cloned();
         let step = ReshareStep::DomainShare {
+            key: key.as_ref(),
             index: &word.index,
             name: &word.name,
         };
@@ -349,7 +394,9 @@ fn open(desk: &mut DeskState) -> Result<&mut Resharing, Problem> {
 
 fn refusal(error: &ReshareError) -> Problem {
     let kind = match error {
-        ReshareError::Incomplete(_) | ReshareError::OtherProposal => ProblemType::Conflict,
+        ReshareError::Incomplete(_) | ReshareError::OtherProposal | ReshareError::SecondKey(_) => {
+            ProblemType::Conflict
+        }
         ReshareError::NotApproved(_) => ProblemType::NotPermitted,
         ReshareError::Chain(_) | ReshareError::NewShare(_) | ReshareError::Combine(_) => {
             ProblemType::Internal

@@ -8,12 +8,13 @@ mod token;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use ceremony::holder::{HolderSecrets, try_key, try_plugins_of_quorum};
 use ceremony::plan::Plan;
 use ceremony::room::interrupt::Interrupt;
 use ceremony::room::practice::Practice;
 use ceremony::room::{console, screens};
 use ceremony::{recover, reshare};
-use quorum::Manifest;
+use quorum::{Manifest, SetKind};
 use serde_json::json;
 
 use self::founding::Founding;
@@ -61,15 +62,12 @@ pub(crate) struct RehearseArgs {
         requires = "manifest"
     )]
     ceremony: Option<Succeeding>,
-    /// The key file of a holder who rehearses a founding with their own key; repeat for each.
-    #[arg(long = "holder-key", value_name = "FILE", conflicts_with = "manifest")]
+    /// The key file of a holder who rehearses with their own key; repeat for each. With --manifest, the key is only
+    /// tried at the start.
+    #[arg(long = "holder-key", value_name = "FILE")]
     holder_keys: Vec<PathBuf>,
     /// The passphrase file for each --holder-key, in the same order.
-    #[arg(
-        long = "passphrase-file",
-        value_name = "FILE",
-        conflicts_with = "manifest"
-    )]
+    #[arg(long = "passphrase-file", value_name = "FILE")]
     passphrase_files: Vec<PathBuf>,
     /// For a founding: rehearse one copy of one holder's share on paper, such as alice:2=paper; repeat for each.
     #[arg(
@@ -97,6 +95,7 @@ pub(super) fn run_rehearse(args: RehearseArgs) -> CliResult {
     let in_force = args.in_force(&plan)?;
     let papers = copy_args::on_paper(&args.onto, Dealt::Planned(&plan))?;
     let keys = open_keys(&args.holder_keys, &args.passphrase_files)?;
+    let untried = args.try_keys(&plan, in_force.as_ref(), &keys)?;
     say_removed(&throw_away::remove_forgotten());
     let failed = |error| CliError::new(Exit::Failed, error);
     // Signals are handled between steps, and the work so far is undone.
@@ -128,15 +127,25 @@ pub(super) fn run_rehearse(args: RehearseArgs) -> CliResult {
     rehearsed?;
     closed.map_err(failed)?;
     if args.json {
-        return print_json(
-            &json!({ "plan": plan.hash.to_string(), "rehearsed": true, "hsm_tried": false }),
-        );
+        let mut report =
+            json!({ "plan": plan.hash.to_string(), "rehearsed": true, "hsm_tried": false });
+        if !untried.is_empty() {
+            report["hardware_keys_not_tried"] = json!(untried);
+        }
+        return print_json(&report);
     }
     println!(
         "\n\
          REHEARSAL passed: the plan can be carried out. Token, keys, shares and\n\
          state are gone. The real HSM was not tested: `dta hsm check` does that."
     );
+    if !untried.is_empty() {
+        let text = format!(
+            "These holders' hardware keys were not tried: {}. To try one, plug it in and pass --holder-key.",
+            untried.join(", ")
+        );
+        screens::print_wrapped("", &text);
+    }
     screens::print_hash("plan", plan.hash.as_bytes());
     Ok(())
 }
@@ -167,6 +176,41 @@ impl RehearseArgs {
                 Ok(Some(in_force))
             }
         }
+    }
+
+    /// Tries what a throw-away key would hide: the plugins that the ceremony needs on this machine, and the `keys` that
+    /// were brought. Returns the planned holders whose hardware key was not among them.
+    fn try_keys(
+        &self,
+        plan: &Plan,
+        in_force: Option<&Manifest>,
+        keys: &[HolderSecrets],
+    ) -> CliResult<Vec<String>> {
+        plan.sets().try_for_each(|(_, set)| set.try_plugins())?;
+        let old = match self.succeeding() {
+            Succeeding::Reshare => SetKind::Unlock,
+            Succeeding::Recover => SetKind::Domain,
+        };
+        if let Some(set) = in_force.and_then(|manifest| manifest.set(old)) {
+            try_plugins_of_quorum(set)?;
+        }
+        for key in keys {
+            let own = key.public();
+            let planned = plan
+                .holders()
+                .find(|holder| holder.sign_key == own.sign_key);
+            try_key(
+                key,
+                planned.map_or(&own.recipient, |holder| &holder.recipient),
+            )?;
+        }
+        let untried = plan.holders().filter(|holder| {
+            holder.recipient.is_hardware()
+                && keys
+                    .iter()
+                    .all(|key| key.public().sign_key != holder.sign_key)
+        });
+        Ok(untried.map(|holder| holder.name.to_string()).collect())
     }
 
     fn succeeding(&self) -> Succeeding {

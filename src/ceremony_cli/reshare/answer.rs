@@ -1,12 +1,16 @@
 //! A holder answers a reshare remotely. An old holder consents, a new holder takes and confirms their share, and a
 //! continuing holder does both. This needs only the request, the reviewed plan and the holder's files: no socket and no
 //! network.
+//!
+//! A new holder whose key needs an age plugin answers twice: first with a one-time key, then like everybody else.
 
 use std::path::PathBuf;
 
 use ceremony::holder::HolderSecrets;
 use ceremony::plan::Plan;
-use ceremony::reshare::{Candidate, ChangeRequest, Consent, ReshareAnswer, Reviewed, examine};
+use ceremony::reshare::{
+    Candidate, ChangeRequest, Consent, ReshareAnswer, Reviewed, awaits_key, check_waivable, examine,
+};
 use ceremony::room::console::{self, Quiet};
 use ceremony::room::screens;
 use ceremony::session::{
@@ -16,7 +20,7 @@ use ceremony::words;
 use quorum::{Holder, SetDescription, SetKind};
 use serde_json::{Value, json};
 
-use super::new_share::{NewHolder, take_share};
+use super::new_share::{KEY_CAME_BEFORE, NewHolder, take_share};
 use crate::ceremony_cli::answering::{self, Answering};
 use crate::ceremony_cli::asking::{agree, tell_lines};
 use crate::ceremony_cli::copy_args::{NewCopies, NewSlot};
@@ -63,7 +67,7 @@ pub(in crate::ceremony_cli) fn run(args: &Answering<'_>, request: ChangeRequest)
     reply.show(&recognised, &reviewed, &part)?;
     reply.ask()?;
     memory.save(&recognised.remember())?;
-    if asks {
+    if asks && !part.brings_key {
         for slot in NewSlot::of(&plan, &reply.key()) {
             copies.choose_pins(&slot)?;
         }
@@ -82,6 +86,8 @@ struct Reply<'a> {
 /// What this holder does in the reshare.
 struct Part<'a> {
     consents: bool,
+    /// The authority waits for this holder's one-time key, so `new` is empty.
+    brings_key: bool,
     /// This holder's new slots, and the share sealed to each.
     new: Vec<(SetKind, &'a Holder, &'a str)>,
     waives: Vec<&'a Holder>,
@@ -131,15 +137,21 @@ impl<'a> Reply<'a> {
         let key = self.holder.public().sign_key;
         let new = self.request.sealed();
         let new = new.filter(|(_, holder, _)| holder.sign_key == key);
+        let mut new: Vec<_> = new.collect();
+        let brings_key = new.iter().any(|(_, _, sealed)| awaits_key(sealed));
+        if brings_key {
+            new.clear();
+        }
         let waives = self.args.waived.iter();
         let waives = waives.map(|name| self.waivable(reviewed, name));
         let waives: Vec<_> = waives.collect::<CliResult<_>>()?;
         let part = Part {
             consents,
-            new: new.collect(),
+            brings_key,
+            new,
             waives,
         };
-        if part.consents || !part.new.is_empty() || !part.waives.is_empty() {
+        if part.consents || part.brings_key || !part.new.is_empty() || !part.waives.is_empty() {
             return Ok(part);
         }
         let message = format!(
@@ -152,6 +164,7 @@ impl<'a> Reply<'a> {
     }
 
     fn waivable(&self, reviewed: &Reviewed<'a>, name: &str) -> CliResult<&'a Holder> {
+        check_waivable(self.plan, name)?;
         let mut roster = reviewed.manifest().unlock.roster().iter();
         roster
             .find(|holder| holder.name.as_str() == name)
@@ -203,6 +216,13 @@ impl<'a> Reply<'a> {
             };
             lines.push(format!("You take {what} {} and confirm it.", slot.index));
         }
+        if part.brings_key {
+            lines.push(
+                "You sign a one-time key. Your new share comes with the next request.".to_owned(),
+            );
+        } else if !part.new.is_empty() && self.holder.public().recipient.plugin().is_some() {
+            lines.extend(console::wrapped("note: ", KEY_CAME_BEFORE));
+        }
         for absent in &part.waives {
             let text = format!("You sign that {} need not confirm.", absent.name);
             lines.extend(console::wrapped("", &text));
@@ -241,6 +261,9 @@ impl<'a> Reply<'a> {
     ) -> CliResult<(ReshareAnswer, Vec<PathBuf>)> {
         let mut answer = ReshareAnswer::to_session(self.request.session.session.session);
         let mut files = Vec::new();
+        if part.brings_key {
+            answer.one_time_key = Some(reviewed.one_time_key(self.holder)?);
+        }
         for (kind, _, sealed) in &part.new {
             let out = self.args.directory;
             make_directory(out)?;
@@ -266,7 +289,11 @@ impl<'a> Reply<'a> {
     }
 
     fn deliver(&self, answer: &ReshareAnswer, files: &[PathBuf], asked: &Value) -> CliResult {
-        let report = json!({ "files": files, "asked": asked });
+        let mut report = json!({ "files": files, "asked": asked });
+        let again = answer.one_time_key.is_some();
+        if again {
+            report["answer_again"] = json!(true);
+        }
         self.args
             .outbox
             .deliver(&answer.to_armour(), report, |answer| {
@@ -280,6 +307,9 @@ impl<'a> Reply<'a> {
                 lines.push(format!(
                     "Wrote {answer}; send it to the operator over any channel."
                 ));
+                if again {
+                    lines.push("You have no new share yet. The operator sends you the request again; answer that too.".to_owned());
+                }
                 let in_force = &self.request.chain.current().unlock;
                 if in_force.holder_by_key(&self.key()).is_some() {
                     lines.push(

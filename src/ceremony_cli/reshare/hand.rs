@@ -87,6 +87,10 @@ pub(super) fn submit(
             waiver: waiver.clone(),
         })?);
     }
+    // Last, so that the rest of an answer counts even if its holder has brought a key before.
+    if let Some(key) = &answer.one_time_key {
+        progress = Some(socket.call(Op::ReshareKey { key: key.clone() })?);
+    }
     Ok(progress)
 }
 

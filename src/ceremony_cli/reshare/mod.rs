@@ -40,7 +40,8 @@ pub(super) use self::progress::{header, roster};
 /// after that, only the new set is.
 ///
 /// If everybody is at one terminal, one command does it all. For remote holders, open the reshare, send them its
-/// request, and submit their answers as they arrive. You can mix both ways.
+/// request, and submit their answers as they arrive. You can mix both ways. A remote holder whose key needs an age plugin
+/// answers twice: send them the request again after you have submitted their first answer.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples, everybody at one terminal:\n  dta ceremony reshare plan.toml --out reshare/ \

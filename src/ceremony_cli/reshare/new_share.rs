@@ -7,14 +7,17 @@ use ceremony::confirmation::SetConfirmation;
 use ceremony::hand_over::{Medium, NewCopy};
 use ceremony::holder::HolderSecrets;
 use ceremony::plan::Plan;
-use ceremony::reshare::{Confirmation, ReshareAnswer, Reviewed};
+use ceremony::reshare::{Confirmation, ReshareAnswer, Reviewed, open_new_share};
 use ceremony::room::CopyName;
-use ceremony::sharefile::ShareLabel;
-use ceremony::sharefile::{self, OpenedShare};
+use ceremony::sharefile::{OpenedShare, ShareLabel};
 use quorum::SetKind;
 
 use crate::ceremony_cli::copy_args::{NewCopies, make_own};
 use crate::term::CliResult;
+
+/// Whoever has a holder's key file can sign a one-time key, without the hardware. Only the holder can notice that.
+pub(super) const KEY_CAME_BEFORE: &str = "The share was sent under a one-time key that your key file signed. If you have \
+    not answered this reshare before, somebody else has your key file: have the reshare aborted.";
 
 /// A new holder, and where the new share goes.
 #[derive(Clone, Copy)]
@@ -63,8 +66,7 @@ pub(super) fn take_share(
     files: &mut Vec<PathBuf>,
 ) -> CliResult<Word> {
     let NewHolder { key, reviewed, .. } = holder;
-    let called = format!("the new share of {}", key.name());
-    let opened = sharefile::open_text(sealed, &called, key)?;
+    let opened = open_new_share(sealed, key)?;
     let word = Word::sign(kind, reviewed, key, &opened)?;
     let copies = holder.plan.set(kind).map_or(1, |set| set.copies);
     for number in 1..=copies {

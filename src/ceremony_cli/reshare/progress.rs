@@ -4,6 +4,7 @@ use ceremony::reshare::{ChangeRequest, SetChange, dealt};
 use ceremony::room::{console, screens};
 use quorum::{Holder, SetDescription, SetKind};
 
+use super::people::has_confirmed;
 use super::{ReshareArgs, join, request_of};
 use crate::operator::{AcceptedShare, ReshareProgress};
 use crate::term::{CliResult, print_json};
@@ -22,6 +23,18 @@ pub(super) fn show(args: &ReshareArgs) -> CliResult {
 pub(super) fn say_progress(request: &ChangeRequest, progress: &ReshareProgress) {
     for line in board(request, progress) {
         println!("{line}");
+    }
+    for name in &progress.one_time_keys {
+        let mut slots = request.sealed();
+        if slots.any(|(kind, holder, _)| {
+            holder.name.as_str() == name && !has_confirmed(progress, kind, name)
+        }) {
+            let text = format!(
+                "{name} has brought a one-time key. Write the request again with --request, and send it to {name}: it \
+                 now contains the share."
+            );
+            screens::print_wrapped("", &text);
+        }
     }
     match &progress.missing {
         Some(missing) => screens::print_wrapped("", missing),

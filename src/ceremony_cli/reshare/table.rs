@@ -9,20 +9,21 @@ use std::path::{Path, PathBuf};
 use ceremony::holder::HolderSecrets;
 use ceremony::plan::Plan;
 use ceremony::reshare::{
-    Candidate, ChangeRequest, Consent, ReshareAnswer, Reviewed, TableStep, check_plan, examine,
+    Candidate, ChangeRequest, Consent, ReshareAnswer, Reviewed, TableStep, awaits_key, check_plan,
+    check_waivable, examine,
 };
 use ceremony::room::console::{self, Quiet};
 use ceremony::room::screens;
 use ceremony::session::{self, Question, SeenFile, SessionPurpose};
 use ceremony::sharefile::OpenedShare;
 use ceremony::transcript::StepRecord;
-use quorum::{Holder, SetKind};
+use quorum::{Holder, HolderKey, SetKind};
 use serde_json::json;
 
 use super::calling::{Room, Turns};
 use super::ending::{Failed, Opened};
 use super::hand::{self, Completion};
-use super::new_share::{NewHolder, take_share};
+use super::new_share::{KEY_CAME_BEFORE, NewHolder, take_share};
 use super::people::has_confirmed;
 use super::progress::say_progress;
 use super::{ReshareArgs, find_open, opening, request_of};
@@ -56,6 +57,13 @@ pub(super) fn run(args: &ReshareArgs) -> CliResult {
     let chain = manifest_chain(&args.socket)?;
     check_plan(&plan, chain.current())?;
     PaperKind::Reshare.refuse_existing(out, &chain)?;
+    for name in &args.people.waived {
+        check_waivable(&plan, name)?;
+    }
+    if before.is_none() {
+        // Everybody takes their share on this machine.
+        plan.sets().try_for_each(|(_, set)| set.try_plugins())?;
+    }
     if args.shows() {
         print_notices(&plan.notices());
     }
@@ -110,6 +118,7 @@ pub(super) fn run(args: &ReshareArgs) -> CliResult {
         out,
         opened,
         commit_was_asked: false,
+        brought_keys: Vec::new(),
         steps: 0,
         files: Vec::new(),
     };
@@ -183,6 +192,8 @@ struct Ceremony<'a> {
     out: &'a Path,
     opened: Opened,
     commit_was_asked: bool,
+    /// The holders who have brought a one-time key at this terminal.
+    brought_keys: Vec<HolderKey>,
     steps: u32,
     files: Vec<PathBuf>,
 }
@@ -329,10 +340,29 @@ impl Ceremony<'_> {
                 false => Ok(None),
             };
         };
-        let typed_back = self.copies.is_typed_back(kind, name);
-        if typed_back {
-            self.turns.call(&format!("It is {name}'s turn."))?;
+        let has_hardware = self.args.asks() && key.public().recipient.is_hardware();
+        let comes = has_hardware || self.copies.is_typed_back(kind, name);
+        if comes {
+            let plug = if has_hardware {
+                " Plug in your hardware key."
+            } else {
+                ""
+            };
+            self.turns.call(&format!("It is {name}'s turn.{plug}"))?;
         }
+        if self.args.shows()
+            && self
+                .before
+                .one_time_keys
+                .iter()
+                .any(|brought| brought == name)
+        {
+            screens::print_wrapped("note: ", &format!("For {name}: {KEY_CAME_BEFORE}"));
+        }
+        let sealed = match awaits_key(sealed) {
+            true => &self.fetch_share(reviewed, key, (kind, holder))?,
+            false => sealed,
+        };
         let new = NewHolder {
             key,
             reviewed,
@@ -341,7 +371,7 @@ impl Ceremony<'_> {
             copies: self.copies,
         };
         let word = take_share(new, kind, sealed, &mut self.files)?;
-        self.turns.taken |= typed_back && self.table.keys.len() > 1;
+        self.turns.taken |= comes && self.table.keys.len() > 1;
         let mut answer = self.answer();
         word.put(&mut answer);
         let progress = hand::submit(&self.args.socket, &answer)?;
@@ -351,6 +381,27 @@ impl Ceremony<'_> {
             name: &holder.name,
         });
         Ok(progress)
+    }
+
+    /// Brings the authority a holder's one-time key, and returns the share that it seals to that key.
+    fn fetch_share(
+        &mut self,
+        reviewed: &Reviewed<'_>,
+        key: &HolderSecrets,
+        (kind, holder): (SetKind, &Holder),
+    ) -> CliResult<String> {
+        let socket = &self.args.socket;
+        // One key serves both shares of a holder who is in two sets.
+        if !self.brought_keys.contains(&holder.sign_key) {
+            let mut answer = self.answer();
+            answer.one_time_key = Some(reviewed.one_time_key(key)?);
+            hand::submit(socket, &answer)?;
+            self.brought_keys.push(holder.sign_key);
+        }
+        let request = request_of(socket, &socket.call(Op::ReshareGet {})?)?;
+        let mut slots = request.sealed();
+        let slot = slots.find(|(of, to, _)| *of == kind && *to == holder);
+        Ok(slot.map_or("", |(_, _, sealed)| sealed).to_owned())
     }
 
     /// Writes the share as the authority sealed it, and has the old holders present sign a waiver.

@@ -1,0 +1,27 @@
+# Follows guides/ceremony.sh, and gives every person in the ceremony pages a hardware key. The plugin in $PLUGINS is on
+# the PATH of the people's commands, and not on that of the servers.
+
+eval "keyboard_$(declare -f dta)"
+
+dta() {
+  case "$*" in
+    "hsm --config"* | "authority --config"*) keyboard_dta "$@" ;;
+    "holder new"*)
+      local kind=stick
+      case $3 in carol | hans | bea) kind=tag ;; esac
+      "$PLUGINS/age-plugin-stick" --generate "$3" $kind >"$3.identity"
+      set -- "$@" --identity-file "$3.identity" --recipient "$(sed -n 's/^# recipient: //p' "$3.identity")" ;;
+    "ceremony reshare --show") second_round ;;
+    "ceremony recover"* | "ceremony admin renew"*)
+      if STICK_SEALS=no PATH=$PLUGINS:$PATH keyboard_dta "$@" >"not-sealed-$2.txt" 2>&1; then return 1; fi ;;
+  esac
+  PATH=$PLUGINS:$PATH keyboard_dta "$@"
+}
+
+second_round() {
+  dta ceremony reshare --request --out second-request.txt
+  for name in alice dave erin; do
+    dta answer second-request.txt --purpose reshare --plan far.toml --holder-key $name.holder --dir $name --out $name-2.txt
+    dta ceremony reshare --submit $name-2.txt
+  done
+}

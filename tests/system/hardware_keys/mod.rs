@@ -1,0 +1,391 @@
+//! Holders whose keys are an age plugin's, in every ceremony. The plugin is a real process, and never on the
+//! authority's PATH.
+
+use std::path::Path;
+
+use ceremony::holder::{HolderSecrets, PluginIdentity};
+use ceremony::passphrase::Passphrase;
+use serde_json::{Value, json};
+
+use crate::common::process::Ran;
+use crate::common::typed::{says, shell};
+use crate::common::{Dta, PASSPHRASE};
+
+/// The directory of `age-plugin-stick`.
+const PLUGINS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/system/hardware_keys");
+
+/// A well-formed recipient that the plugin refuses.
+const NO_POINT: &str = "age1stick1dehjqur0d9h8gtvgegy";
+
+/// Shorthands for the scripts below. `plugin COMMAND` runs it on a machine that has the plugin.
+const SHORTHANDS: &str = r#"
+export STICKS=$PWD/sticks
+plugin() { PATH=$PLUGINS:$PATH "$@"; }
+keys() { printf -- '--holder-key %s.holder --passphrase-file passphrase ' "$@"; }
+plan() { dta ceremony plan --authority sticks --m 2 --hsm-config "$HSM" "$@"; }
+next() { plan --succeeds out/manifest.json "$@" > next.toml; }
+pubs() { printf -- '--holder-pub %s.holder.pub ' "$@"; }
+answer() { dta answer "$1" --purpose reshare --plan next.toml $(keys "$2") --dir "$2" "${@:3}"; }
+OLD="--share out/*-1-1.share --share out/*-2-1.share"
+"#;
+
+/// An unlocked D-TA of dora and otto. The keys of dora and erin are the plugin's, and tom's is tagged.
+struct Site(Dta);
+
+impl Site {
+    fn new() -> Self {
+        let mut site = Self(Dta::before_the_ceremony("sticks", 1, 1));
+        std::fs::create_dir(site.0.path("sticks")).unwrap();
+        let passphrase = Passphrase::from_file(&site.0.path("passphrase")).unwrap();
+        let otto = HolderSecrets::generate(&"otto".parse().unwrap()).unwrap();
+        let with_sticks = [("dora", "stick"), ("erin", "stick"), ("tom", "tag")];
+        let with_sticks = with_sticks.map(|(name, kind)| site.holder(name, kind));
+        for key in with_sticks.iter().chain([&otto]) {
+            key.write_weakly(&site.0.path("."), &passphrase).unwrap();
+        }
+        site.ok("plan $(pubs dora otto) > plan.toml
+            plugin dta ceremony run plan.toml --state-dir state --hsm-config $HSM --out out $(keys dora otto)");
+        site.0.start();
+        site.ok("plugin dta unlock --share out/*-1-1.share $(keys dora)
+            dta unlock --share out/*-2-1.share $(keys otto)");
+        site
+    }
+
+    fn holder(&self, name: &str, kind: &str) -> HolderSecrets {
+        let file = self
+            .sh(&format!("plugin age-plugin-stick --generate {name} {kind}"))
+            .ok();
+        let (comment, identity) = file.trim().split_once('\n').unwrap();
+        let recipient = comment.strip_prefix("# recipient: ").unwrap();
+        let identity = PluginIdentity::new(identity, recipient.parse().unwrap()).unwrap();
+        HolderSecrets::generate_with(&name.parse().unwrap(), identity).unwrap()
+    }
+
+    fn sh(&self, script: &str) -> Ran {
+        self.0
+            .sh(&format!("PLUGINS={PLUGINS:?}{SHORTHANDS}{script}"))
+    }
+
+    /// All that a script printed, as one line. It must succeed.
+    #[track_caller]
+    fn ok(&self, script: &str) -> String {
+        let ran = self.sh(script);
+        let stderr = ran.stderr.clone();
+        flat(&(ran.ok() + &stderr))
+    }
+
+    #[track_caller]
+    fn failed(&self, code: i32, script: &str) -> String {
+        flat(&self.sh(script).failed(code))
+    }
+
+    #[track_caller]
+    fn json(&self, script: &str) -> Value {
+        serde_json::from_str(&self.sh(script).ok()).unwrap()
+    }
+
+    fn entries(&self, event: &str) -> Vec<Value> {
+        let mut entries = self.0.audit_entries();
+        entries.retain(|entry| entry["event"] == event);
+        entries
+    }
+
+    /// Locks the D-TA, and has these holders unlock it with the unlock shares that they have in these directories.
+    #[track_caller]
+    fn unlocks_with(&self, holders: [(&str, &str); 2]) {
+        self.ok("dta lock");
+        for (name, directory) in holders {
+            self.ok(&format!(
+                "plugin dta unlock --share {directory}/*-unlock-{name}-*.share $(keys {name})"
+            ));
+        }
+        assert_eq!(self.0.status()["state"], "unlocked");
+        assert_eq!(self.entries("reshared").len(), 1);
+    }
+}
+
+fn flat(text: &str) -> String {
+    text.split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+fn read(path: &Path) -> String {
+    std::fs::read_to_string(path).unwrap()
+}
+
+#[test]
+fn every_ceremony_of_the_guide_works_when_everybody_has_a_hardware_key() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = |name: &str| directory.path().join(name);
+    std::fs::create_dir(path("sticks")).unwrap();
+    std::fs::copy("docs/examples/trial.sh", path("trial.sh")).unwrap();
+    let script = [
+        include_str!("../guides/ceremony.sh"),
+        include_str!("guide.sh"),
+        &crate::docs::ceremony_commands(),
+    ];
+    let mut command = shell(directory.path(), &script.join("\n"));
+    command
+        .env("PLUGINS", PLUGINS)
+        .env("STICKS", path("sticks"));
+    let said = flat(&Ran::from(command.output().unwrap()).ok());
+    says(&said, "erin has confirmed a share for age-plugin-stick");
+    says(&said, "without/transcript-5.json");
+
+    let callers = read(&path("sticks/callers"));
+    for command in [
+        "ceremony rehearse",
+        "ceremony run",
+        "unlock",
+        "answer request.txt",
+        "holder duplicate",
+        "ceremony drill --backup",
+        "answer drill-request.txt",
+        "ceremony drill --domain",
+        "ceremony recover",
+        "ceremony admin reset-pin",
+        "ceremony admin renew",
+        "ceremony reshare reshare.toml",
+        "answer second-request.txt",
+    ] {
+        says(&callers, &format!("\n{command} "));
+    }
+    assert!(
+        !callers.contains("\nauthority ") && !callers.contains("\nhsm "),
+        "{callers}"
+    );
+    for (ceremony, holder) in [("recover", "alice"), ("admin", "ann")] {
+        let said = flat(&read(&path(&format!("not-sealed-{ceremony}.txt"))));
+        let refusal = format!("error: the key of {holder} cannot be used on this machine");
+        assert!(
+            said.starts_with(&refusal),
+            "before any share is taken: {said}"
+        );
+    }
+}
+
+#[test]
+fn a_reshare_at_the_table_keeps_adds_and_waives_holders_with_hardware_keys() {
+    let site = Site::new();
+    site.ok(
+        r#"next $(pubs dora erin tom) --domain-m 1 --domain-pub erin.holder.pub
+        sed -i '1i some_hold_two = "some people hold shares of two sets"' next.toml"#,
+    );
+    let reshare =
+        "dta ceremony reshare next.toml --out new $OLD $(keys erin dora otto) --waive tom";
+
+    says(
+        site.failed(4, reshare),
+        "age-plugin-stick is not on the PATH",
+    );
+    let said = site.failed(4, &format!("plugin {reshare} --waive erin"));
+    says(said, "erin cannot be waived: their key needs an age plugin");
+    let said = site.failed(
+        4,
+        &format!("plugin {reshare} --onto dora:1=paper --paper-readback dora:1=scan"),
+    );
+    says(
+        said,
+        "a share on paper cannot be sealed to an age plugin's key",
+    );
+    assert_eq!(site.entries("reshare-opened").len(), 0);
+
+    // Erin's key comes first, and its plugin fails. The others' old shares open all the same.
+    let said = site.failed(4, &format!("mv sticks/erin drawer; plugin {reshare}"));
+    says(&said, "the stick of erin is not plugged in");
+    says(
+        &said,
+        "The reshare was aborted; the old set is still current.",
+    );
+    assert_eq!(site.entries("reshare-consent").len(), 2);
+    assert!(!site.0.path("new").exists());
+
+    let done = site.json(&format!("mv drawer sticks/erin; plugin {reshare} --json"));
+    let session = site.entries("reshared")[0]["session"].clone();
+    assert_eq!(done["epoch"], 2);
+    let mut keys = site.entries("reshare-key");
+    keys.retain(|key| key["session"] == session);
+    let holders: Vec<_> = keys.iter().map(|key| &key["holder"]).collect();
+    assert_eq!(
+        holders,
+        ["dora", "erin"],
+        "one key for both of erin's shares"
+    );
+    let transcript = read(&site.0.path("new/transcript-2.json"));
+    for (key, shares) in keys.iter().zip([1, 2]) {
+        let named = format!("one-time key {}", key["recipient"].as_str().unwrap());
+        assert_eq!(transcript.matches(&named).count(), shares, "{transcript}");
+    }
+    let said = site.ok(
+        "dta ceremony verify --transcript new/transcript-2.json --plan next.toml \
+        --manifest out/manifest.json --manifest new/manifest-2.json",
+    );
+    says(&said, "dora has confirmed a share for age-plugin-stick");
+    says(
+        &said,
+        "tom has not confirmed; the old holders dora, otto signed a waiver",
+    );
+    site.ok("plugin dta holder inspect new/*-domain-erin-*.share $(keys erin)");
+    site.unlocks_with([("erin", "new"), ("tom", "new")]);
+    site.0.audit_verify().ok();
+}
+
+#[test]
+fn from_afar_nothing_commits_until_the_hardware_has_opened_the_kept_share() {
+    let site = Site::new();
+    site.ok("next $(pubs dora erin otto)
+        dta ceremony reshare next.toml --open --minutes 1440
+        dta ceremony reshare --request --out first.txt");
+    let commit = "dta ceremony reshare --commit --out new";
+    says(
+        site.failed(6, commit),
+        "no one-time key yet from dora, erin",
+    );
+    says(
+        site.failed(4, "answer first.txt otto --waive erin"),
+        "erin cannot be waived",
+    );
+    says(
+        site.failed(4, "answer first.txt erin"),
+        "age-plugin-stick is not on the PATH",
+    );
+
+    let first = site.json("plugin answer first.txt erin --out erin-1.txt --json");
+    assert_eq!(
+        (&first["answer_again"], &first["files"]),
+        (&json!(true), &json!([]))
+    );
+    let said = site.ok("plugin answer first.txt erin --out erin-twice.txt");
+    says(said, "You have no new share yet.");
+    let said = site.ok(
+        "plugin answer first.txt dora --share out/*-1-1.share > dora-1.txt
+        answer first.txt otto --share out/*-2-1.share > otto.txt
+        for file in erin-1 erin-1 dora-1 otto; do dta ceremony reshare --submit $file.txt; done",
+    );
+    says(
+        said,
+        "erin has brought a one-time key. Write the request again",
+    );
+    let said = site.failed(6, "dta ceremony reshare --submit erin-twice.txt");
+    says(said, "erin has already brought a different one-time key");
+    assert_eq!(site.entries("reshare-key").len(), 2);
+    let progress = site.json("dta ceremony reshare --show --json");
+    assert_eq!(progress["one_time_keys"], json!(["dora", "erin"]));
+
+    // The key file and its passphrase do not open the request. Then the plugin dies as it reads the share back.
+    site.ok("dta ceremony reshare --request --out second.txt");
+    let second = "plugin answer second.txt erin --out erin-2.txt";
+    let said = site.failed(4, &format!("mv sticks/erin drawer; {second}"));
+    says(said, "the stick of erin is not plugged in");
+    let said = site.failed(4, &format!("mv drawer sticks/erin; STICK_DIES=2 {second}"));
+    says(
+        said,
+        "the age plugin for the holder's key failed: it ended without an answer",
+    );
+    assert!(!site.0.path("erin-2.txt").exists());
+    says(site.failed(6, commit), "not confirmed by dora, erin");
+
+    let said = site.ok(&format!(
+        "{second}; dta ceremony reshare --submit erin-2.txt"
+    ));
+    says(&said, "If you have not answered this reshare before");
+    says(&said, "is your new share. It was read back and opens");
+    // Dora comes to the table for her second round, and completes the reshare.
+    site.ok(
+        "plugin dta ceremony reshare next.toml --out new $(keys dora); rm first.txt second.txt",
+    );
+    site.unlocks_with([("erin", "erin"), ("dora", "new")]);
+}
+
+#[test]
+fn check_and_the_rehearsal_find_what_would_stop_the_ceremony() {
+    let site = Site::new();
+    site.ok("next $(pubs otto erin tom); plan $(pubs otto erin) > found.toml");
+    let said = site.ok("dta ceremony check next.toml --socket $DTA_SOCKET");
+    says(
+        &said,
+        "In a reshare, erin cannot be waived, and answers twice if remote.",
+    );
+    says(&said, "The plugin of erin is not on this machine's PATH");
+    assert!(
+        !site
+            .ok("plugin dta ceremony check next.toml")
+            .contains("PATH")
+    );
+
+    let rehearse = "dta ceremony rehearse next.toml --manifest out/manifest.json";
+    for command in [rehearse, "dta ceremony rehearse found.toml"] {
+        let said = site.failed(4, command);
+        says(&said, "the key of erin cannot be used on this machine");
+        says(&said, "age-plugin-stick is not on the PATH");
+    }
+    let said = site.failed(
+        4,
+        "plugin dta ceremony rehearse found.toml --onto erin:1=paper",
+    );
+    says(
+        said,
+        "a share on paper cannot be sealed to an age plugin's key",
+    );
+    let said = site.failed(
+        4,
+        &format!("mv sticks/tom drawer; plugin {rehearse} $(keys tom)"),
+    );
+    says(said, "the stick of tom is not plugged in");
+    let said = site.failed(
+        4,
+        &format!("cp sticks/dora sticks/tom; plugin {rehearse} $(keys tom)"),
+    );
+    says(
+        said,
+        "the key of tom does not open what was just sealed to its recipient",
+    );
+    let report = site.json(&format!("plugin {rehearse} $(keys erin) --json"));
+    assert_eq!(report["hardware_keys_not_tried"], json!(["tom"]));
+
+    site.ok(&format!(
+        "sed -i 's/age1stick1[a-z0-9]*/{NO_POINT}/' next.toml"
+    ));
+    for command in ["dta ceremony check next.toml", rehearse] {
+        says(
+            site.failed(4, &format!("plugin {command}")),
+            "this is no key of a stick",
+        );
+    }
+    // Dora leaves, but must consent.
+    let said = site.failed(4, &format!("next $(pubs otto tom); {rehearse}"));
+    says(said, "the key of dora cannot be used on this machine");
+}
+
+#[test]
+fn at_the_terminal_a_holder_is_called_for_the_hardware_and_may_try_it_again() {
+    let site = Site::new();
+    site.ok("next $(pubs otto erin)
+        dta ceremony reshare next.toml --open --minutes 1440
+        plugin dta ceremony reshare next.toml --out new $OLD $(keys dora otto)");
+    let path = format!("{PLUGINS}:{}", std::env::var("PATH").unwrap());
+    let (sticks, socket) = (site.0.arg("sticks"), site.0.arg("operator.sock"));
+    let pin = "31415926";
+    let environment = [
+        ("PATH", &*path),
+        ("STICKS", &sticks),
+        ("STICK_PIN", pin),
+        ("DTA_SOCKET", &socket),
+    ];
+    let arguments = ["ceremony", "reshare", "next.toml", "--out", "new"];
+    let mut terminal = site.0.on_terminal_with("vt100", &arguments, &environment);
+    terminal.answer("Key file (Enter: not here):", "erin.holder");
+    terminal
+        .answer("Passphrase for", PASSPHRASE)
+        .answer("PIN:", "");
+    terminal.expect("It is erin's turn. Plug in your hardware key.");
+    terminal
+        .answer("PIN of the stick:", "0000")
+        .answer("[Y/n]", "");
+    // For the one-time key when it is made and when it is used, and for the share file.
+    for _ in 0..3 {
+        terminal.answer("PIN of the stick:", pin);
+    }
+    let screen = terminal.end().ok();
+    assert!(!screen.contains(pin), "{screen}");
+    site.unlocks_with([("erin", "new"), ("otto", "new")]);
+}
