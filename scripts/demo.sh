@@ -71,7 +71,7 @@ supervise() {
   exec {DIRECTORY}<"$DEMO" {MARKER}<"$DEMO/.dta-demo"
   flock "$DIRECTORY"
   trap 'exit 130' INT TERM HUP
-  exec {LIFELINE}> >(exec setsid "$BASH" "$SCRIPT" steps)
+  exec {LIFELINE}> >(exec setsid bash "$SCRIPT" steps)
   trap 'trap "" INT TERM HUP; exec {LIFELINE}>&-; await_end "$MARKER"; wait' EXIT
   wait $!
 }
