@@ -156,10 +156,8 @@ fn every_ceremony_of_the_guide_works_when_everybody_has_a_hardware_key() {
     for (ceremony, holder) in [("recover", "alice"), ("admin", "ann")] {
         let said = flat(&read(&path(&format!("not-sealed-{ceremony}.txt"))));
         let refusal = format!("error: the key of {holder} cannot be used on this machine");
-        assert!(
-            said.starts_with(&refusal),
-            "before any share is taken: {said}"
-        );
+        says(&said, &refusal);
+        assert!(!said.contains("SO PIN"), "it was assembled: {said}");
     }
 }
 
