@@ -55,7 +55,7 @@ fn no_request_takes_three_percent_more_instructions_than_recorded() {
     }
 }
 
-/// The curve library picks its code by processor.
+/// The libraries pick their code by processor, and ADX marks a recent one. Valgrind hides ADX itself.
 fn processor() -> String {
     let has_adx = fs::read_to_string("/proc/cpuinfo")
         .unwrap()
