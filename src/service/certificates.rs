@@ -18,6 +18,9 @@ use super::tls::{Pem, TlsError};
 
 const DAY: i64 = 86_400;
 const WARNING_DAYS: i64 = 14;
+/// Apple's rules (support.apple.com/103769) hold for certificates that begin after 1 July 2019.
+const APPLE_SINCE: i64 = 1_561_939_200;
+const APPLE_MOST_DAYS: i64 = 825;
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// The relevant facts about a certificate file.
@@ -29,6 +32,7 @@ pub(crate) struct Certificate {
     ends: i64,
     /// The expected host name, if the certificate does not cover it.
     lacks: Option<String>,
+    has_server_auth: bool,
 }
 
 impl Certificate {
@@ -58,6 +62,7 @@ impl Certificate {
             begins: parsed.validity().not_before.timestamp(),
             ends: parsed.validity().not_after.timestamp(),
             lacks: host.filter(|host| names(host).is_none()).map(str::to_owned),
+            has_server_auth: matches!(parsed.extended_key_usage(), Ok(Some(usage)) if usage.value.server_auth),
         })
     }
 
@@ -79,6 +84,18 @@ impl Certificate {
             self.lacks
                 .as_ref()
                 .map(|host| format!("is not valid for the name {host}"))
+        }
+    }
+
+    /// Why Apple's devices would refuse it from a server, although other peers accept it.
+    pub(crate) fn fault_for_apple(&self) -> Option<String> {
+        if self.begins < APPLE_SINCE {
+            None
+        } else if !self.has_server_auth {
+            Some("lacks the extended key usage serverAuth".to_owned())
+        } else {
+            (self.ends - self.begins > APPLE_MOST_DAYS * DAY)
+                .then(|| format!("is valid for more than {APPLE_MOST_DAYS} days"))
         }
     }
 

@@ -1,6 +1,7 @@
 //! `dta doctor`: checks an installation, running or not, and suggests a remedy for each finding. It changes nothing.
 
 mod login;
+mod paths;
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -8,6 +9,8 @@ use std::net::SocketAddr;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::mpsc;
+use std::time::Duration;
 
 use base::error::causes;
 use base::time::unix_seconds;
@@ -26,6 +29,8 @@ use crate::service::link::clock_warning;
 use crate::service::process::free_bytes;
 use crate::term::{CliResult, print_json};
 use crate::{authority, proxy};
+
+const DISK_PATIENCE: Duration = Duration::from_secs(10);
 
 /// Check this machine's D-TAs and login services, and suggest a remedy for each finding.
 ///
@@ -196,10 +201,13 @@ impl Visit<'_> {
     fn read<T>(&mut self, role: &str, read: impl FnOnce(&Path) -> CliResult<T>) -> Option<T> {
         let path =
             Some(self.directory.join(format!("{role}.toml"))).filter(|path| path.exists())?;
-        let config = self.attempt("configuration", read(&path))?;
-        self.ok("configuration", path.display());
-        self.readable(role, &path);
-        Some(config)
+        let config = self.attempt("configuration", read(&path));
+        if config.is_some() {
+            self.ok("configuration", path.display());
+            self.readable(role, &path);
+        }
+        self.relative_paths(role, &path);
+        config
     }
 
     fn agreement(
@@ -329,6 +337,15 @@ impl Visit<'_> {
                     format!("`{}` has {} days left", one.key, one.days_left()),
                 ),
             }
+            if let Some(fault) = one.fault_for_apple().filter(|_| one.key == "tls_cert") {
+                self.say(
+                    Level::Warn,
+                    "certificate",
+                    format!("`tls_cert` {fault}, so Apple's devices refuse it"),
+                    "replace it; if `dta setup` made it, remove tls.pem, run the same setup again, and hand out the \
+                     new ca.pem",
+                );
+            }
         }
     }
 
@@ -379,7 +396,8 @@ impl Visit<'_> {
 
     fn not_running(&mut self, config: &authority::Config) {
         let (name, etc) = (self.name.clone(), self.directory.display().to_string());
-        if matches!(config.state_dir.join("state.db").try_exists(), Ok(false)) {
+        let database = config.state_dir.join("state.db");
+        if matches!(in_time(move || database.try_exists()), Some(Ok(false))) {
             let (hsm, state) = (
                 format!("--hsm-config {etc}/hsm.toml"),
                 config.state_dir.display(),
@@ -481,6 +499,22 @@ impl Visit<'_> {
         forbidden_mode: u32,
     ) -> Option<u64> {
         let (shown, user) = (path.display(), self.user(role));
+        let directory = path.to_owned();
+        let look = move || {
+            (
+                fs::read_dir(&directory).map(Iterator::count),
+                free_bytes(&directory),
+            )
+        };
+        let Some((_, free)) = in_time(look) else {
+            self.say(
+                Level::Fail,
+                "disk",
+                format!("{shown} is not responding"),
+                "check the disk or the network mount that holds it",
+            );
+            return None;
+        };
         let missing = |error| {
             failed(format!("{shown}: {error}")).with_remedy(Some(
                 "mount its disk; for a new D-TA, create it for the service's user, mode 0700",
@@ -532,7 +566,7 @@ impl Visit<'_> {
                 "run it as root",
             ),
         }
-        let free = free_bytes(path).unwrap_or(0) >> 20;
+        let free = free.unwrap_or(0) >> 20;
         let what = format!("{shown} has {free} MiB free");
         match free < wanted_mib {
             true => self.say(
@@ -686,4 +720,11 @@ impl Visit<'_> {
             remedy,
         });
     }
+}
+
+/// Looks at a disk that may hang. If it does, the thread stays behind.
+fn in_time<T: Send + 'static>(look: impl FnOnce() -> T + Send + 'static) -> Option<T> {
+    let (done, outcome) = mpsc::channel();
+    std::thread::spawn(move || done.send(look()).is_ok());
+    outcome.recv_timeout(DISK_PATIENCE).ok()
 }

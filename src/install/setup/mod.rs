@@ -9,7 +9,10 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use ceremony::files::{self, Privacy};
-use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, KeyUsagePurpose};
+use rcgen::{
+    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
+    KeyUsagePurpose,
+};
 use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 
@@ -362,6 +365,8 @@ impl Site {
 
     /// Creates a certificate that is valid for two years. The CA's key is discarded, so trusting the CA means trusting
     /// only this certificate.
+    ///
+    /// Apple's devices demand `serverAuth`, SHA-2, the host as an alternative name, and at most 825 days.
     fn certificate(&self, host: &str, user: &str) -> CliResult {
         let (ca_key, key) = (
             KeyPair::generate().map_err(failed)?,
@@ -383,6 +388,8 @@ impl Site {
             IsCa::Ca(BasicConstraints::Constrained(0)),
             vec![KeyUsagePurpose::KeyCertSign],
         );
+        leaf.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        leaf.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
         leaf.use_authority_key_identifier_extension = true;
         files::replace(
             &self.etc("ca.pem"),

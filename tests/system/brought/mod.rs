@@ -5,6 +5,7 @@ mod customers;
 mod holders;
 mod http;
 mod night;
+mod operators;
 
 use std::path::Path;
 

@@ -4,7 +4,8 @@ use std::fs;
 
 use crate::common::faulty_hsm::compile;
 use crate::common::process::wait_for;
-use crate::common::watched::Watched;
+use crate::common::typed::says;
+use crate::common::watched::{Watched, append};
 
 #[test]
 fn a_journal_that_is_removed_moved_or_cut_blocks_issuing_until_it_is_back() {
@@ -126,4 +127,37 @@ fn after_a_full_disk_it_goes_on_without_its_holders_and_says_so_once() {
         "not a line for each request: {log}"
     );
     site.survives_a_restart();
+}
+
+#[test]
+fn when_anchor_dir_hangs_all_advice_names_it_and_not_the_hsm() {
+    let site = Watched::with("hanging", |dta| {
+        compile("tests/system/faults/hang.c", &dta.path("hang.so"));
+        append(&dta.path("authority.toml"), "max_unsigned_seconds = 10\n");
+        dta.spawn_authority(&[
+            ("LD_PRELOAD", &dta.arg("hang.so")),
+            ("DTA_HANG", &dta.arg("hang")),
+        ])
+    });
+    let (dta, anchor) = (&site.dta, site.dta.arg("anchor"));
+    fs::write(dta.path("hang"), "").unwrap();
+    wait_for("a refusal", || site.ask() == 503);
+    let status = site.is_blocked("unsigned");
+    says(&status, "try: check the disk that holds `anchor_dir`");
+    let logged = format!("the HSM has signed, but {anchor}/");
+    wait_for("the line", || dta.authority_log().contains(&logged));
+    let change = dta
+        .sh("echo 'max_batch = 9' >policy; dta customer policy set acme --file policy")
+        .failed(7);
+    says(&change, &format!("the disk that holds {anchor}/"));
+    let doctor = dta.sh("LD_PRELOAD=$PWD/hang.so DTA_HANG=$PWD/hang dta doctor --config-dir .");
+    says(
+        &doctor.stdout,
+        &format!("FAIL disk          {anchor} is not responding"),
+    );
+    for said in [status, change, doctor.stdout] {
+        assert!(!said.contains("dta hsm"), "{said}");
+    }
+    fs::remove_file(dta.path("hang")).unwrap();
+    site.issues();
 }

@@ -1,0 +1,79 @@
+//! Says where the relative paths of a configuration file lead, because the roles differ in that.
+
+use std::path::{Path, absolute};
+
+use toml::{Table, Value};
+
+use super::{Level, Visit};
+
+/// What a relative path counts from.
+#[derive(Clone, Copy)]
+enum Start {
+    File,
+    WorkingDirectory,
+}
+
+impl Visit<'_> {
+    pub(super) fn relative_paths(&mut self, role: &str, file: &Path) {
+        let table = base::text::read(file)
+            .ok()
+            .and_then(|text| base::text::parse(&text, str::parse::<Table>).ok());
+        let mut from_file = Vec::new();
+        for (key, value) in table.iter().flatten() {
+            let values = match value.as_array() {
+                // The rest are the program's arguments.
+                Some(words) if key == "mail_command" => words.get(..1).unwrap_or_default(),
+                Some(values) => values,
+                None => std::slice::from_ref(value),
+            };
+            for path in values.iter().filter_map(Value::as_str) {
+                match start(role, key, path) {
+                    Some(Start::File) => from_file.push(format!("`{key}`")),
+                    Some(Start::WorkingDirectory) => self.say(
+                        Level::Warn,
+                        "paths",
+                        format!(
+                            "`{key}` in {role}.toml counts from the working directory, not from the file: here it is \
+                             {}, under systemd {}",
+                            shown(Path::new(path)),
+                            shown(&Path::new("/").join(path)),
+                        ),
+                        "write the absolute path that you mean",
+                    ),
+                    None => {}
+                }
+            }
+        }
+        from_file.dedup();
+        if !from_file.is_empty() {
+            let (directory, keys) = (shown(&self.directory), from_file.join(", "));
+            self.ok(
+                "paths",
+                format!("relative paths in {role}.toml count from {directory}: {keys}"),
+            );
+        }
+    }
+}
+
+/// `None` unless the value is a relative path.
+fn start(role: &str, key: &str, value: &str) -> Option<Start> {
+    let is_path = [
+        "socket", "sockets", "_dir", "_file", "_cert", "_key", "_keys", "_ca", "customer", "_share",
+    ]
+    .iter()
+    .any(|ending| key.ends_with(ending));
+    match (role, key) {
+        _ if Path::new(value).is_absolute() => None,
+        (_, "pin_file") if value.starts_with("$CREDENTIALS_DIRECTORY") => None,
+        // The system searches for a bare name.
+        (_, "module") => value.contains('/').then_some(Start::File),
+        (_, "mail_command") => value.contains('/').then_some(Start::WorkingDirectory),
+        ("authority" | "proxy", _) => is_path.then_some(Start::WorkingDirectory),
+        _ => is_path.then_some(Start::File),
+    }
+}
+
+fn shown(path: &Path) -> String {
+    let whole = absolute(path).unwrap_or_else(|_| path.to_owned());
+    whole.display().to_string()
+}
