@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use ceremony::holder::HolderSecrets;
 use ceremony::paper::{self, Page, PaperError};
+use ceremony::pin::SharePin;
 use ceremony::room::{AskError, prompts, screens};
 use ceremony::sharefile::ShareLabel;
 use ceremony::sharefile::{self, OpenedShare, ShareFileError, Unsealed};
@@ -52,6 +53,25 @@ impl ShareArgs {
     /// The share file, if it is not on paper.
     pub(crate) fn file(&self) -> Option<&Path> {
         self.share.as_deref()
+    }
+
+    /// Checks what needs no key, so that nobody types a passphrase for nothing. A pipe can be read only once, so it is
+    /// left alone.
+    pub(super) fn look_at(&self) -> Result<(), AskError> {
+        let is_pipe = |path: &&Path| {
+            path.metadata()
+                .is_ok_and(|found| !found.is_file() && !found.is_dir())
+        };
+        let [share, page, pin] = [&self.share, &self.paper, &self.pin_file]
+            .map(|path| path.as_deref().filter(|path| !is_pipe(path)));
+        share.map(sharefile::look_at).transpose()?;
+        page.filter(|page| *page != Path::new("-"))
+            .map(paper::read)
+            .transpose()?;
+        pin.map(SharePin::from_file)
+            .transpose()
+            .map_err(AskError::Pin)?;
+        Ok(())
     }
 
     /// Opens the share with its holder's key, and its PIN if there is one.

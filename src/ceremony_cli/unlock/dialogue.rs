@@ -10,7 +10,7 @@ use ceremony::sharefile::OpenedShare;
 use quorum::{Collector, Holder, ManifestChain};
 
 use super::{UnlockArgs, search};
-use crate::cli::socket::manifest_chain;
+use crate::cli::socket::{SocketArgs, manifest_chain};
 use crate::operator::{AuthorityState, StatusReport};
 use crate::term::{CliError, CliResult, Exit};
 
@@ -25,12 +25,8 @@ const MOST_OFFERED: usize = 16;
 /// Asks for whatever the command line does not name, until a key and its share are open.
 pub(super) fn hold(args: &UnlockArgs) -> CliResult<(PathBuf, Brought)> {
     FILES.check()?;
-    let status = args.socket.status()?;
-    let chain = manifest_chain(&args.socket)?;
-    if status.state == AuthorityState::Unlocked {
-        let done = format!("{} is already unlocked", chain.current().authority);
-        return Err(CliError::new(Exit::Conflict, done).with_remedy(Some("nobody else is needed")));
-    }
+    args.source.look_at()?;
+    let (status, chain) = sealed(&args.socket)?;
     let dialogue = Dialogue {
         chain,
         status,
@@ -50,6 +46,17 @@ pub(super) fn hold(args: &UnlockArgs) -> CliResult<(PathBuf, Brought)> {
         false => dialogue.share(&key)?,
     };
     Ok((path, Brought { key, share }))
+}
+
+/// The authority's status and manifests, if it needs shares.
+pub(super) fn sealed(socket: &SocketArgs) -> CliResult<(StatusReport, ManifestChain)> {
+    let status = socket.status()?;
+    let chain = manifest_chain(socket)?;
+    if status.state == AuthorityState::Unlocked {
+        let done = format!("{} is already unlocked", chain.current().authority);
+        return Err(CliError::new(Exit::Conflict, done).with_remedy(Some("nobody else is needed")));
+    }
+    Ok((status, chain))
 }
 
 struct Dialogue {

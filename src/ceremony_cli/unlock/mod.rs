@@ -8,10 +8,9 @@ use std::fmt::Display;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-use ceremony::holder::HolderSecrets;
 use ceremony::room::{AskError, Brought, console, screens};
 use ceremony::session::{Answerable, Envelope, SeenFile, SessionPurpose, SessionRequest};
-use ceremony::sharefile::{OpenedShare, ShareFileError, ShareFileName};
+use ceremony::sharefile::{ShareFileError, ShareFileName};
 use clap::builder::Resettable;
 use quorum::Name;
 use serde_json::{Value, json};
@@ -19,6 +18,7 @@ use wire::Problem;
 
 use super::answering::{Outbox, ShareHolder, describe, notes};
 use super::asking;
+use super::papers::refuse_existing;
 use super::share_args::ShareArgs;
 use super::watch::{self, WaitArgs};
 use crate::cli::socket::{SocketArgs, manifest_chain, problem_error, share_refused};
@@ -141,8 +141,19 @@ impl Giver<'_> {
     }
 
     fn open(&self, source: &ShareArgs) -> CliResult<Brought> {
+        let unusable = |error| unusable(self, source, error);
+        // Nobody should type a passphrase and only then learn that it was for nothing.
+        if self.passphrase_file.is_none() {
+            source.look_at().map_err(unusable)?;
+            refuse_existing(self.outbox.file.map(Path::to_owned))?;
+            if let Asker::Socket(socket) = self.asker
+                && console::can_ask()
+            {
+                dialogue::sealed(socket)?;
+            }
+        }
         let key = screens::open_key(self.key_file, self.passphrase_file)?;
-        let share = open_share(self, source, &key)?;
+        let share = source.open(&key).map_err(unusable)?;
         Ok(Brought { key, share })
     }
 
@@ -172,25 +183,20 @@ impl Giver<'_> {
     }
 }
 
-fn open_share(
-    args: &Giver<'_>,
-    source: &ShareArgs,
-    holder: &HolderSecrets,
-) -> CliResult<OpenedShare> {
-    source.open(holder).map_err(|error| {
-        let Some(verdict) = error.verdict() else {
-            return CliError::from(error);
-        };
-        let owner = match error {
-            AskError::Share(ShareFileError::NotForThisHolder { .. }) => owner(args, source),
-            _ => None,
-        };
-        let why = match owner {
-            Some(owner) => format!("{error}; its file name suggests that it belongs to {owner}"),
-            None => error.to_string(),
-        };
-        refused(args, verdict, why).with_remedy(error.remedy())
-    })
+/// The error for a share that cannot be opened.
+fn unusable(args: &Giver<'_>, source: &ShareArgs, error: AskError) -> CliError {
+    let Some(verdict) = error.verdict() else {
+        return CliError::from(error);
+    };
+    let owner = match error {
+        AskError::Share(ShareFileError::NotForThisHolder { .. }) => owner(args, source),
+        _ => None,
+    };
+    let why = match owner {
+        Some(owner) => format!("{error}; its file name suggests that it belongs to {owner}"),
+        None => error.to_string(),
+    };
+    refused(args, verdict, why).with_remedy(error.remedy())
 }
 
 /// The share's holder, going by the set and index in the file name.

@@ -130,3 +130,47 @@ fn who_says_no_at_the_terminal_gives_nothing() {
     );
     assert!(!dta.path("answer.txt").exists());
 }
+
+#[test]
+fn nobody_types_a_passphrase_for_an_unlock_that_cannot_succeed() {
+    let mut dta = Dta::found("in-vain", 1, 1);
+    dta.start();
+    dta.sh("dta session open; dta session request --out request.txt; cp $SHARE1 my.share")
+        .ok();
+    let refuses = |line: &str, why: &str| {
+        let line = line.replace("KEY", &format!("--holder-key {}", dta.key_name(1)));
+        let words: Vec<_> = line.split(' ').collect();
+        let Ran { code, stdout, .. } = dta.on_terminal("vt100", &words).end();
+        assert!(
+            code != 0 && stdout.contains(why) && !stdout.contains("Passphrase"),
+            "{line}: {stdout}"
+        );
+    };
+    for (flags, why) in [
+        ("KEY --share missing.share", "missing.share"),
+        ("--share missing.share", "missing.share"),
+        ("KEY --share holders", "holders"),
+        ("KEY --share proxy.toml", "proxy.toml"),
+        ("KEY --paper missing.txt", "missing.txt"),
+        ("KEY --share my.share --pin-file missing.pin", "missing.pin"),
+    ] {
+        refuses(&format!("unlock --socket operator.sock {flags}"), why);
+    }
+    refuses(
+        "answer request.txt --purpose unlock KEY --share missing.share",
+        "missing.share",
+    );
+    refuses(
+        "unlock --remote request.txt --out proxy.toml KEY --share my.share",
+        "already exists",
+    );
+    refuses(
+        "unlock --socket missing.sock KEY --share my.share",
+        "missing.sock",
+    );
+    dta.unlock(&[1]);
+    refuses(
+        "unlock --socket operator.sock KEY --share my.share",
+        "is already unlocked",
+    );
+}
