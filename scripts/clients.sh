@@ -30,9 +30,10 @@ case ${1:-} in
     (cd page; npx tsc; npx eslint --max-warnings 0 .)
     "$home/bin/ruff" check --no-cache tests/system/logins
     cd clients/python
-    "$home/bin/ruff" format --no-cache --check src tests
-    "$home/bin/ruff" check --no-cache src tests
-    "$home/bin/mypy" --cache-dir "$home/mypy" src
+    sources=(src tests "$root/tests/system/packages")
+    "$home/bin/ruff" format --no-cache --config pyproject.toml --check "${sources[@]}"
+    "$home/bin/ruff" check --no-cache --config pyproject.toml "${sources[@]}"
+    "$home/bin/mypy" --cache-dir "$home/mypy" "${sources[@]}"
     declarations
     npx eslint --max-warnings 0 .
     for file in index errors; do

@@ -1,7 +1,7 @@
 //! Opens a TLS stream to a URL. Uses whichever address of the host answers, and the proxy that the environment names.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -43,7 +43,7 @@ pub(crate) async fn dial(
     tls: &Arc<ClientConfig>,
 ) -> Result<TlsStream<TcpStream>, DtaError> {
     let name = &ServerName::try_from(endpoint.host.clone()).map_err(|_| DtaError::Request)?;
-    let proxy = &proxy_for(endpoint);
+    let proxy = &proxy_for(endpoint)?;
     let first_hop = match proxy.as_ref().map(Intercept::uri) {
         Some(uri) => (
             uri.host().unwrap_or_default().trim_matches(['[', ']']),
@@ -63,12 +63,6 @@ pub(crate) async fn dial(
             None => error,
         })
     };
-    if proxy
-        .as_ref()
-        .is_some_and(|proxy| proxy.uri().scheme_str() != Some("http"))
-    {
-        return Err(unreachable(io::Error::other("expected http://HOST:PORT")));
-    }
     let connect = |address: SocketAddr| async move {
         let mut tcp = TcpStream::connect(address).await.map_err(unreachable)?;
         tcp.set_nodelay(true).map_err(unreachable)?;
@@ -106,21 +100,54 @@ async fn first_to_answer<T>(
     }
 }
 
-fn proxy_for(endpoint: &Endpoint) -> Option<Intercept> {
+/// A proxy that cannot be used is an error, so that no call bypasses it unnoticed.
+fn proxy_for(endpoint: &Endpoint) -> Result<Option<Intercept>, DtaError> {
     let variable = |names: [&str; 2]| {
         names
             .into_iter()
             .flat_map(std::env::var)
             .find(|value| !value.is_empty())
     };
-    let proxy = variable(["https_proxy", "HTTPS_PROXY"])?;
+    let Some(named) = variable(["https_proxy", "HTTPS_PROXY"]) else {
+        return Ok(None);
+    };
+    let url = format!("https://{}", endpoint.public_authority);
+    let url = url.parse().map_err(|_| DtaError::Request)?;
+    let through = |proxy: &str, exceptions: &str| {
+        Matcher::builder()
+            .https(proxy)
+            .no(exceptions)
+            .build()
+            .intercept(&url)
+    };
+    // `Matcher` knows no ports and brackets in this list, and does not apply `*` to addresses.
+    let port = format!(":{}", endpoint.port);
+    let exempts = |entry: &str| {
+        let bare = entry
+            .strip_suffix(&port)
+            .filter(|_| entry.parse::<Ipv6Addr>().is_err());
+        entry == "*" || through("any", bare.unwrap_or(entry).trim_matches(['[', ']'])).is_none()
+    };
     let exceptions = variable(["no_proxy", "NO_PROXY"]).unwrap_or_default();
-    let matcher = Matcher::builder().https(proxy).no(exceptions).build();
-    matcher.intercept(
-        &format!("https://{}", endpoint.public_authority)
-            .parse()
-            .ok()?,
-    )
+    if exceptions.split(',').map(str::trim).any(exempts) {
+        return Ok(None);
+    }
+    let is_usable = |proxy: &Intercept| {
+        let (uri, host) = (proxy.uri(), proxy.uri().host().unwrap_or_default());
+        let has_no_port = uri.authority().is_some_and(|all| all.as_str() == host);
+        uri.scheme_str() == Some("http") && (has_no_port || uri.port().is_some())
+    };
+    // The value may hold a password.
+    let unusable = || {
+        DtaError::Connect(io::Error::other(format!(
+            "HTTPS_PROXY: expected http://HOST:PORT; set NO_PROXY={} to bypass it",
+            endpoint.host
+        )))
+    };
+    through(&named, "")
+        .filter(is_usable)
+        .map(Some)
+        .ok_or_else(unusable)
 }
 
 /// `CONNECT` (RFC 9110, section 9.3.6). The proxy sees nothing but TLS afterwards.

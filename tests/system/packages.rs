@@ -1,4 +1,5 @@
-//! The Python and JavaScript packages: installed into an empty folder, and used against two live D-TAs.
+//! The Python and JavaScript packages: installed into an empty folder, and used against two live D-TAs. One table, in
+//! `packages/cases.py`, holds them and `dta request` to the same behaviour.
 
 use std::path::Path;
 
@@ -70,7 +71,7 @@ impl Developer {
                 ..
             },
         ) = (customer.path("."), &package);
-        sh(&here, &format!("mkdir checkout; tar -C $ROOT --exclude node_modules -c clients package.json | tar -C checkout -x
+        sh(&here, &format!("mkdir checkout; tar -C $ROOT --exclude node_modules -c clients package.json LICENSE | tar -C checkout -x
             cp checkout/clients/{folder}/tests/drive.* .
             cd checkout; git init; git add .; git -c user.name=a -c user.email=a@example.com commit -m all")).ok();
         let readme = std::fs::read_to_string(format!("{ROOT}/clients/{folder}/README.md")).unwrap();
@@ -178,15 +179,27 @@ impl Developer {
             self.calls_with("sed s/customer.key/ec.key/", &call).ok(),
             self.calls(&call).ok()
         );
+        let to_openssh = "from cryptography.hazmat.primitives.serialization import *
+key = load_pem_private_key(open('ec.key', 'rb').read(), None)
+print(key.private_bytes(Encoding.PEM, PrivateFormat.OpenSSH, NoEncryption()).decode())";
+        let script =
+            format!("umask 077; $ROOT/target/clients/bin/python -c \"{to_openssh}\" >ec.ssh");
+        sh(&self.customer.path("."), &script).ok();
+        self.calls_with("sed s/customer.key/ec.ssh/", &call).ok();
         self
     }
 
     fn believes_nothing_but_its_pins(mut self) {
-        // West gets east's pin.
-        let mixed = |key: &str| format!("awk '/^{key}/ {{ if (first) $0 = first; first = $0 }} 1'");
+        // Each D-TA gets the other's pin.
+        let mixed = |key: &str| {
+            format!(
+                "awk '{{ line[NR] = $0 }} /^{key}/ {{ if (first) {{ line[NR] = line[first]; line[first] = $0 }} first = NR }}
+                END {{ for (at = 1; at <= NR; at++) print line[at] }}'"
+            )
+        };
         for (call, _) in self.issuing() {
             let said = self.calls_with(&mixed("commitment"), &call).failed(1);
-            says(&said, "Unverified: D-TA west");
+            says(&said, "Unverified: D-TA east");
             says(&said, "commitment");
         }
         let call = &format!("client-share {}", new_identity());
@@ -238,6 +251,45 @@ fn the_javascript_package_works_from_an_empty_folder() {
         .gets_what_dta_request_gets()
         .signs_with_p256()
         .believes_nothing_but_its_pins();
+}
+
+/// Runs the table of cases with one client.
+fn behaves_as_the_table_says(client: &str) {
+    let dta = Dta::unlocked("east");
+    let customer = Customer::of(&[&dta], "acme");
+    let script =
+        format!("$ROOT/target/clients/bin/python -B $ROOT/tests/system/packages/cases.py {client}");
+    says(sh(&customer.path("."), &script).ok(), " cases, 0 failed");
+}
+
+#[test]
+fn the_rust_client_behaves_as_the_table_says() {
+    behaves_as_the_table_says("rust");
+}
+
+#[test]
+fn the_python_client_behaves_as_the_table_says() {
+    behaves_as_the_table_says("python");
+}
+
+#[test]
+fn the_javascript_client_behaves_as_the_table_says() {
+    behaves_as_the_table_says("javascript");
+}
+
+#[test]
+fn every_built_package_carries_the_licence() {
+    let directory = tempfile::tempdir().unwrap();
+    let script = r#"tar -C $ROOT --exclude node_modules -c clients package.json LICENSE | tar -x
+        python=$ROOT/target/clients/bin/python
+        (cd clients/python; $python -c 'from flit_core.buildapi import *; build_wheel("../.."); build_sdist("../..")')
+        $python -m zipfile -e *.whl wheel; cmp wheel/*.dist-info/licenses/LICENSE LICENSE
+        tar -xOf *.tar.gz --wildcards '*/LICENSE' | cmp - LICENSE
+        for folder in . ./clients/javascript; do
+          tar -xOf "$(npm pack --no-update-notifier $folder)" package/LICENSE | cmp - LICENSE
+        done
+        cat wheel/*.dist-info/METADATA"#;
+    says(sh(directory.path(), script).ok(), "License-File: LICENSE");
 }
 
 #[test]
