@@ -10,6 +10,7 @@
 
 mod connection;
 mod listener;
+mod peer;
 mod supervisor;
 
 use std::fs;

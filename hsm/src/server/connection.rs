@@ -14,7 +14,7 @@ use crate::protocol::{self, Body, Broken, Frame, Reply, Request};
 use crate::token::Token;
 use crate::types::Sealed;
 
-use super::MAX_CONNECTIONS;
+use super::{MAX_CONNECTIONS, peer};
 
 /// The time limit for receiving a frame after its first byte, and for sending a reply.
 const FRAME_WITHIN: Duration = Duration::from_secs(5);
@@ -100,11 +100,9 @@ impl Connections {
     }
 
     fn admit(&self, stream: &UnixStream) -> Result<u64, HsmError> {
-        let peer =
-            rustix::net::sockopt::socket_peercred(stream).map_err(|e| HsmError::Protocol {
-                problem: format!("cannot identify the caller: {e}"),
-            })?;
-        let uid = peer.uid.as_raw();
+        let uid = peer::user_of(stream).map_err(|e| HsmError::Protocol {
+            problem: format!("cannot identify the caller: {e}"),
+        })?;
         if !self.allowed.contains(&uid) {
             return Err(HsmError::PeerNotAllowed { uid });
         }
