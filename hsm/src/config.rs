@@ -139,6 +139,13 @@ impl Config {
         set("socket", socket.display().to_string());
         table.to_string()
     }
+
+    /// The file beside the socket that exists while a PIN is being offered.
+    pub(crate) fn login_note(&self) -> PathBuf {
+        let mut name = self.socket.clone().into_os_string();
+        name.push(".login");
+        name.into()
+    }
 }
 
 struct Problem(String);

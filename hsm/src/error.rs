@@ -364,6 +364,15 @@ impl HsmError {
         }
     }
 
+    /// Whether a login failed in a way that may have cost a try. An expired PIN was right.
+    pub(crate) fn refuses_the_pin(&self) -> bool {
+        match self {
+            Self::WrongPin { .. } | Self::PinLocked { .. } => true,
+            Self::PinUnusable { problem, .. } => problem.ends_with(NOT_AGAIN),
+            _ => false,
+        }
+    }
+
     /// `answer` is the call and its code.
     pub(crate) fn not_offered_again(token: TokenId, answer: &str) -> Self {
         let problem = format!("{answer}, {NOT_AGAIN}");

@@ -351,7 +351,7 @@ impl Fitness {
         let what = match (key.alg, info.node_key_alg) {
             (NodeKeyAlg::Ed25519, _) => "Ed25519".to_owned(),
             (NodeKeyAlg::EcdsaP256, Some(NodeKeyAlg::Ed25519)) => format!(
-                "ECDSA P-256, because the token cannot sign {} KiB with Ed25519",
+                "ECDSA P-256, because the token refuses Ed25519 or cannot sign {} KiB with it",
                 MAX_MESSAGE_BYTES / 1_024
             ),
             (NodeKeyAlg::EcdsaP256, _) => "ECDSA P-256".to_owned(),

@@ -10,6 +10,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use cryptoki::types::AuthPin;
+use sha2::{Digest, Sha256};
 use zeroize::Zeroizing;
 
 use crate::error::HsmError;
@@ -97,15 +98,14 @@ impl Pin {
         AuthPin::from(self.0.as_str())
     }
 
-    pub(crate) fn duplicate(&self) -> Self {
-        Self(self.0.clone())
-    }
-
-    /// Compares two of our own reads of the same file, so timing leaks nothing.
-    pub(crate) fn is_same(&self, other: &Self) -> bool {
-        *self.0 == *other.0
+    pub(crate) fn mark(&self) -> PinMark {
+        PinMark(Zeroizing::new(Sha256::digest(self.as_bytes()).into()))
     }
 }
+
+/// Recognises a PIN without keeping it. Both sides of a comparison are our own input, so timing leaks nothing.
+#[derive(PartialEq)]
+pub(crate) struct PinMark(Zeroizing<[u8; 32]>);
 
 impl From<Zeroizing<String>> for Pin {
     fn from(text: Zeroizing<String>) -> Self {

@@ -105,6 +105,10 @@ pub fn run(config: &Config, shutdown: &Shutdown) -> Result<(), HsmError> {
     }
     // Libraries crash if the process ends during a call.
     let _ = first_login.recv_timeout(FIRST_LOGIN_WITHIN);
+    // Somebody asked for this stop, so the next start may offer the PIN.
+    if outcome.is_ok() {
+        let _ = fs::remove_file(config.login_note());
+    }
     outcome
 }
 

@@ -4,6 +4,9 @@
 //! in `C_Login` is not offered again, whatever the code, unless the token shows that it spent no try. A person lifts
 //! that by changing the PIN file or by restarting the process. No PIN is offered while only one try is left.
 
+use std::fs::{self, File};
+use std::path::Path;
+
 use cryptoki::context::Pkcs11;
 use cryptoki::error::{Error, RvError};
 use cryptoki::session::{Session, SessionState, UserType};
@@ -14,14 +17,14 @@ use super::keys::CheckedKeys;
 use super::module::Module;
 use super::sealing::GcmCalls;
 use crate::error::HsmError;
-use crate::pin::Pin;
+use crate::pin::{Pin, PinMark};
 use crate::types::{LastTry, PinState, TokenId};
 
 /// What came of the PINs that this process has offered.
 #[derive(Default)]
 pub(super) struct Offers {
-    accepted: Option<Pin>,
-    refused: Option<(Pin, HsmError)>,
+    accepted: Option<PinMark>,
+    refused: Option<(PinMark, HsmError)>,
     /// `--spend-last-try` applies only to the first PIN.
     has_offered: bool,
     /// The token has reported a wrong try. Until then, a clean count may only mean that it reports none.
@@ -30,16 +33,23 @@ pub(super) struct Offers {
 
 impl Offers {
     /// Offers `pin` once, unless it has failed before.
+    ///
+    /// The file `note` exists during the call. A library that crashes or hangs on a wrong PIN leaves it behind, which
+    /// keeps the process that a supervisor starts next from offering that PIN.
     pub(super) fn log_in(
         &mut self,
         module: &Module,
         (slot, id): (Slot, TokenId),
-        pin: Pin,
+        pin: &Pin,
         last_try: LastTry,
+        note: Option<&Path>,
     ) -> Result<Login, Fault> {
-        if let Some((_, error)) = self.refused.as_ref().filter(|(old, _)| old.is_same(&pin)) {
-            return Err(error.clone().into());
+        if !self.has_offered && note.is_some_and(Path::exists) {
+            let error = HsmError::not_offered_again(id.clone(), "dta hsm ended inside C_Login");
+            self.refused = Some((pin.mark(), error));
+            self.has_offered = true;
         }
+        self.refuse_again(pin)?;
         self.refused = None;
         let before = module.pin_state(slot).unwrap_or(PinState::Normal);
         self.reports_tries |= before != PinState::Normal;
@@ -50,9 +60,10 @@ impl Offers {
         spare_last_try(before, last_try, &id)?;
         let session = module.library().open_rw_session(slot)?;
         self.has_offered = true;
-        let failure = match session.login(UserType::User, Some(&pin.to_auth())) {
+        let offer = || session.login(UserType::User, Some(&pin.to_auth()));
+        let failure = match noted_in(note, offer) {
             Ok(()) | Err(Error::Pkcs11(RvError::UserAlreadyLoggedIn, _)) => {
-                self.accepted = Some(pin);
+                self.accepted = Some(pin.mark());
                 return Ok(Login::new(module, (slot, id), session));
             }
             Err(failure) => failure,
@@ -63,12 +74,12 @@ impl Offers {
         self.reports_tries |= after.is_some_and(|tries| tries != PinState::Normal);
         let error = match login_error(&failure, &id, after.unwrap_or(PinState::Normal)) {
             Some(error) => error,
-            None if never_saw_the_pin(&failure) || self.spent_no_try(&pin, after) => {
+            None if never_saw_the_pin(&failure) || self.spent_no_try(pin, after) => {
                 return Err(failure.into());
             }
             None => HsmError::not_offered_again(id, &answer(&failure)),
         };
-        self.refused = Some((pin, error.clone()));
+        self.refused = Some((pin.mark(), error.clone()));
         Err(error.into())
     }
 
@@ -77,14 +88,30 @@ impl Offers {
         self.refused.is_some()
     }
 
+    /// Fails as before if `pin` is the one that is held back.
+    pub(super) fn refuse_again(&self, pin: &Pin) -> Result<(), HsmError> {
+        match &self.refused {
+            Some((refused, error)) if *refused == pin.mark() => Err(error.clone()),
+            _ => Ok(()),
+        }
+    }
+
     /// Judges a failure whose code leaves it open, by what the token reports afterwards.
     fn spent_no_try(&self, pin: &Pin, after: Option<PinState>) -> bool {
         match after {
             Some(tries) => self.reports_tries && tries == PinState::Normal,
             // The token went away during the call, and a PIN that it has accepted before is not the reason.
-            None => self.accepted.as_ref().is_some_and(|old| old.is_same(pin)),
+            None => self.accepted == Some(pin.mark()),
         }
     }
+}
+
+/// Runs `call` while the file `note` exists. The note is only a precaution, so failing to write it stops nothing.
+fn noted_in<T>(note: Option<&Path>, call: impl FnOnce() -> T) -> T {
+    let _ = note.map(File::create_new);
+    let outcome = call();
+    let _ = note.map(fs::remove_file);
+    outcome
 }
 
 /// A logged-in user session, with the facts cached during it.

@@ -142,12 +142,16 @@ impl Token<'_> {
         let [NodeKeyAlg::Ed25519, NodeKeyAlg::EcdsaP256] = algs[..] else {
             return create(state, &algs);
         };
-        create(state, &algs[..1]).or_else(|error| {
-            tracing::info!(%error, "the token's Ed25519 will not do; trying P-256");
+        // The key lasts as long as the D-TA, so one passing error must not decide.
+        for _ in 0..2 {
+            match create(state, &algs[..1]) {
+                Ok(key) => return Ok(key),
+                Err(error) => tracing::info!(%error, "the token failed at Ed25519"),
+            }
             // A failed signature may still be active in the session.
             state.start_over();
-            create(state, &algs[1..])
-        })
+        }
+        create(state, &algs[1..])
     }
 
     /// Some libraries answer this from what they saw long ago, so it takes a new start.
@@ -385,9 +389,14 @@ impl Token<'_> {
 
     fn log_in(&self, module: &mut Module, offers: &mut Offers) -> Result<Login, Fault> {
         let config = &self.shared.config;
+        // Leave the library alone meanwhile. If it hung, this process would exit, and the next would offer the PIN.
+        if offers.holds_back() {
+            offers.refuse_again(&config.pin_file.read()?)?;
+        }
         module.start()?;
         let token = module.find_token(&config.token_label, config.token_serial.as_deref())?;
-        offers.log_in(module, token, config.pin_file.read()?, config.last_try)
+        let (pin, note) = (config.pin_file.read()?, config.login_note());
+        offers.log_in(module, token, &pin, config.last_try, Some(&note))
     }
 }
 

@@ -12,7 +12,7 @@ use super::login::{Login, Offers, never_saw_the_pin, spare_last_try};
 use super::module::{Module, node_key_algs};
 use super::{keys, nodekey};
 use crate::error::HsmError;
-use crate::pin::Pin;
+use crate::pin::{Pin, PinMark};
 use crate::types::{KeyLabel, LastTry, OfficerInfo, PinState, TokenId};
 
 /// A module, and the token that the officer is logged in to.
@@ -21,7 +21,7 @@ pub(crate) struct OfficerToken {
     login: Option<OfficerLogin>,
     module: Module,
     /// The last SO PIN that may have cost a try.
-    refused: Option<(Pin, HsmError)>,
+    refused: Option<(PinMark, HsmError)>,
 }
 
 struct OfficerLogin {
@@ -67,7 +67,7 @@ impl OfficerToken {
         self.log_out();
         let info = self.look(token)?;
         refuse_hopeless(&info, last_try)?;
-        if let Some((_, error)) = self.refused.as_ref().filter(|(old, _)| old.is_same(&pin)) {
+        if let Some((_, error)) = self.refused.as_ref().filter(|(old, _)| *old == pin.mark()) {
             return Err(error.clone());
         }
         let session = self
@@ -75,15 +75,14 @@ impl OfficerToken {
             .and_then(|slot| Ok(self.module.library().open_rw_session(slot)?))
             .map_err(|fault| fault.into_error(Some(token)))?;
         if let Err(error) = session.login(UserType::So, Some(&pin.to_auth())) {
-            let told = so_login_error(&error, token, || {
-                self.look(token)
-                    .map_or(PinState::Normal, |info| info.so_pin)
-            });
+            let tries = self.look(token).ok().map(|info| info.so_pin);
+            tracing::info!(answer = answer(&error), "the officer's login failed");
+            let told = so_login_error(&error, token, tries);
             let cost_nothing =
                 never_saw_the_pin(&error) || matches!(told, Some(HsmError::OfficerBlocked { .. }));
             let told = told.unwrap_or_else(|| Fault::from(error).into_error(Some(token)));
             if !cost_nothing {
-                self.refused = Some((pin, told.clone()));
+                self.refused = Some((pin.mark(), told.clone()));
             }
             return Err(told);
         }
@@ -179,12 +178,13 @@ impl OfficerToken {
                 answer(&error)
             ));
         } else if let Err(error) = self.sign_as_user(&token, user_pin, &label) {
-            let now = match self
-                .renew_user_pin(&token, user_pin)
-                .and_then(|()| self.sign_as_user(&token, user_pin, &label))
-            {
-                Ok(()) => "it works again now",
-                Err(_) => "change it now with the vendor's tool",
+            // Renewing takes another login, which a PIN that was just refused must not get.
+            let works_again = !error.refuses_the_pin()
+                && self.renew_user_pin(&token, user_pin).is_ok()
+                && self.sign_as_user(&token, user_pin, &label).is_ok();
+            let now = match works_again {
+                true => "it works again now",
+                false => "change it now with the vendor's tool",
             };
             lacks.push(format!(
                 "the user PIN does not work after the officer sets it ({error}); {now}"
@@ -200,11 +200,10 @@ impl OfficerToken {
         label: &KeyLabel,
     ) -> Result<(), HsmError> {
         self.as_user(token, pin, |login, module| {
-            nodekey::generate(
-                login,
-                label,
-                &node_key_algs(&module.mechanisms(login.slot)?),
-            )?;
+            // Any key will do here, and P-256 fails less often.
+            let mut algs = node_key_algs(&module.mechanisms(login.slot)?);
+            algs.reverse();
+            nodekey::generate(login, label, &algs)?;
             let signed = nodekey::find(login, label);
             keys::destroy(login, label).and(signed).map(drop)
         })
@@ -235,8 +234,8 @@ impl OfficerToken {
     ) -> Result<(), HsmError> {
         self.log_out();
         let done = self.slot(token).and_then(|slot| {
-            let (token, pin) = ((slot, token.clone()), pin.duplicate());
-            let mut login = Offers::default().log_in(&self.module, token, pin, LastTry::Spare)?;
+            let (module, token) = (&self.module, (slot, token.clone()));
+            let mut login = Offers::default().log_in(module, token, pin, LastTry::Spare, None)?;
             work(&mut login, &self.module)
         });
         done.map_err(|fault| fault.into_error(Some(token)))
@@ -293,23 +292,31 @@ fn refuse_hopeless(info: &OfficerInfo, last_try: LastTry) -> Result<(), HsmError
     }
 }
 
-/// The error for a refused login, or `None` if neither the PIN nor another login was the cause.
-fn so_login_error(
-    error: &Error,
-    token: &TokenId,
-    tries: impl FnOnce() -> PinState,
-) -> Option<HsmError> {
+/// The error for a refused login, or `None` if neither the PIN nor another login was the cause. `tries` is what the token
+/// reports afterwards, if it still answers.
+fn so_login_error(error: &Error, token: &TokenId, tries: Option<PinState>) -> Option<HsmError> {
     use RvError as R;
     let Error::Pkcs11(code, _) = error else {
         return None;
     };
     let token = token.clone();
+    let refused = |token| match tries.unwrap_or(PinState::Normal) {
+        PinState::Locked => HsmError::SoPinLocked { token },
+        tries => HsmError::WrongSoPin { token, tries },
+    };
     Some(match code {
         R::PinLocked => HsmError::SoPinLocked { token },
-        R::PinIncorrect | R::PinInvalid | R::PinLenRange => match tries() {
-            PinState::Locked => HsmError::SoPinLocked { token },
-            tries => HsmError::WrongSoPin { token, tries },
-        },
+        R::PinIncorrect | R::PinInvalid | R::PinLenRange => refused(token),
+        // Some tokens refuse a PIN so. To call them lost would invite the operator to try it again.
+        R::GeneralError
+        | R::FunctionFailed
+        | R::DeviceError
+        | R::VendorDefined(_)
+        | R::UnknownErrorCode(_)
+            if tries.is_some() =>
+        {
+            refused(token)
+        }
         // "Already logged in" does not show whether the PIN was correct.
         R::SessionReadOnlyExists
         | R::UserAlreadyLoggedIn
@@ -387,7 +394,7 @@ mod tests {
     #[test]
     fn a_login_that_somebody_else_prevents_is_not_called_a_wrong_pin() {
         let id = info(PinState::Normal).token;
-        let told = |code, tries| so_login_error(&Error::Pkcs11(code, Login), &id, || tries);
+        let told = |code, tries| so_login_error(&Error::Pkcs11(code, Login), &id, Some(tries));
         for code in [
             RvError::SessionReadOnlyExists,
             RvError::UserAnotherAlreadyLoggedIn,
@@ -404,7 +411,9 @@ mod tests {
             "the token \"acme\" (serial 7) refused the security officer's PIN \
              (FINAL_TRY: the next wrong PIN locks it)"
         );
-        assert!(told(RvError::DeviceError, PinState::Normal).is_none());
+        assert!(told(RvError::DeviceRemoved, PinState::Normal).is_none());
+        let vague = Error::Pkcs11(RvError::DeviceError, Login);
+        assert!(so_login_error(&vague, &id, None).is_none());
     }
 
     #[test]

@@ -457,7 +457,7 @@ impl Visit<'_> {
                 Level::Fail,
                 "hsm",
                 reason,
-                "start `dta hsm`, or check its log",
+                (status.hsm_remedy.as_deref()).unwrap_or("start `dta hsm`, or check its log"),
             );
         }
         if let Some(ahead) = status.clock_difference {

@@ -74,6 +74,7 @@ static CK_RV initialize(void *arguments)
     if (has("needs-locks") && !locks) /* p11-kit */
         return CKR_CANT_LOCK;
     remember("locks", locks);
+    remember("starts", recall("starts") + 1);
     started_blind = recall("blind");
     return real->C_Initialize(arguments);
 }
@@ -160,6 +161,13 @@ static CK_RV login(CK_SESSION_HANDLE session, CK_USER_TYPE who, CK_BYTE *pin, CK
         remember("wrong", code == CKR_PIN_INCORRECT ? recall("wrong") + 1 : 0);
     logged_in = who;
     session_of_login = session;
+    if (code == CKR_PIN_INCORRECT && has("crashes"))
+        _exit(1);
+    if (code == CKR_OK && who == CKU_USER && recall("spoilt")) {
+        real->C_Logout(session);
+        remember("spoilt", recall("spoilt") + 1);
+        return CKR_PIN_INCORRECT;
+    }
     if (code == CKR_PIN_INCORRECT && has("nethsm"))
         return CKR_USER_TYPE_INVALID;
     if (code == CKR_PIN_INCORRECT && has("vague"))
@@ -173,6 +181,7 @@ static CK_RV reset_pin(CK_SESSION_HANDLE session, CK_BYTE *pin, CK_ULONG length)
 {
     if (has("no-reset")) /* Luna without policy 15 */
         return CKR_ACTION_PROHIBITED;
+    remember("spoilt", has("reset-spoils")); /* a broken one; counts the logins after it */
     remember("expired", has("reset-expires")); /* Luna with policy 21 */
     return real->C_InitPIN(session, pin, length);
 }
@@ -271,6 +280,10 @@ static CK_RV sign(CK_SESSION_HANDLE session, CK_BYTE *message, CK_ULONG message_
     if (too_long && has("cuts-messages")) /* a broken one */
         message_length = LONGEST_EDDSA;
     CK_RV code = real->C_Sign(session, message, message_length, signature, length);
+    if (signature && recall("hiccup")) {
+        remember("hiccup", 0);
+        return CKR_FUNCTION_REJECTED;
+    }
     /* NetHSM's module asks for too small a buffer, which fails the next call and leaves the operation active. */
     if (has("nethsm") && signing_with == CKM_EDDSA && !signature)
         *length = 62;

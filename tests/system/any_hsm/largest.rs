@@ -87,7 +87,7 @@ fn the_largest_founding_and_reshare_sign_less_than_the_check_does() {
     let reshare = "ceremony reshare plan.toml --out next";
     rig.run(&[reshare, &approvals, &shares, &everybody]).ok();
 
-    for transcript in ["out/transcript.json", "next/transcript.json"] {
+    for transcript in ["out/transcript.json", "next/transcript-2.json"] {
         let value: serde_json::Value = serde_json::from_str(&rig.read(transcript)).unwrap();
         let signed = value["transcript"].to_string().len();
         // The rest is room for steps that a ceremony at a terminal adds.

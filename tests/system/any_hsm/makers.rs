@@ -4,7 +4,7 @@ use base::seal::SealWay;
 use hsm::protocol::MAX_MESSAGE_BYTES;
 use hsm::{HsmError, NodeKeyAlg, SealKey};
 
-use super::rig::{CHECK, FOUND, HOLDERS, NETHSM, Rig, YUBIHSM, in_project, says};
+use super::rig::{CHECK, FOUND, HOLDERS, NETHSM, OFFICER, Rig, YUBIHSM, in_project, says};
 use super::whole_path::issued;
 use crate::common::customer::Customer;
 use crate::common::faulty_hsm::objects;
@@ -47,7 +47,24 @@ fn the_node_key_is_p256_where_ed25519_cannot_sign_the_longest_message() {
     says(
         &Rig::deviant(YUBIHSM).run(&[CHECK]),
         0,
-        &["ECDSA P-256, because the token cannot sign 128 KiB with Ed25519"],
+        &["ECDSA P-256, because the token refuses Ed25519 or cannot sign 128 KiB with it"],
+    );
+}
+
+#[test]
+fn one_failed_signature_does_not_rule_out_ed25519() {
+    let rig = Rig::deviant("");
+    rig.write("hsm/hiccup", "1");
+    says(&rig.run(&[CHECK]), 0, &["ok node key Ed25519"]);
+    assert_eq!(rig.read("hsm/hiccup"), "");
+}
+
+#[test]
+fn an_admin_set_needs_no_ed25519() {
+    says(
+        &Rig::deviant("forbids-eddsa").run(&[CHECK, OFFICER]),
+        0,
+        &["ok admin set"],
     );
 }
 

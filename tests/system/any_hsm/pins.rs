@@ -2,7 +2,7 @@
 
 use hsm::HsmError;
 
-use super::rig::{CHECK, FOUND, HOLDERS, NETHSM, Rig, says};
+use super::rig::{CHECK, FOUND, HOLDERS, NETHSM, OFFICER, Rig, says};
 
 const GENERAL_ERROR: usize = 0x05;
 const SESSION_COUNT: usize = 0xb1;
@@ -28,11 +28,11 @@ impl Rig {
     fn holds_the_pin_back(&self) {
         let refused = self.client().token_info().unwrap_err();
         assert!(refused.to_string().contains(HELD), "{refused}");
-        let logins = self.logins();
+        let (logins, starts) = (self.logins(), self.read("hsm/starts"));
         for _ in 0..3 {
             assert_eq!(self.client().token_info().unwrap_err(), refused);
         }
-        assert_eq!(self.logins(), logins);
+        assert_eq!((self.logins(), self.read("hsm/starts")), (logins, starts));
     }
 }
 
@@ -56,6 +56,45 @@ fn a_wrong_pin_is_offered_once_whatever_code_refuses_it() {
         rig.write("hsm/pin", &right);
         rig.client().token_info().unwrap();
     }
+}
+
+#[test]
+fn a_pin_that_crashed_the_library_is_not_offered_by_the_next_process() {
+    let mut rig = Rig::deviant("crashes hides-tries");
+    rig.serve();
+    rig.client().token_info().unwrap();
+    let right = rig.read("hsm/pin");
+    rig.write("hsm/pin", "000000");
+    rig.log_in_again();
+    assert_eq!(rig.service.take().unwrap().wait_for_end(), 1);
+
+    rig.serve();
+    rig.holds_the_pin_back();
+    assert_eq!(rig.logins(), 2);
+    // Under systemd a corrected PIN takes a restart.
+    assert_eq!(rig.service.take().unwrap().terminate(), 0);
+    rig.write("hsm/pin", &right);
+    rig.serve();
+    rig.client().token_info().unwrap();
+}
+
+#[test]
+fn the_officers_check_repeats_no_pin_and_does_not_call_a_refusal_a_lost_token() {
+    let rig = Rig::deviant("vague hides-tries");
+    let refused = rig.run(&[CHECK, "--so-pin-file hsm/pin"]);
+    says(
+        &refused,
+        5,
+        &["refused the security officer's PIN", "do not guess"],
+    );
+
+    let rig = Rig::deviant("reset-spoils hides-tries");
+    says(
+        &rig.run(&[CHECK, OFFICER]),
+        5,
+        &["change it now with the vendor's tool"],
+    );
+    assert_eq!(rig.read("hsm/spoilt").len() - 1, 1, "refused logins");
 }
 
 #[test]
