@@ -28,7 +28,7 @@ case ${1:-} in
     python_tools
     page_tools
     (cd page; npx tsc; npx eslint --max-warnings 0 .)
-    "$home/bin/ruff" check --no-cache tests/system/logins
+    "$home/bin/ruff" check --no-cache tests/system/logins tests/system/hardware_keys/age-plugin-stick
     cd clients/python
     sources=(src tests "$root/tests/system/packages")
     "$home/bin/ruff" format --no-cache --config pyproject.toml --check "${sources[@]}"

@@ -82,7 +82,8 @@ impl PaperError {
                 Some("use your own share; a holder cannot enter somebody else's")
             }
             Self::PluginRecipient => Some(
-                "keep the share as a file, and make a page under a passphrase with `dta holder duplicate --onto paper --without-key`",
+                "keep the share as a file, and make a page under a passphrase with `dta holder duplicate --share FILE \
+                 --holder-key KEY --copy 2 --onto paper --without-key`",
             ),
             Self::DigitsAlone => Some("choose a passphrase of five or six unrelated words"),
             Self::CannotMake(_) => None,

@@ -14,7 +14,7 @@ use super::papers::{CONFIRMATION, Confirmation, SignedProposal, WAIVER, Waiver, 
 use super::sealed::{OneTimeKey, SignedOneTimeKey};
 use crate::approval::{Approved, NotApproved, SignedApproval};
 use crate::confirmation::SetConfirmation;
-use crate::holder::{HolderName, HolderSecrets};
+use crate::holder::{HolderName, HolderSecrets, ShareRecipient};
 use crate::plan::{HoldsTwo, Plan, PlanHash, SetPlan};
 use crate::session::SignedSession;
 use crate::sharefile::{OpenedShare, ShareFileError};
@@ -347,6 +347,8 @@ impl<'a> Reviewed<'a> {
         let slot = set
             .holder_by_key(&holder.public().sign_key)
             .ok_or_else(|| not_mine("holder"))?;
+        let planned = slot.recipient.as_str().parse::<ShareRecipient>();
+        let needs_plugin = planned.is_ok_and(|recipient| recipient.plugin().is_some());
         let faults = [
             (
                 "authority",
@@ -360,7 +362,7 @@ impl<'a> Reviewed<'a> {
             // With a one-time key, the share opens even if the plan has another recipient than the holder's.
             (
                 "recipient",
-                slot.recipient != holder.public().recipient.to_recipient(),
+                needs_plugin && slot.recipient != holder.public().recipient.to_recipient(),
             ),
             ("value", !set.commitments().accept(&share.value)),
             (

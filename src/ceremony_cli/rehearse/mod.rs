@@ -199,10 +199,21 @@ impl RehearseArgs {
             let planned = plan
                 .holders()
                 .find(|holder| holder.sign_key == own.sign_key);
-            try_key(
-                key,
-                planned.map_or(&own.recipient, |holder| &holder.recipient),
-            )?;
+            let recipient = planned.map_or(&own.recipient, |holder| &holder.recipient);
+            try_key(key, recipient)?;
+            // A one-time key is sealed to the key file's recipient, so the reshare insists that the plan has the same.
+            let is_reshare = in_force.is_some() && old == SetKind::Unlock;
+            if is_reshare
+                && recipient.plugin().is_some()
+                && recipient.to_recipient() != own.recipient.to_recipient()
+            {
+                let what = format!(
+                    "the plan has another recipient for {} than their key file",
+                    key.name()
+                );
+                let remedy = "write the plan again from their `.holder.pub`";
+                return Err(CliError::new(Exit::Refused, what).with_remedy(Some(remedy)));
+            }
         }
         let untried = plan.holders().filter(|holder| {
             holder.recipient.is_hardware()

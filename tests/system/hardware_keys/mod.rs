@@ -355,6 +355,40 @@ fn check_and_the_rehearsal_find_what_would_stop_the_ceremony() {
 }
 
 #[test]
+fn a_plan_may_have_the_tagged_form_of_a_plugins_key_but_not_the_reverse() {
+    let site = Site::new();
+    // Both forms hold the same point.
+    let replan = |name: &str, kind: &str| {
+        site.ok("next $(pubs dora otto tom)");
+        let path = site.0.path("next.toml");
+        let plan: toml::Table = read(&path).parse().unwrap();
+        let holders = plan["unlock"]["holders"].as_array().unwrap();
+        let holder = holders
+            .iter()
+            .find(|one| one["name"].as_str() == Some(name));
+        let own = holder.unwrap()["recipient"].as_str().unwrap();
+        let other = site
+            .sh(&format!(
+                "plugin age-plugin-stick --recipient {name} {kind}"
+            ))
+            .ok();
+        std::fs::write(&path, read(&path).replace(own, other.trim())).unwrap();
+    };
+    let rehearse =
+        "plugin dta ceremony rehearse next.toml --manifest out/manifest.json $(keys dora tom)";
+    replan("tom", "stick");
+    says(
+        site.failed(4, rehearse),
+        "the plan has another recipient for tom than their key file",
+    );
+
+    replan("dora", "tag");
+    site.ok(rehearse);
+    site.ok("plugin dta ceremony reshare next.toml --out new $OLD $(keys dora otto tom)");
+    site.unlocks_with([("dora", "new"), ("tom", "new")]);
+}
+
+#[test]
 fn at_the_terminal_a_holder_is_called_for_the_hardware_and_may_try_it_again() {
     let site = Site::new();
     site.ok("next $(pubs otto erin)
