@@ -109,6 +109,8 @@ fn approve_order(args: &ApproveArgs, plan: &Path) -> CliResult {
 }
 
 fn sign(args: &ApproveArgs, paper: &impl Approvable, what: &str) -> CliResult {
+    // Report an unusable directory before anybody types a passphrase.
+    files::try_out(&args.out.join("approval"), 0)?;
     let key = screens::open_key(&args.holder_key, args.passphrase_file.as_deref())?;
     let signed = SignedApproval::sign(paper, &key, screens::wall_clock())?;
     let path = args.out.join(signed.file_name());

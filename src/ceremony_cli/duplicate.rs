@@ -57,6 +57,9 @@ pub(crate) struct DuplicateArgs {
 }
 
 pub(super) fn run_duplicate(args: DuplicateArgs) -> CliResult {
+    if args.passphrase_file.is_none() {
+        args.source.look_at()?;
+    }
     let holder = screens::open_key(&args.holder_key, args.passphrase_file.as_deref())?;
     let share = args.source.open(&holder)?;
     let pin = new_pin(&args, &holder)?;

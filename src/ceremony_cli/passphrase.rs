@@ -35,6 +35,14 @@ pub(crate) struct PassphraseArgs {
 }
 
 pub(super) fn run(args: &PassphraseArgs) -> CliResult {
+    // Report a missing file before anybody types a passphrase.
+    if let Some(missing) = args
+        .new_passphrase_file
+        .as_ref()
+        .filter(|file| !file.exists())
+    {
+        Passphrase::from_file(missing)?;
+    }
     let key = screens::open_key(&args.holder_key, args.passphrase_file.as_deref())?;
     let new = match &args.new_passphrase_file {
         Some(file) => Passphrase::chosen_from_file(file, key.name().as_str())?,

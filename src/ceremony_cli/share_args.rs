@@ -55,23 +55,15 @@ impl ShareArgs {
         self.share.as_deref()
     }
 
-    /// Checks what needs no key, so that nobody types a passphrase for nothing. A pipe can be read only once, so it is
-    /// left alone.
+    /// Checks what needs no key, so that nobody types a passphrase for nothing.
     pub(super) fn look_at(&self) -> Result<(), AskError> {
-        let is_pipe = |path: &&Path| {
-            path.metadata()
-                .is_ok_and(|found| !found.is_file() && !found.is_dir())
+        let given = Given {
+            shares: self.share.as_slice(),
+            pages: self.paper.as_slice(),
+            pin_files: self.pin_file.as_slice(),
+            ..Given::default()
         };
-        let [share, page, pin] = [&self.share, &self.paper, &self.pin_file]
-            .map(|path| path.as_deref().filter(|path| !is_pipe(path)));
-        share.map(sharefile::look_at).transpose()?;
-        page.filter(|page| *page != Path::new("-"))
-            .map(paper::read)
-            .transpose()?;
-        pin.map(SharePin::from_file)
-            .transpose()
-            .map_err(AskError::Pin)?;
-        Ok(())
+        given.look_at()
     }
 
     /// Opens the share with its holder's key, and its PIN if there is one.
@@ -103,6 +95,29 @@ pub(super) struct Given<'a> {
     pub(super) pin_files: &'a [PathBuf],
     pub(super) holder_keys: &'a [PathBuf],
     pub(super) passphrase_files: &'a [PathBuf],
+}
+
+impl Given<'_> {
+    /// Checks the shares, pages and PIN files as far as that needs no key. A pipe can be read only once, so it is left
+    /// alone.
+    fn look_at(&self) -> Result<(), AskError> {
+        let is_no_pipe = |path: &&PathBuf| {
+            let found = path.metadata();
+            !found.is_ok_and(|found| !found.is_file() && !found.is_dir())
+        };
+        for share in self.shares.iter().filter(is_no_pipe) {
+            sharefile::look_at(share)?;
+        }
+        for page in self.pages.iter().filter(is_no_pipe) {
+            if page != Path::new("-") {
+                paper::read(page)?;
+            }
+        }
+        for pin in self.pin_files.iter().filter(is_no_pipe) {
+            SharePin::from_file(pin).map_err(AskError::Pin)?;
+        }
+        Ok(())
+    }
 }
 
 /// An opened share that has yet to be checked.
@@ -140,6 +155,9 @@ impl Table {
                 "pass one --pin-file for each --share, then one for each --paper, in the same order",
             );
             return Err(CliError::new(Exit::Usage, message).with_remedy(remedy));
+        }
+        if given.passphrase_files.is_empty() {
+            given.look_at()?;
         }
         let mut pins = given.pin_files.iter().map(PathBuf::as_path);
         let opened = open_keys(given.holder_keys, given.passphrase_files)?;
@@ -213,8 +231,8 @@ pub(super) fn share_pins(
     given.iter().map(split).collect()
 }
 
-/// Opens each key file with the matching passphrase file, or prompts for the passphrase. Never prompts for a key file
-/// that is missing.
+/// Opens each key file with the matching passphrase file, or prompts for the passphrase. Never prompts if a key file is
+/// missing.
 pub(super) fn open_keys(
     paths: &[PathBuf],
     passphrases: &[PathBuf],
@@ -229,5 +247,8 @@ pub(super) fn open_keys(
         let passphrase = passphrases.get(at).map(PathBuf::as_path);
         Ok(screens::open_key(path, passphrase)?)
     };
+    if let Some(missing) = paths.iter().enumerate().find(|(_, path)| !path.exists()) {
+        open(missing)?;
+    }
     paths.iter().enumerate().map(open).collect()
 }

@@ -160,6 +160,13 @@ fn nobody_types_a_passphrase_for_an_unlock_that_cannot_succeed() {
         "answer request.txt --purpose unlock KEY --share missing.share",
         "missing.share",
     );
+    for line in [
+        "holder duplicate KEY --share missing.share --copy 2",
+        "holder passphrase KEY --new-passphrase-file missing.txt",
+        "ceremony rehearse plan.toml KEY --holder-key missing.holder",
+    ] {
+        refuses(line, "missing.");
+    }
     refuses(
         "unlock --remote request.txt --out proxy.toml KEY --share my.share",
         "already exists",
