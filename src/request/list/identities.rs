@@ -30,7 +30,7 @@ pub(super) struct List {
 
 pub(super) fn parse(bytes: &[u8]) -> Result<List, String> {
     let text = text::tidy(&text::decode(bytes).map_err(|error| error.to_string())?);
-    let delimiter = find_delimiter(&text)?;
+    let delimiter = find_delimiter(&text);
     let (column, first_line) = find_column(&text, delimiter)?;
     let (mut list, mut seen) = (List::default(), HashSet::new());
     let (mut named, mut wrong, mut doubles) = (Vec::new(), 0, 0);
@@ -63,27 +63,16 @@ pub(super) fn parse(bytes: &[u8]) -> Result<List, String> {
 }
 
 /// The sign that separates the cells. Other cells may hold the other signs, as `staff;vpn` does. So each sign of the
-/// first row is tried, and the one that reads the table best wins.
-fn find_delimiter(text: &str) -> Result<u8, String> {
+/// first row is tried, and the one that reads the table best wins. They are listed from the likeliest.
+fn find_delimiter(text: &str) -> u8 {
     let first = text.lines().find(|line| looks_like_data(line));
-    let mut trials: Vec<_> = b"\t;|,"
+    let trials = b"\t;|,"
         .iter()
         .filter(|sign| **sign == b',' || first.is_some_and(|row| row.as_bytes().contains(sign)))
-        .map(|sign| Trial::of(text, *sign))
-        .collect();
-    trials.sort_by_key(|trial| Reverse(trial.merit()));
-    match trials.as_slice() {
-        [best, next, ..]
-            if best.wrong == 0 && best.merit() == next.merit() && best.found != next.found =>
-        {
-            Err(format!(
-                "both {:?} and {:?} could separate the cells, and they give different identities",
-                char::from(best.delimiter),
-                char::from(next.delimiter)
-            ))
-        }
-        _ => Ok(trials[0].delimiter),
-    }
+        .enumerate()
+        .map(|(rank, sign)| Trial::of(text, *sign, rank == 0));
+    let best = trials.min_by_key(|trial| Reverse(trial.merit()));
+    best.map_or(b',', |trial| trial.delimiter)
 }
 
 /// What the first rows give with one delimiter.
@@ -91,14 +80,14 @@ fn find_delimiter(text: &str) -> Result<u8, String> {
 struct Trial {
     delimiter: u8,
     has_heading: bool,
-    found: Vec<IdentityHex>,
+    found: usize,
     wrong: usize,
     /// Wrong rows with a cell of digits alone. They make the message name the damaged identity, not its neighbour.
     damaged: usize,
 }
 
 impl Trial {
-    fn of(text: &str, delimiter: u8) -> Self {
+    fn of(text: &str, delimiter: u8, is_likeliest: bool) -> Self {
         let mut trial = Self {
             delimiter,
             ..Self::default()
@@ -111,22 +100,25 @@ impl Trial {
         let data = rows(text, delimiter).skip_while(|row| row.line < first_line);
         for row in data.take(SAMPLED_ROWS) {
             match row.identity(column) {
-                Ok(identity) => trial.found.push(identity),
+                // An unlikely sign may cut a cell that lists other hashes, and so pick one of those.
+                Ok(_) if !is_likeliest && matches!(column, Column::Any) && row.hashes() > 1 => {
+                    trial.wrong += 1;
+                }
+                Ok(_) => trial.found += 1,
                 Err(_) => {
                     trial.wrong += 1;
                     trial.damaged += usize::from(row.cells().any(is_digits));
                 }
             }
         }
-        trial.has_heading =
-            matches!(column, Column::Named(_)) && trial.found.len() + trial.damaged > 0;
+        trial.has_heading = matches!(column, Column::Named(_)) && trial.found + trial.damaged > 0;
         trial
     }
 
     fn merit(&self) -> impl Ord + use<> {
         (
             self.has_heading,
-            self.found.len(),
+            self.found,
             Reverse(self.wrong),
             self.damaged,
         )
@@ -204,6 +196,15 @@ impl Row {
         self.record
             .iter()
             .map(|cell| cell.trim_matches([' ', '\t', '=', '"', '\'', ',', ';']))
+    }
+
+    /// How many hashes it holds, whole or damaged, wherever they stand.
+    fn hashes(&self) -> usize {
+        let runs = self
+            .record
+            .iter()
+            .flat_map(|cell| cell.split(|c: char| !c.is_ascii_hexdigit()));
+        runs.filter(|run| run.len() >= 48).count()
     }
 
     /// Empty, a comment, or the rule under a heading.
