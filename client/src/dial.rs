@@ -144,6 +144,13 @@ fn proxy_for(endpoint: &Endpoint) -> Result<Option<Intercept>, DtaError> {
             endpoint.host
         )))
     };
+    // `Matcher` would cut a password at its first `@`, and refuse `DOMAIN\user`.
+    let named = match named.rsplit_once('@') {
+        Some((before, host)) => {
+            format!("{}@{host}", before.replace('@', "%40").replace('\\', "%5C"))
+        }
+        None => named,
+    };
     through(&named, "")
         .filter(is_usable)
         .map(Some)

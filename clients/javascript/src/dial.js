@@ -17,10 +17,18 @@ import { isDistrust } from './tls.js';
 const HEAD_START_MS = 2000;
 /** How long an unused connection is kept. */
 const IDLE_MS = 5000;
-const PROXY = /^(?:http:\/\/)?(?:([^/?#@\s]*)@)?([\w.-]+|\[[0-9a-f:.]+\])(?::(\d{1,5}))?(?:\/\S*)?$/i;
+const PROXY = /^(?:http:\/\/)?(?:([^/?#\s]*)@)?([\w.-]+|\[[0-9a-f:.]+\])(?::(\d{1,5}))?(?:\/\S*)?$/i;
 
 /** A failure that another attempt would meet again. */
 export class Final extends Error {}
+
+const USUAL_AGENT = https.globalAgent;
+
+/** `https.globalAgent`, if the program has replaced it or given it CAs. It then makes the connections. */
+export function programsAgent() {
+  const agent = https.globalAgent;
+  return agent !== USUAL_AGENT || agent.constructor !== https.Agent || agent.options.ca ? agent : undefined;
+}
 
 /** The connections to one D-TA. A request passes its signal as `dialSignal`, because agents are not given `signal`. */
 export class Dialler extends https.Agent {

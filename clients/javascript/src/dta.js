@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 
-import { Dialler, Final } from './dial.js';
+import { Dialler, Final, programsAgent } from './dial.js';
 import { Refused, Unavailable } from './errors.js';
 import { send, signedPost, verify } from './http.js';
 import { ed25519Key, keyid, sha256 } from './keys.js';
@@ -23,7 +23,8 @@ export class Dta {
   constructor(config, pins, agent) {
     this.config = config;
     this.pins = pins;
-    this.agent = agent ?? new Dialler(pins);
+    this.agent = agent;
+    this.dialler = new Dialler(pins);
     this.log = new Seen(config.seenDir, pins, 'checkpoint', checkpointMark);
     this.certificate = new Seen(config.seenDir, pins, 'response-key', certificateMark);
   }
@@ -95,7 +96,7 @@ export class Dta {
 
   /** @param {import('./http.js').Request} request @param {AbortSignal} signal */
   async #send(request, signal) {
-    const reply = await send(this.pins, request, signal, this.agent);
+    const reply = await send(this.pins, request, signal, this.agent ?? programsAgent() ?? this.dialler);
     const { name } = this.pins;
     // A D-TA never signs a failure.
     if (reply.fields.signature && reply.status < 500) return reply;

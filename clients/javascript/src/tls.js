@@ -23,8 +23,11 @@ export function trustAnchors(file) {
   if (!blocks.length) throw new Error('expected at least one PEM certificate');
   return blocks.map(({ content }) => {
     const certificate = new X509Certificate(content);
-    // The mark would override a CA's own limit to other purposes.
-    if (!certificate.ca || certificate.keyUsage?.includes(SERVER_AUTH) === false) return certificate.toString();
+    // The mark would override a CA's own limits in purpose and time.
+    const isCurrent = Date.parse(certificate.validFrom) <= Date.now() && Date.now() <= Date.parse(certificate.validTo);
+    if (!certificate.ca || !isCurrent || certificate.keyUsage?.includes(SERVER_AUTH) === false) {
+      return certificate.toString();
+    }
     const lines = Buffer.concat([certificate.raw, TRUSTED_FOR_SERVERS])
       .toString('base64')
       .replace(/.{1,64}/g, '$&\n');
@@ -60,7 +63,6 @@ export const isDistrust = (error) =>
  * @param {X509Certificate} certificate @param {string} name
  */
 function refusal(certificate, name) {
-  if (certificate.ca) return new Error("its certificate is a CA's, not a server's");
   const isNamed = isIP(name)
     ? certificate.checkIP(name)
     : certificate.checkHost(name, { subject: 'never', partialWildcards: false });

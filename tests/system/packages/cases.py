@@ -17,7 +17,7 @@ import time
 from base64 import b64encode
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from hashlib import sha256
 from pathlib import Path
 from select import select
@@ -169,6 +169,8 @@ class Case:
     environment: dict[str, str] = field(default_factory=dict)
     # How many connections the proxy gets, or else the server.
     connections: int | None = None
+    # Only for the differences that docs/api.md and the packages' own pages name.
+    clients: str = "rust python javascript"
 
 
 def taken(name: str, edit: Edit) -> Case:
@@ -257,7 +259,12 @@ CASES = [
     tls("another issuing CA of the same root", UNTRUSTED, Server(ca_file="sibling")),
     tls("another CA with the same name", UNTRUSTED, Server(ca_file="namesake")),
     tls("the server's certificate without its CA", UNTRUSTED, Server(ca_file="alone")),
-    tls("a CA's certificate at the server", UNTRUSTED, Server(certificate="own-ca", ca_file="own-ca")),
+    *(replace(tls("a CA's certificate at the server", says, Server(certificate="own-ca", ca_file="own-ca")),
+              clients=clients) for says, clients in [(UNTRUSTED, "rust"), (REACHED, "python javascript")]),
+    *(replace(tls("an issuing CA that has expired", says, Server(certificate="alone", ca_file="lapsed")),
+              clients=clients) for says, clients in [(REACHED, "rust"), (UNTRUSTED, "python javascript")]),
+    replace(tls("a CA in Node's global agent", REACHED, Server(ca_file=None), NODE_OPTIONS="--require ./agent.cjs"),
+            clients="javascript"),
     *(tls(f"the issuing CA and a certificate that is {fault}", UNTRUSTED, Server(certificate=fault, ca_file="issuing"))
       for fault in ["expired", "for-clients", "common-name-only", "part-wildcard", "signed-by-a-server"]),
     tls("another name", UNTRUSTED, Server(ca_file="issuing", host="other.test")),
@@ -270,6 +277,8 @@ CASES = [
       for variable, named in [("https_proxy", "http://{proxy}/"), ("HTTPS_PROXY", "{proxy}")]),
     Case("proxy: a password", "share", proxy=tunnels_for("me:se@cr:et"),
          environment={"https_proxy": "http://me:se%40cr%3Aet@{proxy}"}),
+    Case("proxy: a password as people type it", "share", proxy=tunnels_for("DOMAIN\\me:p@ss"),
+         environment={"https_proxy": "http://DOMAIN\\me:p@ss@{proxy}"}),
     Case("proxy: a wrong password", "failure", "the proxy answered 407", proxy=tunnels_for("me:other"),
          environment={"https_proxy": "http://me:secret@{proxy}"}, connections=3),
     Case("proxy: an empty variable", "failure", BY_PROXY, ONCE, proxy=replies(403, ""),
@@ -355,6 +364,8 @@ certify own own own 9 $names basicConstraints=CA:FALSE
 certify own-ca own-ca own 9 $names $ca
 cp server.crt alone.pem; cp server.key alone.key
 for one in issuing sibling namesake; do cp $one.crt $one.pem; done
+openssl x509 -req -in issuing.csr -CA middle.pem -CAkey middle.key -days -1 -extfile <(echo $ca) -out lapsed.pem
+echo "require('https').globalAgent.options.ca = require('fs').readFileSync('root.pem')" >agent.cjs
 
 openssl pkey -in customer.key -outform DER -out customer.der
 iconv -t UTF-16 customer.key >customer.utf16
@@ -478,7 +489,7 @@ def fault_in(case: Case, client: str) -> str | None:
 
 def main(client: str, part: str = "") -> None:
     prepare()
-    chosen, failed = [case for case in CASES if part in case.name], 0
+    chosen, failed = [case for case in CASES if part in case.name and client in case.clients], 0
     for case in chosen:
         if fault := fault_in(case, client):
             failed += 1

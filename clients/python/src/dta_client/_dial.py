@@ -28,7 +28,7 @@ _T = TypeVar("_T")
 
 # How long to wait for one address before also trying the next, in seconds.
 _HEAD_START = 2
-_PROXY = re.compile(r"(?:http://)?(?:([^/?#@\s]*)@)?([\w.-]+|\[[0-9a-f:.]+\])(?::(\d{1,5}))?(?:/\S*)?", re.I | re.A)
+_PROXY = re.compile(r"(?:http://)?(?:([^/?#\s]*)@)?([\w.-]+|\[[0-9a-f:.]+\])(?::(\d{1,5}))?(?:/\S*)?", re.I | re.A)
 
 
 @dataclass(frozen=True)

@@ -32,19 +32,11 @@ def context(ca_file: bytes | None) -> ssl.SSLContext:
 
 def handshake(tcp: socket.socket, tls: ssl.SSLContext, host: str) -> ssl.SSLSocket:
     try:
-        stream = tls.wrap_socket(tcp, server_hostname=host.removesuffix("."))
+        return tls.wrap_socket(tcp, server_hostname=host.removesuffix("."))
     except (ssl.SSLEOFError, ssl.SSLSyscallError, ssl.SSLZeroReturnError):
         raise
     except ssl.SSLError as error:
-        raise _distrusted(str(error)) from error
-    if _is_ca(stream.getpeercert(binary_form=True) or b""):
-        stream.close()
-        raise _distrusted("its certificate is a CA's, not a server's")
-    return stream
-
-
-def _distrusted(why: str) -> Distrusted:
-    return Distrusted(f"the TLS handshake failed: {why}; check `url` and `ca_file` in customer.toml")
+        raise Distrusted(f"the TLS handshake failed: {error}; check `url` and `ca_file` in customer.toml") from error
 
 
 def _is_ca(der: bytes) -> bool:
