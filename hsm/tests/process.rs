@@ -152,7 +152,7 @@ fn a_frame_that_is_not_of_this_protocol_ends_the_connection_with_the_reason() {
     let cases = [
         (
             oversize,
-            "the frame is 65537 bytes long; the limit is 65536",
+            "the frame is 262145 bytes long; the limit is 262144",
         ),
         (
             b"GET / HTTP/1.1\r\n\r\n".to_vec(),

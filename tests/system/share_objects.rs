@@ -190,13 +190,11 @@ fn a_share_on_paper_unlocks_and_a_mangled_word_is_named() {
         .lines()
         .find(|line| line.starts_with("  4  "))
         .unwrap();
-    let word = line.split_whitespace().nth(3).unwrap();
+    // By position, because the same word may also come earlier in the line.
+    let mut words: Vec<_> = line.split_whitespace().collect();
+    words[3] = "horsey";
     let mangled = dta.path("mangled.txt");
-    std::fs::write(
-        &mangled,
-        printed.replace(line, &line.replacen(word, "horsey", 1)),
-    )
-    .unwrap();
+    std::fs::write(&mangled, printed.replace(line, &words.join(" "))).unwrap();
     dta.start();
     let said = unlock(&dta, 1, &flags(&[("--paper", text(&mangled))])).failed(4);
     assert!(
