@@ -401,8 +401,8 @@ fn list_tokens(tokens: &[TokenId]) -> String {
 fn remedy_for_answer(said: &str) -> Option<&'static str> {
     if said.ends_with(NOT_AGAIN) {
         return Some(
-            "check the PIN in `pin_file`, and the HSM's own log: some tokens answer so to a wrong PIN, and some now and \
-             then to the right one. To offer the PIN once more, run `systemctl restart dta-hsm@NAME` (the authority \
+            "check the PIN in `pin_file`, and the HSM's own log: some tokens give this code for a wrong PIN, and some \
+             now and then for the right one. To offer the PIN once more, run `systemctl restart dta-hsm@NAME` (the authority \
              stays unlocked), or repeat the check or ceremony",
         );
     }
@@ -424,8 +424,8 @@ fn remedy_for_answer(said: &str) -> Option<&'static str> {
             "CKR_USER_PIN_NOT_INITIALIZED" => {
                 "have the security officer set the user PIN, write it to `pin_file`, then `systemctl restart dta-hsm@NAME`"
             }
-            "CKR_DEVICE_MEMORY" => "the token is full: use the vendor's tool to remove unused objects, or to read out a \
-             YubiHSM2's audit log",
+            "CKR_DEVICE_MEMORY" => "the token is full: use the vendor's tool to remove unused objects; on a YubiHSM2, \
+             also read out its audit log",
             "CKR_SESSION_COUNT" => "the token has no free sessions: stop other programs that use it, or raise its limit",
             "CKR_TOKEN_WRITE_PROTECTED" | "CKR_SESSION_READ_ONLY" => {
                 "let this user write to the token; if the library stores files, add their directory to ReadWritePaths of dta-hsm@NAME"

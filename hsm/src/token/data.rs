@@ -95,7 +95,8 @@ pub(super) fn create(
     session.create_object(&[
         Attribute::Class(ObjectClass::DATA),
         Attribute::Token(true),
-        // YubiHSM2's library refuses both, but keeps its mutex if it comes to `CKA_PRIVATE`. Behind p11-kit it has one.
+        // The order matters. YubiHSM2's library stops at the first attribute that it refuses, and keeps its mutex if that
+        // is `CKA_PRIVATE`. Behind p11-kit it has a mutex, although we ask for no locks.
         Attribute::Modifiable(false),
         Attribute::Private(readers == Readers::User),
         Attribute::Application(format!("dta:{number}").into()),

@@ -132,6 +132,7 @@ impl Token<'_> {
     pub(crate) fn create_node_key(&self, label: &KeyLabel) -> Result<NodeKey, HsmError> {
         let state = &mut *self.turn()?;
         let algs = self.run(state, Repeat::IfLost, |login, module| {
+            // Check here, so that a taken label does not count as a failure of Ed25519.
             keys::refuse_taken(&login.session, label)?;
             Ok(node_key_algs(&module.mechanisms(login.slot)?))
         })?;
@@ -154,7 +155,7 @@ impl Token<'_> {
         create(state, &algs[1..])
     }
 
-    /// Some libraries answer this from what they saw long ago, so it takes a new start.
+    /// Restarts the library first, because some libraries answer from an old cache.
     pub(crate) fn list_keys(&self, prefix: &KeyLabel) -> Result<Vec<KeyLabel>, HsmError> {
         let state = &mut *self.turn()?;
         state.start_over();
@@ -389,7 +390,8 @@ impl Token<'_> {
 
     fn log_in(&self, module: &mut Module, offers: &mut Offers) -> Result<Login, Fault> {
         let config = &self.shared.config;
-        // Leave the library alone meanwhile. If it hung, this process would exit, and the next would offer the PIN.
+        // Do not call the library while a PIN is held back. A hang would end this process, and the next one would offer
+        // the PIN again.
         if offers.holds_back() {
             offers.refuse_again(&config.pin_file.read()?)?;
         }

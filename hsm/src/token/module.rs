@@ -155,7 +155,7 @@ impl Module {
 
     pub(super) fn token_info(&self, slot: Slot, id: &TokenId) -> Result<TokenInfo, Fault> {
         let facts = self.facts(slot)?;
-        // NetHSM's module reports `unknown` when its request for the serial number fails, also once.
+        // NetHSM's module reports `unknown` whenever its request for the serial number fails, even briefly.
         if id.lacks_serial() && !facts.id().lacks_serial() {
             let problem = "its serial number could not be read at the login".to_owned();
             return Err(Fault::Lost { problem });
@@ -177,8 +177,8 @@ impl Module {
         })
     }
 
-    /// NetHSM's module lists and describes a locked device as a token. Only the slot tells, and a login would fail as
-    /// with a wrong PIN.
+    /// NetHSM's module lists and describes a locked device as a token. Only the slot's flags show that it
+    /// is locked. A login would fail as if the PIN were wrong.
     fn is_empty(&self, slot: Slot) -> bool {
         let info = self.pkcs11.get_slot_info(slot);
         info.is_ok_and(|info| !info.token_present())

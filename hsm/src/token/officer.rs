@@ -178,7 +178,7 @@ impl OfficerToken {
                 answer(&error)
             ));
         } else if let Err(error) = self.sign_as_user(&token, user_pin, &label) {
-            // Renewing takes another login, which a PIN that was just refused must not get.
+            // Renewing logs in again, so skip it if the token has just refused this PIN.
             let works_again = !error.refuses_the_pin()
                 && self.renew_user_pin(&token, user_pin).is_ok()
                 && self.sign_as_user(&token, user_pin, &label).is_ok();
@@ -307,7 +307,7 @@ fn so_login_error(error: &Error, token: &TokenId, tries: Option<PinState>) -> Op
     Some(match code {
         R::PinLocked => HsmError::SoPinLocked { token },
         R::PinIncorrect | R::PinInvalid | R::PinLenRange => refused(token),
-        // Some tokens refuse a PIN so. To call them lost would invite the operator to try it again.
+        // Some tokens refuse a wrong PIN with these codes. If we called the token lost, the operator would try again.
         R::GeneralError
         | R::FunctionFailed
         | R::DeviceError

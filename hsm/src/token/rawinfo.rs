@@ -1,6 +1,6 @@
 //! Calls `C_GetTokenInfo` directly, because the binding refuses a token that claims a clock but leaves its time blank.
 //!
-//! It calls the vendor's library through the library's own function table.
+//! The `unsafe` code calls the vendor's library through the library's own function table.
 #![allow(unsafe_code)]
 
 use std::path::Path;
