@@ -27,7 +27,7 @@ install -Dm644 systemd/dta.sysusers "$root/usr/lib/sysusers.d/dta.conf"
 install -Dm644 systemd/dta.tmpfiles "$root/usr/lib/tmpfiles.d/dta.conf"
 install -Dm644 packaging/needrestart.conf "$root/etc/needrestart/conf.d/dta.conf"
 echo /etc/needrestart/conf.d/dta.conf >"$root/DEBIAN/conffiles"
-install -Dm644 -t "$root/usr/share/dta" monitoring/{alerts.yml,dashboard.json}
+install -Dm644 -t "$root/usr/share/dta" packaging/monitoring/{alerts.yml,dashboard.json}
 install -Dm644 -t "$doc" docs/*.md docs/openapi.json CHANGELOG.md
 install -Dm644 -t "$doc/ceremony" docs/ceremony/*
 install -Dm644 -t "$doc/examples" docs/examples/trial.sh

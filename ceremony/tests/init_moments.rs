@@ -229,7 +229,7 @@ fn shim() -> &'static Path {
             .arg(&source)
             .arg("-ldl")
             .status()
-            .expect("scripts/prerequisites.sh tests installs a C compiler");
+            .expect("packaging/scripts/prerequisites.sh tests installs a C compiler");
         assert!(built.success());
         library
     })

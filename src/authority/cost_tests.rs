@@ -73,7 +73,7 @@ fn count() -> BTreeMap<String, u64> {
         .arg(env::current_exe().unwrap())
         .args(["--ignored", "the_requests_that_are_counted"])
         .output()
-        .expect("no valgrind here; scripts/prerequisites.sh tests installs it");
+        .expect("no valgrind here; packaging/scripts/prerequisites.sh tests installs it");
     assert!(ran.status.success(), "{ran:?}");
     // Every other dump counts the preparation.
     let mut totals = (2..).step_by(2).map(|number: u32| {

@@ -1,4 +1,4 @@
-//! `dta demo`: runs `scripts/demo.sh`, which is embedded in the binary.
+//! `dta demo`: runs `packaging/scripts/demo.sh`, which is embedded in the binary.
 
 use std::fs::File;
 use std::io::Write;
@@ -12,7 +12,7 @@ use rustix::fs::{MemfdFlags, memfd_create};
 use super::failed;
 use crate::term::CliResult;
 
-const SCRIPT: &str = include_str!("../../scripts/demo.sh");
+const SCRIPT: &str = include_str!("../../packaging/scripts/demo.sh");
 
 /// Run a demo of two D-TAs on this machine, from the ceremony to a login.
 ///

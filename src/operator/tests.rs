@@ -10,12 +10,12 @@ fn parse(text: &str) -> Result<Request, String> {
 }
 
 fn session() -> ceremony::session::SignedSession {
-    serde_json::from_slice(include_bytes!("../../fuzz/seeds/ceremony_session/session")).unwrap()
+    serde_json::from_slice(include_bytes!("../../tests/fuzz/seeds/ceremony_session/session")).unwrap()
 }
 
 fn envelope() -> Envelope {
     Envelope::parse(include_bytes!(
-        "../../fuzz/seeds/ceremony_envelope/envelope"
+        "../../tests/fuzz/seeds/ceremony_envelope/envelope"
     ))
     .unwrap()
 }

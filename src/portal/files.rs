@@ -14,8 +14,8 @@ pub(crate) const POLICY: &str = "default-src 'none'; script-src 'self' 'wasm-uns
 pub(super) const HTML: &str = "text/html; charset=utf-8";
 pub(super) const SCRIPT: &str = "text/javascript; charset=utf-8";
 /// A service worker that removes itself.
-pub(super) const CURE: &str = include_str!("../../page/web/cure.js");
-const LIBRARY: &[u8] = include_bytes!("../../page/dist/page.wasm");
+pub(super) const CURE: &str = include_str!("../../login/page/web/cure.js");
+const LIBRARY: &[u8] = include_bytes!("../../login/page/dist/page.wasm");
 
 pub(crate) struct File {
     pub(super) media_type: &'static str,
@@ -42,7 +42,7 @@ pub(crate) static FILES: LazyLock<BTreeMap<String, File>> = LazyLock::new(|| {
             add(
                 concat!("/", $name),
                 $media_type,
-                include_str!(concat!("../../page/web/", $name)).into(),
+                include_str!(concat!("../../login/page/web/", $name)).into(),
             )
         };
     }
@@ -78,7 +78,7 @@ static TEMPLATE: LazyLock<String> = LazyLock::new(|| {
     FILES
         .iter()
         .fold(
-            include_str!("../../page/web/index.html").to_owned(),
+            include_str!("../../login/page/web/index.html").to_owned(),
             with_integrity,
         )
         .replace(

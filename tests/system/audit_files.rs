@@ -16,7 +16,7 @@ struct Desk(tempfile::TempDir);
 impl Desk {
     fn new() -> Self {
         let desk = Self(tempfile::tempdir().unwrap());
-        let vectors = Path::new(env!("CARGO_MANIFEST_DIR")).join("audit/tests/vectors");
+        let vectors = Path::new(env!("CARGO_MANIFEST_DIR")).join("crates/audit/tests/vectors");
         copy_directory(&vectors.join("log"), &desk.path("log"));
         std::fs::copy(vectors.join("entry-7.tlog-proof"), desk.path("proof")).unwrap();
         std::fs::copy(desk.path("log/checkpoint"), desk.path("kept")).unwrap();

@@ -12,7 +12,7 @@ fn run(script: &str, files: &[&str]) -> String {
     let ran = Command::new(folder.join(script))
         .arg(dta())
         .args(files.iter().map(|file| folder.join(file)))
-        .env("NODE_PATH", root.join("page/node_modules"))
+        .env("NODE_PATH", root.join("login/page/node_modules"))
         .output()
         .unwrap();
     let said = String::from_utf8_lossy(&ran.stdout).into_owned();

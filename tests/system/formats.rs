@@ -25,7 +25,7 @@ fn every_hsm_operation_is_listed() {
 
 #[test]
 fn every_audit_event_is_listed() {
-    assert_listed("Entries", &variants("audit/src/event.rs", "Event"));
+    assert_listed("Entries", &variants("crates/audit/src/event.rs", "Event"));
 }
 
 #[test]

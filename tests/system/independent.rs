@@ -7,13 +7,13 @@ use std::process::Command;
 use crate::common::customer::{Customer, new_identity};
 use crate::common::{Dta, write_private};
 
-/// Its interpreter, installed by `scripts/prerequisites.sh tests`.
+/// Its interpreter, installed by `packaging/scripts/prerequisites.sh tests`.
 const PYTHON: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/target/signatures/bin/python");
 
 fn asks_and_believes(algorithm: &str) {
     if !Path::new(PYTHON).exists() {
         let missing = "the independent implementation of RFC 9421 is not installed: \
-                       run scripts/prerequisites.sh tests";
+                       run packaging/scripts/prerequisites.sh tests";
         assert!(std::env::var_os("CI").is_none(), "{missing}");
         println!("not run: {missing}");
         return;

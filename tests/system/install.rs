@@ -224,7 +224,7 @@ fn every_service_has_an_exposure_of_at_most_2() {
             .args(["security", "--offline=true", "--threshold=20"])
             .arg(&service)
             .output()
-            .expect("scripts/prerequisites.sh tests installs systemd");
+            .expect("packaging/scripts/prerequisites.sh tests installs systemd");
         assert!(Ran::from(output).ok().contains("Overall exposure level"));
     }
 }

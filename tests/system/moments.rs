@@ -152,7 +152,7 @@ fn compiled(name: &str, source: &str) -> PathBuf {
         .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join(source))
         .arg("-ldl")
         .status()
-        .expect("scripts/prerequisites.sh tests installs a C compiler");
+        .expect("packaging/scripts/prerequisites.sh tests installs a C compiler");
     assert!(built.success());
     // Another run of these tests may be loading it.
     std::fs::rename(&new, &library).unwrap();
@@ -165,7 +165,7 @@ fn a_change_whose_entry_a_slow_disk_takes_late_is_logged_once_and_served() {
     dta.hsm.start_with(dta_binary()).unwrap();
     let disk = |says: &str| std::fs::write(dta.path("disk"), says).unwrap();
     disk("-");
-    let shim = compiled("slow-disk.so", "audit/tests/faults/shim.c");
+    let shim = compiled("slow-disk.so", "crates/audit/tests/faults/shim.c");
     let mut authority = dta.spawn_authority(&[
         ("LD_PRELOAD", &shim.display().to_string()),
         ("DTA_FAULT", &dta.arg("disk")),

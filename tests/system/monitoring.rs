@@ -10,7 +10,7 @@ use crate::common::customer::new_identity;
 use crate::common::process::{Ran, Server, free_port, wait_for};
 use crate::common::watched::{Watched, append, get};
 
-/// A tool installed by `scripts/prerequisites.sh tests`.
+/// A tool installed by `packaging/scripts/prerequisites.sh tests`.
 fn tool(name: &str) -> Command {
     Command::new(format!("target/prometheus/usr/bin/{name}"))
 }
@@ -58,13 +58,13 @@ fn worked_and_locked(name: &str) -> Watched {
 fn every_alert_fires_when_it_should_and_not_before() {
     Ran::from(
         tool("promtool")
-            .args(["test", "rules", "monitoring/alerts_test.yml"])
+            .args(["test", "rules", "packaging/monitoring/alerts_test.yml"])
             .output()
             .unwrap(),
     )
     .ok();
-    let alerts = words_in("monitoring/alerts.yml", "Dta");
-    assert_eq!(alerts, words_in("monitoring/alerts_test.yml", "Dta"));
+    let alerts = words_in("packaging/monitoring/alerts.yml", "Dta");
+    assert_eq!(alerts, words_in("packaging/monitoring/alerts_test.yml", "Dta"));
     assert!(alerts.is_superset(&words_in("docs/operations.md", "Dta")));
 }
 
@@ -98,7 +98,7 @@ fn the_metrics_count_what_happened_are_documented_and_name_nobody() {
     // Another test checks docs/login.md against what the login service serves.
     assert!(
         (&served | &words_in("docs/login.md", "dta_"))
-            .is_superset(&words_in("monitoring/alerts.yml", "dta_"))
+            .is_superset(&words_in("packaging/monitoring/alerts.yml", "dta_"))
     );
 }
 
@@ -107,7 +107,7 @@ fn prometheus_answers_every_query_of_the_dashboard_and_raises_the_alert() {
     let site = worked_and_locked("scraped");
     let config = serde_json::json!({
         "global": { "scrape_interval": "2s", "evaluation_interval": "1s" },
-        "rule_files": [fs::canonicalize("monitoring/alerts.yml").unwrap()],
+        "rule_files": [fs::canonicalize("packaging/monitoring/alerts.yml").unwrap()],
         "scrape_configs": [{ "job_name": "dta", "static_configs": [{ "targets": site.ports.map(|port| format!("127.0.0.1:{port}")) }] }],
     });
     fs::write(site.dta.path("prometheus.yml"), config.to_string()).unwrap();
@@ -122,7 +122,7 @@ fn prometheus_answers_every_query_of_the_dashboard_and_raises_the_alert() {
     ]);
     let mut prometheus = Server::start(command, &site.dta.path("prometheus.log"));
     let dashboard: Value =
-        serde_json::from_slice(&fs::read("monitoring/dashboard.json").unwrap()).unwrap();
+        serde_json::from_slice(&fs::read("packaging/monitoring/dashboard.json").unwrap()).unwrap();
     let targets = dashboard["panels"]
         .as_array()
         .unwrap()

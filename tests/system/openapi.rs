@@ -9,7 +9,7 @@ use std::process::Command;
 use crate::common::customer::{Customer, random};
 use crate::common::{Dta, write_private};
 
-/// The environment that `scripts/schemathesis.sh` makes.
+/// The environment that `packaging/scripts/schemathesis.sh` makes.
 const SCHEMATHESIS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/target/schemathesis/bin/st");
 /// The document that the proxy serves, as `documents.rs` verifies.
 const DOCUMENT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/openapi.json");
@@ -104,7 +104,7 @@ fn keep(summary: &str) {
 fn is_installed() -> bool {
     let installed = Path::new(SCHEMATHESIS).exists();
     if !installed {
-        let missing = "schemathesis is not installed: run scripts/schemathesis.sh";
+        let missing = "schemathesis is not installed: run packaging/scripts/schemathesis.sh";
         assert!(std::env::var_os("CI").is_none(), "{missing}");
         println!("not run: {missing}");
     }

@@ -117,7 +117,7 @@ fn shim() -> PathBuf {
         .args([&library, &source])
         .arg("-ldl")
         .status()
-        .expect("scripts/prerequisites.sh tests installs a C compiler");
+        .expect("packaging/scripts/prerequisites.sh tests installs a C compiler");
     assert!(built.success());
     library
 }

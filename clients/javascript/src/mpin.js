@@ -1,4 +1,4 @@
-// The curve, HPKE and the text reader: the D-TA's own code, as WebAssembly. wasm/src lists the requests.
+// The curve, HPKE and the text reader: the D-TA's own code, as WebAssembly. clients/wasm/src lists the requests.
 import { readFileSync } from 'node:fs';
 
 const module = new WebAssembly.Module(readFileSync(new URL('mpin.wasm', import.meta.url)));

@@ -106,10 +106,10 @@ fn each_rule_of_what_happened_finds_just_what_it_says() {
             .find(|line| line.contains(&format!("\"event\":\"{name}\"")));
         lines.unwrap().to_owned()
     };
-    let keys = include_str!("../../../audit/tests/vectors/keys.ndjson");
-    let powers = include_str!("../../../audit/tests/vectors/powers.ndjson");
-    let recovery = include_str!("../../../audit/tests/vectors/recovery.ndjson");
-    let shards = include_str!("../../../audit/tests/vectors/shards.ndjson");
+    let keys = include_str!("../../../crates/audit/tests/vectors/keys.ndjson");
+    let powers = include_str!("../../../crates/audit/tests/vectors/powers.ndjson");
+    let recovery = include_str!("../../../crates/audit/tests/vectors/recovery.ndjson");
+    let shards = include_str!("../../../crates/audit/tests/vectors/shards.ndjson");
     let (restored, backup) = (vector(keys, "restored"), vector(keys, "backup-made"));
     let recovered = vector(recovery, "ceremony-recover");
     let (pin, pin_reset) = (

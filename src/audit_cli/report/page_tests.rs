@@ -8,7 +8,7 @@ use super::*;
 
 /// One event of each name, from the schema's pinned vectors.
 fn one_of_each() -> BTreeMap<String, audit::Event> {
-    let vectors = Path::new(env!("CARGO_MANIFEST_DIR")).join("audit/tests/vectors");
+    let vectors = Path::new(env!("CARGO_MANIFEST_DIR")).join("crates/audit/tests/vectors");
     let files = std::fs::read_dir(vectors).unwrap();
     let files: std::collections::BTreeSet<_> = files.map(|file| file.unwrap().path()).collect();
     let mut events = BTreeMap::new();

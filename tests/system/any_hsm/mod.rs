@@ -1,4 +1,4 @@
-//! One suite for every HSM. `scripts/hsms.sh` runs the tests that are ignored here.
+//! One suite for every HSM. `packaging/scripts/hsms.sh` runs the tests that are ignored here.
 
 mod largest;
 mod life;

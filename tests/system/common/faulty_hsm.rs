@@ -114,6 +114,6 @@ pub fn compile(source: &str, library: &Path) {
         .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join(source))
         .arg("-ldl")
         .status()
-        .expect("scripts/prerequisites.sh tests installs a C compiler");
+        .expect("packaging/scripts/prerequisites.sh tests installs a C compiler");
     assert!(built.success(), "{source}");
 }

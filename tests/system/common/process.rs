@@ -17,7 +17,7 @@ pub fn dta() -> &'static Path {
 pub fn chromium() -> &'static str {
     let mut names = ["chromium", "chromium-browser", "google-chrome"].into_iter();
     let found = names.find(|name| Command::new(name).arg("--version").output().is_ok());
-    found.expect("no Chromium here; scripts/prerequisites.sh tests installs it")
+    found.expect("no Chromium here; packaging/scripts/prerequisites.sh tests installs it")
 }
 
 /// The library that fakes the clock of a process that preloads it.
@@ -25,7 +25,7 @@ pub fn faketime_library() -> String {
     let library = Command::new("faketime")
         .args(["-m", "-f", "+0", "printenv", "LD_PRELOAD"])
         .output()
-        .expect("scripts/prerequisites.sh tests installs faketime");
+        .expect("packaging/scripts/prerequisites.sh tests installs faketime");
     let library = String::from_utf8(library.stdout).expect("a path");
     library.trim().to_owned()
 }

@@ -1,4 +1,4 @@
-//! The login service, with two D-TAs behind it. `scripts/relying-parties.sh` runs the tests that are ignored here.
+//! The login service, with two D-TAs behind it. `packaging/scripts/relying-parties.sh` runs the tests that are ignored here.
 
 mod around;
 mod core;

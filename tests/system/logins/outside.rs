@@ -8,10 +8,10 @@ use crate::common::process::{Ran, Server, chromium, dta, free_port};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
-/// Runs a story from `page/tests`. Its screenshots go to `target/screenshots`.
+/// Runs a story from `login/page/tests`. Its screenshots go to `target/screenshots`.
 fn in_chromium(site: &LoginSite, story: &str) {
     let mut node = site.command("node", "");
-    node.arg(format!("{ROOT}/page/tests/{story}.js"))
+    node.arg(format!("{ROOT}/login/page/tests/{story}.js"))
         .env("DTA", dta())
         .env("CHROMIUM", chromium())
         .env("ISSUER", &site.issuer)
@@ -77,7 +77,7 @@ fn logs_in(path: &str, application: impl Fn(&LoginSite, u16, &str) -> Command) {
 fn openid_client() {
     logs_in("/", |site, _, _| {
         let mut node = site.command("node", "");
-        node.arg(format!("{ROOT}/page/tests/openid-client.js"));
+        node.arg(format!("{ROOT}/login/page/tests/openid-client.js"));
         node
     });
 }

@@ -1,0 +1,47 @@
+#!/usr/bin/env bash
+# The Python and JavaScript packages, and the PIN page.
+#   install   what their tests and checks need, in the pinned versions
+#   lint      linters and type checkers, and whether the generated files are up to date
+#   build     mpin.wasm and the type declarations
+set -euo pipefail
+cd "$(dirname "$0")/../.."
+root=$PWD home=$PWD/target/clients
+export npm_config_audit=false npm_config_fund=false npm_config_update_notifier=false
+
+python_tools() {
+  cmp -s tests/clients.txt "$home/clients.txt" && return
+  echo "installing: tests/clients.txt into target/clients"
+  python3 -m venv --clear "$home"
+  "$home/bin/pip" install --quiet --disable-pip-version-check --no-deps -r tests/clients.txt
+  cp tests/clients.txt "$home"
+}
+page_tools() (
+  cd "$root/login/page"
+  cmp -s package-lock.json node_modules/.installed || { npm ci --ignore-scripts && cp package-lock.json node_modules/.installed; }
+)
+declarations() { cd "$root/clients/javascript"; npm ci --ignore-scripts; npx tsc --outDir "$root/target/types"; }
+
+case ${1:-} in
+  install) python_tools; page_tools ;;
+  lint)
+    packaging/scripts/wasm.sh check
+    python_tools
+    page_tools
+    (cd login/page; npx tsc; npx eslint --max-warnings 0 .)
+    "$home/bin/ruff" check --no-cache tests/system/logins tests/system/hardware_keys/age-plugin-stick
+    cd clients/python
+    sources=(src tests "$root/tests/system/packages")
+    "$home/bin/ruff" format --no-cache --config pyproject.toml --check "${sources[@]}"
+    "$home/bin/ruff" check --no-cache --config pyproject.toml "${sources[@]}"
+    "$home/bin/mypy" --cache-dir "$home/mypy" "${sources[@]}"
+    declarations
+    npx eslint --max-warnings 0 .
+    for file in index errors; do
+      diff "types/$file.d.ts" "$root/target/types/$file.d.ts" || { echo "try: make clients" >&2; exit 1; }
+    done ;;
+  build)
+    packaging/scripts/wasm.sh build
+    declarations
+    install -D -m 644 -t types "$root"/target/types/{index,errors}.d.ts ;;
+  *) echo "usage: $0 install|lint|build" >&2; exit 2 ;;
+esac

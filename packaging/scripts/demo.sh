@@ -1,0 +1,360 @@
+#!/usr/bin/env bash
+# The demo: two D-TAs on loopback, each with its own token, ceremony and master secrets, a customer of both, and its login.
+#
+# The program carries this script, and `dta demo` runs it. Started from a checkout, it works in target/demo.
+# It stays up until Ctrl-C (ONCE=1: it exits at the end). The argument `clean` stops the demo and removes its files.
+#
+# Every step prints a one-line explanation and the command it runs.
+set -euo pipefail
+export no_proxy=localhost,127.0.0.1
+SCRIPT=$(realpath --no-symlinks "$0")
+[ -n "${DTA_DEMO_DIR:-}" ] || cd "$(dirname "$0")/../.."
+DEMO=${DTA_DEMO_DIR:-target/demo}
+PROGRAM=${DTA_DEMO_PROGRAM:-$PWD/target/release/dta}
+MODULE=${DTA_DEMO_MODULE:-/usr/lib/softhsm/libsofthsm2.so}
+
+# --- Output --------------------------------------------------------------------------------------
+
+if [ -t 1 ] && [ -z "${NO_COLOR:-}" ]; then BOLD=$'\e[1m' DIM=$'\e[2m' OFF=$'\e[0m'; else BOLD='' DIM='' OFF=''; fi
+chapter() { printf '\n%s== %s%s\n' "$BOLD" "$1" "$OFF"; }
+why() { printf '\n%s# %s%s\n' "$DIM" "$1" "$OFF"; }
+show() { printf '%s$ %s%s\n' "$BOLD" "$*" "$OFF"; }
+die() { printf 'demo: %s\n' "$1" >&2; exit 1; }
+
+# Shows a command and runs it; it must succeed.
+run() { show "$@"; "$@" || die "this command failed, with exit code $?"; }
+
+# Shows a command and runs it; it must fail with this exit code and print this text.
+refused() {
+  local code=$1 says=$2 got=0 output; shift 2
+  show "$@"
+  output=$("$@" 2>&1) || got=$?
+  printf '%s\n' "$output"
+  [ "$got" = "$code" ] || die "expected exit code $code, got $got"
+  grep -q -- "$says" <<<"$output" || die "expected the output to contain \"$says\""
+}
+
+# --- Processes and ports -------------------------------------------------------------------------
+
+# The shell that the user starts only supervises. A second one takes the steps, in a process group of its own, so that
+# one signal reaches every server and tool. Their inherited locks show when the last of them has gone:
+#   $DEMO             is locked by the supervisor and the group
+#   $DEMO/.dta-demo   is locked by the group alone
+
+# await_end FD: waits until that file is no longer locked. A process that ignores SIGTERM is killed.
+await_end() {
+  flock --wait 30 "$1" && return
+  kill -KILL -- "-$(<"$DEMO/group")" 2>/dev/null || true
+  flock --wait 30 "$1" || die "a process of the demo does not stop; \`fuser -v $DEMO\` names it"
+}
+
+# Stops the demo that runs in $DEMO, if any, and removes its files. Without a lock, its process ids may be others' by now.
+remove() {
+  local directory pid
+  [ -d "$DEMO" ] || return 0
+  exec {directory}<"$DEMO"
+  if ! flock --nonblock "$directory"; then
+    kill -- "-$(<"$DEMO/group")" 2>/dev/null || true
+    await_end "$directory"
+  elif [ ! -e "$DEMO/group" ]; then
+    # The demo of an earlier release has no group, only a file for each server.
+    for pid in $(cat "$DEMO"/*.pid 2>/dev/null); do
+      grep -qsx dta "/proc/$pid/comm" && kill "$pid" && timeout 30 tail --pid "$pid" -s 0.1 -f /dev/null || true
+    done
+  fi
+  rm -rf "$DEMO"
+  exec {directory}<&-
+}
+
+# The steps last as long as this shell keeps a pipe to them open, so they stop even if it is killed.
+supervise() {
+  exec {DIRECTORY}<"$DEMO" {MARKER}<"$DEMO/.dta-demo"
+  flock "$DIRECTORY"
+  trap 'exit 130' INT TERM HUP
+  exec {LIFELINE}> >(exec setsid bash "$SCRIPT" steps)
+  trap 'trap "" INT TERM HUP; exec {LIFELINE}>&-; await_end "$MARKER"; wait' EXIT
+  wait $!
+}
+
+join_supervisor() {
+  echo $$ >"$DEMO/group"
+  exec {MARKER}<"$DEMO/.dta-demo" {LIFELINE}<&0 </dev/null
+  flock "$MARKER"
+  trap 'trap "" TERM; kill 0; wait' EXIT
+  trap 'exit 130' TERM
+  { read -ru "$LIFELINE" || kill 0; } & # nothing is ever written, so `read` returns when the pipe closes
+}
+
+# start NAME COMMAND...: a server in the background, its log in NAME.log
+start() {
+  local name=$1; shift
+  show "$* &"
+  "$@" >"$DEMO/$name.out" 2>"$DEMO/$name.log" &
+  echo $! >"$DEMO/$name.pid"
+}
+
+# await NAME WHAT TEST...: waits until TEST succeeds or the server NAME is gone
+await() {
+  local name=$1 what=$2; shift 2
+  for _ in $(seq 200); do
+    "$@" 2>/dev/null && return
+    kill -0 "$(cat "$DEMO/$name.pid")" 2>/dev/null || { cat "$DEMO/$name.log" >&2; die "$name exited"; }
+    sleep 0.05
+  done
+  cat "$DEMO/$name.log" >&2; die "$name did not become $what within 10 seconds"
+}
+
+port_is_open() { (exec 3<>"/dev/tcp/127.0.0.1/$1") 2>/dev/null; }
+free_port() {
+  local port
+  # Below the ports that the system gives to outgoing connections.
+  while port=$((20000 + RANDOM % 12000)); do port_is_open "$port" || { echo "$port"; return; }; done
+}
+
+# --- A clean start -------------------------------------------------------------------------------
+
+if [ -n "$(ls -A "$DEMO" 2>/dev/null)" ] && [ ! -e "$DEMO/.dta-demo" ] && [ ! -e "$DEMO/ceremony-two.log" ]; then
+  die "$DEMO holds files that no demo made; name another directory with --dir"
+fi
+case ${1:-} in
+  clean) remove; echo "removed $DEMO"; exit ;;
+  steps) join_supervisor ;;
+  *)
+    [ -x "$PROGRAM" ] || die "$PROGRAM is missing: run \`make demo\`"
+    { [ -e "$MODULE" ] && command -v softhsm2-util && command -v openssl; } >/dev/null ||
+      die "SoftHSM2 or openssl is missing; try: sudo apt-get install softhsm2 openssl"
+    remove; mkdir -p "$DEMO"; chmod 700 "$DEMO"; touch "$DEMO/.dta-demo"
+    supervise; exit ;;
+esac
+
+mkdir "$DEMO/bin"; ln -s "$PROGRAM" "$DEMO/bin/dta"
+BIN=$(realpath "$DEMO/bin")
+export PATH="$BIN:$PATH"
+umask 077
+START=$SECONDS
+
+certificates() {
+  openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 30 -subj "/CN=demo CA" \
+    -keyout "$DEMO/ca.key" -out "$DEMO/ca.pem" 2>/dev/null
+  openssl req -new -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj "/CN=demo D-TA" \
+    -keyout "$DEMO/tls.key" -out "$DEMO/tls.csr" 2>/dev/null
+  openssl x509 -req -in "$DEMO/tls.csr" -CA "$DEMO/ca.pem" -CAkey "$DEMO/ca.key" -CAcreateserial -days 30 \
+    -extfile <(printf 'subjectAltName=IP:127.0.0.1\nbasicConstraints=CA:FALSE\nextendedKeyUsage=serverAuth\n') \
+    -out "$DEMO/tls.pem" 2>/dev/null
+}
+
+# A SoftHSM2 token and the three configuration files of the D-TA in $DEMO/$1.
+prepare() {
+  local dir=$DEMO/$1 port=$2 pin so_pin
+  mkdir -p "$dir/tokens" "$dir/anchor"
+  pin=$(openssl rand -hex 16) so_pin=$(openssl rand -hex 16)
+  printf '%s' "$pin" >"$dir/pin"
+  printf 'directories.tokendir = %s\nobjectstore.backend = file\nlog.level = ERROR\n' "$(realpath "$dir/tokens")" >"$dir/softhsm2.conf"
+  SOFTHSM2_CONF=$dir/softhsm2.conf softhsm2-util --init-token --free --label "dta-$1" --pin "$pin" --so-pin "$so_pin" >/dev/null
+  printf 'module = "%s"\ntoken_label = "dta-%s"\npin_file = "pin"\nsocket = "hsm.sock"\n' "$MODULE" "$1" >"$dir/hsm.toml"
+  cat >"$dir/authority.toml" <<TOML
+state_dir = "$dir/state"
+hsm_socket = "$dir/hsm.sock"
+operator_socket = "$dir/operator.sock"
+proxy_socket = "$dir/authority.sock"
+anchor_dir = "$dir/anchor"
+public_authority = "127.0.0.1:$port"
+TOML
+  cat >"$dir/proxy.toml" <<TOML
+listen = "127.0.0.1:$port"
+public_authority = "127.0.0.1:$port"
+tls_cert = "$DEMO/tls.pem"
+tls_key = "$DEMO/tls.key"
+authority_socket = "$dir/authority.sock"
+TOML
+}
+
+HOLDERS=(alice bob carol dave erin)
+
+ceremony() {
+  local name=$1 dir=$DEMO/$1 holder flags=()
+  export SOFTHSM2_CONF=$dir/softhsm2.conf
+  why "Each of the five holders of D-TA $name makes a key of their own, under a passphrase."
+  for holder in "${HOLDERS[@]}"; do
+    openssl rand -base64 18 >"$dir/$holder.passphrase"
+    run dta holder new "$name-$holder" --dir "$dir" --passphrase-file "$dir/$holder.passphrase"
+    flags+=(--holder-pub "$dir/$name-$holder.holder.pub")
+  done
+  why "The reviewed plan holds everything except secrets. Any 3 of the 5 holders can unlock."
+  show dta ceremony plan --authority "$name" --m 3 "${flags[@]}" --hsm-config "$dir/hsm.toml" \> "$dir/plan.toml"
+  dta ceremony plan --authority "$name" --m 3 "${flags[@]}" --hsm-config "$dir/hsm.toml" >"$dir/plan.toml"
+  run dta ceremony check "$dir/plan.toml"
+  flags=()
+  for holder in "${HOLDERS[@]}"; do
+    flags+=(--holder-key "$dir/$name-$holder.holder" --passphrase-file "$dir/$holder.passphrase")
+  done
+  why "The ceremony makes the keys and both locks, and checks all five shares. All five holders sign the manifest."
+  run dta ceremony run "$dir/plan.toml" --state-dir "$dir/state" --hsm-config "$dir/hsm.toml" --out "$dir/out" "${flags[@]}"
+  unset SOFTHSM2_CONF
+}
+
+share() { echo "$DEMO/$1"/out/*-"$2"-1.share; }
+
+# unlock_arguments D-TA HOLDER SHARE KEY-OF: the flags of one holder's `dta unlock`
+enter() { # D-TA, holder's D-TA, holder, share file
+  ENTER=(dta unlock --share "$4" --holder-key "$DEMO/$2/$2-$3.holder" --passphrase-file "$DEMO/$2/$3.passphrase"
+    --socket "$DEMO/$1/operator.sock")
+}
+
+servers() {
+  local name=$1 dir=$DEMO/$1 port=$2
+  why "D-TA $name runs as three processes: the HSM process, the private authority and the public proxy."
+  SOFTHSM2_CONF=$dir/softhsm2.conf start "$name-hsm" dta hsm --config "$dir/hsm.toml"
+  await "$name-hsm" listening test -S "$dir/hsm.sock"
+  start "$name-authority" dta authority --config "$dir/authority.toml"
+  await "$name-authority" listening test -S "$dir/operator.sock"
+  start "$name-proxy" dta proxy --config "$dir/proxy.toml"
+  await "$name-proxy" listening port_is_open "$port"
+}
+
+# --- The demo ------------------------------------------------------------------------------------
+
+chapter "1. Two D-TAs that never talk to each other"
+PORT_ONE=$(free_port); PORT_TWO=$(free_port)
+while [ "$PORT_TWO" = "$PORT_ONE" ]; do PORT_TWO=$(free_port); done
+certificates
+prepare one "$PORT_ONE"; prepare two "$PORT_TWO"
+echo "tokens dta-one and dta-two, ports $PORT_ONE and $PORT_TWO, all state in $DEMO"
+
+chapter "2. The ceremony of D-TA one (D-TA two runs the same steps in parallel)"
+(ceremony two) >"$DEMO/ceremony-two.log" 2>&1 & CEREMONY_TWO=$!
+ceremony one
+wait "$CEREMONY_TWO" || { cat "$DEMO/ceremony-two.log" >&2; die "the ceremony of D-TA two failed"; }
+echo; echo "D-TA two: $(grep -m1 '^authority id' "$DEMO/ceremony-two.log") (its screens: $DEMO/ceremony-two.log)"
+
+chapter "3. Start, sealed"
+servers one "$PORT_ONE"; servers two "$PORT_TWO"
+why "The D-TA starts sealed, because the HSM's lock alone opens nothing. Exit code 3 means sealed."
+refused 3 sealed dta status --socket "$DEMO/one/operator.sock"
+
+chapter "4. Unlock, share by share"
+why "The first holder. The share is sealed to this session; only the authority can read it."
+enter one one alice "$(share one 1)"; run "${ENTER[@]}"
+why "The same share again is reported as a duplicate, and counts only once."
+refused 4 duplicate "${ENTER[@]}"
+why "A holder of the other D-TA is refused. The accepted share still counts."
+enter one two bob "$(share two 2)"; refused 4 other-set "${ENTER[@]}"
+why "Two more holders, and D-TA one is open."
+enter one one carol "$(share one 3)"; run "${ENTER[@]}"
+enter one one erin "$(share one 5)"; run "${ENTER[@]}"
+run dta status --socket "$DEMO/one/operator.sock"
+why "Three other holders unlock D-TA two."
+for number in 2:bob 3:carol 4:dave; do
+  enter two two "${number#*:}" "$(share two "${number%%:*}")"; run "${ENTER[@]}"
+done
+
+chapter "5. A customer of both"
+mkdir -p "$DEMO/shop"
+why "The customer's server makes a signing key; its public half is registered at both D-TAs."
+run dta request new-key --out "$DEMO/shop/shop.key"
+printf 'key_file = "shop.key"\n' >"$DEMO/shop/customer.toml"
+for name in one two; do
+  show dta customer add shop --key "$DEMO/shop/shop.pub" --socket "$DEMO/$name/operator.sock" ">>" "$DEMO/shop/customer.toml"
+  { echo; dta customer add shop --key "$DEMO/shop/shop.pub" --socket "$DEMO/$name/operator.sock" \
+    | sed 's|^\[\[dta\]\]$|[[dta]]\nca_file = "../ca.pem"|'; } >>"$DEMO/shop/customer.toml"
+done
+why "customer.toml now pins address, authority id, node key and commitment of each D-TA."
+run cat "$DEMO/shop/customer.toml"
+
+chapter "6. Shares over HTTPS, verified and combined"
+why "The M-Pin server's key: each D-TA's share is checked against its pinned commitment, then added."
+run dta request server-share --config "$DEMO/shop/customer.toml" --out "$DEMO/shop/server.share"
+why "An identity is the hash of a salted id, so the D-TAs never see the name."
+show dta request new-identity --id alice@example.com --json
+NEW=$(dta request new-identity --id alice@example.com --json); echo "$NEW"
+IDENTITY=$(sed -E 's/.*"identity":"([0-9a-f]{64})".*/\1/' <<<"$NEW")
+run dta request client-share --config "$DEMO/shop/customer.toml" --identity "$IDENTITY"
+run dta request time-permit --config "$DEMO/shop/customer.toml" --identity "$IDENTITY"
+
+chapter "7. A login"
+why "A test device enrols: the client share is split into a stored token and a PIN, here 4711."
+printf 4711 >"$DEMO/shop/pin"; printf 1174 >"$DEMO/shop/wrong-pin"
+run dta device enroll --config "$DEMO/shop/customer.toml" --id alice@example.com --device "$DEMO/shop/alice.device" --pin-file "$DEMO/shop/pin"
+why "A test M-Pin server that demands today's permit."
+start mpin-server dta device server --server-share "$DEMO/shop/server.share" --listen 127.0.0.1:0 --require-permit --require-proof
+await mpin-server listening grep -q '127.0.0.1:' "$DEMO/mpin-server.out"
+SERVER=$(grep -o -m1 '127\.0\.0\.1:[0-9]*' "$DEMO/mpin-server.out")
+LOGIN=(dta device login --device "$DEMO/shop/alice.device" --server "$SERVER")
+why "The right PIN and today's permit from both D-TAs: accepted."
+run "${LOGIN[@]}" --config "$DEMO/shop/customer.toml" --pin-file "$DEMO/shop/pin"
+why "A wrong PIN: refused."
+refused 4 "wrong PIN" "${LOGIN[@]}" --config "$DEMO/shop/customer.toml" --pin-file "$DEMO/shop/wrong-pin"
+why "The right PIN without a permit: refused. This is how a user is revoked."
+refused 4 permit "${LOGIN[@]}" --no-permit --pin-file "$DEMO/shop/pin"
+
+chapter "8. The audit log"
+why "An auditor needs only the files and the public key."
+sleep 1.2 # the last checkpoint is signed within a second
+for name in one two; do
+  run dta audit verify --log "$DEMO/$name/state/audit" --vkey "$DEMO/$name/out/authority.vkey"
+done
+run dta audit show --log "$DEMO/one/state/audit" --vkey "$DEMO/one/out/authority.vkey" --event client-share
+
+chapter "9. The login service, and an application that uses it"
+LOGIN_PORT=$(free_port)
+ISSUER=http://localhost:$LOGIN_PORT ETC=$DEMO/login/etc/dta/login
+export DTA_LOGIN_CONFIG=$ETC/verifier.toml
+why "One command writes the configuration, fetches the server share and makes the ID token keys."
+mkdir "$DEMO/login"
+show dta setup login --root "$DEMO/login" --issuer "$ISSUER" --customer "$DEMO/shop/customer.toml"
+dta setup login --root "$DEMO/login" --issuer "$ISSUER" --customer "$DEMO/shop/customer.toml" >"$DEMO/setup.log" ||
+  { cat "$DEMO/setup.log" >&2; die "the login was not set up"; }
+# A real D-TA may be using the monitoring ports, and a socket's full path may be too long.
+sed -i '/^monitor_listen/d; /_socket = /s|= .*/\([a-z]*.sock\).|= "\1"|' "$ETC"/{verifier,portal}.toml
+why "Two processes: the private verifier, and the public portal with the PIN page."
+start verifier dta verifier --config "$ETC/verifier.toml"
+await verifier ready dta user status >/dev/null
+start portal dta portal --config "$ETC/portal.toml"
+await portal listening port_is_open "$LOGIN_PORT"
+why "The application uses only OpenID Connect."
+APP_PORT=$(free_port)
+APP=http://localhost:$APP_PORT/
+run dta app add example --public --redirect "$APP" --logout-redirect "$APP"
+start example dta app example --issuer "$ISSUER" --port "$APP_PORT"
+await example listening port_is_open "$APP_PORT"
+why "Bob is invited. His device does what the page does, with the PIN 904711."
+printf 904711 >"$DEMO/login/pin"; printf 117409 >"$DEMO/login/wrong-pin"
+show dta user add bob \> "$DEMO/login/invitation"
+dta user add bob >"$DEMO/login/invitation"
+run dta device enroll --invitation "$DEMO/login/invitation" --device "$DEMO/login/bob.device" --pin-file "$DEMO/login/pin"
+LOGIN=(dta device login --device "$DEMO/login/bob.device" --at "$APP")
+refused 4 "tries left" "${LOGIN[@]}" --pin-file "$DEMO/login/wrong-pin"
+run "${LOGIN[@]}" --pin-file "$DEMO/login/pin" | sed -n '/<title>/d; s/<[^>]*>//g; /[a-z]/p'
+
+chapter "Every step passed ($((SECONDS - START)) seconds)"
+if [ -n "${ONCE:-}" ]; then exit 0; fi
+
+INVITATION=$(dta user add alice 2>/dev/null)
+cat <<TEXT
+
+Everything stays up until Ctrl-C. In another terminal, from this directory:
+
+  export PATH="$BIN:\$PATH"
+  # log in by hand, the PIN is 4711
+  dta device login --device $DEMO/shop/alice.device --server $SERVER --config $DEMO/shop/customer.toml
+  # lock one D-TA: it stops issuing shares and permits, so nobody can log in tomorrow
+  dta lock --socket $DEMO/one/operator.sock
+  dta request client-share --config $DEMO/shop/customer.toml --identity $IDENTITY
+  # a new invitation for the browser
+  dta user invite alice --config $DTA_LOGIN_CONFIG
+  # read what was logged
+  dta audit show --log $DEMO/one/state/audit --vkey $DEMO/one/out/authority.vkey
+  # inspect a holder's share file
+  dta holder inspect $(share one 1) --holder-key $DEMO/one/one-alice.holder --passphrase-file $DEMO/one/alice.passphrase
+
+\`dta demo --clean --dir $DEMO\` removes everything.
+
+${BOLD}Now open this, choose a PIN:$OFF
+
+  $INVITATION
+
+Then $APP knows you. If your browser is on another machine, run this there first:
+
+  ssh -L $LOGIN_PORT:localhost:$LOGIN_PORT -L $APP_PORT:localhost:$APP_PORT $(id -un)@$HOSTNAME
+TEXT
+wait

@@ -1,0 +1,89 @@
+#!/usr/bin/env bash
+# Installs any missing Debian packages needed for building, testing and the demo.
+# Without root it prints the exact line to run and stops.
+set -euo pipefail
+
+# package : a file or command that shows it is installed
+needs=(
+  "gcc:gcc"
+  "libc6-dev:/usr/include/stdlib.h"
+  "make:make"
+  "openssl:openssl"
+  "curl:curl"
+  "ca-certificates:/etc/ssl/certs/ca-certificates.crt"
+  "softhsm2:/usr/lib/softhsm/libsofthsm2.so"
+)
+# Packages that only the tests need, and those that only the long tests need.
+if [ "${1:-}" = tests ] || [ "${1:-}" = long-tests ]; then
+  needs+=("python3:/usr/bin/python3" "python3-venv:/var/lib/dpkg/info/python3-venv.list" "python3-cryptography:/usr/lib/python3/dist-packages/cryptography/__init__.py" "faketime:faketime" "valgrind:valgrind")
+  needs+=("nodejs:node" "npm:npm" "chromium:chromium" "git:git" "jq:jq" "openssh-client:ssh-keygen" "systemd:systemd-analyze" "libp11-kit-dev:/usr/include/p11-kit-1/p11-kit/pkcs11.h")
+fi
+if [ "${1:-}" = long-tests ]; then
+  needs+=("apache2-bin:/usr/sbin/apache2" "libapache2-mod-auth-openidc:/usr/lib/apache2/modules/mod_auth_openidc.so"
+    "debootstrap:/usr/sbin/debootstrap" "iproute2:ip" "qemu-user:qemu-x86_64" "podman:podman" "runc:runc"
+    "systemd-container:systemd-nspawn")
+  # Other vendors' PKCS#11 modules, and Kryoptic's build dependencies.
+  for package in opensc opencryptoki p11-kit p11-kit-modules procps libtpm2-pkcs11-1 libtpm2-pkcs11-tools tpm2-tools tpm2-abrmd \
+    libtss2-tcti-swtpm0 libtss2-tcti-tabrmd0 swtpm dbus libssl-dev pkg-config libclang-14-dev; do
+    dpkg-query -W -f '${Status}' "$package" 2>/dev/null | grep -q 'ok installed' || needs+=("$package:/nonexistent")
+  done
+fi
+if [ "${1:-}" = package ] || [ "${1:-}" = long-tests ]; then
+  needs+=("git:git" "jq:jq")
+fi
+
+missing=()
+for need in "${needs[@]}"; do
+  package=${need%%:*} shown_by=${need#*:}
+  case $shown_by in
+    /*) [ -e "$shown_by" ] || missing+=("$package") ;;
+    *) command -v "$shown_by" >/dev/null || missing+=("$package") ;;
+  esac
+done
+
+if ! command -v cargo >/dev/null; then
+  echo "error: cargo was not found; this project builds with Rust 1.95 or newer" >&2
+  echo "try: install Rust from https://rustup.rs and open a new shell" >&2
+  exit 1
+fi
+
+# An independent implementation of RFC 9421 for the tests, in the versions that tests/requirements.txt pins.
+signatures() {
+  local root pinned; root=$(cd "$(dirname "$0")/../.." && pwd); pinned=$root/tests/requirements.txt
+  cmp -s "$pinned" "$root/target/signatures/requirements.txt" && return
+  echo "installing: tests/requirements.txt into target/signatures"
+  if ! { python3 -m venv --clear "$root/target/signatures" &&
+         "$root/target/signatures/bin/pip" install --quiet --disable-pip-version-check --no-deps -r "$pinned"; }; then
+    echo "error: the packages of tests/requirements.txt cannot be installed from PyPI" >&2
+    echo "try: check the network and run this again; without them one test reports that it did not run" >&2
+    [ -z "${CI:-}" ] || exit 1
+    return
+  fi
+  cp "$pinned" "$root/target/signatures/requirements.txt"
+}
+
+# Debian's Prometheus and promtool, unpacked and not installed: the package would start a server on this machine.
+prometheus() (
+  cd "$(dirname "$0")/../.."
+  [ -x target/prometheus/usr/bin/promtool ] && return
+  echo "unpacking: prometheus into target/prometheus"
+  mkdir -p target/prometheus && cd target/prometheus && rm -f ./*.deb
+  apt-get download -qq prometheus 2>/dev/null || { apt-get update -qq && apt-get download -qq prometheus; }
+  dpkg-deb --extract ./*.deb .
+)
+finish() { case $1 in *tests) signatures; prometheus ;; esac; exit 0; }
+
+[ ${#missing[@]} -eq 0 ] && finish "${1:-}"
+
+line="apt-get install -y --no-install-recommends ${missing[*]}"
+if [ "$(id -u)" -ne 0 ]; then
+  echo "error: these Debian packages are missing: ${missing[*]}" >&2
+  echo "try: sudo $line" >&2
+  exit 1
+fi
+echo "installing: ${missing[*]}"
+export DEBIAN_FRONTEND=noninteractive
+apt-get update -qq
+# shellcheck disable=SC2086 -- the words of the line are the arguments
+$line >/dev/null
+finish "${1:-}"

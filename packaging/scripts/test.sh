@@ -1,0 +1,30 @@
+#!/usr/bin/env bash
+# Runs every test in the workspace. It repeats the failures at the very end, because the output is long and
+# a later reader may see only its last lines.
+set -uo pipefail
+cd "$(dirname "$0")/../.."
+# All test servers run on this machine.
+export no_proxy="localhost,127.0.0.1,::1,${no_proxy:-${NO_PROXY:-}}"
+# The gate draws the same cases every time. The long run looks for new ones.
+[ -n "${DTA_TEST_LONG:-}" ] || export PROPTEST_RNG_SEED=${PROPTEST_RNG_SEED:-1}
+log=target/test.log
+mkdir -p target
+cargo test --workspace --locked --no-run "$@" || exit
+# A fresh build keeps the disk busy for seconds, and an authority stops issuing if its log has to wait that long.
+sync
+summary=target/schemathesis/summary.txt
+rm -f "$summary"
+cargo test --workspace --locked --no-fail-fast "$@" 2>&1 | tee "$log"
+status=${PIPESTATUS[0]}
+if [ "$status" -eq 0 ]; then
+  if [ -e "$summary" ]; then printf '\n== the live service held to docs/openapi.json'; cat "$summary"; fi
+  printf '\n== every test passed: '
+  awk '/^test result: ok/ { passed += $4 } END { print passed " tests" }' "$log"
+  exit 0
+fi
+
+printf '\n== what failed\n'
+# From the first line `failures:` of a test binary to its result: the output of each failed test, then their names.
+awk '/^failures:$/ { on = 1 } on { print } /^test result: / { on = 0 }' "$log" | tail -n 150
+grep -E '^error(\[|:)' "$log" | tail -n 20
+exit "$status"

@@ -1,0 +1,43 @@
+#!/usr/bin/env bash
+# mpin.wasm and page.wasm are committed, so that nothing needs Rust for WebAssembly to build or install. clients/wasm/BUILT says from what.
+#   build     compile both
+#   check     the sources and all copies are those that BUILT names
+#   compare   compile them again and compare the bytes; needs the compiler that BUILT names
+set -euo pipefail
+cd "$(dirname "$0")/../.."
+copies=(clients/javascript/src/mpin.wasm clients/python/src/dta_client/mpin.wasm)
+page=login/page/dist/page.wasm
+built=target/wasm32-unknown-unknown/wasm/mpin_wasm.wasm
+
+compiler() { echo "$(rustc --version) on $(uname -m)"; }
+digests() {
+  find crates/base/src/hpke.rs crates/base/src/text crates/mpin/src login/page/src clients/wasm/src -type f | LC_ALL=C sort | xargs cat | sha256sum | sed 's/-$/sources/'
+  sha256sum "${copies[@]}" "$page"
+}
+compile() {
+  rustup target add wasm32-unknown-unknown
+  cargo fetch --locked
+  # The host brings all randomness. No path of the builder goes into the module.
+  local flags='--cfg getrandom_backend="unsupported"' registry
+  for registry in "${CARGO_HOME:-$HOME/.cargo}"/registry/src/*; do flags+=" --remap-path-prefix=$registry=crates"; done
+  RUSTFLAGS=$flags cargo build --locked --package mpin-wasm --target wasm32-unknown-unknown --profile wasm "$@"
+}
+
+case ${1:-} in
+  build)
+    compile
+    for copy in "${copies[@]}"; do install -D -m 644 "$built" "$copy"; done
+    compile --features page
+    install -D -m 644 "$built" "$page"
+    { compiler; digests; } >clients/wasm/BUILT ;;
+  check)
+    diff <(tail -n +2 clients/wasm/BUILT) <(digests) || { printf 'error: the WebAssembly modules are out of date\ntry: make clients\n' >&2; exit 1; } ;;
+  compare)
+    [ "$(compiler)" = "$(head -n 1 clients/wasm/BUILT)" ] || { echo "mpin.wasm is not compared: it needs $(head -n 1 clients/wasm/BUILT)"; exit; }
+    compile
+    cmp "$built" "${copies[0]}"
+    compile --features page
+    cmp "$built" "$page"
+    echo "mpin.wasm, page.wasm: a second build gives the same bytes" ;;
+  *) echo "usage: $0 build|check|compare" >&2; exit 2 ;;
+esac

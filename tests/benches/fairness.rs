@@ -1,0 +1,193 @@
+//! Measures how a flood affects another customer's latency. One run alternates between no flood, a customer's flood and
+//! a strangers' flood, and also reports the disk's latency.
+//!
+//! The measured customer sends a request every few milliseconds, over one TLS connection from its own address. The
+//! floods use many connections and send as fast as they are answered. They run at the lowest priority, so that their
+//! own work does not distort the result on a small machine.
+#![allow(clippy::unwrap_used, clippy::print_stdout, unreachable_pub)]
+
+#[path = "../system/common/mod.rs"]
+mod common;
+
+use std::fs::File;
+use std::io::Write;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
+
+use serde_json::json;
+
+use common::Dta;
+use common::customer::{Customer, Draft, head, new_identity};
+use common::http::Connection;
+
+/// The number of connections in a flood.
+const FLOOD: usize = 64;
+/// Requests measured in one turn.
+const REQUESTS: usize = 250;
+/// Turns of each kind, unless `DTA_BENCH_ROUNDS` overrides it.
+const ROUNDS: usize = 4;
+/// The pause between two measured requests.
+const PAUSE: Duration = Duration::from_millis(8);
+
+fn main() {
+    let mut dta = Dta::unlocked_as_installed(common::process::dta());
+    dta.restart_proxy_with("max_connections_per_address = 1000\n");
+    let one = Customer::of(&[&dta], "one");
+    let flood = Customer::of(&[&dta], "flood");
+    for customer in [&one, &flood] {
+        // Lift the rate limit, so that the flood gets shares and not refusals.
+        customer.lift_rate(&dta);
+    }
+    let rounds = std::env::var("DTA_BENCH_ROUNDS").map_or(ROUNDS, |text| text.parse().unwrap());
+    let mut kinds =
+        [Kind::Idle, Kind::Customer, Kind::Strangers].map(|kind| (kind, Times::default()));
+    let mut disk = [Times::default(), Times::default()];
+    for _ in 0..rounds {
+        for (kind, times) in &mut kinds {
+            let answered = kind.during(&dta, &flood, || {
+                measure(&dta, &one, times);
+                match kind {
+                    Kind::Idle => sync_disk(&dta, &mut disk[0]),
+                    Kind::Customer => sync_disk(&dta, &mut disk[1]),
+                    Kind::Strangers => {}
+                }
+            });
+            times.answered += answered;
+        }
+    }
+    println!(
+        "\none customer's client shares, {} of each kind",
+        rounds * REQUESTS
+    );
+    let idle = kinds[0].1.percentile(99);
+    for (kind, times) in &mut kinds {
+        let ratio = times.percentile(99).as_secs_f64() / idle.as_secs_f64();
+        times.print(kind.name());
+        println!("  {:<38} {ratio:>8.2}", "  p99 against nobody else's");
+        if times.answered > 0 {
+            println!(
+                "  {:<38} {:>8}",
+                "  answered to the flood meanwhile", times.answered
+            );
+        }
+    }
+    disk[0].print("fdatasync, while nobody else asks");
+    disk[1].print("fdatasync, while a customer floods");
+}
+
+#[derive(Clone, Copy)]
+enum Kind {
+    Idle,
+    Customer,
+    Strangers,
+}
+
+impl Kind {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Idle => "while nobody else asks",
+            Self::Customer => "while another customer floods",
+            Self::Strangers => "while strangers flood",
+        }
+    }
+
+    /// Runs `measured` during this flood, and returns how many replies the flood got.
+    fn during(self, dta: &Dta, customer: &Customer, measured: impl FnOnce()) -> usize {
+        let over = Arc::new(AtomicBool::new(false));
+        let answered = AtomicUsize::new(0);
+        let connections = if matches!(self, Self::Idle) { 0 } else { FLOOD };
+        std::thread::scope(|scope| {
+            for number in 0..connections {
+                let (over, answered) = (Arc::clone(&over), &answered);
+                scope.spawn(move || {
+                    let _ = rustix::process::nice(19);
+                    let source = [127, 0, 1, 1 + (number % 2) as u8];
+                    let mut connection =
+                        Connection::open_from(source, &dta.ca_pem, dta.port).unwrap();
+                    while !over.load(Ordering::Relaxed) {
+                        let draft = draft(dta, customer);
+                        let mut fields = customer.sign(&draft);
+                        if matches!(self, Self::Strangers) {
+                            // Use a well-formed but wrong signature, which only a full check can reject.
+                            fields.retain(|(name, _)| name != "signature");
+                            fields.push(("signature".to_owned(), wrong_signature(customer, dta)));
+                        }
+                        let answer = connection.exchange(&head(&draft, &fields), &draft.body);
+                        let status = answer.unwrap().status;
+                        assert!([200, 401, 503].contains(&status), "{status}");
+                        answered.fetch_add(1, Ordering::Relaxed);
+                    }
+                });
+            }
+            if connections > 0 {
+                // Keep the handshakes out of the measurement.
+                std::thread::sleep(Duration::from_secs(1));
+            }
+            answered.store(0, Ordering::Relaxed);
+            measured();
+            over.store(true, Ordering::Relaxed);
+        });
+        answered.into_inner()
+    }
+}
+
+fn draft(dta: &Dta, customer: &Customer) -> Draft {
+    customer.draft(
+        dta,
+        "/v1/client-shares",
+        &json!({ "identity": new_identity() }),
+    )
+}
+
+/// The signature of another request.
+fn wrong_signature(customer: &Customer, dta: &Dta) -> String {
+    let fields = customer.sign(&draft(dta, customer));
+    let signature = fields.into_iter().find(|(name, _)| name == "signature");
+    signature.unwrap().1
+}
+
+fn measure(dta: &Dta, customer: &Customer, times: &mut Times) {
+    let mut connection = Connection::open(&dta.ca_pem, dta.port).unwrap();
+    for _ in 0..REQUESTS {
+        let draft = draft(dta, customer);
+        let head = head(&draft, &customer.sign(&draft));
+        let started = Instant::now();
+        let answer = connection.exchange(&head, &draft.body).unwrap();
+        times.taken.push(started.elapsed());
+        assert_eq!(answer.status, 200);
+        std::thread::sleep(PAUSE);
+    }
+}
+
+/// Times the disk alone on the equivalent of a log entry: a small append and a sync.
+fn sync_disk(dta: &Dta, times: &mut Times) {
+    let mut file = File::create(dta.path("bench-sync")).unwrap();
+    for _ in 0..REQUESTS {
+        file.write_all(&[7; 400]).unwrap();
+        let started = Instant::now();
+        file.sync_data().unwrap();
+        times.taken.push(started.elapsed());
+        std::thread::sleep(PAUSE);
+    }
+    std::fs::remove_file(dta.path("bench-sync")).unwrap();
+}
+
+#[derive(Default)]
+struct Times {
+    taken: Vec<Duration>,
+    answered: usize,
+}
+
+impl Times {
+    fn percentile(&mut self, percent: usize) -> Duration {
+        self.taken.sort_unstable();
+        self.taken[(self.taken.len() * percent / 100).min(self.taken.len() - 1)]
+    }
+
+    fn print(&mut self, name: &str) {
+        let millis = |time: Duration| time.as_secs_f64() * 1e3;
+        let (median, tail) = (millis(self.percentile(50)), millis(self.percentile(99)));
+        println!("  {name:<38} {median:>8.2} ms median {tail:>8.2} ms p99");
+    }
+}

@@ -1,0 +1,130 @@
+//! What each operation costs, from the customer's TLS connection to the durable log. `docs/performance.md` explains the figures.
+#![allow(clippy::unwrap_used, clippy::print_stdout, unreachable_pub)]
+
+#[path = "../../system/common/mod.rs"]
+mod common;
+mod growth;
+mod load;
+mod operation;
+
+use std::path::PathBuf;
+
+use clap::Parser;
+use serde_json::{Value, json};
+
+use load::{Cost, Stand};
+use operation::Operation;
+
+const LOADED: usize = 32;
+
+#[derive(Parser)]
+struct Args {
+    /// Run only the rows whose names contain one of these.
+    only: Vec<String>,
+    /// Another `dta` to compare with; the two take turns.
+    #[arg(long, value_name = "PROGRAM")]
+    against: Option<PathBuf>,
+    /// The number of rounds; each row shows their median.
+    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..))]
+    rounds: u8,
+    /// Print one JSON object per row.
+    #[arg(long)]
+    json: bool,
+    /// Cargo passes this flag.
+    #[arg(long, hide = true)]
+    bench: bool,
+}
+
+fn main() {
+    let args = Args::parse();
+    if !args.json {
+        println!(
+            "{:<34} conn     1/s  proxy author. (log) maths ratio   p50 ms   p99 ms   MiB",
+            "CPU in us"
+        );
+    }
+    let programs = [common::process::dta()]
+        .into_iter()
+        .chain(args.against.as_deref());
+    let stands = Vec::from_iter(programs.map(Stand::new));
+    for operation in Operation::all() {
+        let name = operation.to_string();
+        for connections in [1, LOADED].into_iter().filter(|_| args.wants(&name)) {
+            args.row(&name, &stands, operation, connections, Value::Null);
+        }
+    }
+    for connections in [1, 2, 4, 8, 100, 1_000, 4_000]
+        .into_iter()
+        .filter(|_| args.wants("connections"))
+    {
+        args.row(
+            "connections",
+            &stands,
+            Operation::SHARE,
+            connections,
+            Value::Null,
+        );
+    }
+    drop(stands);
+    args.grow("customers", &[1, 1_000, 100_000], growth::customers);
+    args.grow("entries of shares", &[10_000, 1_000_000], growth::shares);
+    args.grow("entries of permits", &[1_000_000], growth::permits);
+}
+
+impl Args {
+    fn wants(&self, name: &str) -> bool {
+        self.only.is_empty() || self.only.iter().any(|part| name.contains(part))
+    }
+
+    fn grow(&self, what: &str, sizes: &[usize], fill: fn(&mut Stand, usize) -> Value) {
+        for size in sizes.iter().filter(|_| self.wants(what)) {
+            let mut stand = Stand::new(common::process::dta());
+            let seconds = fill(&mut stand, *size);
+            self.row(
+                &format!("{size} {what}"),
+                &[stand],
+                Operation::SHARE,
+                LOADED,
+                seconds,
+            );
+        }
+    }
+
+    /// The programs take turns, so that drift in the machine's speed affects them equally.
+    fn row(
+        &self,
+        name: &str,
+        stands: &[Stand],
+        operation: Operation,
+        connections: usize,
+        seconds: Value,
+    ) {
+        let mut rounds = vec![Vec::new(); stands.len()];
+        for _ in 0..self.rounds {
+            for (stand, costs) in stands.iter().zip(&mut rounds) {
+                costs.push(stand.measure(operation, connections));
+            }
+        }
+        let medians = Vec::from_iter(rounds.into_iter().map(|mut costs: Vec<Cost>| {
+            costs.sort_by(|a, b| a.per_second.total_cmp(&b.per_second));
+            costs[costs.len() / 2]
+        }));
+        let (cost, against) = (medians[0], medians.get(1));
+        if self.json {
+            let mut row = json!({ "name": name, "connections": connections, "cost": cost });
+            (row["against"], row["seconds"]) = (json!(against), seconds);
+            return println!("{row}");
+        }
+        println!("{name:<34}{connections:>5}{cost}");
+        if let Some(other) = against {
+            let name = format!(
+                "  {:.2} times the rate of",
+                cost.per_second / other.per_second
+            );
+            println!("{name:<39}{other}");
+        }
+        if !seconds.is_null() {
+            println!("  seconds: {seconds}");
+        }
+    }
+}

@@ -1,0 +1,25 @@
+//! Fuzzes the readers for user-supplied texts and for lists of identities.
+#![no_main]
+
+#[allow(dead_code)]
+#[path = "../../../src/request/list/identities.rs"]
+mod identities;
+
+use base::text;
+use libfuzzer_sys::fuzz_target;
+
+fuzz_target!(|bytes: &[u8]| {
+    if let Ok(list) = identities::parse(bytes) {
+        assert!(!list.identities.is_empty());
+    }
+    let Ok(decoded) = text::decode(bytes) else {
+        return;
+    };
+    // The buffer must not grow: reallocating would leave a copy of a secret behind.
+    assert!(text::tidy(&decoded).len() <= decoded.len() + 1);
+    assert!(text::unwrapped_json(&decoded).len() <= decoded.len() + 1);
+    for block in text::blocks(&decoded) {
+        assert!(!block.body.contains(char::is_whitespace));
+        assert!(block.to_pem().starts_with("-----BEGIN "));
+    }
+});

@@ -1,0 +1,18 @@
+//! Messages on the lane between proxy and authority either fail to parse or round-trip.
+#![no_main]
+
+#[allow(dead_code)]
+#[path = "../../../src/service/lane.rs"]
+mod lane;
+
+use futures_util::FutureExt;
+use lane::Reader;
+
+libfuzzer_sys::fuzz_target!(|data: &[u8]| {
+    let mut reader = Reader::new(data);
+    while let Some(message) = reader.next().now_or_never().flatten() {
+        let mut bytes = Vec::new();
+        message.write(&mut bytes);
+        assert!(Reader::new(&bytes[..]).next().now_or_never().flatten() == Some(message));
+    }
+});

@@ -1,0 +1,52 @@
+//! Lines of the operator socket, in both directions.
+#![no_main]
+#![allow(
+    dead_code,
+    unused_imports,
+    reason = "the files of the binary are used in part"
+)]
+
+#[path = "../../../src/operator/mod.rs"]
+mod operator;
+
+use libfuzzer_sys::fuzz_target;
+use operator::{
+    CustomerListReply, CustomerReport, ManifestChainReply, Reply, Request, SessionReply,
+    ShareReply, StatusReport,
+};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+fn reply<T: Serialize + DeserializeOwned>(bytes: &[u8]) {
+    match Reply::<T>::parse(bytes) {
+        Ok(reply) => {
+            let line = reply.to_line();
+            assert_eq!(
+                line.iter().position(|byte| *byte == b'\n'),
+                Some(line.len() - 1)
+            );
+            let again = Reply::<T>::parse(&line).expect("what was written can be read");
+            assert_eq!(
+                (again.id, again.result.is_ok()),
+                (reply.id, reply.result.is_ok())
+            );
+        }
+        Err(problem) => dta_fuzz::say(&problem),
+    }
+}
+
+fuzz_target!(|bytes: &[u8]| {
+    match Request::parse(bytes) {
+        Ok(request) => {
+            let again = Request::parse(&request.to_line()).expect("what was written can be read");
+            assert_eq!(again, request);
+        }
+        Err(problem) => dta_fuzz::say(&problem),
+    }
+    reply::<StatusReport>(bytes);
+    reply::<SessionReply>(bytes);
+    reply::<ShareReply>(bytes);
+    reply::<ManifestChainReply>(bytes);
+    reply::<CustomerListReply>(bytes);
+    reply::<CustomerReport>(bytes);
+});
