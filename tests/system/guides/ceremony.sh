@@ -1,40 +1,141 @@
-# The holders' keyboards: whose key and share are there when the guide's command asks, and the passphrase. Nothing else
-# is done here, so that the commands of the ceremony pages, run after this in one shell, work in an empty directory as
-# they are written.
+# The lives of three D-TAs, which between them follow every block of the ceremony pages. stage.sh has the functions.
+# The other lines are what colleagues type, and what goes wrong.
 
-# shellcheck disable=SC2046  # one word each
-trap 'kill $(jobs -p) 2>/dev/null || true; rm -f "$PASSPHRASE"' EXIT
-PASSPHRASE=$(mktemp)
-echo 'eleven otters row upstream' >"$PASSPHRASE"
+# --- With an unlock set only ---------------------------------------------------------------------
 
-dta() {
-  local typed=() argument
-  case "$1 ${2:-}" in
-    # In the background, where `$!` must be the process itself and not the shell that waits for it.
-    "hsm --config" | "authority --config") exec dta "$@" ;;
-    "holder new") typed=(--passphrase-file "$PASSPHRASE") ;;
-    "ceremony run")
-      case "$3" in
-        plan.toml) typed=($(keys alice bob carol)) ;;
-        north.toml) typed=($(keys alice bob carol fred gina hans)) ;;
-        west.toml) typed=($(keys alice ann bea cleo)) ;;
-      esac ;;
-    "ceremony recover") typed=(--share fred.share --share hans.share $(keys alice bob carol fred hans)) ;;
-    "ceremony admin")
-      case "$3" in reset-pin | renew) typed=($(admin_shares) $(keys ann bea)) ;; esac ;;
-  esac
-  for argument in "$@" "${typed[@]}"; do
-    if [ "$argument" = --holder-key ]; then typed+=(--passphrase-file "$PASSPHRASE"); fi
-  done
-  command dta "$@" "${typed[@]}"
-}
+new_machine plain
+follow 'ceremony/holders.md#Make a key' 1
+new_keys bob carol xena yves
+follow 'ceremony/founding.md#Plan' 1 2
+follow 'ceremony/founding.md#Approve' 1
+dta ceremony approve plan.toml --holder-key yves.holder
+follow 'ceremony/founding.md#Rehearse' 1
+enter alice bob carol
+follow 'ceremony/founding.md#Run' 1
+follow 'ceremony/founding.md#Verify' 1
+MANIFEST=ceremony/manifest.json SHARE=$(share ceremony unlock alice)
+carol=(--share "$(share ceremony unlock carol)" --holder-key carol.holder)
+follow 'ceremony/holders.md#Take your share' 1
+follow 'ceremony/founding.md#Start' 1
+unlock ceremony
 
-keys() { printf -- '--holder-key %s.holder ' "$@"; }
+dta lock
+follow 'ceremony/unlocking.md#With holders elsewhere' 1
+follow 'ceremony/holders.md#Answer from elsewhere' 1
+follow 'ceremony/unlocking.md#With holders elsewhere' 2
+dta answer request.txt --purpose unlock "${carol[@]}" --out carol.txt
+dta session submit carol.txt
+follow 'ceremony/emergencies.md#It is 3 a.m.' 1
+follow 'ceremony/holders.md#Keep your share' 1
 
-# Those of ann and bea, of the admin set in force.
-admin_shares() {
-  local set
-  set=$(command dta ceremony admin status --state-dir west --hsm-config hsm.toml --json |
-    sed 's/.*"set_id":"\([0-9a-f]*\)".*/\1/')
-  printf -- '--share %s ' */*"$set"-*-[12]-1.share
-}
+dta backup --out east.backup
+follow 'ceremony/drills.md#The unlock set' 1 2
+dta ceremony drill "${carol[@]}"
+follow 'ceremony/drills.md#With holders elsewhere' 1
+follow 'ceremony/holders.md#A drill' 1
+follow 'ceremony/drills.md#With holders elsewhere' 2
+dta answer drill-request.txt --purpose drill "${carol[@]}" --out carol-drill.txt
+dta ceremony drill --submit carol-drill.txt
+
+# The disk is lost, but for the audit log.
+systemctl stop dta@east.target
+mv "$MACHINE/var/lib/dta/east" "$MACHINE/mnt/old"
+mkdir -m 700 "$MACHINE/var/lib/dta/east"
+follow 'ceremony/restore.md#Steps' 1 2
+unlock ceremony
+
+# Dave replaces Bob.
+new_keys dave erin
+follow 'ceremony/reshare.md#Plan' 1
+enter alice carol dave
+bring ceremony unlock alice carol
+follow 'ceremony/reshare.md#At one terminal' 1
+follow 'ceremony/reshare.md#Verify' 1 2
+mv reshare second
+
+# Erin replaces Carol, by mail.
+dta ceremony plan --authority east --m 2 --hsm-config "$MACHINE/etc/dta/east/hsm.toml" \
+  --holder-pub alice.holder.pub --holder-pub dave.holder.pub --holder-pub erin.holder.pub \
+  --succeeds second/manifest-2.json >reshare.toml
+follow 'ceremony/reshare.md#By mail' 1
+SHARE=$(share second unlock alice)
+follow 'ceremony/holders.md#A reshare' 1
+reshare=(reshare-request.txt --purpose reshare --plan reshare.toml)
+dta answer "${reshare[@]}" --share "$(share second unlock dave)" --holder-key dave.holder --dir dave --out dave.txt
+dta answer "${reshare[@]}" --holder-key erin.holder --dir erin --out erin.txt
+dta ceremony reshare --submit dave.txt
+dta ceremony reshare --submit erin.txt
+follow 'ceremony/reshare.md#By mail' 2 3
+MANIFEST=reshare/manifest-3.json
+chain=(--manifest ceremony/manifest.json --manifest second/manifest-2.json --manifest "$MANIFEST")
+dta ceremony verify --transcript reshare/transcript-3.json --plan reshare.toml "${chain[@]}"
+
+# A second HSM comes and goes.
+dta setup east-2 --public-authority localhost:8444 --softhsm --self-signed
+rm "$MACHINE"/etc/dta/east-2/{authority,proxy}.toml
+enter alice dave
+follow 'ceremony/hsms.md#Add an HSM' 1 2
+MANIFEST=added/manifest-4.json SERIAL=$(sed -n 's/^token_serial *= *"\([^"]*\)".*/\1/p' add.toml)
+dta ceremony verify --transcript added/transcript-4.json --plan add.toml --vkey added/authority.vkey \
+  "${chain[@]}" --manifest "$MANIFEST"
+dta hsm add --papers --out added-again
+follow 'ceremony/hsms.md#Remove an HSM' 1
+follow 'ceremony/hsms.md#With holders elsewhere' 1
+follow 'ceremony/holders.md#A change of HSMs' 1
+dta answer hsm-request.txt --purpose hsm-remove --plan remove.toml --holder-key erin.holder --out erin-hsm.txt
+dta hsm remove --submit erin-hsm.txt
+follow 'ceremony/hsms.md#With holders elsewhere' 2 3
+
+# --- With a domain set ---------------------------------------------------------------------------
+
+new_machine domain
+new_keys fred gina hans
+follow 'ceremony/founding.md#With a domain set' 1
+follow 'ceremony/founding.md#Rehearse' 1
+enter alice bob carol fred gina hans
+found
+follow 'ceremony/founding.md#Start' 1
+unlock ceremony
+dta request new-key --out acme.key
+dta customer add acme --key acme.pub >customer.toml
+dta backup --out east.backup
+enter fred hans
+bring ceremony domain fred hans
+follow 'ceremony/drills.md#The domain set' 1 2
+
+# The machine and its HSM are lost. A copy of the log and a checkpoint survive.
+lost=$MACHINE/var/lib/dta/east
+new_machine spare
+mv "$lost" "$MACHINE/mnt/old"
+cp "$MACHINE/mnt/old/audit/checkpoint" .
+enter alice bob carol fred hans
+bring ceremony domain fred hans
+follow 'ceremony/recovery.md#Steps' 1 2 3 4 5
+unlock recovery
+
+# --- With an admin set ---------------------------------------------------------------------------
+
+new_machine admin
+new_keys ann bea cleo zoe
+follow 'ceremony/founding.md#With an admin set' 1
+enter alice bob carol ann bea cleo
+room+=(--so-pin-file "$MACHINE/etc/dta/east/so-pin")
+found
+follow 'ceremony/founding.md#With an admin set' 2
+follow 'ceremony/founding.md#Start' 1
+
+enter ann bea
+bring ceremony admin ann bea
+follow 'ceremony/admin.md#Reset the user PIN' 1 2 3
+follow 'ceremony/admin.md#Finish a change' 1 2
+unlock ceremony
+
+SET=$(share admin-2 admin ann | grep -oE '[0-9a-f]{32}')
+follow 'ceremony/admin.md#Renew the set' 1
+follow 'ceremony/admin.md#Reset the user PIN' 1
+enter ann bea
+bring admin-2 admin ann bea
+follow 'ceremony/admin.md#Renew the set' 2
+follow 'ceremony/admin.md#Finish a change' 1
+
+every_block_was_followed

@@ -1,11 +1,10 @@
-# Follows guides/ceremony.sh, and gives every person in the ceremony pages a hardware key. The plugin in $PLUGINS is on
+# Follows guides/stage.sh, and gives every person in the ceremony pages a hardware key. The plugin in $PLUGINS is on
 # the PATH of the people's commands, and not on that of the servers.
 
 eval "keyboard_$(declare -f dta)"
 
 dta() {
   case "$*" in
-    "hsm --config"* | "authority --config"*) keyboard_dta "$@" ;;
     "holder new"*)
       local kind=stick
       case $3 in carol | hans | bea) kind=tag ;; esac
@@ -21,7 +20,7 @@ dta() {
 second_round() {
   dta ceremony reshare --request --out second-request.txt
   for name in alice dave erin; do
-    dta answer second-request.txt --purpose reshare --plan far.toml --holder-key $name.holder --dir $name --out $name-2.txt
+    dta answer second-request.txt --purpose reshare --plan reshare.toml --holder-key $name.holder --dir $name --out $name-2.txt
     dta ceremony reshare --submit $name-2.txt
   done
 }
