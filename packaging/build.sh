@@ -28,11 +28,9 @@ install -Dm644 systemd/dta.tmpfiles "$root/usr/lib/tmpfiles.d/dta.conf"
 install -Dm644 packaging/needrestart.conf "$root/etc/needrestart/conf.d/dta.conf"
 echo /etc/needrestart/conf.d/dta.conf >"$root/DEBIAN/conffiles"
 install -Dm644 -t "$root/usr/share/dta" packaging/monitoring/{alerts.yml,dashboard.json}
-install -Dm644 -t "$doc" docs/*.md docs/openapi.json CHANGELOG.md
-install -Dm644 -t "$doc/ceremony" docs/ceremony/*
-install -Dm644 -t "$doc/examples" docs/examples/trial.sh
-install -Dm644 -t "$doc/guides" docs/guides/*
-install -Dm644 -t "$doc/samples" docs/samples/*
+git ls-files docs | while read -r file; do install -Dm644 "$file" "$doc/${file#docs/}"; done
+chmod 755 "$doc/examples/request.sh"
+install -Dm644 -t "$doc" CHANGELOG.md
 install -Dm644 LICENSE "$doc/copyright"
 "$root/usr/bin/dta" manual --out "$root/usr/share"
 gzip -9n "$root"/usr/share/man/man1/*

@@ -36,7 +36,7 @@ systemctl() {
 (umask 077; echo "a horse that counts to seven" >passphrase; echo 904711 >pin; echo 117409 >wrong-pin)
 
 guide '^volumes=|--name dta-tools '
-eval "$(sed -n '/^## Install/,/^###/ s/^# //p' "$docs/operations.md" | grep -v ^apt-get)" >share.log 2>&1
+eval "$(sed -n '/^## A trial/,/^## A real/ s/^# //p' "$docs/operations/install.md" | grep -v ^apt-get)" >share.log 2>&1
 grep -q '^share ' share.log
 ok "HSM process, authority and proxy issue a share: $(dta --version)"
 

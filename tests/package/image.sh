@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Builds the Dockerfile and runs every role in a container, with the commands of docs/operations.md. Needs root.
-# It pulls nothing: the base images are made here, with debootstrap and this machine's Rust.
+# Builds the Dockerfile and runs every role in a container, with the commands of docs/operations/containers.md.
+# Needs root. It pulls nothing: the base images are made here, with debootstrap and this machine's Rust.
 #   image.sh [PROGRAM]      with a program, the build stage is left out
 set -euo pipefail
 program=${1:+$(realpath "$1")}
@@ -60,7 +60,7 @@ else
 fi
 
 started=$SECONDS
-sed -n '/^### In containers/,/^### Several/ s/^# //p' docs/operations.md >"$work/commands"
+sed -n '/^```console/,/^```$/ s/^# //p' docs/operations/containers.md >"$work/commands"
 mapfile -t builds < <(grep 'podman build' "$work/commands")
 for build in "${builds[@]}"; do quietly eval "$build"; done
 echo "ok the image builds in $((SECONDS - started)) s, and has $(podman images --format '{{.Size}}' localhost/dta:latest)"

@@ -18,8 +18,8 @@ dta() {
 (umask 077; echo "a horse that counts to seven" >passphrase)
 echo "127.0.0.1 localhost login.example" >>/etc/hosts
 
-dpkg-deb --fsys-tarfile ./*.deb | tar -xO ./usr/share/doc/dta/operations.md >guide.md
-sed -n '/^## Install/,/^###/ s/^# //p' guide.md >commands
+dpkg-deb --fsys-tarfile ./*.deb | tar -xO ./usr/share/doc/dta/operations/install.md >guide.md
+sed -n '/^## A trial/,/^## A real/ s/^# //p' guide.md >commands
 [ "$(wc -l <commands)" -le 10 ]
 # shellcheck disable=SC1091
 . ./commands >guide.log 2>&1

@@ -1,10 +1,9 @@
 //! Runs every command in the guides exactly as written.
 //!
 //! The ```sh blocks of a guide run in order, in one shell. A prelude replaces the keyboard: it answers passphrase
-//! prompts from a file. The ceremony guide needs nothing more. The other guides assume a running D-TA, so their
-//! preludes also set its operator socket and register keys.
+//! prompts from a file. Most guides assume a running D-TA, so their preludes also set its operator socket and register
+//! keys. Several people follow the ceremony pages, so `guides/ceremony.sh` says who types which block when.
 
-use std::collections::BTreeMap;
 use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -15,44 +14,30 @@ use crate::common::pki;
 use crate::common::process::{Ran, dta};
 use crate::common::{Dta, write_private};
 
-const CEREMONY_PAGES: [&str; 5] = [
-    "ceremony.md",
-    "ceremony/holders.md",
-    "ceremony/founding.md",
-    "ceremony/changes.md",
-    "ceremony/emergencies.md",
-];
+const DOCS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs");
 
-/// The `##` sections with commands, in the order that `docs/examples/trial.sh` gives its reader.
-const CEREMONY_ORDER: &[&str] = &[
-    "ceremony.md#Try it without an HSM",
-    "ceremony/holders.md#Make a key",
-    "ceremony/founding.md#Plan",
-    "ceremony/founding.md#Approve",
-    "ceremony/founding.md#Rehearse",
-    "ceremony/founding.md#Run",
-    "ceremony/founding.md#Verify",
-    "ceremony/founding.md#Start",
-    "ceremony/holders.md#Unlock",
-    "ceremony/holders.md#Holders elsewhere",
-    "ceremony/holders.md#Keeping a share",
-    "ceremony/founding.md#Backup",
-    "ceremony/holders.md#Drill",
-    "ceremony/founding.md#Drills",
-    "ceremony/emergencies.md#The disk is lost",
-    "ceremony/founding.md#With a domain set",
-    "ceremony/emergencies.md#The HSM is lost",
-    "ceremony/founding.md#With an admin set",
-    "ceremony/emergencies.md#The user PIN is locked or forgotten",
-    "ceremony/changes.md#Renew the admin set",
-    "ceremony/changes.md#Reshare",
-    "ceremony/changes.md#A second HSM",
-    "ceremony/changes.md#Remove an HSM",
+/// The operator's pages with ```sh blocks, in an order in which they can be followed.
+const OPERATIONS: [&str; 6] = [
+    "monitoring.md",
+    "operations/customers.md",
+    "operations/backups.md",
+    "operations/remote-proxy.md",
+    "operations/repair.md",
+    "operations/archive.md",
 ];
 
 fn read_guide(guide: &str) -> String {
-    let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs");
-    std::fs::read_to_string(docs.join(guide)).unwrap()
+    std::fs::read_to_string(Path::new(DOCS).join(guide)).unwrap()
+}
+
+/// The pages in a folder of the docs, and the index page of the same name.
+fn pages_of(folder: &str) -> Vec<String> {
+    let mut pages = vec![format!("{folder}.md")];
+    for entry in std::fs::read_dir(Path::new(DOCS).join(folder)).unwrap() {
+        let name = entry.unwrap().file_name();
+        pages.push(format!("{folder}/{}", name.to_string_lossy()));
+    }
+    pages
 }
 
 /// All ```sh blocks of a guide, in order.
@@ -80,28 +65,11 @@ fn sh_blocks(text: &str) -> String {
     commands
 }
 
-/// The commands of the ceremony pages in `CEREMONY_ORDER`, which must cover every block once.
-pub fn ceremony_commands() -> String {
-    let mut sections = BTreeMap::new();
-    for page in CEREMONY_PAGES {
-        let text = read_guide(page);
-        for section in text.split("\n## ") {
-            let heading = section.lines().next().unwrap();
-            let blocks = sh_blocks(section);
-            if !blocks.is_empty() {
-                let earlier = sections.insert(format!("{page}#{heading}"), blocks);
-                assert!(earlier.is_none(), "{page} has {heading} twice");
-            }
-        }
-    }
-    let mut script = String::new();
-    for &name in CEREMONY_ORDER {
-        let blocks = sections.remove(name).unwrap_or_default();
-        assert!(!blocks.is_empty(), "{name} has commands");
-        script.push_str(&blocks);
-    }
-    assert!(sections.is_empty(), "not run: {:?}", sections.keys());
-    script
+/// A script that follows every block of the ceremony pages. `changes` may redefine the functions of its stage.
+pub fn ceremony_script(changes: &str) -> String {
+    let stage = include_str!("guides/stage.sh");
+    let story = include_str!("guides/ceremony.sh");
+    format!("DOCS={DOCS:?}\n{stage}\n{changes}\n{story}")
 }
 
 /// Runs a script in `directory` with the binary under test first on the path.
@@ -121,11 +89,7 @@ fn shell(directory: &Path, script: &str) -> Ran {
 #[test]
 fn the_ceremony_guide_can_be_followed_from_the_first_key_to_an_unlocked_d_ta() {
     let empty = tempfile::tempdir().unwrap();
-    // The prelude replaces the holders' keyboards and nothing else.
-    let keyboards = std::fs::read_to_string("tests/system/guides/ceremony.sh").unwrap();
-    let script = format!("{keyboards}\n{}", ceremony_commands());
-    std::fs::copy("docs/examples/trial.sh", empty.path().join("trial.sh")).unwrap();
-    let said = shell(empty.path(), &script).ok();
+    let said = shell(empty.path(), &ceremony_script("")).ok();
     assert!(said.contains("no mistakes"), "{said}");
     assert!(
         said.contains("The D-TA exists, and 2 of 3 holders can open it."),
@@ -181,14 +145,23 @@ fn commands_not_run(guide: &str) -> Vec<String> {
 #[test]
 fn no_guide_shows_a_block_of_commands_that_is_not_run() {
     let others = [
-        "operations.md",
+        "monitoring.md",
         "first-share.md",
         "api.md",
+        "clients.md",
+        "tickets.md",
         "login.md",
         "integrate.md",
     ];
-    for guide in CEREMONY_PAGES.into_iter().chain(others) {
-        assert_eq!(commands_not_run(guide), Vec::<String>::new(), "{guide}");
+    let mut guides = pages_of("ceremony");
+    guides.extend(pages_of("operations"));
+    guides.extend(others.map(String::from));
+    for guide in guides {
+        assert_eq!(commands_not_run(&guide), Vec::<String>::new(), "{guide}");
+    }
+    for page in pages_of("operations") {
+        let is_run = OPERATIONS.contains(&page.as_str());
+        assert!(is_run || sh_blocks(&read_guide(&page)).is_empty(), "{page}");
     }
 }
 
@@ -209,23 +182,20 @@ fn every_command_of_the_operations_guide_works() {
            case \"$1\" in
              audit) command dta \"$@\" ;;
              backup) if [ \"$2\" = inspect ]; then command dta \"$@\"; else command dta \"$@\" --socket {socket}; fi ;;
-             unlock) command dta \"$@\" --socket {socket} --passphrase-file {passphrase} ;;
-             lock) command dta \"$@\" --socket {socket}; unlock ;;
-             # Sealed is what the guide expects before the first unlock.
-             status) command dta \"$@\" --socket {socket} || [ $? = 3 ] ;;
+             customer) if [ \"$2\" = retire ]; then set -- \"$@\" --yes \"$4\"; fi; command dta \"$@\" --socket {socket} ;;
              *) command dta \"$@\" --socket {socket} ;;
            esac
          }}
-         unlock() {{ command dta unlock --share {share} --holder-key {holder} --socket {socket} --passphrase-file {passphrase}; }}",
+         dta unlock --share {share} --holder-key {holder} --passphrase-file {passphrase}",
         socket = dta.arg("operator.sock"),
         passphrase = dta.arg("passphrase"),
         share = dta.share(1).display(),
         holder = dta.holder_key(1).display(),
     );
     let keyid = customer.key.verifying_key().keyid();
-    let filled = commands("operations.md")
-        .replace("SHARE", &dta.share(1).display().to_string())
-        .replace("HOLDER", &dta.holder_key(1).display().to_string())
+    let filled = OPERATIONS
+        .map(commands)
+        .concat()
         .replace("KEYID", &keyid)
         .replace("AUDIT", &dta.arg("state/audit"))
         .replace("VKEY", &dta.arg("out/authority.vkey"))
@@ -277,11 +247,7 @@ fn every_command_of_the_api_guide_works_against_a_live_d_ta() {
     let dta = Dta::unlocked("one");
     let directory = tempfile::tempdir().unwrap();
     let here = directory.path();
-    symlink(
-        Path::new(env!("CARGO_MANIFEST_DIR")).join("docs"),
-        here.join("docs"),
-    )
-    .unwrap();
+    symlink(DOCS, here.join("docs")).unwrap();
     write_private(&here.join("one-ca.pem"), &dta.ca_pem);
     // The guide registers its first key itself. The prelude registers each further key, and removes it before the next
     // is created.
@@ -321,7 +287,7 @@ digest() {{ printf 'sha-256=:%s:' "$(command openssl dgst -sha256 -binary | base
 "#,
         socket = dta.arg("operator.sock"),
     );
-    let filled = ["first-share.md", "api.md"]
+    let filled = ["first-share.md", "api.md", "clients.md"]
         .map(commands)
         .concat()
         .replace(

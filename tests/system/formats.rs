@@ -1,31 +1,46 @@
-//! `docs/formats.md` names every operation, event and internal path, and only files that exist.
+//! The pages in `docs/formats` name every operation, event and internal path. No page names a file that does not
+//! exist, or has a link that leads nowhere.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
-const PAGE: &str = "docs/formats.md";
+const SOCKETS: &str = "docs/formats/sockets.md";
+const LOGIN: &str = "docs/formats/login.md";
+const AUDIT_LOG: &str = "docs/formats/audit-log.md";
 
 #[test]
 fn every_operator_operation_is_listed() {
-    assert_listed("`operator.sock`", &variants("src/operator/op.rs", "Op"));
+    assert_listed(
+        SOCKETS,
+        "`operator.sock`",
+        &variants("src/operator/op.rs", "Op"),
+    );
 }
 
 #[test]
 fn every_operation_of_the_verifier_is_listed() {
     let orders = variants("src/verifier/operator.rs", "Order");
-    assert_listed("The verifier's operator socket", &orders);
+    assert_listed(LOGIN, "The verifier's operator socket", &orders);
 }
 
 #[test]
 fn every_hsm_operation_is_listed() {
-    assert_listed("`hsm.sock`", &variants("hsm/src/protocol.rs", "Request"));
+    assert_listed(
+        SOCKETS,
+        "`hsm.sock`",
+        &variants("hsm/src/protocol.rs", "Request"),
+    );
     let officer = variants("hsm/src/officer/protocol.rs", "Request");
-    assert_listed("The security officer's process", &officer);
+    assert_listed(SOCKETS, "The security officer's process", &officer);
 }
 
 #[test]
 fn every_audit_event_is_listed() {
-    assert_listed("Entries", &variants("crates/audit/src/event.rs", "Event"));
+    assert_listed(
+        AUDIT_LOG,
+        "Entries",
+        &variants("crates/audit/src/event.rs", "Event"),
+    );
 }
 
 #[test]
@@ -36,30 +51,61 @@ fn every_internal_path_is_listed() {
         .filter(|text| text.starts_with("/internal/v"))
         .map(str::to_owned)
         .collect();
-    assert_listed("`authority.sock`", &paths);
+    assert_listed(SOCKETS, "`authority.sock`", &paths);
 }
 
 #[test]
 fn every_repository_path_exists() {
-    let page = read(PAGE);
-    let paths: Vec<&str> = page
-        .split('`')
-        .filter(|text| is_repository_path(text))
-        .collect();
-    assert!(!paths.is_empty(), "found no path in {PAGE}");
-    for path in paths {
-        assert!(
-            Path::new(ROOT).join(path).exists(),
-            "{PAGE} names {path}, which does not exist"
-        );
+    let mut named = 0;
+    let mut missing = Vec::new();
+    for page in pages(Path::new(ROOT)) {
+        let text = prose(&page);
+        let quoted = text.split('`').skip(1).step_by(2);
+        for path in quoted.filter(|text| is_repository_path(text)) {
+            named += 1;
+            // A page may count from its own folder, and name a module without `.rs`.
+            let places = [Path::new(ROOT).join(path), page.with_file_name(path)];
+            let exists = |place: &PathBuf| place.exists() || place.with_extension("rs").exists();
+            if !places.iter().any(exists) {
+                missing.push(format!("{}: {path}", page.display()));
+            }
+        }
     }
+    assert!(named > 0, "found no path");
+    assert!(missing.is_empty(), "these do not exist: {missing:#?}");
+}
+
+#[test]
+fn every_relative_link_leads_to_a_file_and_its_heading() {
+    let mut links = 0;
+    let mut broken = Vec::new();
+    for page in pages(Path::new(ROOT)) {
+        let text = prose(&page);
+        for rest in text.split("](").skip(1) {
+            let link = rest.split(')').next().unwrap();
+            if link.contains("://") {
+                continue;
+            }
+            links += 1;
+            let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
+            let target = match file {
+                "" => page.clone(),
+                _ => page.with_file_name(file),
+            };
+            if !target.exists() || !(anchor.is_empty() || has_anchor(&target, anchor)) {
+                broken.push(format!("{}: {link}", page.display()));
+            }
+        }
+    }
+    assert!(links > 0, "found no link");
+    assert!(broken.is_empty(), "these lead nowhere: {broken:#?}");
 }
 
 /// Each name must be in the first column of a table under the heading.
-fn assert_listed(heading: &str, names: &[String]) {
+fn assert_listed(page: &str, heading: &str, names: &[String]) {
     assert!(!names.is_empty(), "found no names for {heading}");
-    let page = read(PAGE);
-    let (_, rest) = page.split_once(&format!("\n### {heading}")).unwrap();
+    let text = read(page);
+    let (_, rest) = text.split_once(&format!("\n## {heading}")).unwrap();
     let listed: Vec<&str> = rest
         .lines()
         .take_while(|line| !line.starts_with("##"))
@@ -69,7 +115,7 @@ fn assert_listed(heading: &str, names: &[String]) {
     for name in names {
         assert!(
             listed.contains(&name.as_str()),
-            "{PAGE} lacks {name} under {heading}"
+            "{page} lacks {name} under {heading}"
         );
     }
 }
@@ -97,13 +143,57 @@ fn first_word_in_kebab_case(line: &str) -> String {
     word
 }
 
-/// The page also names media types and files written at run time, such as `tile/entries`.
+/// Every Markdown page under a folder, apart from what is built, fetched or hidden.
+fn pages(folder: &Path) -> Vec<PathBuf> {
+    let mut found = Vec::new();
+    for entry in std::fs::read_dir(folder).unwrap() {
+        let path = entry.unwrap().path();
+        let name = path.file_name().unwrap().to_string_lossy().into_owned();
+        if name.starts_with('.') || name == "target" || name == "node_modules" {
+            continue;
+        }
+        if path.is_dir() {
+            found.extend(pages(&path));
+        } else if path.extension().is_some_and(|ending| ending == "md") {
+            found.push(path);
+        }
+    }
+    found
+}
+
+/// A page without its blocks of code.
+fn prose(page: &Path) -> String {
+    let text = std::fs::read_to_string(page).unwrap();
+    text.split("```").step_by(2).collect()
+}
+
+/// GitHub's rule: a heading in lower case, with hyphens for spaces, and without other punctuation.
+fn has_anchor(page: &Path, anchor: &str) -> bool {
+    let text = prose(page);
+    let mut headings = text.lines().filter(|line| line.starts_with('#'));
+    headings.any(|line| {
+        let heading = line.trim_start_matches('#').trim();
+        let mut slug = heading.to_lowercase().replace(' ', "-");
+        slug.retain(|letter| letter.is_alphanumeric() || matches!(letter, '-' | '_'));
+        slug == anchor
+    })
+}
+
+/// The pages also name media types, patterns, and files written at run time, such as `tile/entries`.
 fn is_repository_path(text: &str) -> bool {
+    const FOLDERS: [&str; 7] = [
+        "benches",
+        "crates",
+        "docs",
+        "packaging",
+        "scripts",
+        "src",
+        "tests",
+    ];
     text.contains('/')
         && !text.contains(char::is_whitespace)
-        && text
-            .split('/')
-            .any(|part| matches!(part, "src" | "tests" | "benches" | "docs" | "scripts"))
+        && !text.contains(['*', '{'])
+        && text.split('/').any(|part| FOLDERS.contains(&part))
 }
 
 fn read(file: &str) -> String {
