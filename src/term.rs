@@ -1,101 +1,29 @@
-//! Command-line errors, each with a cause and a remedy, and the documented exit codes.
-//!
-//! A command returns [`CliResult`]; `main` prints the error and exits with its code. Nothing else in
-//! the binary calls `std::process::exit`.
-#![allow(clippy::print_stdout)]
+//! Prints the error that a command returns, and exits with its code. Nothing else in the program exits.
 
 use std::any::Any;
-use std::error::Error;
-use std::fmt::Display;
+use std::error::Error as _;
 use std::io::IsTerminal;
 use std::panic::{self, AssertUnwindSafe};
 use std::process::ExitCode;
 
-use ceremony::room::console;
+use base::{Error, Exit, Result};
+use ceremony::terminal::console;
 use rustix::io::Errno;
 
-/// What a command returns.
-pub(crate) type CliResult<T = ()> = Result<T, CliError>;
-
-/// The exit codes of `dta`, the same for every subcommand (0 is success).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[repr(u8)]
-pub(crate) enum Exit {
-    /// The command failed for a reason that no other code covers.
-    Failed = 1,
-    /// The command line itself was wrong.
-    Usage = 2,
-    /// The authority is sealed.
-    Sealed = 3,
-    /// A request was refused or a verification failed.
-    Refused = 4,
-    /// A problem with the HSM, its module, its token or its PIN.
-    Hsm = 5,
-    /// Something already exists, is locked, or conflicts with what is on disk.
-    Conflict = 6,
-    /// The audit log cannot be written, so nothing is issued.
-    AuditBlocked = 7,
-}
-
-/// An error for a person: what went wrong, why, and what to do next.
-#[derive(Debug)]
-pub(crate) struct CliError {
-    exit: Exit,
-    source: Box<dyn Error + Send + Sync>,
-    remedy: Option<String>,
-}
-
-impl CliError {
-    /// Wraps an error (its chain of sources is printed as `caused by`).
-    pub(crate) fn new(exit: Exit, source: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
-        Self {
-            exit,
-            source: source.into(),
-            remedy: None,
+/// Prints `error:`, `caused by:` and `try:` lines to standard error, wrapped to 80 columns on a terminal.
+pub(crate) fn print(error: &Error) {
+    let mut printed = error.to_string();
+    print_error(&printed);
+    for cause in std::iter::successors(error.source(), |&cause| cause.source()) {
+        let text = cause.to_string();
+        // A transparent wrapper repeats its source, so skip the duplicate.
+        if text != printed {
+            console::print_complaint("caused by: ", &text);
         }
+        printed = text;
     }
-
-    /// Adds the line `try: ...`; `None` leaves it out.
-    pub(crate) fn with_remedy(mut self, remedy: Option<impl Display>) -> Self {
-        self.remedy = remedy.map(|text| text.to_string());
-        self
-    }
-
-    /// The error that was wrapped, if it is of this type.
-    pub(crate) fn cause<T: Error + 'static>(&self) -> Option<&T> {
-        self.source.downcast_ref()
-    }
-
-    pub(crate) fn source(&self) -> &(dyn Error + 'static) {
-        &*self.source
-    }
-
-    pub(crate) fn remedy(&self) -> Option<&str> {
-        self.remedy.as_deref()
-    }
-
-    /// The process's exit code.
-    pub(crate) fn exit_code(&self) -> ExitCode {
-        ExitCode::from(self.exit as u8)
-    }
-
-    /// Prints `error:`, `caused by:` and `try:` lines to standard error, wrapped to 80 columns on a terminal.
-    pub(crate) fn print(&self) {
-        print_error(&self.source.to_string());
-        let mut printed = self.source.to_string();
-        let mut cause = self.source.source();
-        while let Some(error) = cause {
-            let text = error.to_string();
-            // A transparent wrapper repeats its source, so skip the duplicate.
-            if text != printed {
-                console::print_complaint("caused by: ", &text);
-            }
-            printed = text;
-            cause = error.source();
-        }
-        if let Some(remedy) = &self.remedy {
-            console::print_complaint("try: ", remedy);
-        }
+    if let Some(remedy) = error.remedy() {
+        console::print_complaint("try: ", remedy);
     }
 }
 
@@ -117,12 +45,12 @@ pub(crate) fn is_coloured() -> bool {
 }
 
 /// Prints the error, if any, and returns the exit code.
-pub(crate) fn finish(result: CliResult) -> ExitCode {
+pub(crate) fn finish(result: Result) -> ExitCode {
     match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            error.print();
-            error.exit_code()
+            print(&error);
+            error.exit().into()
         }
     }
 }
@@ -131,7 +59,7 @@ pub(crate) fn finish(result: CliResult) -> ExitCode {
 ///
 /// `println!` panics when it cannot write, so unfinished work is undone as after any panic. A full disk is reported as
 /// an error.
-pub(crate) fn finish_for_a_reader(run: impl FnOnce() -> CliResult) -> ExitCode {
+pub(crate) fn finish_for_a_reader(run: impl FnOnce() -> Result) -> ExitCode {
     let tell = panic::take_hook();
     panic::set_hook(Box::new(move |info| {
         if unwritten(info.payload()).is_none() {
@@ -141,14 +69,12 @@ pub(crate) fn finish_for_a_reader(run: impl FnOnce() -> CliResult) -> ExitCode {
     match panic::catch_unwind(AssertUnwindSafe(run)) {
         Ok(result) => finish(result),
         Err(payload) => match unwritten(&*payload) {
-            Some(error) if error == io_error(Errno::PIPE) => ExitCode::from(Exit::Failed as u8),
+            Some(error) if error == io_error(Errno::PIPE) => Exit::Failed.into(),
             Some(error) => {
                 let what = format!("cannot write to standard output: {error}");
                 let remedy = "check what the command already did before repeating it, and send its output to a \
                  terminal or a disk with free space";
-                finish(Err(
-                    CliError::new(Exit::Failed, what).with_remedy(Some(remedy))
-                ))
+                finish(Err(Error::new(Exit::Failed, what).with_remedy(Some(remedy))))
             }
             None => panic::resume_unwind(payload),
         },
@@ -163,16 +89,4 @@ fn unwritten(payload: &(dyn Any + Send)) -> Option<&str> {
 
 fn io_error(code: Errno) -> String {
     std::io::Error::from_raw_os_error(code.raw_os_error()).to_string()
-}
-
-/// Prints a value as one line of JSON on standard output, for `--json`.
-pub(crate) fn print_json(value: &impl serde::Serialize) -> CliResult {
-    let text = serde_json::to_string(value).map_err(|error| CliError::new(Exit::Failed, error))?;
-    println!("{text}");
-    Ok(())
-}
-
-/// Exit code 1.
-pub(crate) fn failed(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> CliError {
-    CliError::new(Exit::Failed, error)
 }

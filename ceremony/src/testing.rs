@@ -3,6 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
+use control::plan::{PlannedHolder, SetPlan};
 use getrandom::SysRng;
 use getrandom::rand_core::UnwrapErr;
 use quorum::{
@@ -11,10 +12,8 @@ use quorum::{
 };
 use zeroize::Zeroizing;
 
-use crate::holder::HolderSecrets;
-use crate::init::{Dealing, DraftFacts, ManifestDraft};
-use crate::plan::{PlannedHolder, SetPlan};
-use crate::sharefile;
+use crate::found::{Dealing, DraftFacts, ManifestDraft};
+use crate::keys::{HolderSecrets, sharefile};
 
 /// A founded D-TA with everything that its holders have.
 pub(crate) struct Dealt {

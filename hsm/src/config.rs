@@ -3,9 +3,10 @@
 //! An unknown key is refused, and the error suggests the nearest known one. The file holds no secret: the PIN has its
 //! own file. Relative paths are resolved against the configuration file's directory.
 
+use std::fmt;
 use std::path::{Path, PathBuf};
-use std::{fmt, fs};
 
+use base::User;
 use serde::Deserialize;
 
 use crate::error::HsmError;
@@ -39,15 +40,6 @@ pub struct Config {
     pub allow_users: Vec<User>,
     /// Not read from the file: only `--spend-last-try` sets it.
     pub last_try: LastTry,
-}
-
-/// A user of this machine, resolved when the configuration is read.
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-#[serde(try_from = "String")]
-pub struct User {
-    /// The name or number as written.
-    pub name: String,
-    pub uid: u32,
 }
 
 #[derive(Deserialize)]
@@ -181,43 +173,6 @@ fn absolute_parent(path: &Path) -> std::io::Result<PathBuf> {
     Ok(path
         .parent()
         .map_or_else(|| PathBuf::from("/"), Path::to_path_buf))
-}
-
-impl User {
-    /// Its name and group id in `/etc/passwd`.
-    pub fn account(&self) -> Option<(String, u32)> {
-        fs::read_to_string("/etc/passwd")
-            .ok()?
-            .lines()
-            .find_map(|line| {
-                let [name, _, uid, gid, ..] = line.split(':').collect::<Vec<_>>()[..] else {
-                    return None;
-                };
-                (uid.parse() == Ok(self.uid)).then_some((name.to_owned(), gid.parse().ok()?))
-            })
-    }
-}
-
-impl TryFrom<String> for User {
-    type Error = String;
-
-    /// Accepts a decimal user id or a name from `/etc/passwd`. Service users are listed there, and a process that
-    /// guards an HSM should not wait for a directory server.
-    fn try_from(name: String) -> Result<Self, String> {
-        if let Ok(uid) = name.parse() {
-            return Ok(Self { name, uid });
-        }
-        let passwd = fs::read_to_string("/etc/passwd")
-            .map_err(|e| format!("cannot look up user `{name}`: /etc/passwd: {e}"))?;
-        let uid = passwd.lines().find_map(|line| {
-            let mut fields = line.split(':');
-            (fields.next() == Some(&name)).then(|| fields.nth(1)?.parse().ok())?
-        });
-        match uid {
-            Some(uid) => Ok(Self { name, uid }),
-            None => Err(format!("user `{name}` is not in /etc/passwd")),
-        }
-    }
 }
 
 #[cfg(test)]

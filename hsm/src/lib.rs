@@ -37,7 +37,7 @@ mod types;
 
 pub use child::HsmChild;
 pub use client::{HsmClient, Timeouts};
-pub use config::{Config, User};
+pub use config::Config;
 pub use error::HsmError;
 pub use new_token::make_software_token;
 pub use officer::{Officer, OfficerSession};

@@ -3,13 +3,13 @@
 use std::path::PathBuf;
 
 use audit::{ArchiveError, Archived, Clock, Progress, SHARD_STAYS_DAYS, SystemClock, Timestamp};
+use base::{Error, Exit, Result};
 use serde_json::json;
+use service::owner::GiveBack;
 
 use super::input;
 use super::out::{as_text, print_json, say};
 use super::reading::Bar;
-use crate::owner::GiveBack;
-use crate::term::{CliError, CliResult, Exit};
 
 /// Arguments of `dta audit archive`.
 #[derive(Debug, clap::Args)]
@@ -32,7 +32,7 @@ pub(crate) struct ArchiveArgs {
 }
 
 /// Copies and verifies the closed shards. With `--remove`, also removes the old ones from the log.
-pub(super) fn archive(args: ArchiveArgs) -> CliResult {
+pub(super) fn archive(args: ArchiveArgs) -> Result {
     let key = input::verifier_key(&args.vkey)?;
     input::log(&args.log)?;
     let now = SystemClock.now().wall.unix_millis();
@@ -81,14 +81,14 @@ fn line(shard: &Archived) -> String {
     )
 }
 
-fn refusal(error: ArchiveError) -> CliError {
+fn refusal(error: ArchiveError) -> Error {
     let exit = match &error {
         ArchiveError::Verify(error) if error.is_verdict() => Exit::Refused,
         ArchiveError::Occupied { .. } => Exit::Conflict,
         _ => Exit::Failed,
     };
     let remedy = error.remedy();
-    CliError::new(exit, error).with_remedy(remedy)
+    Error::new(exit, error).with_remedy(remedy)
 }
 
 #[cfg(test)]

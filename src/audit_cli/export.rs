@@ -4,6 +4,8 @@ use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 
 use audit::{Entry, Outcome};
+use base::{Error, Exit, Result};
+use ceremony::cli::new_file::refuse_existing;
 use serde_json::{Map, Value, json};
 use tempfile::NamedTempFile;
 
@@ -11,8 +13,6 @@ use super::filter::FilterArgs;
 use super::out::{as_text, print_json, say};
 use super::reading::{Bar, Read, next, refusal_with, signed_entries};
 use super::{csv, input, words};
-use crate::cli::new_file::refuse_existing;
-use crate::term::{CliError, CliResult, Exit};
 
 /// Arguments of `dta audit export`.
 #[derive(Debug, clap::Args)]
@@ -50,7 +50,7 @@ const COLUMNS: [&str; 12] = [
 ];
 
 /// Writes the selected entries. The file appears only after everything has been verified.
-pub(super) fn export(args: ExportArgs) -> CliResult {
+pub(super) fn export(args: ExportArgs) -> Result {
     refuse_existing(&args.out)?;
     let key = input::verifier_key(&args.vkey)?;
     input::log_and_shards(&args.what.log, &args.what.shard)?;
@@ -105,12 +105,12 @@ fn draft(out: &Path) -> io::Result<NamedTempFile> {
     }
 }
 
-fn not_written(path: &Path, error: io::Error) -> CliError {
+fn not_written(path: &Path, error: io::Error) -> Error {
     let exit = match error.kind() {
         io::ErrorKind::AlreadyExists => Exit::Conflict,
         _ => Exit::Failed,
     };
-    CliError::new(exit, format!("cannot write {}: {error}", path.display())).with_remedy(Some(
+    Error::new(exit, format!("cannot write {}: {error}", path.display())).with_remedy(Some(
         "pass --out with a new file in a directory that has free space",
     ))
 }

@@ -3,8 +3,12 @@
 use std::path::PathBuf;
 
 use audit::{LogKey, LogKeyFile, MAX_LOG_KEY_FILE, Origin};
-use ceremony::files::{self, Privacy};
-use ceremony::room::{Needed, console};
+use base::files::{self, Privacy};
+use base::{Error, Exit, Result};
+use ceremony::cli::new_file::refuse_existing;
+use ceremony::cli::socket::SocketArgs;
+use ceremony::terminal::{Needed, console};
+use control::operator::{ManifestChainReply, Op};
 use quorum::ManifestChain;
 use serde_json::json;
 use wire::api::AuthorityIdHex;
@@ -12,10 +16,6 @@ use wire::sealed::{RecipientKey, ReplyContext, SealedReply};
 use zeroize::Zeroizing;
 
 use super::out::{as_text, print_json, say};
-use crate::cli::new_file::refuse_existing;
-use crate::cli::socket::SocketArgs;
-use crate::operator::{ManifestChainReply, Op};
-use crate::term::{CliError, CliResult, Exit};
 
 const NAME: Needed = Needed {
     what: "the name of the D-TA",
@@ -39,7 +39,7 @@ pub(crate) struct ExportKeyArgs {
 }
 
 /// Asks for confirmation, fetches the key and writes it. The authority logs the export.
-pub(super) fn export_key(args: ExportKeyArgs) -> CliResult {
+pub(super) fn export_key(args: ExportKeyArgs) -> Result {
     refuse_existing(&args.out)?;
     let reply: ManifestChainReply = args.socket.call(Op::ManifestChain {})?;
     let chain = chain(reply)?;
@@ -62,15 +62,15 @@ pub(super) fn export_key(args: ExportKeyArgs) -> CliResult {
 }
 
 /// Fetches the log key, sealed to a one-time key that is discarded afterwards.
-fn ask(socket: &SocketArgs, authority: [u8; 32]) -> CliResult<LogKey> {
+fn ask(socket: &SocketArgs, authority: [u8; 32]) -> Result<LogKey> {
     let failed = |error: &dyn std::fmt::Display| {
-        CliError::new(
+        Error::new(
             Exit::Failed,
             format!("the authority sent no log key: {error}"),
         )
     };
     let mut random = Zeroizing::new([0; 32]);
-    getrandom::fill(random.as_mut_slice()).map_err(|error| CliError::new(Exit::Failed, error))?;
+    getrandom::fill(random.as_mut_slice()).map_err(|error| Error::new(Exit::Failed, error))?;
     let own = RecipientKey::derive(&random);
     let recipient = own.public();
     let reply: SealedReply = socket.call(Op::LogKey { recipient })?;
@@ -80,9 +80,9 @@ fn ask(socket: &SocketArgs, authority: [u8; 32]) -> CliResult<LogKey> {
     Ok(LogKey::from_bytes(key))
 }
 
-fn chain(reply: ManifestChainReply) -> CliResult<ManifestChain> {
+fn chain(reply: ManifestChainReply) -> Result<ManifestChain> {
     let failed = |error: String| {
-        CliError::new(
+        Error::new(
             Exit::Failed,
             format!("the authority's manifests are invalid: {error}"),
         )
@@ -91,7 +91,7 @@ fn chain(reply: ManifestChainReply) -> CliResult<ManifestChain> {
 }
 
 /// Requires the exact name of the D-TA, typed at the prompt or passed on the command line.
-fn confirm(args: &ExportKeyArgs, name: &str) -> CliResult {
+fn confirm(args: &ExportKeyArgs, name: &str) -> Result {
     let given = match &args.yes {
         Some(yes) => yes.clone(),
         None => {
@@ -106,7 +106,7 @@ fn confirm(args: &ExportKeyArgs, name: &str) -> CliResult {
     };
     match given == name {
         true => Ok(()),
-        false => Err(CliError::new(
+        false => Err(Error::new(
             Exit::Usage,
             format!("the D-TA is called {name:?}, not {given:?}: nothing was exported"),
         )

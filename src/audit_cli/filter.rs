@@ -3,8 +3,7 @@
 use std::path::PathBuf;
 
 use audit::{Event, Filter, Outcome, Timestamp};
-
-use crate::term::{CliError, CliResult, Exit};
+use base::{Error, Exit, Result};
 
 /// The log's location and the entry filters.
 #[derive(Debug, clap::Args)]
@@ -37,13 +36,14 @@ pub(super) struct FilterArgs {
 
 impl FilterArgs {
     /// Converts the flags to the library's filter.
-    pub(super) fn filter(&self) -> CliResult<Filter> {
+    pub(super) fn filter(&self) -> Result<Filter> {
         if let (Some(since), Some(until)) = (self.since, self.until)
             && since >= until
         {
             let what = format!("the range from {since} to {until} is empty");
-            return Err(CliError::new(Exit::Usage, what)
-                .with_remedy(Some("pass the earlier time to --since")));
+            return Err(
+                Error::new(Exit::Usage, what).with_remedy(Some("pass the earlier time to --since"))
+            );
         }
         Ok(Filter {
             events: self.event.clone(),

@@ -5,8 +5,8 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use audit::{Entry, Event, IdentityTag, LogKey, LogKeyFile, MAX_LOG_KEY_FILE};
-use base::Hex;
-use ceremony::room::{Needed, console};
+use base::{Error, Exit, Hex, Result};
+use ceremony::terminal::{Needed, console};
 use mpin::{Identity, IdentityPoint, Suite};
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
@@ -16,7 +16,6 @@ use super::out::{print_json, say};
 use super::reading::{Bar, Read as WasRead, next, refusal_with, signed_entries};
 use super::show::line;
 use super::words::counted;
-use crate::term::{CliError, CliResult, Exit};
 
 const IDENTITY: Needed = Needed {
     what: "the identity",
@@ -54,7 +53,7 @@ pub(crate) struct FindArgs {
 }
 
 /// Searches all signed entries for an identity.
-pub(super) fn find(args: FindArgs) -> CliResult {
+pub(super) fn find(args: FindArgs) -> Result {
     let vkey = input::verifier_key(&args.vkey)?;
     input::log_and_shards(&args.log, &args.shard)?;
     let file = read_log_key(&args.key)?;
@@ -65,7 +64,7 @@ pub(super) fn find(args: FindArgs) -> CliResult {
             file.origin,
             vkey.origin()
         );
-        return Err(CliError::new(Exit::Refused, what).with_remedy(Some(
+        return Err(Error::new(Exit::Refused, what).with_remedy(Some(
             "pass a log key and a verifier key from the same authority",
         )));
     }
@@ -126,7 +125,7 @@ impl Commitment {
     }
 
     /// Refuses a wrong key, which would make every identity appear absent.
-    fn check(&self, path: &Path) -> CliResult {
+    fn check(&self, path: &Path) -> Result {
         let Some(other) = self.other else {
             return Ok(());
         };
@@ -135,7 +134,7 @@ impl Commitment {
             path.display()
         );
         let remedy = "export the log key again: dta audit export-key";
-        Err(CliError::new(Exit::Refused, what).with_remedy(Some(remedy)))
+        Err(Error::new(Exit::Refused, what).with_remedy(Some(remedy)))
     }
 
     fn said(&self) -> String {
@@ -266,30 +265,30 @@ fn shortened(entry: &Entry<'_>, tags: &[IdentityTag]) -> String {
     })
 }
 
-fn read_log_key(path: &Path) -> CliResult<LogKeyFile> {
+fn read_log_key(path: &Path) -> Result<LogKeyFile> {
     let text = input::secret(path, MAX_LOG_KEY_FILE as u64)?;
 
     LogKeyFile::parse(&text).map_err(|error| {
         let what = format!("{} is not a log key: {error}", path.display());
-        CliError::new(Exit::Failed, what)
+        Error::new(Exit::Failed, what)
             .with_remedy(Some("pass the file that `dta audit export-key` wrote"))
     })
 }
 
-fn identity(args: &FindArgs) -> CliResult<Identity> {
+fn identity(args: &FindArgs) -> Result<Identity> {
     let text = match (&args.identity, &args.identity_file) {
         (Some(text), _) => Zeroizing::new(text.clone()),
         (None, Some(path)) => read_identity(path)?,
         (None, None) => Zeroizing::new(console::ask("identity (64 digits): ", IDENTITY)?),
     };
     Identity::from_hex(text.trim()).map_err(|error| {
-        CliError::new(Exit::Usage, format!("this is not an identity: {error}")).with_remedy(Some(
+        Error::new(Exit::Usage, format!("this is not an identity: {error}")).with_remedy(Some(
             "enter the SHA-256 of the mpin_id, as 64 hexadecimal digits",
         ))
     })
 }
 
-fn read_identity(path: &Path) -> CliResult<Zeroizing<String>> {
+fn read_identity(path: &Path) -> Result<Zeroizing<String>> {
     if path != Path::new("-") {
         return Ok(Zeroizing::new(input::IDENTITY.read(path)?));
     }
@@ -298,7 +297,7 @@ fn read_identity(path: &Path) -> CliResult<Zeroizing<String>> {
     let read = input.take(MAX_IDENTITY_FILE).read_to_string(&mut text);
     read.map_err(|error| {
         let what = format!("cannot read standard input: {error}");
-        CliError::new(Exit::Failed, what)
+        Error::new(Exit::Failed, what)
     })?;
     Ok(text)
 }

@@ -6,9 +6,7 @@ use std::path::{Path, PathBuf};
 
 use audit::{Checkpoint, MAX_PROOF_BYTES, ReadCheckpointError, VerifierKey};
 use base::text::{self, Text};
-use ceremony::files;
-
-use crate::term::{CliError, CliResult, Exit};
+use base::{Error, Exit, Result, files};
 
 /// A kind of input file: its name, its size limit, and the remedy for a wrong file.
 pub(super) struct Kind {
@@ -46,13 +44,13 @@ pub(super) const IDENTITY: Kind = Kind {
 
 impl Kind {
     /// The error for a file that is not of this kind.
-    pub(super) fn refuse(&self, path: &Path, why: impl std::fmt::Display) -> CliError {
+    pub(super) fn refuse(&self, path: &Path, why: impl std::fmt::Display) -> Error {
         let what = format!("{} is not a valid {}: {why}", path.display(), self.what);
-        CliError::new(Exit::Failed, what).with_remedy(Some(self.remedy))
+        Error::new(Exit::Failed, what).with_remedy(Some(self.remedy))
     }
 
     /// Reads a text file of this kind.
-    pub(super) fn read(&self, path: &Path) -> CliResult<String> {
+    pub(super) fn read(&self, path: &Path) -> Result<String> {
         let bytes = audit::read_regular(path, self.limit).map_err(|error| match error.kind() {
             io::ErrorKind::InvalidInput | io::ErrorKind::FileTooLarge => self.refuse(path, error),
             _ => unreadable(path, &error),
@@ -65,19 +63,19 @@ impl Kind {
     }
 }
 
-fn unreadable(path: &Path, error: &io::Error) -> CliError {
+fn unreadable(path: &Path, error: &io::Error) -> Error {
     let what = format!("cannot read {}: {error}", path.display());
-    CliError::new(Exit::Failed, what).with_remedy(Some("check the path and the permissions"))
+    Error::new(Exit::Failed, what).with_remedy(Some("check the path and the permissions"))
 }
 
 /// The authority's verifier key.
-pub(super) fn verifier_key(path: &Path) -> CliResult<VerifierKey> {
+pub(super) fn verifier_key(path: &Path) -> Result<VerifierKey> {
     let text = VERIFIER_KEY.read(path)?;
     VerifierKey::from_file(&text).map_err(|error| VERIFIER_KEY.refuse(path, error))
 }
 
 /// Checks the log's directory first, so that a mistyped path is not reported as a bad log.
-pub(super) fn log(directory: &Path) -> CliResult {
+pub(super) fn log(directory: &Path) -> Result {
     let why = match std::fs::metadata(directory) {
         Err(error) => return Err(unreadable(directory, &error)),
         Ok(found) if !found.is_dir() => "it is not a directory",
@@ -92,11 +90,11 @@ pub(super) fn log(directory: &Path) -> CliResult {
     };
     let what = format!("{} contains no audit log: {why}", directory.display());
     let remedy = "pass the directory that contains `journal` and `checkpoint`";
-    Err(CliError::new(Exit::Failed, what).with_remedy(Some(remedy)))
+    Err(Error::new(Exit::Failed, what).with_remedy(Some(remedy)))
 }
 
 /// Checks the directories of a log and its archived shards. The shards must belong to that log.
-pub(super) fn log_and_shards(directory: &Path, shards: &[PathBuf]) -> CliResult {
+pub(super) fn log_and_shards(directory: &Path, shards: &[PathBuf]) -> Result {
     log(directory)?;
     for shard in shards {
         log(shard)?;
@@ -110,14 +108,14 @@ pub(super) fn log_and_shards(directory: &Path, shards: &[PathBuf]) -> CliResult 
                 directory.display()
             );
             let remedy = "the log was not checked: pass shards that belong to it";
-            return Err(CliError::new(Exit::Failed, what).with_remedy(Some(remedy)));
+            return Err(Error::new(Exit::Failed, what).with_remedy(Some(remedy)));
         }
     }
     Ok(())
 }
 
 /// Reads a saved checkpoint for comparison. If it is not from this log, the error does not blame the log.
-pub(super) fn kept_checkpoint(path: &Path, key: &VerifierKey) -> CliResult<Checkpoint> {
+pub(super) fn kept_checkpoint(path: &Path, key: &VerifierKey) -> Result<Checkpoint> {
     let saved_anew = || {
         let text = text::decode(&audit::read_regular(path, PROOF.limit).ok()?).ok()?;
         Checkpoint::open(&text::signed_note(&text), key).ok()
@@ -137,26 +135,26 @@ pub(super) fn kept_checkpoint(path: &Path, key: &VerifierKey) -> CliResult<Check
                 path.display()
             );
             let remedy = "the log was not checked: pass the checkpoint exactly as you saved it, and the same authority's verifier key";
-            CliError::new(Exit::Failed, what).with_remedy(Some(remedy))
+            Error::new(Exit::Failed, what).with_remedy(Some(remedy))
         }
     })
 }
 
 /// Reads a checkpoint that is itself under test: the log's own, or one for a witness to sign.
-pub(super) fn judged_checkpoint(path: &Path, key: &VerifierKey) -> CliResult<Checkpoint> {
+pub(super) fn judged_checkpoint(path: &Path, key: &VerifierKey) -> Result<Checkpoint> {
     Checkpoint::read(path, key).map_err(|error| match error {
         ReadCheckpointError::Io(error) => unreadable(path, &error),
         ReadCheckpointError::Fault(fault) => {
             let what = format!("the checkpoint {} is invalid: {fault}", path.display());
             let remedy =
                 "check that the checkpoint and the verifier key belong to the same authority";
-            CliError::new(Exit::Refused, what).with_remedy(Some(remedy))
+            Error::new(Exit::Refused, what).with_remedy(Some(remedy))
         }
     })
 }
 
 /// Reads a secret from a file that other users must not be able to read.
-pub(super) fn secret(path: &Path, limit: u64) -> CliResult<Text> {
+pub(super) fn secret(path: &Path, limit: u64) -> Result<Text> {
     // Opening a pipe would block.
     if let Ok(found) = std::fs::metadata(path)
         && !found.is_file()

@@ -23,7 +23,7 @@ mod vkey;
 mod witness;
 mod words;
 
-use crate::term::CliResult;
+use base::Result;
 
 /// Commands on the audit log.
 #[derive(Debug, clap::Subcommand)]
@@ -81,7 +81,7 @@ pub(crate) enum AuditCommand {
     Witness(witness::WitnessCommand),
 }
 
-pub(crate) fn run(command: AuditCommand) -> CliResult {
+pub(crate) fn run(command: AuditCommand) -> Result {
     out::finish(match command {
         AuditCommand::Verify(args) => verify::verify(args),
         AuditCommand::Prove(args) => prove::prove(args),

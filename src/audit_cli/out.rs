@@ -6,9 +6,8 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
+use base::{Error, Exit, Result};
 use serde::Serialize;
-
-use crate::term::{CliError, CliResult, Exit};
 
 /// The first error in writing to standard output.
 static FAILED: OnceLock<io::Error> = OnceLock::new();
@@ -30,14 +29,14 @@ pub(super) fn line(text: Arguments<'_>) {
 }
 
 /// Prints a value as one line of JSON, for `--json`.
-pub(super) fn print_json(value: &impl Serialize) -> CliResult {
-    let text = serde_json::to_string(value).map_err(|error| CliError::new(Exit::Failed, error))?;
+pub(super) fn print_json(value: &impl Serialize) -> Result {
+    let text = serde_json::to_string(value).map_err(|error| Error::new(Exit::Failed, error))?;
     say!("{text}");
     Ok(())
 }
 
 /// A command's final result, after all its output.
-pub(super) fn finish(outcome: CliResult) -> CliResult {
+pub(super) fn finish(outcome: Result) -> Result {
     match (outcome, FAILED.get()) {
         (Ok(()), Some(error)) if error.kind() == io::ErrorKind::BrokenPipe => {
             // This panic ends the tool silently, as is usual when the reader closes the pipe.
@@ -50,10 +49,10 @@ pub(super) fn finish(outcome: CliResult) -> CliResult {
 }
 
 /// The error for a failed write to standard output.
-pub(super) fn not_written(error: &io::Error) -> CliError {
+pub(super) fn not_written(error: &io::Error) -> Error {
     let what = format!("cannot write to standard output: {error}");
     let remedy = "the command did its work, but could not report it: send the output to a terminal, or to a disk with free space";
-    CliError::new(Exit::Failed, what).with_remedy(Some(remedy))
+    Error::new(Exit::Failed, what).with_remedy(Some(remedy))
 }
 
 /// A path for JSON, with invalid text replaced.

@@ -3,12 +3,12 @@
 use std::path::{Path, PathBuf};
 
 use audit::{Checkpoint, ConsistencyProof, InclusionProof, ProofError, ProveError};
-use ceremony::files::{self, Privacy};
+use base::files::{self, Privacy};
+use base::{Error, Exit, Result};
 use serde_json::json;
 
 use super::out::{print_json, say};
 use super::{input, seen, words};
-use crate::term::{CliError, CliResult, Exit};
 
 /// The statement to prove.
 #[derive(Debug, clap::Args)]
@@ -67,7 +67,7 @@ pub(crate) struct CheckProofArgs {
     json: bool,
 }
 
-pub(super) fn prove(args: ProveArgs) -> CliResult {
+pub(super) fn prove(args: ProveArgs) -> Result {
     let key = input::verifier_key(&args.vkey)?;
     input::log_and_shards(&args.log, args.shard.as_slice())?;
     let checkpoint = match args.checkpoint {
@@ -109,7 +109,7 @@ pub(super) fn prove(args: ProveArgs) -> CliResult {
     }
 }
 
-pub(super) fn check_proof(args: CheckProofArgs) -> CliResult {
+pub(super) fn check_proof(args: CheckProofArgs) -> Result {
     let key = input::verifier_key(&args.vkey)?;
     let text = input::PROOF.read(&args.proof)?;
     let refused = |error: ProofError| {
@@ -120,7 +120,7 @@ pub(super) fn check_proof(args: CheckProofArgs) -> CliResult {
             }
             _ => (Exit::Refused, format!("{proof} is refused: {error}")),
         };
-        CliError::new(exit, what).with_remedy(remedy)
+        Error::new(exit, what).with_remedy(remedy)
     };
     let (checkpoint, said, fields) = match args.since {
         Some(old) => {
@@ -173,7 +173,7 @@ pub(super) fn check_proof(args: CheckProofArgs) -> CliResult {
     Ok(())
 }
 
-fn compare(found: &Checkpoint, expected: &Checkpoint, path: &Path) -> CliResult {
+fn compare(found: &Checkpoint, expected: &Checkpoint, path: &Path) -> Result {
     let (found, expected) = (found.head(), expected.head());
     if found == expected {
         return Ok(());
@@ -188,15 +188,15 @@ fn compare(found: &Checkpoint, expected: &Checkpoint, path: &Path) -> CliResult 
         true => "keep both as evidence: one key signed two different logs of the same size",
         false => "create the proof for your checkpoint: dta audit prove --checkpoint FILE",
     };
-    Err(CliError::new(Exit::Refused, what).with_remedy(Some(remedy)))
+    Err(Error::new(Exit::Refused, what).with_remedy(Some(remedy)))
 }
 
 /// Maps a failure to create a proof.
-pub(super) fn cannot(error: ProveError) -> CliError {
+pub(super) fn cannot(error: ProveError) -> Error {
     let exit = match error.is_verdict() {
         true => Exit::Refused,
         false => Exit::Failed,
     };
     let remedy = error.remedy();
-    CliError::new(exit, error).with_remedy(remedy)
+    Error::new(exit, error).with_remedy(remedy)
 }

@@ -6,13 +6,13 @@ use audit::{
     Checkpoint, Entry, Outdated, Progress, SHARD_STAYS_DAYS, SignedEntries, VerifierKey,
     VerifyError,
 };
+use base::{Error, Exit, Result};
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::{Value, json};
 
 use super::out::say;
 use super::seen;
 use super::words::{self, entries};
-use crate::term::{CliError, CliResult, Exit};
 
 /// Journals above this many bytes take long enough for a progress bar.
 const PROGRESS_FROM_BYTES: u64 = 64 << 20;
@@ -48,18 +48,18 @@ pub(super) fn is_of_the_log(error: &VerifyError, given: &[PathBuf]) -> bool {
 }
 
 /// Maps an error from reading a log with these shards.
-pub(super) fn refusal_with(given: &[PathBuf]) -> impl Fn(VerifyError) -> CliError {
+pub(super) fn refusal_with(given: &[PathBuf]) -> impl Fn(VerifyError) -> Error {
     |error| {
         let exit = match is_of_the_log(&error, given) {
             true => Exit::Refused,
             false => Exit::Failed,
         };
         let remedy = error.remedy();
-        CliError::new(exit, error).with_remedy(remedy)
+        Error::new(exit, error).with_remedy(remedy)
     }
 }
 
-pub(super) fn refusal(error: VerifyError) -> CliError {
+pub(super) fn refusal(error: VerifyError) -> Error {
     refusal_with(&[])(error)
 }
 
@@ -69,7 +69,7 @@ pub(super) fn signed_entries(
     key: &VerifierKey,
     shards: &[PathBuf],
     seen: &[PathBuf],
-) -> CliResult<SignedEntries> {
+) -> Result<SignedEntries> {
     let seen = seen::read(seen, key)?;
     let entries = SignedEntries::open(log, key, shards).map_err(refusal_with(shards))?;
     let begin = entries.begin();
@@ -81,7 +81,7 @@ pub(super) fn signed_entries(
             words::entries(checkpoint.head().size)
         );
         let remedy = "pass the earlier shards with --shard, or check that checkpoint with `dta audit verify`, which uses the tiles";
-        return Err(CliError::new(Exit::Failed, what).with_remedy(Some(remedy)));
+        return Err(Error::new(Exit::Failed, what).with_remedy(Some(remedy)));
     }
     Ok(entries.with_seen(seen))
 }
@@ -106,7 +106,7 @@ pub(super) struct Read {
 }
 
 impl Read {
-    pub(super) fn of(entries: &SignedEntries) -> CliResult<Self> {
+    pub(super) fn of(entries: &SignedEntries) -> Result<Self> {
         Ok(Self {
             begin: entries.begin(),
             checkpoint: entries.checkpoint().clone(),
@@ -186,7 +186,7 @@ impl Bar {
 }
 
 /// Fails if the log records an impossible history.
-pub(super) fn refuse_impossible(count: u64) -> CliResult {
+pub(super) fn refuse_impossible(count: u64) -> Result {
     if count == 0 {
         return Ok(());
     }
@@ -196,5 +196,5 @@ pub(super) fn refuse_impossible(count: u64) -> CliResult {
     );
     let remedy = "keep these files as evidence, and have the operators lock the D-TA: somebody else wrote these \
      entries, or a different program ran";
-    Err(CliError::new(Exit::Refused, what).with_remedy(Some(remedy)))
+    Err(Error::new(Exit::Refused, what).with_remedy(Some(remedy)))
 }

@@ -3,13 +3,13 @@
 use std::path::PathBuf;
 
 use audit::{OpenError, Progress, RestoreTilesError};
+use base::{Error, Exit, Result};
 use serde_json::json;
+use service::owner::refuse_root_in;
 
 use super::input;
 use super::out::{print_json, say};
 use super::reading::Bar;
-use crate::owner::refuse_root_in;
-use crate::term::{CliError, CliResult, Exit};
 
 /// Arguments of `dta audit restore-tiles`.
 #[derive(Debug, clap::Args)]
@@ -29,7 +29,7 @@ pub(crate) struct RestoreTilesArgs {
 }
 
 /// Verifies the entries and writes the tiles that are missing or wrong.
-pub(super) fn restore_tiles(args: RestoreTilesArgs) -> CliResult {
+pub(super) fn restore_tiles(args: RestoreTilesArgs) -> Result {
     let key = input::verifier_key(&args.vkey)?;
     input::log_and_shards(&args.log, &args.shard)?;
     refuse_root_in(&args.log)?;
@@ -45,7 +45,7 @@ pub(super) fn restore_tiles(args: RestoreTilesArgs) -> CliResult {
     Ok(())
 }
 
-fn refusal(error: RestoreTilesError) -> CliError {
+fn refusal(error: RestoreTilesError) -> Error {
     let exit = match &error {
         RestoreTilesError::Verify(error) if error.is_verdict() => Exit::Refused,
         RestoreTilesError::Open(error) if matches!(**error, OpenError::InUse { .. }) => {
@@ -54,5 +54,5 @@ fn refusal(error: RestoreTilesError) -> CliError {
         _ => Exit::Failed,
     };
     let remedy = error.remedy();
-    CliError::new(exit, error).with_remedy(remedy)
+    Error::new(exit, error).with_remedy(remedy)
 }

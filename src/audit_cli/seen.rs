@@ -3,24 +3,23 @@
 use std::path::{Path, PathBuf};
 
 use audit::{Checkpoint, TreeHead, VerifierKey};
-use base::Hash;
-use ceremony::session::Seen;
+use base::{Error, Exit, Hash, Result};
+use ceremony::unlock::Seen;
 use quorum::AuthorityId;
 
 use super::input;
-use crate::term::{CliError, CliResult, Exit};
 
 /// The size limit of a holder's record, in bytes.
 const LONGEST_MEMORY: u64 = 1024 * 1024;
 
 /// Reads the checkpoints that the log must contain, each with its file name.
-pub(super) fn read(paths: &[PathBuf], key: &VerifierKey) -> CliResult<Vec<(PathBuf, Checkpoint)>> {
+pub(super) fn read(paths: &[PathBuf], key: &VerifierKey) -> Result<Vec<(PathBuf, Checkpoint)>> {
     let read = |path: &PathBuf| Ok((path.clone(), read_one(path, key)?));
     paths.iter().map(read).collect()
 }
 
 /// Reads the checkpoint in one file.
-pub(super) fn read_one(path: &Path, key: &VerifierKey) -> CliResult<Checkpoint> {
+pub(super) fn read_one(path: &Path, key: &VerifierKey) -> Result<Checkpoint> {
     match is_memory(path) {
         true => remembered(path, key),
         false => input::kept_checkpoint(path, key),
@@ -33,11 +32,11 @@ fn is_memory(path: &Path) -> bool {
 }
 
 /// Reads a `NAME.holder.seen` file, which its holder wrote and trusts.
-fn remembered(path: &Path, key: &VerifierKey) -> CliResult<Checkpoint> {
+fn remembered(path: &Path, key: &VerifierKey) -> Result<Checkpoint> {
     let failed = |why: String| {
         let remedy =
             "the log was not checked: pass the file of a holder who has answered this authority";
-        CliError::new(Exit::Failed, format!("{} {why}", path.display())).with_remedy(Some(remedy))
+        Error::new(Exit::Failed, format!("{} {why}", path.display())).with_remedy(Some(remedy))
     };
     let origin = key.origin().as_str();
     let authority = origin

@@ -8,13 +8,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use audit::{Entries, Entry, Filter, Outdated, Timestamp, VerifiedEntries, VerifyError};
-use ceremony::room::console;
+use base::{Error, Exit, Result};
+use ceremony::terminal::console;
 use serde_json::{Map, Value};
 
 use super::filter::FilterArgs;
 use super::reading::{Bar, OUTDATED, refusal, refusal_with, said_of, said_of_tail, signed_entries};
 use super::{input, out, words};
-use crate::term::{CliError, CliResult, Exit};
 
 /// The polling interval for `--follow`.
 const PAUSE: Duration = Duration::from_millis(250);
@@ -41,7 +41,7 @@ pub(crate) struct ShowArgs {
 }
 
 /// Prints the selected entries.
-pub(super) fn show(args: ShowArgs) -> CliResult {
+pub(super) fn show(args: ShowArgs) -> Result {
     let key = args.vkey.as_deref().map(input::verifier_key).transpose()?;
     input::log_and_shards(&args.what.log, &args.what.shard)?;
     let filter = args.what.filter()?;
@@ -77,14 +77,14 @@ pub(super) fn show(args: ShowArgs) -> CliResult {
 }
 
 /// The error for a checkpoint that was replaced by an older one during `--follow`.
-fn put_back(outdated: &Outdated) -> CliError {
+fn put_back(outdated: &Outdated) -> Error {
     let what = format!(
         "the checkpoint was replaced by an older one while following the log: `checkpoint` now covers {}, but it covered {} before",
         words::entries(outdated.covers),
         words::entries(outdated.size)
     );
     let remedy = "find out who replaced it, and verify the log against a checkpoint that you saved: dta audit verify --seen";
-    CliError::new(Exit::Refused, what).with_remedy(Some(remedy))
+    Error::new(Exit::Refused, what).with_remedy(Some(remedy))
 }
 
 /// The source of the entries, verified or not.

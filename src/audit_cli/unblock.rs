@@ -3,12 +3,12 @@
 use std::path::PathBuf;
 
 use audit::{Log, OpenError, Options};
+use base::{Error, Exit, Result};
 use serde_json::json;
+use service::owner::refuse_root_in;
 
 use super::input;
 use super::out::{print_json, say};
-use crate::owner::refuse_root_in;
-use crate::term::{CliError, CliResult, Exit};
 
 /// Arguments of `dta audit unblock`.
 #[derive(Debug, clap::Args)]
@@ -28,7 +28,7 @@ pub(crate) struct UnblockArgs {
 }
 
 /// Logs who cleared which failure, and removes the latch.
-pub(super) fn unblock(args: UnblockArgs) -> CliResult {
+pub(super) fn unblock(args: UnblockArgs) -> Result {
     let key = input::verifier_key(&args.vkey)?;
     input::log(&args.log)?;
     refuse_root_in(&args.log)?;
@@ -45,7 +45,7 @@ pub(super) fn unblock(args: UnblockArgs) -> CliResult {
             _ => Exit::Refused,
         };
         let remedy = error.remedy();
-        CliError::new(exit, error).with_remedy(remedy)
+        Error::new(exit, error).with_remedy(remedy)
     })?;
     if args.json {
         return print_json(&json!({ "cleared": cleared }));

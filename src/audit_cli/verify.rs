@@ -6,6 +6,7 @@ use audit::{
     Checkpoint, CosignatureError, Impossible, Progress, Timestamp, VerifyError, VerifyOptions,
     WitnessKey,
 };
+use base::{Error, Exit, Result};
 use serde_json::{Value, json};
 
 use super::out::{as_text, print_json, say};
@@ -14,7 +15,6 @@ use super::reading::{
 };
 use super::words::{counted, entries, which_are_signed};
 use super::{input, seen, witness};
-use crate::term::{CliError, CliResult, Exit};
 
 /// Arguments of `dta audit verify`.
 #[derive(Debug, clap::Args)]
@@ -47,7 +47,7 @@ pub(crate) struct VerifyArgs {
 const UNDERIVED: &str = "free disk space: the authority derives it then or at its next start; or run `dta audit \
  restore-tiles`";
 
-pub(super) fn verify(args: VerifyArgs) -> CliResult {
+pub(super) fn verify(args: VerifyArgs) -> Result {
     let key = input::verifier_key(&args.vkey)?;
     input::log_and_shards(&args.log, &args.shard)?;
     let known = seen::read(&args.seen, &key)?;
@@ -60,7 +60,7 @@ pub(super) fn verify(args: VerifyArgs) -> CliResult {
     };
     let is_continued = from.is_some();
     let witnesses = args.witness.iter().map(|path| witness::read_witness(path));
-    let witnesses: Vec<WitnessKey> = witnesses.collect::<CliResult<_>>()?;
+    let witnesses: Vec<WitnessKey> = witnesses.collect::<Result<_>>()?;
     let mut bar = Bar::default();
     let mut progress = |progress: Progress| bar.at(progress);
     let options = VerifyOptions {
@@ -81,14 +81,14 @@ pub(super) fn verify(args: VerifyArgs) -> CliResult {
         }
     };
     let witnessed = witnesses.iter().map(|witness| witnessed(witness, &known));
-    let witnessed: Vec<Witnessed> = witnessed.collect::<CliResult<_>>()?;
+    let witnessed: Vec<Witnessed> = witnessed.collect::<Result<_>>()?;
     if args.json {
         report.underived_tile = report.underived_tile.as_deref().map(as_text);
         if let Some(outdated) = &mut report.outdated {
             outdated.newer = as_text(&outdated.newer);
         }
         let mut fields =
-            serde_json::to_value(&report).map_err(|error| CliError::new(Exit::Failed, error))?;
+            serde_json::to_value(&report).map_err(|error| Error::new(Exit::Failed, error))?;
         fields["verified"] = report.impossible.is_empty().into();
         if !witnessed.is_empty() {
             fields["witnessed"] = witnessed.iter().map(Witnessed::to_json).collect();
@@ -188,11 +188,10 @@ impl Witnessed {
 }
 
 /// The largest of these checkpoints that the witness cosigned.
-fn witnessed(witness: &WitnessKey, seen: &[(PathBuf, Checkpoint)]) -> CliResult<Witnessed> {
+fn witnessed(witness: &WitnessKey, seen: &[(PathBuf, Checkpoint)]) -> Result<Witnessed> {
     const REMEDY: &str = "pass --seen with the file that `dta audit witness cosign` wrote";
     let refused = |error: CosignatureError, path: &Path| {
-        CliError::new(Exit::Refused, format!("{}: {error}", path.display()))
-            .with_remedy(Some(REMEDY))
+        Error::new(Exit::Refused, format!("{}: {error}", path.display())).with_remedy(Some(REMEDY))
     };
     let (mut best, mut none): (Option<Witnessed>, _) = (None, None);
     // A holder's record is not a signed note.
@@ -215,7 +214,7 @@ fn witnessed(witness: &WitnessKey, seen: &[(PathBuf, Checkpoint)]) -> CliResult<
         (None, Some(error)) => Err(error),
         (None, None) => {
             let what = "none of the --seen files is a signed note, so none can carry a cosignature";
-            Err(CliError::new(Exit::Failed, what).with_remedy(Some(REMEDY)))
+            Err(Error::new(Exit::Failed, what).with_remedy(Some(REMEDY)))
         }
     }
 }

@@ -1,11 +1,11 @@
 //! `dta audit vkey`: the verifier key of a running authority, from the manifests that its holders signed.
 
-use ceremony::logbook::verifier_of_all;
+use base::Result;
+use ceremony::cli::socket::{SocketArgs, manifest_chain};
+use control::logbook::verifier_of_all;
 use serde_json::json;
 
 use super::out::{print_json, say};
-use crate::cli::socket::{SocketArgs, manifest_chain};
-use crate::term::CliResult;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct VkeyArgs {
@@ -16,7 +16,7 @@ pub(crate) struct VkeyArgs {
     json: bool,
 }
 
-pub(super) fn vkey(args: &VkeyArgs) -> CliResult {
+pub(super) fn vkey(args: &VkeyArgs) -> Result {
     let chain = manifest_chain(&args.socket)?;
     let node = chain
         .current()

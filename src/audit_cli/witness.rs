@@ -12,15 +12,15 @@ use audit::{
     Checkpoint, Clock, ConsistencyProof, Origin, SystemClock, VerifierKey, WitnessKey,
     WitnessSecret,
 };
-use ceremony::files::{self, Privacy};
+use base::files::{self, Privacy};
+use base::{Error, Exit, Result};
+use ceremony::cli::new_file::refuse_existing;
 use serde_json::json;
+use service::owner::GiveBack;
 
 use super::input;
 use super::out::{as_text, print_json, say};
 use super::prove::cannot;
-use crate::cli::new_file::refuse_existing;
-use crate::owner::GiveBack;
-use crate::term::{CliError, CliResult, Exit};
 
 /// The private key's file name in a witness's directory.
 const SECRET: &str = "witness.key";
@@ -94,16 +94,16 @@ struct Source {
     checkpoint: Option<PathBuf>,
 }
 
-pub(super) fn run(command: WitnessCommand) -> CliResult {
+pub(super) fn run(command: WitnessCommand) -> Result {
     match command {
         WitnessCommand::NewKey(args) => new_key(args),
         WitnessCommand::Cosign(args) => cosign(args),
     }
 }
 
-fn new_key(args: NewKeyArgs) -> CliResult {
+fn new_key(args: NewKeyArgs) -> Result {
     let secret =
-        WitnessSecret::random(args.name).map_err(|error| CliError::new(Exit::Failed, error))?;
+        WitnessSecret::random(args.name).map_err(|error| Error::new(Exit::Failed, error))?;
     files::make_directories(&args.out)?;
     let line = zeroize::Zeroizing::new(format!("{}\n", *secret.to_line()));
     files::create(&args.out.join(SECRET), line.as_bytes(), Privacy::Secret)?;
@@ -121,7 +121,7 @@ fn new_key(args: NewKeyArgs) -> CliResult {
     Ok(())
 }
 
-fn cosign(args: CosignArgs) -> CliResult {
+fn cosign(args: CosignArgs) -> Result {
     refuse_existing(&args.out)?;
     let key = input::verifier_key(&args.vkey)?;
     if let Some(log) = &args.source.log {
@@ -141,7 +141,7 @@ fn cosign(args: CosignArgs) -> CliResult {
         .cosign(&new, last.as_ref(), proof, SystemClock.now().wall)
         .map_err(|error| {
             let remedy = error.remedy();
-            CliError::new(Exit::Refused, error).with_remedy(remedy)
+            Error::new(Exit::Refused, error).with_remedy(remedy)
         })?;
     let note = cosigned.note().as_bytes();
     files::replace(&kept, note, Privacy::Secret)?;
@@ -165,7 +165,7 @@ fn cosign(args: CosignArgs) -> CliResult {
 }
 
 /// A witness that has lost its last checkpoint must not start again silently, because it could be shown a shorter log.
-fn check_begin(args: &CosignArgs, has_last: bool, key: &VerifierKey) -> CliResult {
+fn check_begin(args: &CosignArgs, has_last: bool, key: &VerifierKey) -> Result {
     let (what, remedy) = match (has_last, args.begin) {
         (true, false) | (false, true) => return Ok(()),
         (true, true) => (
@@ -178,7 +178,7 @@ fn check_begin(args: &CosignArgs, has_last: bool, key: &VerifierKey) -> CliResul
         ),
     };
     let what = format!("{what}, {}", key.origin());
-    Err(CliError::new(Exit::Conflict, what).with_remedy(Some(remedy)))
+    Err(Error::new(Exit::Conflict, what).with_remedy(Some(remedy)))
 }
 
 /// Loads the new checkpoint, and the proof that it extends the last one.
@@ -186,14 +186,14 @@ fn bring(
     args: &CosignArgs,
     last: Option<&Checkpoint>,
     key: &VerifierKey,
-) -> CliResult<(Checkpoint, Option<ConsistencyProof>)> {
+) -> Result<(Checkpoint, Option<ConsistencyProof>)> {
     if let Some(path) = &args.source.checkpoint {
         let proof = args.proof.as_ref().map(|path| {
             let text = input::PROOF.read(path)?;
             ConsistencyProof::parse(&text).map_err(|error| {
                 let remedy = error.remedy();
                 let what = format!("{} is refused: {error}", path.display());
-                CliError::new(Exit::Refused, what).with_remedy(remedy)
+                Error::new(Exit::Refused, what).with_remedy(remedy)
             })
         });
         return Ok((input::judged_checkpoint(path, key)?, proof.transpose()?));
@@ -217,11 +217,11 @@ fn kept(witness: &Path, key: &VerifierKey) -> PathBuf {
 }
 
 /// Only one process at a time may read and replace the stored checkpoint.
-fn lock(witness: &Path) -> CliResult<File> {
+fn lock(witness: &Path) -> Result<File> {
     let path = witness.join(SECRET);
     let failed = |error: std::io::Error| {
         let what = format!("cannot lock {}: {error}", path.display());
-        CliError::new(Exit::Conflict, what)
+        Error::new(Exit::Conflict, what)
             .with_remedy(Some("wait until the other `dta audit witness` is done"))
     };
     let file = File::open(&path).map_err(failed)?;
@@ -230,20 +230,20 @@ fn lock(witness: &Path) -> CliResult<File> {
     Ok(file)
 }
 
-fn read_secret(witness: &Path) -> CliResult<WitnessSecret> {
+fn read_secret(witness: &Path) -> Result<WitnessSecret> {
     let path = witness.join(SECRET);
     let text = input::secret(&path, MAX_KEY_FILE)?;
 
     WitnessSecret::parse(text.trim_end()).map_err(|error| {
         let what = format!("{} is not a witness key: {error}", path.display());
-        CliError::new(Exit::Refused, what).with_remedy(Some(
+        Error::new(Exit::Refused, what).with_remedy(Some(
             "pass the directory that `dta audit witness new-key` created",
         ))
     })
 }
 
 /// Reads a witness's public key.
-pub(super) fn read_witness(path: &Path) -> CliResult<WitnessKey> {
+pub(super) fn read_witness(path: &Path) -> Result<WitnessKey> {
     let text = input::WITNESS_KEY.read(path)?;
     let key = text.trim_end().parse();
     key.map_err(|error| input::WITNESS_KEY.refuse(path, error))

@@ -3,15 +3,15 @@
 
 use std::path::PathBuf;
 
+use base::{Error, Exit, Result};
+use ceremony::cli::new_file::refuse_existing;
 use client::mpin_id::MpinId;
 use mpin::{Identity, IdentityPoint, Token};
 
 use super::fetch::Dtas;
 use super::files::DeviceFile;
 use super::pin;
-use crate::cli::new_file::refuse_existing;
 use crate::request::KeyChoice;
-use crate::term::{CliError, CliResult, Exit};
 
 /// `dta device enroll`
 #[derive(Debug, clap::Args)]
@@ -39,7 +39,7 @@ pub(crate) struct EnrollArgs {
 }
 
 /// Enrols a device. Checks the file name and the PIN before it contacts any D-TA.
-pub(super) fn run(args: EnrollArgs) -> CliResult {
+pub(super) fn run(args: EnrollArgs) -> Result {
     refuse_existing(&args.device)?;
     if let Some(invitation) = &args.invitation {
         return super::service::enrol(
@@ -54,14 +54,14 @@ pub(super) fn run(args: EnrollArgs) -> CliResult {
         .zip(args.id)
         .expect("both are required without an invitation");
     let dtas = Dtas::of(&config, &args.key)?;
-    let mpin_id = MpinId::new(&id).map_err(|error| CliError::new(Exit::Failed, error))?;
+    let mpin_id = MpinId::new(&id).map_err(|error| Error::new(Exit::Failed, error))?;
     let pin = pin::choose(args.pin_file.as_deref(), None)?;
     let mpin_id = mpin_id.as_str().as_bytes().to_vec();
     let identity = Identity::of_mpin_id(&mpin_id);
     let (share, suite) = dtas.client_share(&identity)?;
     let point = IdentityPoint::hash(suite, &identity);
     let token = Token::extract(share, &point, &pin)
-        .map_err(|error| CliError::new(Exit::Failed, error).with_remedy(Some("another PIN")))?;
+        .map_err(|error| Error::new(Exit::Failed, error).with_remedy(Some("another PIN")))?;
     DeviceFile::new(mpin_id, suite, token).write(&args.device)?;
     println!("enrolled {id} in {}", args.device.display());
     println!("identity {identity}, suite {suite}");

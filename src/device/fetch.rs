@@ -2,12 +2,12 @@
 
 use std::path::Path;
 
+use base::{Error, Exit, Result};
 use client::{Client, Config, DayRange, Issued, Source};
 use mpin::{ClientShare, Day, Identity, Suite, TimePermit};
 use wire::api::{IdentityHex, PermitDate};
 
 use crate::request::{KeyChoice, failure, wait};
-use crate::term::{CliError, CliResult, Exit};
 
 /// The D-TAs of a `customer.toml`, and which master keys to ask for.
 pub(super) struct Dtas<'a> {
@@ -17,14 +17,14 @@ pub(super) struct Dtas<'a> {
 
 impl<'a> Dtas<'a> {
     /// Reads the configuration; nothing is sent yet.
-    pub(super) fn of(config: &Path, key: &'a KeyChoice) -> CliResult<Self> {
+    pub(super) fn of(config: &Path, key: &'a KeyChoice) -> Result<Self> {
         let config = Config::load(config).map_err(failure::config)?;
         let client = Client::new(config).map_err(failure::client)?;
         Ok(Self { client, key })
     }
 
     /// The combined client share and the suite of its keys.
-    pub(super) fn client_share(&self, identity: &Identity) -> CliResult<(ClientShare, Suite)> {
+    pub(super) fn client_share(&self, identity: &Identity) -> Result<(ClientShare, Suite)> {
         let identity = IdentityHex::from_bytes(*identity.as_bytes());
         let which = self.key.which();
         let asked = self.client.client_share(&identity, which, Source::All);
@@ -34,10 +34,10 @@ impl<'a> Dtas<'a> {
     }
 
     /// The combined permit of one identity for one day.
-    pub(super) fn time_permit(&self, identity: &Identity, day: Day) -> CliResult<TimePermit> {
+    pub(super) fn time_permit(&self, identity: &Identity, day: Day) -> Result<TimePermit> {
         let identities = [IdentityHex::from_bytes(*identity.as_bytes())];
         let from = PermitDate::from_day_number(day.number())
-            .ok_or_else(|| CliError::new(Exit::Failed, "this machine's clock is out of range"))?;
+            .ok_or_else(|| Error::new(Exit::Failed, "this machine's clock is out of range"))?;
         let days = DayRange { from, days: 1 };
         let asked = self
             .client
@@ -46,14 +46,14 @@ impl<'a> Dtas<'a> {
         let permit = issued.share.into_iter().next();
         permit
             .map(|permit| permit.permit)
-            .ok_or_else(|| CliError::new(Exit::Failed, "the D-TAs returned no permit"))
+            .ok_or_else(|| Error::new(Exit::Failed, "the D-TAs returned no permit"))
     }
 }
 
-fn suite<T>(issued: &Issued<T>) -> CliResult<Suite> {
+fn suite<T>(issued: &Issued<T>) -> Result<Suite> {
     issued
         .suite
         .as_str()
         .parse()
-        .map_err(|error| CliError::new(Exit::Failed, error))
+        .map_err(|error| Error::new(Exit::Failed, error))
 }

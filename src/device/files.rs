@@ -6,18 +6,17 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use base::{Error, Exit, Result};
+use ceremony::cli::new_file::{Access, write_new};
 use mpin::{DecodeError, Identity, ServerShare, Suite, Token, UnknownSuite};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use zeroize::{Zeroize, Zeroizing};
 
-use crate::cli::new_file::{Access, write_new};
-use crate::term::{CliError, CliResult, Exit};
-
 const VERSION: u8 = 1;
 
 /// What a device keeps.
-pub(super) struct DeviceFile {
+pub struct DeviceFile {
     mpin_id: Vec<u8>,
     suite: Suite,
     token: Token,
@@ -32,11 +31,11 @@ impl DeviceFile {
         }
     }
 
-    pub(super) fn mpin_id(&self) -> &[u8] {
+    pub fn mpin_id(&self) -> &[u8] {
         &self.mpin_id
     }
 
-    pub(super) fn identity(&self) -> Identity {
+    pub fn identity(&self) -> Identity {
         Identity::of_mpin_id(&self.mpin_id)
     }
 
@@ -49,7 +48,7 @@ impl DeviceFile {
     }
 
     /// Writes a new file, mode 0600.
-    pub(super) fn write(&self, path: &Path) -> CliResult {
+    pub fn write(&self, path: &Path) -> Result {
         let stored = Stored {
             version: VERSION,
             mpin_id: hex::encode(&self.mpin_id),
@@ -57,11 +56,11 @@ impl DeviceFile {
             token: hex::encode(self.token.to_compressed()),
         };
         let text = serde_json::to_vec(&stored).map(Zeroizing::new);
-        let text = text.map_err(|error| CliError::new(Exit::Failed, error))?;
+        let text = text.map_err(|error| Error::new(Exit::Failed, error))?;
         write_new(path, &text, Access::Private)
     }
 
-    pub(super) fn read(path: &Path) -> Result<Self, FileError> {
+    pub fn read(path: &Path) -> Result<Self, FileError> {
         let text = read(path)?;
         let stored: Stored = serde_json::from_str(&text).map_err(|source| FileError::Json {
             path: path.to_owned(),
@@ -90,7 +89,7 @@ impl DeviceFile {
 }
 
 /// Reads a combined server share: 192 hexadecimal digits.
-pub(super) fn read_server_share(path: &Path) -> Result<ServerShare, FileError> {
+pub fn read_server_share(path: &Path) -> Result<ServerShare, FileError> {
     let bytes = unhex(path, "server share", read(path)?.trim())?;
     ServerShare::from_compressed(&bytes).map_err(|source| FileError::Point {
         path: path.to_owned(),
@@ -133,7 +132,7 @@ fn unhex(path: &Path, field: &'static str, text: &str) -> Result<Zeroizing<Vec<u
 
 /// Why a file could not be read or written.
 #[derive(Debug, Error)]
-pub(super) enum FileError {
+pub enum FileError {
     #[error("cannot read {}", path.display())]
     Read { path: PathBuf, source: io::Error },
     #[error("{} is not a device file", path.display())]
@@ -151,9 +150,9 @@ pub(super) enum FileError {
     Point { path: PathBuf, source: DecodeError },
 }
 
-impl From<FileError> for CliError {
+impl From<FileError> for Error {
     fn from(error: FileError) -> Self {
-        CliError::new(Exit::Failed, error).with_remedy(Some(
+        Error::new(Exit::Failed, error).with_remedy(Some(
             "check the file name; `dta device enroll` creates a device file",
         ))
     }

@@ -4,6 +4,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::path::PathBuf;
 
 use base::time::unix_seconds;
+use base::{Error, Exit, Result};
 use mpin::device::{DatedPermit, Device, DeviceError, Factors};
 use mpin::server::Login;
 use mpin::{Challenge, Day, ScalarError};
@@ -14,7 +15,6 @@ use super::files::DeviceFile;
 use super::messages::{Answer, Hello, LineError, Lines, Reply, VERSION};
 use super::pin;
 use crate::request::KeyChoice;
-use crate::term::{CliError, CliResult, Exit};
 
 /// `dta device login`
 #[derive(Debug, clap::Args)]
@@ -42,7 +42,7 @@ pub(crate) struct LoginArgs {
 }
 
 /// Logs in and prints the result.
-pub(super) fn run(args: LoginArgs) -> CliResult {
+pub(super) fn run(args: LoginArgs) -> Result {
     let Some(server) = args.server else {
         return super::service::log_in(&args.device, args.at, args.pin_file.as_deref());
     };
@@ -64,14 +64,14 @@ pub(super) fn run(args: LoginArgs) -> CliResult {
         Some(permit) => Device::with_permit(&factors, &DatedPermit { day, permit }),
         None => Device::without_permit(&factors),
     }
-    .map_err(|error| CliError::new(Exit::Failed, error))?;
+    .map_err(|error| Error::new(Exit::Failed, error))?;
     match log_in(server, &device, file.mpin_id())? {
         Login::Accepted => {
             println!("accepted");
             Ok(())
         }
         Login::BadPin => Err(
-            CliError::new(Exit::Refused, "refused: wrong PIN").with_remedy(Some(
+            Error::new(Exit::Refused, "refused: wrong PIN").with_remedy(Some(
                 "the right PIN; if it was right, enrol the device again",
             )),
         ),
@@ -147,7 +147,7 @@ pub(super) enum SessionError {
     Device(#[from] DeviceError),
 }
 
-impl From<SessionError> for CliError {
+impl From<SessionError> for Error {
     fn from(error: SessionError) -> Self {
         let (exit, remedy) = match &error {
             SessionError::Connect { .. } => {
@@ -158,6 +158,6 @@ impl From<SessionError> for CliError {
             SessionError::Refused { remedy, .. } => (Exit::Refused, remedy.clone()),
             _ => (Exit::Failed, None),
         };
-        CliError::new(exit, error).with_remedy(remedy)
+        Error::new(exit, error).with_remedy(remedy)
     }
 }

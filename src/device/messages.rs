@@ -29,27 +29,27 @@ const PATIENCE: Duration = Duration::from_secs(10);
 /// The device's first line: who logs in, the day, and `U`.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Hello {
-    pub(super) version: u8,
-    pub(super) mpin_id: String,
+pub struct Hello {
+    pub version: u8,
+    pub mpin_id: String,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) day: Option<u32>,
-    pub(super) u: String,
+    pub day: Option<u32>,
+    pub u: String,
 }
 
 /// The device's second line: `V`.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Answer {
-    pub(super) v: String,
+pub struct Answer {
+    pub v: String,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) proof: Option<String>,
+    pub proof: Option<String>,
 }
 
 /// Any line that the server sends.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(tag = "reply", rename_all = "kebab-case", deny_unknown_fields)]
-pub(super) enum Reply {
+pub enum Reply {
     Challenge {
         y: String,
     },

@@ -7,16 +7,16 @@
 
 mod enroll;
 mod fetch;
-mod files;
+pub mod files;
 mod login;
-mod messages;
+pub mod messages;
 mod pin;
 mod server;
 mod service;
 #[cfg(test)]
 mod tests;
 
-use crate::term::CliResult;
+use base::Result;
 
 const TEST_TOOL: &str = "This is a test tool: the token is stored in a plain file, and the test server has no \
  lock-out and no TLS. Do not build a product on it.";
@@ -45,7 +45,7 @@ pub(crate) enum DeviceCommand {
     Login(login::LoginArgs),
 }
 
-pub(crate) fn run(command: DeviceCommand) -> CliResult {
+pub(crate) fn run(command: DeviceCommand) -> Result {
     match command {
         DeviceCommand::Enroll(args) => enroll::run(args),
         DeviceCommand::Server(args) => server::run(args),

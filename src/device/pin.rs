@@ -3,13 +3,12 @@
 use std::io::IsTerminal;
 use std::path::Path;
 
+use base::{Error, Exit, Result};
 use mpin::Pin;
 use zeroize::Zeroizing;
 
-use crate::term::{CliError, CliResult, Exit};
-
 /// Asks once, or reads the first line of the file.
-pub(super) fn read(file: Option<&Path>) -> CliResult<Pin> {
+pub(super) fn read(file: Option<&Path>) -> Result<Pin> {
     match file {
         Some(path) => parse(&from_file(path)?),
         None => parse(&prompt("PIN: ")?),
@@ -17,7 +16,7 @@ pub(super) fn read(file: Option<&Path>) -> CliResult<Pin> {
 }
 
 /// Asks twice, or reads the first line of the file. A service may require a certain number of `digits`.
-pub(super) fn choose(file: Option<&Path>, digits: Option<usize>) -> CliResult<Pin> {
+pub(super) fn choose(file: Option<&Path>, digits: Option<usize>) -> Result<Pin> {
     let wanted = digits.map_or("4 to 8".to_owned(), |digits| digits.to_string());
     let first = file.map_or_else(
         || prompt(&format!("New PIN ({wanted} digits): ")),
@@ -25,22 +24,22 @@ pub(super) fn choose(file: Option<&Path>, digits: Option<usize>) -> CliResult<Pi
     )?;
     let pin = parse(&first)?;
     if digits.is_some_and(|digits| digits != first.len()) {
-        return Err(CliError::new(
+        return Err(Error::new(
             Exit::Failed,
             format!("this service requires a PIN of {wanted} digits"),
         ));
     }
     if file.is_none() && *first != *prompt("Repeat the PIN: ")? {
-        return Err(CliError::new(Exit::Failed, "the two PINs do not match"));
+        return Err(Error::new(Exit::Failed, "the two PINs do not match"));
     }
     Ok(pin)
 }
 
-fn from_file(path: &Path) -> CliResult<Zeroizing<String>> {
+fn from_file(path: &Path) -> Result<Zeroizing<String>> {
     let text = base::text::read(path)
         .map(|text| base::text::trimmed(&text))
         .map_err(|error| {
-            CliError::new(Exit::Failed, error).with_remedy(Some(format!(
+            Error::new(Exit::Failed, error).with_remedy(Some(format!(
                 "a readable PIN file instead of {}",
                 path.display()
             )))
@@ -50,19 +49,19 @@ fn from_file(path: &Path) -> CliResult<Zeroizing<String>> {
     ))
 }
 
-fn prompt(label: &str) -> CliResult<Zeroizing<String>> {
+fn prompt(label: &str) -> Result<Zeroizing<String>> {
     if !std::io::stdin().is_terminal() {
         return Err(
-            CliError::new(Exit::Usage, "cannot ask for the PIN without a terminal")
+            Error::new(Exit::Usage, "cannot ask for the PIN without a terminal")
                 .with_remedy(Some("--pin-file FILE")),
         );
     }
     rpassword::prompt_password(label)
         .map(Zeroizing::new)
-        .map_err(|error| CliError::new(Exit::Failed, error))
+        .map_err(|error| Error::new(Exit::Failed, error))
 }
 
-fn parse(digits: &str) -> CliResult<Pin> {
+fn parse(digits: &str) -> Result<Pin> {
     Pin::from_digits(digits)
-        .map_err(|error| CliError::new(Exit::Failed, error).with_remedy(error.remedy()))
+        .map_err(|error| Error::new(Exit::Failed, error).with_remedy(error.remedy()))
 }

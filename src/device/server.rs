@@ -5,13 +5,13 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::PathBuf;
 
 use base::time::unix_seconds;
+use base::{Error, Exit, Result};
 use mpin::server::{Login, LoginError, PermitPolicy, Verifier};
 use mpin::{Claim, Day, DecodeError, Identity, KnowledgeProof, LoginPoint, ServerShare, Suite};
 use thiserror::Error;
 
 use super::messages::{Answer, Hello, LineError, Lines, Reply, VERSION};
 use super::{files, show_mpin_id};
-use crate::term::{CliError, CliResult, Exit};
 
 /// `dta device server`
 #[derive(Debug, clap::Args)]
@@ -34,13 +34,13 @@ pub(crate) struct ServerArgs {
 }
 
 /// Runs the server until it is killed.
-pub(super) fn run(args: ServerArgs) -> CliResult {
+pub(super) fn run(args: ServerArgs) -> Result {
     if !args.listen.ip().is_loopback() {
         let message = format!(
             "a test server listens on loopback only, not on {}",
             args.listen
         );
-        return Err(CliError::new(Exit::Usage, message).with_remedy(Some("--listen 127.0.0.1:0")));
+        return Err(Error::new(Exit::Usage, message).with_remedy(Some("--listen 127.0.0.1:0")));
     }
     let policy = match args.require_permit {
         true => PermitPolicy::Required,
@@ -48,10 +48,10 @@ pub(super) fn run(args: ServerArgs) -> CliResult {
     };
     let share = files::read_server_share(&args.server_share)?;
     let listener =
-        TcpListener::bind(args.listen).map_err(|error| CliError::new(Exit::Failed, error))?;
+        TcpListener::bind(args.listen).map_err(|error| Error::new(Exit::Failed, error))?;
     let address = listener
         .local_addr()
-        .map_err(|error| CliError::new(Exit::Failed, error))?;
+        .map_err(|error| Error::new(Exit::Failed, error))?;
     let mut server = TestServer::new(share, policy, args.suite);
     server.require_proof = args.require_proof;
     say(format_args!("listening on {address}"));

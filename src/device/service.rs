@@ -4,9 +4,10 @@ use std::path::{Path, PathBuf};
 
 use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING as P256, EcdsaKeyPair, KeyPair};
-use base::Hex;
+use base::error::failed;
 use base::hpke::PrivateKey;
-use ceremony::files;
+use base::{Error, Exit, Hex, Result, files};
+use ceremony::cli::new_file::{Access, write_new};
 use login::api::{
     Accepted, Begin, Begun, Code, DeviceName, Enrol, Finish, Invited, Purpose, signed_text,
 };
@@ -23,10 +24,8 @@ use url::Url;
 use zeroize::Zeroizing;
 
 use super::pin;
-use crate::cli::new_file::{Access, write_new};
-use crate::cli::web::Agent;
 use crate::request::wait;
-use crate::term::{CliError, CliResult, Exit, failed};
+use crate::web::Agent;
 
 const LONGEST_FILE: u64 = 64 * 1024;
 
@@ -52,7 +51,7 @@ pub(super) fn enrol(
     out: &Path,
     ca_file: Option<&Path>,
     pin_file: Option<&Path>,
-) -> CliResult {
+) -> Result {
     let (origin, code) = read_invitation(invitation)?;
     let mut portal = Portal {
         origin,
@@ -76,7 +75,7 @@ pub(super) fn enrol(
         },
     )?;
     let token = page::token(&recipient, &shares, &device.identity(), &pin)
-        .map_err(|error| CliError::new(Exit::Refused, error))?;
+        .map_err(|error| Error::new(Exit::Refused, error))?;
     let stored = Stored {
         version: Version1,
         portal: portal.origin.clone(),
@@ -107,10 +106,10 @@ pub(super) fn enrol(
 }
 
 /// With `application`, visits that URL like a browser and prints the final page.
-pub(super) fn log_in(file: &Path, application: Option<Url>, pin_file: Option<&Path>) -> CliResult {
+pub(super) fn log_in(file: &Path, application: Option<Url>, pin_file: Option<&Path>) -> Result {
     let stored: Stored =
         serde_json::from_str(&files::read_text(file, LONGEST_FILE)?).map_err(|_| {
-            CliError::new(
+            Error::new(
                 Exit::Usage,
                 format!(
                     "{} is not a device file for a login service",
@@ -153,7 +152,7 @@ pub(super) fn log_in(file: &Path, application: Option<Url>, pin_file: Option<&Pa
     );
     match page.status().is_success() {
         true => Ok(()),
-        false => Err(CliError::new(
+        false => Err(Error::new(
             Exit::Refused,
             format!("the application answered {}", page.status()),
         )),
@@ -161,12 +160,7 @@ pub(super) fn log_in(file: &Path, application: Option<Url>, pin_file: Option<&Pa
 }
 
 impl Portal {
-    fn prove(
-        &mut self,
-        stored: &Stored,
-        pin: &Pin,
-        request: Option<String>,
-    ) -> CliResult<Accepted> {
+    fn prove(&mut self, stored: &Stored, pin: &Pin, request: Option<String>) -> Result<Accepted> {
         let bytes = |secret: &Secret| Zeroizing::new(hex::decode(&secret.0).unwrap_or_default());
         let key = EcdsaKeyPair::from_pkcs8(&P256, &bytes(&stored.key)).map_err(failed)?;
         let (token, identity) = (
@@ -212,12 +206,12 @@ impl Portal {
         )
     }
 
-    fn request_of(&mut self, application: Url) -> CliResult<String> {
+    fn request_of(&mut self, application: Url) -> Result<String> {
         let (end, page) = wait(self.agent.visit(application))??;
         let request =
             after_hash(&end, "request").filter(|_| end.origin() == self.origin.url().origin());
         request.ok_or_else(|| {
-            CliError::new(
+            Error::new(
                 Exit::Refused,
                 format!(
                     "the application led to {} ({}) instead of the PIN page",
@@ -228,7 +222,7 @@ impl Portal {
         })
     }
 
-    fn call<T: DeserializeOwned>(&mut self, name: &str, body: &impl Serialize) -> CliResult<T> {
+    fn call<T: DeserializeOwned>(&mut self, name: &str, body: &impl Serialize) -> Result<T> {
         let url = self
             .origin
             .url()
@@ -258,14 +252,14 @@ impl Portal {
             ),
             _ => (Exit::Refused, None),
         };
-        Err(CliError::new(exit, format!("refused: {refusal}")).with_remedy(remedy))
+        Err(Error::new(exit, format!("refused: {refusal}")).with_remedy(remedy))
     }
 }
 
 /// The file may be the whole mail.
-fn read_invitation(file: &Path) -> CliResult<(Origin, Secret)> {
+fn read_invitation(file: &Path) -> Result<(Origin, Secret)> {
     if file.to_string_lossy().contains("code=") {
-        return Err(CliError::new(
+        return Err(Error::new(
             Exit::Usage,
             "an invitation is a secret, and every user on this machine can read command arguments",
         )
@@ -282,7 +276,7 @@ fn read_invitation(file: &Path) -> CliResult<(Origin, Secret)> {
             ))
         });
     found.ok_or_else(|| {
-        CliError::new(
+        Error::new(
             Exit::Refused,
             format!(
                 "{} does not contain a URL such as https://login.example/#code=...",

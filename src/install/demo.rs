@@ -7,10 +7,10 @@ use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::Command;
 
+use base::Result;
 use rustix::fs::{MemfdFlags, memfd_create};
 
 use super::failed;
-use crate::term::CliResult;
 
 const SCRIPT: &str = include_str!("../../packaging/scripts/demo.sh");
 
@@ -31,7 +31,7 @@ pub(crate) struct DemoArgs {
     clean: bool,
 }
 
-pub(crate) fn demo(args: &DemoArgs) -> CliResult {
+pub(crate) fn demo(args: &DemoArgs) -> Result {
     // The shell inherits the script as a file in memory. As an argument, it would fill the screen of `ps`.
     let mut script = File::from(memfd_create("dta-demo", MemfdFlags::empty()).map_err(failed)?);
     script.write_all(SCRIPT.as_bytes()).map_err(failed)?;

@@ -2,10 +2,10 @@
 
 use std::path::PathBuf;
 
+use base::Result;
 use clap_complete::Shell;
 
 use super::failed;
-use crate::term::CliResult;
 
 /// Write manual pages and shell completions, for a package.
 #[derive(Debug, clap::Args)]
@@ -16,7 +16,7 @@ pub(crate) struct ManualArgs {
     out: PathBuf,
 }
 
-pub(crate) fn manual(args: &ManualArgs, mut command: clap::Command) -> CliResult {
+pub(crate) fn manual(args: &ManualArgs, mut command: clap::Command) -> Result {
     let directory = |name: &str| {
         let path = args.out.join(name);
         std::fs::create_dir_all(&path)

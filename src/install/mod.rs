@@ -10,11 +10,11 @@ mod questions;
 mod setup;
 mod units;
 
+use base::error::failed;
+
 pub(crate) use demo::{DemoArgs, demo};
 pub(crate) use doctor::{DoctorArgs, doctor};
 pub(crate) use manual::{ManualArgs, manual};
 pub(crate) use ping::{PingArgs, ping};
 pub(crate) use questions::SetupArgs;
 pub(crate) use setup::setup;
-
-use crate::term::failed;

@@ -8,13 +8,17 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use authority;
+use base::Result;
+use ceremony::cli::socket::SocketArgs;
+use ceremony::exits::hsm_error;
+use ceremony::terminal::print_json;
+use login_server::{portal, verifier};
+use proxy;
+use service::config::load;
+
 use super::failed;
-use crate::ceremony_cli::hsm_error;
-use crate::cli::socket::SocketArgs;
 use crate::request::wait;
-use crate::service::config::load;
-use crate::term::{CliResult, print_json};
-use crate::{authority, portal, proxy, verifier};
 
 const PATIENCE: Duration = Duration::from_secs(3);
 
@@ -33,7 +37,7 @@ pub(crate) struct PingArgs {
     json: bool,
 }
 
-pub(crate) fn ping(PingArgs { role, config, json }: &PingArgs) -> CliResult {
+pub(crate) fn ping(PingArgs { role, config, json }: &PingArgs) -> Result {
     let path = config.clone().unwrap_or_else(|| match role.as_str() {
         "verifier" | "portal" => format!("/etc/dta/login/{role}.toml").into(),
         _ => format!("/etc/dta/{role}.toml").into(),
@@ -71,7 +75,7 @@ pub(crate) fn ping(PingArgs { role, config, json }: &PingArgs) -> CliResult {
 }
 
 /// The kernel accepts connections even for a frozen process. Only a live one rejects input that is neither TLS nor HTTP.
-fn knock(role: &str, place: impl Display, stream: io::Result<impl Read + Write>) -> CliResult {
+fn knock(role: &str, place: impl Display, stream: io::Result<impl Read + Write>) -> Result {
     let answer = stream.and_then(|mut stream| {
         stream.write_all(b"ping\n")?;
         stream.read(&mut [0])

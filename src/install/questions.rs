@@ -3,15 +3,14 @@
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 
-use ceremony::files;
-use ceremony::room::{Needed, console};
+use base::{Result, files};
+use ceremony::exits::hsm_error;
+use ceremony::terminal::{Needed, console};
 use login::settings::Origin;
+use service::config::PublicAuthority;
 use zeroize::Zeroizing;
 
 use super::failed;
-use crate::ceremony_cli::hsm_error;
-use crate::service::config::PublicAuthority;
-use crate::term::CliResult;
 
 /// Prepare this machine for a D-TA or a login service: configuration, directories, owners.
 ///
@@ -97,7 +96,7 @@ const CERTIFICATE: Needed = Needed {
 };
 
 impl SetupArgs {
-    pub(super) fn answers(&self) -> CliResult<Answers> {
+    pub(super) fn answers(&self) -> Result<Answers> {
         let public_authority = ask(
             self.public_authority.clone(),
             "host name that customers call, with :PORT unless 443: ",
@@ -136,7 +135,7 @@ impl SetupArgs {
     }
 
     /// The chain and key, or `None` if setup creates them.
-    pub(super) fn certificate(&self) -> CliResult<Option<(PathBuf, PathBuf)>> {
+    pub(super) fn certificate(&self) -> Result<Option<(PathBuf, PathBuf)>> {
         let certificate = match optional(
             self.self_signed,
             &self.tls_cert,
@@ -157,16 +156,16 @@ impl SetupArgs {
         Ok(certificate)
     }
 
-    pub(super) fn listen(&self, public: &str) -> CliResult<SocketAddr> {
+    pub(super) fn listen(&self, public: &str) -> Result<SocketAddr> {
         self.listen.map_or_else(|| usual_address(public), Ok)
     }
 
     /// Asks twice, because a wrong PIN costs one of the token's few tries.
-    fn pin(&self) -> CliResult<Zeroizing<Vec<u8>>> {
+    fn pin(&self) -> Result<Zeroizing<Vec<u8>>> {
         if let Some(file) = &self.pin_file {
             return Ok(files::read_secret(file, 1_024)?);
         }
-        let pin = ceremony::room::screens::ask_token_pin("user PIN of the token: ", HSM)?;
+        let pin = ceremony::terminal::screens::ask_token_pin("user PIN of the token: ", HSM)?;
         Ok(Zeroizing::new(pin.as_bytes().to_vec()))
     }
 }
@@ -177,7 +176,7 @@ fn ask<T>(
     prompt: &str,
     needed: Needed,
     parse: impl Fn(&str) -> Result<T, String>,
-) -> CliResult<T> {
+) -> Result<T> {
     if let Some(given) = given {
         return Ok(given);
     }
@@ -195,14 +194,14 @@ fn optional(
     file: &Option<PathBuf>,
     prompt: &str,
     needed: Needed,
-) -> CliResult<Option<PathBuf>> {
+) -> Result<Option<PathBuf>> {
     let given = (none || file.is_some()).then(|| file.clone());
     ask(given, prompt, needed, |text| {
         (!text.is_empty()).then(|| existing(text)).transpose()
     })
 }
 
-fn usual_address(public: &str) -> CliResult<SocketAddr> {
+fn usual_address(public: &str) -> Result<SocketAddr> {
     let client::Endpoint { host, port, .. } =
         client::Endpoint::parse(&format!("https://{public}")).map_err(failed)?;
     let address = match host.parse::<IpAddr>() {

@@ -6,18 +6,19 @@ use std::os::unix::fs::{MetadataExt, fchown};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 
+use base::error::failed;
+use base::{Error, Exit, Result};
+use ceremony::cli::new_file::{Access, sync_directory, write_new};
 use login::Secret;
 use login::id_tokens::{Algorithm, IdTokenKey};
 use login::settings::App;
+use login_server::verifier::Config;
+use login_server::verifier::operator::Order;
 use serde_json::json;
 use toml_edit::{Array, ArrayOfTables, DocumentMut, Table, value};
 
 use super::example::{self, ExampleArgs};
 use super::link::{Common, ask};
-use crate::cli::new_file::{Access, sync_directory, write_new};
-use crate::term::{CliError, CliResult, Exit, failed};
-use crate::verifier::Config;
-use crate::verifier::operator::Order;
 
 /// Register the applications that people log in to.
 #[derive(Debug, clap::Args)]
@@ -93,7 +94,7 @@ struct AddArgs {
     stock: bool,
 }
 
-pub(crate) fn run_app(AppCommand { common, command }: AppCommand) -> CliResult {
+pub(crate) fn run_app(AppCommand { common, command }: AppCommand) -> Result {
     match command {
         Command::Add(args) => add(&common, args),
         Command::List => common.print(&common.config()?.app, |apps| {
@@ -141,7 +142,7 @@ pub(crate) fn run_app(AppCommand { common, command }: AppCommand) -> CliResult {
     }
 }
 
-fn add(common: &Common, args: AddArgs) -> CliResult {
+fn add(common: &Common, args: AddArgs) -> Result {
     let secret = (!args.public).then(Secret::long);
     let app = App {
         id: args.id,
@@ -205,8 +206,8 @@ fn flags(app: &App) -> impl Iterator<Item = &'static str> {
 /// Changes the file atomically, keeping its comments, owner and mode. Two concurrent commands do not undo each other.
 fn edit(
     common: &Common,
-    change: impl FnOnce(&mut Config, &mut ArrayOfTables) -> CliResult,
-) -> CliResult<Config> {
+    change: impl FnOnce(&mut Config, &mut ArrayOfTables) -> Result,
+) -> Result<Config> {
     let named = common.path()?;
     let cannot = |error| failed(format!("cannot change {}: {error}", named.display()));
     let path = named.canonicalize().map_err(cannot)?;
@@ -248,7 +249,7 @@ fn replace(path: &Path, text: &str) -> std::io::Result<()> {
     sync_directory(path)
 }
 
-fn announce(common: &Common, config: &Config, id: &str, secret: Option<&Secret>) -> CliResult {
+fn announce(common: &Common, config: &Config, id: &str, secret: Option<&Secret>) -> Result {
     let reloaded = reload(config);
     common.print(
         &json!({ "issuer": config.issuer, "client_id": id, "client_secret": secret }),
@@ -263,7 +264,7 @@ fn announce(common: &Common, config: &Config, id: &str, secret: Option<&Secret>)
     reloaded
 }
 
-fn reload(config: &Config) -> CliResult {
+fn reload(config: &Config) -> Result {
     match UnixStream::connect(&config.operator_socket) {
         Err(error) if error.kind() != std::io::ErrorKind::PermissionDenied => {
             eprintln!("note: the verifier is not running; it reads this when it starts");
@@ -273,7 +274,7 @@ fn reload(config: &Config) -> CliResult {
     }
 }
 
-fn position(config: &Config, id: &str) -> CliResult<usize> {
+fn position(config: &Config, id: &str) -> Result<usize> {
     config
         .app
         .iter()
@@ -293,6 +294,6 @@ fn algorithm(es256: bool) -> Algorithm {
     }
 }
 
-fn refused(why: String) -> CliError {
-    CliError::new(Exit::Refused, why)
+fn refused(why: String) -> Error {
+    Error::new(Exit::Refused, why)
 }

@@ -3,6 +3,8 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use base::Result;
+use base::error::failed;
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use http::header::SET_COOKIE;
 use http::request::Parts;
@@ -11,16 +13,15 @@ use jsonwebtoken::{Algorithm, DecodingKey, Validation};
 use login::Secret;
 use login::oidc::Form;
 use login::settings::Origin;
+use login_server::portal::files::FILES;
 use serde::Deserialize;
 use serde_json::Value;
+use service::http::{Reply, cookies, reply, see_other, serve_one, with};
 use tokio::net::TcpListener;
 use url::{Url, form_urlencoded};
 
-use crate::cli::web::Agent;
-use crate::portal::files::FILES;
 use crate::request::wait;
-use crate::service::http::{Reply, cookies, reply, see_other, serve_one, with};
-use crate::term::{CliResult, failed};
+use crate::web::Agent;
 
 /// Run a small application on this machine to try out the login.
 ///
@@ -55,7 +56,7 @@ struct Claims {
     dtas: Vec<String>,
 }
 
-pub(super) fn run(args: ExampleArgs) -> CliResult {
+pub(super) fn run(args: ExampleArgs) -> Result {
     wait(async {
         let mut agent = Agent::new(args.ca_file.as_deref())?;
         let found = agent
@@ -114,13 +115,13 @@ impl Example {
                 403,
                 &format!(
                     "<h1>Not logged in</h1>\n<p>{}</p>",
-                    escaped(&error.source().to_string())
+                    escaped(&error.to_string())
                 ),
             )
         })
     }
 
-    fn send_to_login(&self) -> CliResult<Reply> {
+    fn send_to_login(&self) -> Result<Reply> {
         let (state, verifier) = (login::random::<16>().to_string(), Secret::long());
         let challenge = BASE64_URL_SAFE_NO_PAD.encode(base::sha256(verifier.0.as_bytes()).0);
         let mut url = self.endpoint("authorization_endpoint")?;
@@ -143,7 +144,7 @@ impl Example {
         ))
     }
 
-    async fn welcome(&self, query: &Form, verifier: &str) -> CliResult<Reply> {
+    async fn welcome(&self, query: &Form, verifier: &str) -> Result<Reply> {
         let code = query
             .get("code")
             .ok_or_else(|| failed(query.get("error").unwrap_or("no code was received")))?;
@@ -195,7 +196,7 @@ impl Example {
         ))
     }
 
-    async fn verify(&self, token: &str) -> CliResult<Claims> {
+    async fn verify(&self, token: &str) -> Result<Claims> {
         let keys: JwkSet = serde_json::from_slice(
             self.agent
                 .clone()
@@ -217,7 +218,7 @@ impl Example {
             .claims)
     }
 
-    fn endpoint(&self, name: &str) -> CliResult<Url> {
+    fn endpoint(&self, name: &str) -> Result<Url> {
         self.discovery[name]
             .as_str()
             .and_then(|text| text.parse().ok())

@@ -4,19 +4,21 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use base::error::failed;
+use base::{Error, Exit, Result};
+use ceremony::cli::installed::logins;
+use ceremony::terminal::print_json;
 use http::{Request, Response};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
+use login_server::verifier::Config;
+use login_server::verifier::operator::Order;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use service::http::exchange_with;
 use tokio::net::UnixStream;
 
-use crate::cli::installed::logins;
 use crate::request::wait;
-use crate::service::http::exchange_with;
-use crate::term::{CliError, CliResult, Exit, failed, print_json};
-use crate::verifier::Config;
-use crate::verifier::operator::Order;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Common {
@@ -29,7 +31,7 @@ pub(crate) struct Common {
 }
 
 impl Common {
-    pub(super) fn path(&self) -> CliResult<PathBuf> {
+    pub(super) fn path(&self) -> Result<PathBuf> {
         let only_one = || match &logins(Path::new("/"))[..] {
             [(_, directory)] => Some(directory.join("verifier.toml")),
             _ => None,
@@ -39,7 +41,7 @@ impl Common {
             .or_else(|| std::env::var_os("DTA_LOGIN_CONFIG").map(PathBuf::from))
             .or_else(only_one)
             .ok_or_else(|| {
-                CliError::new(
+                Error::new(
                     Exit::Usage,
                     "/etc/dta has no login service, or more than one",
                 )
@@ -47,7 +49,7 @@ impl Common {
             })
     }
 
-    pub(super) fn config(&self) -> CliResult<Config> {
+    pub(super) fn config(&self) -> Result<Config> {
         Ok(Config::read(&self.path()?)?)
     }
 
@@ -56,13 +58,13 @@ impl Common {
         &self,
         order: &Order,
         print: impl FnOnce(&T),
-    ) -> CliResult<T> {
+    ) -> Result<T> {
         let result = ask(&self.config()?, order)?;
         self.print(&result, print)?;
         Ok(result)
     }
 
-    pub(super) fn print<T: Serialize>(&self, result: &T, for_people: impl FnOnce(&T)) -> CliResult {
+    pub(super) fn print<T: Serialize>(&self, result: &T, for_people: impl FnOnce(&T)) -> Result {
         if self.json {
             return print_json(result);
         }
@@ -71,7 +73,7 @@ impl Common {
     }
 }
 
-pub(crate) fn ask<T: DeserializeOwned>(config: &Config, order: &Order) -> CliResult<T> {
+pub(crate) fn ask<T: DeserializeOwned>(config: &Config, order: &Order) -> Result<T> {
     let mut body = Vec::new();
     ask_into(config, order, &mut body)?.map_err(failed)?;
     serde_json::from_slice(&body).map_err(failed)
@@ -82,7 +84,7 @@ pub(super) fn ask_into(
     config: &Config,
     order: &Order,
     out: &mut impl Write,
-) -> CliResult<io::Result<()>> {
+) -> Result<io::Result<()>> {
     let request = Request::post("/")
         .body(serde_json::to_vec(order).map_err(failed)?.into())
         .map_err(failed)?;
@@ -114,7 +116,7 @@ pub(super) fn ask_into(
 async fn receive(
     reply: Response<Incoming>,
     out: &mut impl Write,
-) -> io::Result<CliResult<io::Result<()>>> {
+) -> io::Result<Result<io::Result<()>>> {
     let (head, mut body) = reply.into_parts();
     if head.status != 200 {
         let exit = if head.status == 409 {
@@ -123,7 +125,7 @@ async fn receive(
             Exit::Failed
         };
         let text = body.collect().await.map_err(io::Error::other)?.to_bytes();
-        return Ok(Err(CliError::new(
+        return Ok(Err(Error::new(
             exit,
             String::from_utf8_lossy(&text).into_owned(),
         )));

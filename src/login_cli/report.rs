@@ -5,11 +5,10 @@ use std::io::IsTerminal;
 use login::api::DeviceView;
 use login::mail::moment;
 use login::{Event, Restored, State};
+use login_server::verifier::Status;
+use login_server::verifier::operator::{Outcome, Owner};
 use qrcode::QrCode;
 use qrcode::render::unicode::Dense1x2;
-
-use crate::verifier::Status;
-use crate::verifier::operator::{Outcome, Owner};
 
 pub(super) fn list(owners: &[Owner]) {
     for Owner { user, devices } in owners {

@@ -2,24 +2,24 @@
 
 use std::path::{Path, PathBuf};
 
-use ceremony::files;
+use base::error::failed;
+use base::{Error, Exit, Result, files};
+use ceremony::cli::new_file::{Access, fill_new};
 use login::ids::Epoch;
 use login::settings::Origin;
 use login::users::Person;
 use login::{HOUR, Seconds, Trust, roster};
+use login_server::portal::files::{FILES, POLICY, epoch_of, page};
+use login_server::verifier::operator::{Delivery, Order, Outcome};
+use login_server::verifier::{Loaded, database};
 use serde_json::json;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 use super::link::{Common, ask_into};
 use super::report;
-use crate::cli::new_file::{Access, fill_new};
-use crate::cli::web::Agent;
-use crate::portal::files::{FILES, POLICY, epoch_of, page};
 use crate::request::wait;
-use crate::term::{CliError, CliResult, Exit, failed};
-use crate::verifier::operator::{Delivery, Order, Outcome};
-use crate::verifier::{Loaded, database};
+use crate::web::Agent;
 
 const LONGEST_LIST: u64 = 32 << 20;
 
@@ -234,7 +234,7 @@ impl DeliveryArgs {
     }
 }
 
-pub(crate) fn run_user(UserCommand { common, command }: UserCommand) -> CliResult {
+pub(crate) fn run_user(UserCommand { common, command }: UserCommand) -> Result {
     let about_one = |order| common.order(&order, report::owner).map(drop);
     match command {
         Command::Add { person, how } => invite(&common, &how, |delivery| {
@@ -281,7 +281,7 @@ pub(crate) fn run_user(UserCommand { common, command }: UserCommand) -> CliResul
             lost: !replaced,
         }),
         Command::Clean { from, to, .. } if from > to => {
-            Err(CliError::new(Exit::Usage, "--from is after --to"))
+            Err(Error::new(Exit::Usage, "--from is after --to"))
         }
         Command::Clean { from, to, dry_run } => common
             .order(&Order::Clean { from, to, dry_run }, |all: &Vec<_>| {
@@ -333,7 +333,7 @@ pub(crate) fn run_user(UserCommand { common, command }: UserCommand) -> CliResul
     }
 }
 
-fn invite(common: &Common, how: &InviteArgs, order: impl FnOnce(Delivery) -> Order) -> CliResult {
+fn invite(common: &Common, how: &InviteArgs, order: impl FnOnce(Delivery) -> Order) -> Result {
     let mut delivery = how.delivery.delivery();
     delivery.by_mail &= !how.qr;
     all_mailed(&common.order(&order(delivery), |outcome| {
@@ -341,7 +341,7 @@ fn invite(common: &Common, how: &InviteArgs, order: impl FnOnce(Delivery) -> Ord
     })?)
 }
 
-fn all_mailed(outcome: &Outcome) -> CliResult {
+fn all_mailed(outcome: &Outcome) -> Result {
     match outcome.invitations.iter().any(|one| one.mail_failed) {
         true => Err(
             failed("`mail_command` failed, so invitations were printed instead").with_remedy(Some(
@@ -352,17 +352,17 @@ fn all_mailed(outcome: &Outcome) -> CliResult {
     }
 }
 
-fn read_list(file: &Path) -> CliResult<Vec<Person>> {
+fn read_list(file: &Path) -> Result<Vec<Person>> {
     roster::parse(&files::read_text(file, LONGEST_LIST)?).map_err(|mistakes| {
         for mistake in mistakes {
             eprintln!("{}: {mistake}", file.display());
         }
-        CliError::new(Exit::Refused, "nothing was imported")
+        Error::new(Exit::Refused, "nothing was imported")
             .with_remedy(Some("correct the list, then run this command again"))
     })
 }
 
-fn check_page(common: &Common, origin: &Origin, mut agent: Agent) -> CliResult {
+fn check_page(common: &Common, origin: &Origin, mut agent: Agent) -> Result {
     let mut get = |path: &str| wait(agent.get(&origin.url().join(path).map_err(failed)?))?;
     let is_ours = |reply: &http::Response<bytes::Bytes>, content: &[u8]| {
         reply.body() == content
@@ -390,7 +390,7 @@ fn check_page(common: &Common, origin: &Origin, mut agent: Agent) -> CliResult {
     if differing.is_empty() {
         return Ok(());
     }
-    Err(CliError::new(
+    Err(Error::new(
         Exit::Refused,
         format!("these differ: {}", differing.join(" ")),
     )
@@ -401,7 +401,7 @@ fn check_page(common: &Common, origin: &Origin, mut agent: Agent) -> CliResult {
 
 fn time(text: &str) -> Result<Seconds, &'static str> {
     match text {
-        "now" => Ok(crate::verifier::now()),
+        "now" => Ok(login_server::verifier::now()),
         _ => OffsetDateTime::parse(text, &Rfc3339)
             .map(OffsetDateTime::unix_timestamp)
             .map_err(|_| "expected now, or a time such as 2030-01-31T06:00:00Z"),

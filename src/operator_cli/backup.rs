@@ -2,19 +2,18 @@
 
 use std::path::{Path, PathBuf};
 
-use ceremony::files::{self, Privacy};
-use ceremony::room::screens;
+use base::files::{self, Privacy};
+use base::{Error, Exit, Result};
+use ceremony::cli::backup::{read_backup, refused};
+use ceremony::cli::new_file::refuse_existing;
+use ceremony::cli::socket::SocketArgs;
+use ceremony::terminal::{print_json, screens};
 use ceremony::words;
+use control::operator::{BackupReply, Op};
 use quorum::canonical_json;
 use serde_json::{Value, json};
 use state::backup::Backup;
 use state::{CustomerStatus, KeyState, Registry};
-
-use crate::cli::backup::{read_backup, refused};
-use crate::cli::new_file::refuse_existing;
-use crate::cli::socket::SocketArgs;
-use crate::operator::{BackupReply, Op};
-use crate::term::{CliError, CliResult, Exit, print_json};
 
 /// Back up the whole state of a running, unlocked authority to one file.
 ///
@@ -56,35 +55,35 @@ struct InspectArgs {
     json: bool,
 }
 
-pub(crate) fn run_backup(args: BackupArgs) -> CliResult {
+pub(crate) fn run_backup(args: BackupArgs) -> Result {
     match (&args.command, &args.out) {
         (Some(BackupCommand::Inspect(inspect)), _) => {
             describe(&read_backup(&inspect.file)?, &inspect.file, inspect.json)
         }
         (None, Some(out)) => make(&args, out),
-        (None, None) => Err(CliError::new(
+        (None, None) => Err(Error::new(
             Exit::Usage,
             "pass --out to name the new backup file",
         )),
     }
 }
 
-fn make(args: &BackupArgs, out: &Path) -> CliResult {
+fn make(args: &BackupArgs, out: &Path) -> Result {
     refuse_existing(out)?;
     let reply: BackupReply = args.socket.call(Op::Backup {})?;
     let line =
-        |value: &Value| canonical_json(value).map_err(|error| CliError::new(Exit::Failed, error));
+        |value: &Value| canonical_json(value).map_err(|error| Error::new(Exit::Failed, error));
     let bytes = Backup::join(&line(&reply.document)?, &line(&reply.trailer)?);
     let backup = Backup::parse(&bytes).map_err(|error| refused(out, error))?;
     if hex::encode(backup.sha256()) != reply.sha256 {
         let message = "the backup that the authority sent differs from the one it logged";
-        return Err(CliError::new(Exit::Refused, message));
+        return Err(Error::new(Exit::Refused, message));
     }
     files::create(out, backup.to_bytes(), Privacy::Secret)?;
     describe(&backup, out, args.json)
 }
 
-fn describe(backup: &Backup, path: &Path, json: bool) -> CliResult {
+fn describe(backup: &Backup, path: &Path, json: bool) -> Result {
     let registry = backup.registry().map_err(|error| refused(path, error))?;
     if json {
         return print_json(&as_json(backup, &registry, path));

@@ -1,11 +1,11 @@
 //! Code shared by the commands that change a customer.
 
+use base::Result;
+use ceremony::cli::socket::SocketArgs;
+use ceremony::terminal::print_json;
+use control::operator::{CustomerReport, MasterKeyReport, Op};
 use quorum::Timestamp;
 use wire::api::Role;
-
-use crate::cli::socket::SocketArgs;
-use crate::operator::{CustomerReport, MasterKeyReport, Op};
-use crate::term::{CliResult, print_json};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Common {
@@ -16,7 +16,7 @@ pub(super) struct Common {
     pub(super) json: bool,
 }
 
-pub(super) fn change(common: &Common, op: Op) -> CliResult {
+pub(super) fn change(common: &Common, op: Op) -> Result {
     let report: CustomerReport = common.socket.call(op)?;
     if common.json {
         return print_json(&report);

@@ -1,8 +1,9 @@
 //! `dta clock confirm`.
 
-use crate::cli::socket::SocketArgs;
-use crate::operator::{ClockReply, Op};
-use crate::term::{CliResult, print_json};
+use base::Result;
+use ceremony::cli::socket::SocketArgs;
+use ceremony::terminal::print_json;
+use control::operator::{ClockReply, Op};
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum ClockCommand {
@@ -20,7 +21,7 @@ pub(crate) enum ClockCommand {
     },
 }
 
-pub(crate) fn run_clock(ClockCommand::Confirm { socket, json }: ClockCommand) -> CliResult {
+pub(crate) fn run_clock(ClockCommand::Confirm { socket, json }: ClockCommand) -> Result {
     let reply: ClockReply = socket.call(Op::ClockConfirm {})?;
     if json {
         return print_json(&reply);

@@ -2,16 +2,16 @@
 
 use std::path::{Path, PathBuf};
 
-use ceremony::room::{Needed, console};
+use base::{Error, Exit, Result};
+use ceremony::terminal::{Needed, console, print_json};
+use control::operator::{CustomerListReply, CustomerReport, MasterKeyState, Op};
 use thiserror::Error;
 use wire::api::{KeyVersion, RevocationList, Role, Suite};
 
 use super::change::{Common, change, describe};
 use super::key::{self, KeyCommand};
 use super::policy::{self, PolicyCommand};
-use crate::cli::customers::read_public_key;
-use crate::operator::{CustomerListReply, CustomerReport, MasterKeyState, Op};
-use crate::term::{CliError, CliResult, Exit, print_json};
+use crate::customer_keys::read_public_key;
 
 /// `dta customer ...`
 #[derive(Debug, clap::Subcommand)]
@@ -126,7 +126,7 @@ pub(crate) struct RetireArgs {
     common: Common,
 }
 
-pub(crate) fn run_customer(command: CustomerCommand) -> CliResult {
+pub(crate) fn run_customer(command: CustomerCommand) -> Result {
     match command {
         CustomerCommand::Add(args) => add(args),
         CustomerCommand::List(args) => list(&args.common),
@@ -154,7 +154,7 @@ pub(crate) enum CustomerError {
     NamesDiffer { key: KeyVersion, yes: KeyVersion },
 }
 
-impl From<CustomerError> for CliError {
+impl From<CustomerError> for Error {
     fn from(error: CustomerError) -> Self {
         let (exit, remedy) = match &error {
             CustomerError::MilagroRisk => (
@@ -171,7 +171,7 @@ impl From<CustomerError> for CliError {
     }
 }
 
-fn add(args: AddArgs) -> CliResult {
+fn add(args: AddArgs) -> Result {
     warn_of(args.suite, args.accept_milagro_risk)?;
     let key_pem = read_key(&args.key)?;
     let op = Op::CustomerAdd {
@@ -219,7 +219,7 @@ fn warn_of(suite: Suite, accepted: bool) -> Result<(), CustomerError> {
     Ok(())
 }
 
-fn rotate(args: RotateArgs) -> CliResult {
+fn rotate(args: RotateArgs) -> Result {
     if let Some(suite) = args.suite {
         warn_of(suite, args.accept_milagro_risk)?;
     }
@@ -231,7 +231,7 @@ fn rotate(args: RotateArgs) -> CliResult {
     hand_out(&args.common, &report)
 }
 
-fn retire(args: RetireArgs) -> CliResult {
+fn retire(args: RetireArgs) -> Result {
     match args.yes {
         Some(yes) if yes == args.key => {}
         Some(yes) => return Err(CustomerError::NamesDiffer { key: args.key, yes }.into()),
@@ -245,7 +245,7 @@ fn retire(args: RetireArgs) -> CliResult {
 }
 
 /// Shows what will be lost, and asks the operator to retype the key's name.
-fn confirm(args: &RetireArgs) -> CliResult {
+fn confirm(args: &RetireArgs) -> Result {
     Needed::NAME_AGAIN.check()?;
     let name = args.name.clone();
     let report: CustomerReport = args.common.socket.call(Op::CustomerShow { name })?;
@@ -264,7 +264,7 @@ fn confirm(args: &RetireArgs) -> CliResult {
     Ok(())
 }
 
-fn hand_out(common: &Common, report: &CustomerReport) -> CliResult {
+fn hand_out(common: &Common, report: &CustomerReport) -> Result {
     if common.json {
         return print_json(report);
     }
@@ -275,7 +275,7 @@ fn hand_out(common: &Common, report: &CustomerReport) -> CliResult {
     Ok(())
 }
 
-fn list(common: &Common) -> CliResult {
+fn list(common: &Common) -> Result {
     let reply: CustomerListReply = common.socket.call(Op::CustomerList {})?;
     if common.json {
         return print_json(&reply);
@@ -306,7 +306,7 @@ fn list(common: &Common) -> CliResult {
 }
 
 /// Fetches and prints every page of a customer's revocations.
-fn revocations(common: &Common, name: &str) -> CliResult {
+fn revocations(common: &Common, name: &str) -> Result {
     let (mut all, mut after) = (Vec::new(), None);
     let unnamed = loop {
         let name = name.to_owned();
@@ -322,7 +322,7 @@ fn revocations(common: &Common, name: &str) -> CliResult {
     }
     println!("{name}: {} revoked", all.len());
     if unnamed > 0 {
-        println!("  {}", crate::cli::customers::without_names(unnamed));
+        println!("  {}", crate::customer_keys::without_names(unnamed));
     }
     for info in &all {
         println!("  {}  from {} on", info.identity, info.effective_from);
@@ -330,10 +330,10 @@ fn revocations(common: &Common, name: &str) -> CliResult {
     Ok(())
 }
 
-fn on_one(args: &NameArgs, op: impl FnOnce(String) -> Op) -> CliResult {
+fn on_one(args: &NameArgs, op: impl FnOnce(String) -> Op) -> Result {
     change(&args.common, op(args.name.clone()))
 }
 
-fn read_key(path: &Path) -> CliResult<String> {
+fn read_key(path: &Path) -> Result<String> {
     Ok(read_public_key(path)?.to_pem())
 }

@@ -5,19 +5,21 @@
 
 use std::path::{Path, PathBuf};
 
-use ceremony::files::{self, Privacy};
+use base::files::{self, Privacy};
+use base::{Error, Exit, Result};
+use ceremony::cli::approvals;
+use ceremony::cli::key_order::{read_order_text, with_dates};
+use ceremony::cli::plan_file::PlanFile;
+use ceremony::cli::socket::manifest_chain;
+use ceremony::terminal::print_json;
+use control::operator::{Op, OrderApproval};
 use state::KeyId;
 use thiserror::Error;
 use wire::api::AuthorityIdHex;
 use wire::key_order::{KeyOrder, KeyOrderError, SignedKeyOrder};
 
 use super::change::{Common, change};
-use crate::cli::approvals;
-use crate::cli::customers::{Wanted, read_order_text, read_public_key, with_dates};
-use crate::cli::plan_file::PlanFile;
-use crate::cli::socket::manifest_chain;
-use crate::operator::{Op, OrderApproval};
-use crate::term::{CliError, CliResult, Exit, print_json};
+use crate::customer_keys::{Wanted, read_public_key};
 
 /// The maximum size of a transcript, in bytes.
 const LONGEST_TRANSCRIPT: u64 = 512 * 1024;
@@ -92,7 +94,7 @@ pub(crate) struct RevokeArgs {
     common: Common,
 }
 
-pub(super) fn run(command: KeyCommand) -> CliResult {
+pub(super) fn run(command: KeyCommand) -> Result {
     match command {
         KeyCommand::Add(args) => add(&args),
         KeyCommand::Order(args) => order(&args),
@@ -106,7 +108,7 @@ pub(super) fn run(command: KeyCommand) -> CliResult {
     }
 }
 
-fn add(args: &AddArgs) -> CliResult {
+fn add(args: &AddArgs) -> Result {
     let path = args.signed_by.as_ref().or(args.order.as_ref());
     let path = path.ok_or(KeyOrderFault::Nobody)?;
     let text = read_order_text(path)?;
@@ -138,7 +140,7 @@ fn add(args: &AddArgs) -> CliResult {
     change(&args.common, op)
 }
 
-fn order(args: &OrderArgs) -> CliResult {
+fn order(args: &OrderArgs) -> Result {
     let key = args.wanted.key()?;
     let chain = manifest_chain(&args.common.socket)?;
     let authority = AuthorityIdHex::from_bytes(*chain.authority_id().as_bytes());
@@ -184,7 +186,7 @@ enum KeyOrderFault {
     OtherKey(PathBuf),
 }
 
-impl From<KeyOrderFault> for CliError {
+impl From<KeyOrderFault> for Error {
     fn from(error: KeyOrderFault) -> Self {
         let remedy = match &error {
             KeyOrderFault::Nobody => {

@@ -3,12 +3,13 @@
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
+use base::{Error, Exit, Result};
+use ceremony::terminal::print_json;
+use control::operator::{CustomerReport, Op};
+use service::config;
 use state::{Operation, Policy};
 
 use super::change::Common;
-use crate::operator::{CustomerReport, Op};
-use crate::service::config;
-use crate::term::{CliError, CliResult, Exit, print_json};
 
 /// `dta customer policy ...`
 #[derive(Debug, clap::Subcommand)]
@@ -44,7 +45,7 @@ pub(crate) struct SetArgs {
     common: Common,
 }
 
-pub(super) fn run(command: PolicyCommand) -> CliResult {
+pub(super) fn run(command: PolicyCommand) -> Result {
     match command {
         PolicyCommand::Show(ShowArgs { name, common }) => {
             let report: CustomerReport = common.socket.call(Op::CustomerShow { name })?;
@@ -69,7 +70,7 @@ pub(super) fn run(command: PolicyCommand) -> CliResult {
 }
 
 /// A file that sets nothing would lift every restriction. It is usually what a failed `policy show >FILE` left.
-fn read(file: &Path, customer: &str) -> CliResult<(Policy, toml::Table)> {
+fn read(file: &Path, customer: &str) -> Result<(Policy, toml::Table)> {
     let (policy, written) = config::load_with_table(file)?;
     let is_setting = |value: &toml::Value| value.as_table().is_none_or(|table| !table.is_empty());
     if written.values().any(is_setting) {
@@ -79,7 +80,7 @@ fn read(file: &Path, customer: &str) -> CliResult<(Policy, toml::Table)> {
         "the policy file {} is empty: expected at least one setting; nothing was changed",
         file.display()
     );
-    Err(CliError::new(Exit::Usage, what).with_remedy(Some(format!(
+    Err(Error::new(Exit::Usage, what).with_remedy(Some(format!(
         "edit the output of `dta customer policy show {customer}`; to return to the defaults, write only \
          `permit_window_days = 2`"
     ))))
@@ -171,12 +172,11 @@ fn listed(words: &str, items: impl Iterator<Item = impl Display>) -> Option<Stri
     (!items.is_empty()).then(|| format!("{words} {}", items.join(", ")))
 }
 
-fn print(common: &Common, report: &CustomerReport) -> CliResult {
+fn print(common: &Common, report: &CustomerReport) -> Result {
     if common.json {
         return print_json(&serde_json::json!(report.policy));
     }
-    let text =
-        toml::to_string(&report.policy).map_err(|error| CliError::new(Exit::Failed, error))?;
+    let text = toml::to_string(&report.policy).map_err(|error| Error::new(Exit::Failed, error))?;
     print!("{text}");
     Ok(())
 }

@@ -1,15 +1,14 @@
 //! `dta status` and `dta lock`.
 
-use ceremony::room::console;
-use quorum::Timestamp;
-
-use crate::cli::socket::SocketArgs;
-use crate::operator::{
+use base::{Error, Exit, Result};
+use ceremony::cli::socket::SocketArgs;
+use ceremony::terminal::{console, print_json};
+use control::operator::{
     AuditState, AuthorityState, DrillStatus, Hindrance, HsmState, Op, OpenDrill, OwedKey,
     StatusReport,
 };
-use crate::service::link::{Health, clock_warning};
-use crate::term::{CliError, CliResult, Exit, print_json};
+use quorum::Timestamp;
+use service::link::{Health, clock_warning};
 
 /// Show whether the authority is sealed, and the health of its parts.
 ///
@@ -45,7 +44,7 @@ struct Shown<'a> {
     health: Health,
 }
 
-pub(crate) fn run_status(args: StatusArgs) -> CliResult {
+pub(crate) fn run_status(args: StatusArgs) -> Result {
     let report = args.socket.status()?;
     if args.json {
         print_json(&Shown {
@@ -58,7 +57,7 @@ pub(crate) fn run_status(args: StatusArgs) -> CliResult {
     verdict(&report)
 }
 
-pub(crate) fn run_lock(args: LockArgs) -> CliResult {
+pub(crate) fn run_lock(args: LockArgs) -> Result {
     let report: StatusReport = args.socket.call(Op::Lock {})?;
     if args.json {
         return print_json(&report);
@@ -180,9 +179,9 @@ fn describe_owed(owed: &OwedKey) -> String {
 }
 
 /// Fails with the most urgent problem that affects issuing, if any.
-fn verdict(report: &StatusReport) -> CliResult {
+fn verdict(report: &StatusReport) -> Result {
     let failed = |exit, what: &str, remedy: &str| {
-        Err(CliError::new(exit, what.to_owned()).with_remedy(Some(remedy)))
+        Err(Error::new(exit, what.to_owned()).with_remedy(Some(remedy)))
     };
     let hsm_remedy = report.hsm_remedy.as_deref();
     if let Some(blocked) = report.hindrance().filter(|one| *one != Hindrance::Sealed) {
@@ -222,7 +221,7 @@ fn verdict(report: &StatusReport) -> CliResult {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
-    use crate::operator::{AcceptedShare, AuditReport, SessionReport, SetReport};
+    use control::operator::{AcceptedShare, AuditReport, SessionReport, SetReport};
 
     fn report(state: AuthorityState) -> StatusReport {
         StatusReport {

@@ -2,6 +2,8 @@
 
 use base::error::causes;
 use base::time::unix_seconds;
+use base::{Error, Exit, Result};
+use ceremony::terminal::print_json;
 use client::{Client, Config, Source};
 use futures_util::future::join_all;
 use serde::Serialize;
@@ -9,7 +11,6 @@ use serde_json::json;
 use wire::api::{CustomerInfo, CustomerStatus, KeyVersion, MasterKeyInfo, Role, Suite};
 
 use super::{Target, failure, wait};
-use crate::term::{CliError, CliResult, Exit, print_json};
 
 /// `dta request key`
 #[derive(Debug, clap::Args)]
@@ -22,7 +23,7 @@ pub(crate) struct KeyArgs {
 }
 
 /// Reports on every D-TA, then fails with the first problem found, if any.
-pub(super) fn run(args: &KeyArgs) -> CliResult {
+pub(super) fn run(args: &KeyArgs) -> Result {
     let config = Config::load(&args.target.config).map_err(failure::config)?;
     let called: Vec<_> = config
         .dtas
@@ -46,14 +47,14 @@ pub(super) fn run(args: &KeyArgs) -> CliResult {
             reports.push_mut(report).check(customer.as_deref())
         });
         if let Err(error) = finding {
-            text += &format!("{dta}: FAILS: {}\n", causes(error.source()));
+            text += &format!("{dta}: FAILS: {}\n", causes(&error));
             findings.push((dta, error));
         }
     }
     if args.json {
         let failed: Vec<_> = findings
             .iter()
-            .map(|(dta, error)| json!({ "dta": dta, "error": causes(error.source()) }))
+            .map(|(dta, error)| json!({ "dta": dta, "error": causes(&error) }))
             .collect();
         print_json(&json!({ "dtas": reports, "failed": failed }))?;
     } else {
@@ -98,7 +99,7 @@ enum Pin {
 }
 
 impl Report {
-    async fn ask(client: &Client, dta: &str) -> CliResult<Report> {
+    async fn ask(client: &Client, dta: &str) -> Result<Report> {
         let (dta, info) = client
             .authorities(Source::One(dta))
             .await
@@ -106,7 +107,7 @@ impl Report {
             .remove(0);
         let customer: CustomerInfo = info.customer.ok_or_else(|| {
             let error = format!("D-TA {dta} returned no information about this customer");
-            CliError::new(Exit::Refused, error)
+            Error::new(Exit::Refused, error)
         })?;
         let pinned = client.pinned(&dta).map_err(failure::client)?;
         let keys = customer
@@ -138,7 +139,7 @@ impl Report {
         })
     }
 
-    fn check(&self, configured: Option<&str>) -> CliResult {
+    fn check(&self, configured: Option<&str>) -> Result {
         let Self { dta, customer, .. } = self;
         let (error, remedy) = if self.keys.iter().any(|key| key.pin == Pin::Differs) {
             (
@@ -155,7 +156,7 @@ impl Report {
         } else {
             return Ok(());
         };
-        Err(CliError::new(Exit::Refused, error).with_remedy(Some(remedy)))
+        Err(Error::new(Exit::Refused, error).with_remedy(Some(remedy)))
     }
 
     fn describe(&self) -> String {

@@ -1,28 +1,27 @@
 //! Maps a failed request to an exit code.
 
+use base::{Error, Exit};
 use client::config::ConfigError;
 use client::{ClientError, DtaError, LogError};
 use wire::ProblemType;
 
-use crate::term::{CliError, Exit};
-
 /// A configuration that cannot be used.
-pub(crate) fn config(error: ConfigError) -> CliError {
+pub(crate) fn config(error: ConfigError) -> Error {
     let remedy = error.remedy();
-    CliError::new(Exit::Usage, error).with_remedy(remedy)
+    Error::new(Exit::Usage, error).with_remedy(remedy)
 }
 
 /// A call that failed.
-pub(crate) fn client(error: ClientError) -> CliError {
+pub(crate) fn client(error: ClientError) -> Error {
     let remedy = error.remedy();
     match (exit(&error), &error) {
         // A locked D-TA cannot sign its reply, so leave that cause out.
         (Exit::Sealed, ClientError::Dta { source, .. })
             if matches!(**source, DtaError::Unverified { .. }) =>
         {
-            CliError::new(Exit::Sealed, format!("{error} {source}"))
+            Error::new(Exit::Sealed, format!("{error} {source}"))
         }
-        (exit, _) => CliError::new(exit, error),
+        (exit, _) => Error::new(exit, error),
     }
     .with_remedy(remedy)
 }

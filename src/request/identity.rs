@@ -1,10 +1,10 @@
 //! `dta request new-identity`, and the two ways to name an identity.
 
+use base::{Error, Exit, Result};
+use ceremony::cli::new_file::{Access, write_new};
+use ceremony::terminal::print_json;
 use client::mpin_id::MpinId;
 use wire::api::IdentityHex;
-
-use crate::cli::new_file::{Access, write_new};
-use crate::term::{CliError, CliResult, Exit, print_json};
 
 /// `dta request new-identity`
 #[derive(Debug, clap::Args)]
@@ -20,8 +20,8 @@ pub(crate) struct NewIdentityArgs {
     out: Option<std::path::PathBuf>,
 }
 
-pub(super) fn run(args: &NewIdentityArgs) -> CliResult {
-    let mpin_id = MpinId::new(&args.id).map_err(|error| CliError::new(Exit::Usage, error))?;
+pub(super) fn run(args: &NewIdentityArgs) -> Result {
+    let mpin_id = MpinId::new(&args.id).map_err(|error| Error::new(Exit::Usage, error))?;
     let hex = hex::encode(mpin_id.as_str());
     let identity = mpin_id.identity();
     if let Some(path) = &args.out {
@@ -48,21 +48,21 @@ pub(super) struct Who {
 }
 
 impl Who {
-    pub(super) fn identity(&self) -> CliResult<IdentityHex> {
+    pub(super) fn identity(&self) -> Result<IdentityHex> {
         match (&self.identity, &self.mpin_id_hex) {
             (Some(identity), _) => Ok(*identity),
             (None, Some(text)) => from_mpin_id(text),
-            (None, None) => Err(CliError::new(Exit::Usage, "no identity was given")),
+            (None, None) => Err(Error::new(Exit::Usage, "no identity was given")),
         }
     }
 }
 
-fn from_mpin_id(text: &str) -> CliResult<IdentityHex> {
+fn from_mpin_id(text: &str) -> Result<IdentityHex> {
     let bytes = hex::decode(text.trim())
         .ok()
         .filter(|bytes| !bytes.is_empty());
     let bytes = bytes.ok_or_else(|| {
-        CliError::new(Exit::Usage, "--mpin-id-hex: expected hexadecimal digits")
+        Error::new(Exit::Usage, "--mpin-id-hex: expected hexadecimal digits")
             .with_remedy(Some("the mpin_id that `dta request new-identity` printed"))
     })?;
     let identity = mpin::Identity::of_mpin_id(&bytes);

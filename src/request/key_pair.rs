@@ -2,10 +2,10 @@
 
 use std::path::PathBuf;
 
+use base::{Error, Exit, Result};
+use ceremony::cli::new_file::{Access, refuse_existing, write_new};
+use ceremony::terminal::print_json;
 use wire::keys::{Algorithm, SigningKey};
-
-use crate::cli::new_file::{Access, refuse_existing, write_new};
-use crate::term::{CliError, CliResult, Exit, print_json};
 
 /// `dta request new-key`
 #[derive(Debug, clap::Args)]
@@ -21,17 +21,17 @@ pub(crate) struct NewKeyArgs {
     json: bool,
 }
 
-pub(super) fn run(args: &NewKeyArgs) -> CliResult {
+pub(super) fn run(args: &NewKeyArgs) -> Result {
     let public_path = args.out.with_extension("pub");
     if public_path == args.out {
         let error = "--out names the private key; it must not end in .pub";
-        return Err(CliError::new(Exit::Usage, error).with_remedy(Some("--out acme.key")));
+        return Err(Error::new(Exit::Usage, error).with_remedy(Some("--out acme.key")));
     }
     refuse_existing(&args.out)?;
     refuse_existing(&public_path)?;
     let failed = |error: wire::keys::KeyError| {
         let remedy = error.remedy();
-        CliError::new(Exit::Failed, error).with_remedy(remedy)
+        Error::new(Exit::Failed, error).with_remedy(remedy)
     };
     let key = SigningKey::generate(args.algorithm).map_err(failed)?;
     let private = key.to_pem().map_err(failed)?;

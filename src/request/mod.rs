@@ -8,7 +8,7 @@ mod authority;
 pub(crate) mod failure;
 mod identity;
 mod key_pair;
-mod list;
+pub mod list;
 mod output;
 mod revoke;
 mod shares;
@@ -18,11 +18,10 @@ mod ticket;
 use std::future::Future;
 use std::path::PathBuf;
 
+use base::{Error, Exit, Result};
 use client::{Client, Config, Source, Which};
 use mpin::Encoding;
 use wire::api::KeyVersion;
-
-use crate::term::{CliError, CliResult, Exit};
 
 /// `dta request ...`
 #[derive(Debug, clap::Subcommand)]
@@ -84,7 +83,7 @@ pub(crate) enum RequestCommand {
     Key(authority::KeyArgs),
 }
 
-pub(crate) fn run(command: RequestCommand) -> CliResult {
+pub(crate) fn run(command: RequestCommand) -> Result {
     match command {
         RequestCommand::NewKey(args) => key_pair::run(&args),
         RequestCommand::NewIdentity(args) => identity::run(&args),
@@ -117,7 +116,7 @@ impl Target {
         self.dta.as_deref().map_or(Source::All, Source::One)
     }
 
-    fn client(&self) -> CliResult<Client> {
+    fn client(&self) -> Result<Client> {
         let config = Config::load(&self.config).map_err(failure::config)?;
         Client::new(config).map_err(failure::client)
     }
@@ -161,11 +160,11 @@ struct Form {
 }
 
 /// Waits for an asynchronous call on this thread.
-pub(crate) fn wait<T>(call: impl Future<Output = T>) -> CliResult<T> {
+pub(crate) fn wait<T>(call: impl Future<Output = T>) -> Result<T> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
-        .map_err(|error| CliError::new(Exit::Failed, error))?;
+        .map_err(|error| Error::new(Exit::Failed, error))?;
     Ok(runtime.block_on(call))
 }
 

@@ -1,10 +1,10 @@
 //! Printing and writing what was issued.
 
+use base::Result;
+use ceremony::cli::new_file::{Access, refuse_existing, write_new};
 use zeroize::Zeroizing;
 
 use super::Form;
-use crate::cli::new_file::{Access, refuse_existing, write_new};
-use crate::term::CliResult;
 
 /// One result in its three output formats.
 pub(super) struct Shown {
@@ -17,7 +17,7 @@ pub(super) struct Shown {
 }
 
 /// Refuses an existing output file before any D-TA is contacted.
-pub(super) fn check(form: &Form) -> CliResult {
+pub(super) fn check(form: &Form) -> Result {
     match &form.out {
         Some(path) => refuse_existing(path),
         None => Ok(()),
@@ -25,7 +25,7 @@ pub(super) fn check(form: &Form) -> CliResult {
 }
 
 /// Shows a result in the requested format.
-pub(super) fn show(form: &Form, shown: &Shown) -> CliResult {
+pub(super) fn show(form: &Form, shown: &Shown) -> Result {
     let bare = if form.json { &shown.json } else { &shown.raw };
     if let Some(path) = &form.out {
         write_new(path, bare.as_bytes(), Access::Private)?;

@@ -1,12 +1,13 @@
 //! `dta request revoke | lift | revocations`.
 
+use base::Result;
+use ceremony::terminal::print_json;
 use client::{Answered, ClientError};
 use wire::ProblemType;
 use wire::api::{IdentityHex, PermitDate, RevocationInfo};
 
 use super::{Target, failure, wait};
-use crate::cli::customers::without_names;
-use crate::term::{CliResult, print_json};
+use crate::customer_keys::without_names;
 
 /// `dta request revoke`
 #[derive(Debug, clap::Args)]
@@ -47,7 +48,7 @@ pub(crate) struct RevocationsArgs {
     json: bool,
 }
 
-pub(super) fn revoke(args: &RevokeArgs) -> CliResult {
+pub(super) fn revoke(args: &RevokeArgs) -> Result {
     let client = args.target.client()?;
     let call = client.revoke(&args.identity, args.from, args.target.source());
     let answers = wait(call)?.map_err(failure::client)?;
@@ -56,7 +57,7 @@ pub(super) fn revoke(args: &RevokeArgs) -> CliResult {
     })
 }
 
-pub(super) fn lift(args: &LiftArgs) -> CliResult {
+pub(super) fn lift(args: &LiftArgs) -> Result {
     let client = args.target.client()?;
     let call = client.lift(&args.identity, args.target.source());
     let mut answers = wait(call)?.map_err(failure::client)?;
@@ -80,7 +81,7 @@ fn is_not_revoked(error: &ClientError) -> bool {
     problem.is_some_and(|problem| problem.kind() == ProblemType::NotFound)
 }
 
-pub(super) fn revocations(args: &RevocationsArgs) -> CliResult {
+pub(super) fn revocations(args: &RevocationsArgs) -> Result {
     let client = args.target.client()?;
     let answers = wait(client.revocations(args.target.source()))?.map_err(failure::client)?;
     let (lists, error) = split(answers);
@@ -117,7 +118,7 @@ fn report(
     answers: Vec<Answered<RevocationInfo>>,
     json: bool,
     describe: impl Fn(&RevocationInfo) -> String,
-) -> CliResult {
+) -> Result {
     let (done, error) = split(answers);
     if json {
         let done = done.iter().map(|(dta, info)| {

@@ -1,6 +1,7 @@
 //! `dta request client-share | server-share | time-permit`.
 
 use base::time::unix_seconds;
+use base::{Error, Exit, Result};
 use client::{DayRange, Issued, Permit};
 use mpin::{ClientShare, ServerShare};
 use serde::Serialize;
@@ -11,7 +12,6 @@ use super::identity::Who;
 use super::output::{Shown, check, show};
 use super::ticket::ByTicket;
 use super::{Form, KeyChoice, Target, failure, list, wait};
-use crate::term::{CliError, CliResult, Exit};
 
 /// `dta request client-share`
 #[derive(Debug, clap::Args)]
@@ -70,7 +70,7 @@ pub(crate) struct TimePermitArgs {
     form: Form,
 }
 
-pub(super) fn client_share(args: &ClientShareArgs) -> CliResult {
+pub(super) fn client_share(args: &ClientShareArgs) -> Result {
     check(&args.form)?;
     let identity = args.who.identity()?;
     let client = args.target.client()?;
@@ -84,7 +84,7 @@ pub(super) fn client_share(args: &ClientShareArgs) -> CliResult {
     show(&args.form, &single(&issued, Some(identity), &share)?)
 }
 
-pub(super) fn server_share(args: &ServerShareArgs) -> CliResult {
+pub(super) fn server_share(args: &ServerShareArgs) -> Result {
     check(&args.form)?;
     let client = args.target.client()?;
     let call = client.server_share(args.key.which(), args.target.source());
@@ -93,13 +93,13 @@ pub(super) fn server_share(args: &ServerShareArgs) -> CliResult {
     show(&args.form, &single(&issued, None, &share)?)
 }
 
-pub(super) fn time_permit(args: &TimePermitArgs) -> CliResult {
+pub(super) fn time_permit(args: &TimePermitArgs) -> Result {
     let today = PermitDate::from_unix_seconds(unix_seconds());
     let days = DayRange {
         from: args
             .from
             .or(today)
-            .ok_or_else(|| CliError::new(Exit::Failed, "the clock is set beyond the year 9999"))?,
+            .ok_or_else(|| Error::new(Exit::Failed, "the clock is set beyond the year 9999"))?,
         days: args.days,
     };
     if let (Some(list), Some(out)) = (&args.from_file, &args.form.out) {
@@ -123,7 +123,7 @@ pub(super) fn time_permit(args: &TimePermitArgs) -> CliResult {
         }
         (Some(_), _) => {
             let error = "--ticket: a ticket covers only one identity";
-            return Err(CliError::new(Exit::Usage, error));
+            return Err(Error::new(Exit::Usage, error));
         }
         (None, identities) => wait(client.time_permits(identities, days, which, source))?,
     }
@@ -131,19 +131,19 @@ pub(super) fn time_permit(args: &TimePermitArgs) -> CliResult {
     show(&args.form, &permits(&issued, &args.form)?)
 }
 
-fn check_identities(identities: &[IdentityHex]) -> CliResult {
+fn check_identities(identities: &[IdentityHex]) -> Result {
     let mut sorted = identities.to_vec();
     sorted.sort_unstable();
     sorted.dedup();
     if sorted.len() != identities.len() {
-        return Err(CliError::new(
+        return Err(Error::new(
             Exit::Usage,
             "--identity: an identity appears twice",
         ));
     }
     if identities.len() > MAX_IDENTITIES {
         let error = format!("--identity: at most {MAX_IDENTITIES} at once");
-        return Err(CliError::new(Exit::Usage, error));
+        return Err(Error::new(Exit::Usage, error));
     }
     Ok(())
 }
@@ -202,7 +202,7 @@ fn single<T>(
     issued: &Issued<T>,
     identity: Option<IdentityHex>,
     share: &Zeroizing<String>,
-) -> CliResult<Shown> {
+) -> Result<Shown> {
     let json = to_line(&ShareJson {
         share: share.as_str(),
         identity,
@@ -220,7 +220,7 @@ fn single<T>(
     })
 }
 
-fn permits(issued: &Issued<Vec<Permit>>, form: &Form) -> CliResult<Shown> {
+fn permits(issued: &Issued<Vec<Permit>>, form: &Form) -> Result<Shown> {
     let shares: Vec<_> = issued
         .share
         .iter()
@@ -277,8 +277,8 @@ fn line(text: &Zeroizing<String>) -> Zeroizing<String> {
     line
 }
 
-fn to_line(value: &impl Serialize) -> CliResult<Zeroizing<String>> {
+fn to_line(value: &impl Serialize) -> Result<Zeroizing<String>> {
     let text = serde_json::to_string(value).map(Zeroizing::new);
-    let text = text.map_err(|error| CliError::new(Exit::Failed, error))?;
+    let text = text.map_err(|error| Error::new(Exit::Failed, error))?;
     Ok(line(&text))
 }

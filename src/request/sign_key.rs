@@ -2,14 +2,15 @@
 
 use std::path::PathBuf;
 
+use base::{Error, Exit, Result};
+use ceremony::cli::key_order::date;
+use ceremony::cli::new_file::{Access, refuse_existing, write_new};
+use ceremony::terminal::print_json;
 use client::Config;
 use wire::key_order::SignedKeyOrder;
 
 use super::{Target, failure};
-use crate::cli::customers::Wanted;
-use crate::cli::customers::date;
-use crate::cli::new_file::{Access, refuse_existing, write_new};
-use crate::term::{CliError, CliResult, Exit, print_json};
+use crate::customer_keys::Wanted;
 
 /// `dta request sign-key`
 #[derive(Debug, clap::Args)]
@@ -29,12 +30,11 @@ pub(crate) struct SignKeyArgs {
     json: bool,
 }
 
-pub(super) fn run(args: &SignKeyArgs) -> CliResult {
+pub(super) fn run(args: &SignKeyArgs) -> Result {
     let config = Config::load(&args.target.config).map_err(failure::config)?;
     let signer = config.key.as_ref().ok_or_else(|| {
         let error = "customer.toml has no signing key";
-        CliError::new(Exit::Usage, error)
-            .with_remedy(Some("set `key_file` to the signing key's file"))
+        Error::new(Exit::Usage, error).with_remedy(Some("set `key_file` to the signing key's file"))
     })?;
     let key = args.wanted.key()?;
     let wanted = args.target.dta.as_deref();
@@ -49,16 +49,16 @@ pub(super) fn run(args: &SignKeyArgs) -> CliResult {
                 "customer.toml does not give your customer name at {}",
                 dta.name
             );
-            CliError::new(Exit::Usage, error).with_remedy(Some("pass the name with --customer"))
+            Error::new(Exit::Usage, error).with_remedy(Some("pass the name with --customer"))
         })?;
         let order = args.wanted.order(&key, dta.authority, customer)?;
         let signed = SignedKeyOrder::sign(order, signer).map_err(|error| {
             let remedy = error.remedy();
-            CliError::new(Exit::Failed, error).with_remedy(remedy)
+            Error::new(Exit::Failed, error).with_remedy(remedy)
         })?;
         // Parse the order back, so that a bad name is caught here and not by the operators.
         SignedKeyOrder::parse(signed.to_text().as_bytes()).map_err(|error| {
-            CliError::new(Exit::Usage, error).with_remedy(Some("check --customer"))
+            Error::new(Exit::Usage, error).with_remedy(Some("check --customer"))
         })?;
         let file = format!("{}-{}.key-order", plain(&dta.name), key.keyid());
         orders.push((dta.name.clone(), args.out.join(file), signed));
@@ -68,7 +68,7 @@ pub(super) fn run(args: &SignKeyArgs) -> CliResult {
             "customer.toml has no D-TA named {}",
             wanted.unwrap_or_default()
         );
-        return Err(CliError::new(Exit::Usage, error).with_remedy(Some("check --dta")));
+        return Err(Error::new(Exit::Usage, error).with_remedy(Some("check --dta")));
     }
     for (_, path, _) in &orders {
         refuse_existing(path)?;

@@ -3,6 +3,9 @@
 use std::path::{Path, PathBuf};
 
 use base::time::unix_seconds;
+use base::{Error, Exit, Result};
+use ceremony::cli::new_file::{Access, refuse_existing, write_new};
+use ceremony::terminal::print_json;
 use client::{TicketOrder, Tickets};
 use wire::api::{MAX_DAYS, PermitDate, RecipientHex};
 use wire::sealed::RecipientKey;
@@ -11,8 +14,6 @@ use zeroize::Zeroizing;
 
 use super::identity::Who;
 use super::{Target, failure};
-use crate::cli::new_file::{Access, refuse_existing, write_new};
-use crate::term::{CliError, CliResult, Exit, print_json};
 
 /// `dta request new-device-key`
 #[derive(Debug, clap::Args)]
@@ -25,9 +26,9 @@ pub(crate) struct NewDeviceKeyArgs {
     json: bool,
 }
 
-pub(super) fn new_device_key(args: &NewDeviceKeyArgs) -> CliResult {
+pub(super) fn new_device_key(args: &NewDeviceKeyArgs) -> Result {
     let mut random = Zeroizing::new([0; 32]);
-    getrandom::fill(random.as_mut()).map_err(|error| CliError::new(Exit::Failed, error))?;
+    getrandom::fill(random.as_mut()).map_err(|error| Error::new(Exit::Failed, error))?;
     let key = RecipientKey::derive(&random);
     let mut text = Zeroizing::new(String::with_capacity(65));
     text.push_str(&Zeroizing::new(hex::encode(*key.to_bytes())));
@@ -70,7 +71,7 @@ pub(crate) struct TicketArgs {
     json: bool,
 }
 
-pub(super) fn ticket(args: &TicketArgs) -> CliResult {
+pub(super) fn ticket(args: &TicketArgs) -> Result {
     if let Some(path) = &args.out {
         refuse_existing(path)?;
     }
@@ -104,21 +105,20 @@ pub(super) fn ticket(args: &TicketArgs) -> CliResult {
     Ok(())
 }
 
-fn grant(args: &TicketArgs) -> CliResult<Grant> {
+fn grant(args: &TicketArgs) -> Result<Grant> {
     match (args.operation, args.days) {
         (TicketOperation::ClientShare, None) => Ok(Grant::ClientShare),
         (TicketOperation::ClientShare, Some(_)) => {
             let error = "--days does not apply to a client share";
             let remedy = "leave it out, or pass --for time-permit";
-            Err(CliError::new(Exit::Usage, error).with_remedy(Some(remedy)))
+            Err(Error::new(Exit::Usage, error).with_remedy(Some(remedy)))
         }
         (TicketOperation::TimePermit, days) => {
             let today = PermitDate::from_unix_seconds(unix_seconds());
             let more = u32::from(days.unwrap_or(1)) - 1;
             let last = today.and_then(|today| today.plus_days(more));
-            let last = last.ok_or_else(|| {
-                CliError::new(Exit::Failed, "the clock is set beyond the year 9999")
-            })?;
+            let last = last
+                .ok_or_else(|| Error::new(Exit::Failed, "the clock is set beyond the year 9999"))?;
             Ok(Grant::TimePermit { last })
         }
     }
@@ -137,7 +137,7 @@ pub(super) struct ByTicket {
 
 impl ByTicket {
     /// The tickets, if there are any.
-    pub(super) fn tickets(&self) -> CliResult<Option<Tickets>> {
+    pub(super) fn tickets(&self) -> Result<Option<Tickets>> {
         let (Some(tickets), Some(key)) = (&self.ticket, &self.device_key) else {
             return Ok(None);
         };
@@ -149,21 +149,21 @@ impl ByTicket {
     }
 }
 
-fn read(path: &Path) -> CliResult<Zeroizing<String>> {
+fn read(path: &Path) -> Result<Zeroizing<String>> {
     let text = base::text::read(path).map(|text| base::text::tidy(&text));
     text.map_err(|source| {
         let error = format!("cannot read {}: {source}", path.display());
-        CliError::new(Exit::Failed, error)
+        Error::new(Exit::Failed, error)
     })
 }
 
-fn read_device_key(path: &Path) -> CliResult<RecipientKey> {
+fn read_device_key(path: &Path) -> Result<RecipientKey> {
     let text = read(path)?;
     let mut bytes = Zeroizing::new([0; 32]);
     hex::decode_to_slice(text.trim(), bytes.as_mut()).map_err(|_| {
         let error = format!("{}: expected 64 hexadecimal digits", path.display());
         let remedy = "the file that `dta request new-device-key` wrote";
-        CliError::new(Exit::Usage, error).with_remedy(Some(remedy))
+        Error::new(Exit::Usage, error).with_remedy(Some(remedy))
     })?;
     Ok(RecipientKey::from_bytes(&bytes))
 }

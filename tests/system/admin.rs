@@ -3,8 +3,8 @@
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-use ceremony::holder::HolderSecrets;
-use ceremony::passphrase::Passphrase;
+use ceremony::keys::HolderSecrets;
+use ceremony::keys::passphrase::Passphrase;
 
 use crate::common::process::Ran;
 use crate::common::{Dta, write_holder};

@@ -4,11 +4,10 @@ use std::path::{Path, PathBuf};
 
 use base::Hex;
 use ceremony::drill::{DRILL, ProvenKey, SignedReport};
-use ceremony::holder::{HolderSecrets, key_path, public_path};
-use ceremony::paper::{Page, Protection};
-use ceremony::passphrase::Passphrase;
-use ceremony::pin::SharePin;
-use ceremony::sharefile;
+use ceremony::keys::paper::{Page, Protection};
+use ceremony::keys::passphrase::Passphrase;
+use ceremony::keys::pin::SharePin;
+use ceremony::keys::{HolderSecrets, key_path, public_path, sharefile};
 use quorum::{ManifestChain, SignedManifest};
 use serde_json::Value;
 

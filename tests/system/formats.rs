@@ -13,13 +13,13 @@ fn every_operator_operation_is_listed() {
     assert_listed(
         SOCKETS,
         "`operator.sock`",
-        &variants("src/operator/op.rs", "Op"),
+        &variants("crates/control/src/operator/op.rs", "Op"),
     );
 }
 
 #[test]
 fn every_operation_of_the_verifier_is_listed() {
-    let orders = variants("src/verifier/operator.rs", "Order");
+    let orders = variants("login/server/src/verifier/operator.rs", "Order");
     assert_listed(LOGIN, "The verifier's operator socket", &orders);
 }
 
@@ -45,7 +45,7 @@ fn every_audit_event_is_listed() {
 
 #[test]
 fn every_internal_path_is_listed() {
-    let source = read("src/service/link.rs");
+    let source = read("crates/service/src/link.rs");
     let paths: Vec<String> = source
         .split('"')
         .filter(|text| text.starts_with("/internal/v"))

@@ -64,8 +64,11 @@ fn every_alert_fires_when_it_should_and_not_before() {
     )
     .ok();
     let alerts = words_in("packaging/monitoring/alerts.yml", "Dta");
-    assert_eq!(alerts, words_in("packaging/monitoring/alerts_test.yml", "Dta"));
-    assert!(alerts.is_superset(&words_in("docs/operations.md", "Dta")));
+    assert_eq!(
+        alerts,
+        words_in("packaging/monitoring/alerts_test.yml", "Dta")
+    );
+    assert!(alerts.is_superset(&words_in("docs/operations/repair.md", "Dta")));
 }
 
 #[test]

@@ -5,10 +5,10 @@
 //! unchanged.
 
 #[allow(dead_code, reason = "some of it only makes the vectors")]
-#[path = "../../crates/wire/tests/negative_requests/suite/mod.rs"]
+#[path = "../../crates/wire/tests/all/negative_requests/suite/mod.rs"]
 mod requests;
 #[allow(dead_code, reason = "some of it only makes the vectors")]
-#[path = "../../crates/wire/tests/negative_tickets/suite.rs"]
+#[path = "../../crates/wire/tests/all/negative_tickets/suite.rs"]
 mod tickets;
 
 use requests::cases::cases;

@@ -71,7 +71,7 @@ impl Developer {
                 ..
             },
         ) = (customer.path("."), &package);
-        sh(&here, &format!("mkdir checkout; tar -C $ROOT --exclude node_modules -c clients/{python,javascript} package.json LICENSE | tar -C checkout -x
+        sh(&here, &format!("mkdir checkout; tar -C $ROOT --exclude node_modules -c clients/python clients/javascript package.json LICENSE | tar -C checkout -x
             cp checkout/clients/{folder}/tests/drive.* .
             cd checkout; git init; git add .; git -c user.name=a -c user.email=a@example.com commit -m all")).ok();
         let readme = std::fs::read_to_string(format!("{ROOT}/clients/{folder}/README.md")).unwrap();
@@ -280,7 +280,7 @@ fn the_javascript_client_behaves_as_the_table_says() {
 #[test]
 fn every_built_package_carries_the_licence() {
     let directory = tempfile::tempdir().unwrap();
-    let script = r#"tar -C $ROOT --exclude node_modules -c clients/{python,javascript} package.json LICENSE | tar -x
+    let script = r#"tar -C $ROOT --exclude node_modules -c clients/python clients/javascript package.json LICENSE | tar -x
         python=$ROOT/target/clients/bin/python
         (cd clients/python; $python -c 'from flit_core.buildapi import *; build_wheel("../.."); build_sdist("../..")')
         $python -m zipfile -e *.whl wheel; cmp wheel/*.dist-info/licenses/LICENSE LICENSE

@@ -4,9 +4,8 @@ use std::io::{BufRead, BufReader, Write};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 
-use ceremony::armour::Armoured;
-use ceremony::holder::HolderSecrets;
-use ceremony::sharefile;
+use ceremony::keys::{HolderSecrets, sharefile};
+use control::armour::Armoured;
 use hsm::HsmClient;
 use quorum::{Collector, SetKind};
 use serde_json::{Value, json};
@@ -318,7 +317,8 @@ fn a_plan_that_names_approvers_is_refused_by_command_authority_and_holders_until
     plan.write();
     let text = std::fs::read_to_string(dta.path("reshare.toml")).unwrap();
     let mut approval = "\n[approval]\nm = 2\n".to_owned();
-    let passphrase = ceremony::passphrase::Passphrase::from_file(&dta.path("passphrase")).unwrap();
+    let passphrase =
+        ceremony::keys::passphrase::Passphrase::from_file(&dta.path("passphrase")).unwrap();
     for name in ["xena", "yves"] {
         let key = HolderSecrets::generate(&name.parse().unwrap()).unwrap();
         key.write_weakly(&dta.path("new-holders"), &passphrase)
@@ -583,7 +583,8 @@ fn locking_ends_an_open_reshare_and_answers_to_it_are_worth_nothing_in_the_next(
 fn a_reshare_gives_the_escrow_new_holders_and_every_secret_is_escrowed_to_them() {
     let mut dta = Dta::unlocked("escrow");
     let _customer = crate::common::customer::Customer::of(&[&dta], "acme");
-    let passphrase = ceremony::passphrase::Passphrase::from_file(&dta.path("passphrase")).unwrap();
+    let passphrase =
+        ceremony::keys::passphrase::Passphrase::from_file(&dta.path("passphrase")).unwrap();
     {
         let mut plan = Reshare::new(&dta, 1, 1).with_domain(2, &["dora", "dan"]);
         plan.domain.clear();

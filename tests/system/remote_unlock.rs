@@ -6,8 +6,9 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use ceremony::armour::Armoured;
-use ceremony::session::{Envelope, Seen};
+use ceremony::unlock::Seen;
+use control::armour::Armoured;
+use control::session::Envelope;
 use serde_json::{Value, json};
 
 use crate::common::clock::{Clock, Monotonic};

@@ -4,9 +4,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use ceremony::holder::HolderSecrets;
-use ceremony::passphrase::Passphrase;
-use ceremony::sharefile;
+use ceremony::keys::passphrase::Passphrase;
+use ceremony::keys::{HolderSecrets, sharefile};
 use hsm::HsmClient;
 use hsm::harness::SoftHsm;
 use quorum::{Collector, ManifestChain};
@@ -14,8 +13,7 @@ use state::{PendingObject, SealContext, SealingKey, StateDir, open_k_hsm};
 use zeroize::Zeroizing;
 
 use crate::common::customer::{Customer, new_identity};
-use crate::common::process;
-use crate::common::{Dta, copy_directory};
+use crate::common::{Dta, copy_directory, process};
 use crate::reshare_room::Reshare;
 
 /// How often this event is in the audit log.

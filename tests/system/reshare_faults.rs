@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use ceremony::holder::HolderSecrets;
-use ceremony::passphrase::Passphrase;
+use ceremony::keys::HolderSecrets;
+use ceremony::keys::passphrase::Passphrase;
 use hsm::HsmClient;
 use hsm::harness::SoftHsm;
 use quorum::ManifestChain;

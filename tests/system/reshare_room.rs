@@ -2,8 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
-use ceremony::holder::{HolderSecrets, key_path, public_path};
-use ceremony::passphrase::Passphrase;
+use ceremony::keys::passphrase::Passphrase;
+use ceremony::keys::{HolderSecrets, key_path, public_path};
 
 use crate::common::Dta;
 use crate::common::process::Ran;

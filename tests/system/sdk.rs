@@ -1,4 +1,4 @@
-//! The client library as `docs/api.md` shows it, against real D-TAs.
+//! The client library as `docs/clients.md` shows it, against real D-TAs.
 
 #[allow(clippy::print_stderr, reason = "it is a program's")]
 #[path = "../../docs/examples/request.rs"]
@@ -41,7 +41,7 @@ fn the_rust_code_in_the_api_guide_is_that_of_the_example() {
             .join(name);
         std::fs::read_to_string(path).unwrap()
     };
-    let (guide, example) = (read("api.md"), read("examples/request.rs"));
+    let (guide, example) = (read("clients.md"), read("examples/request.rs"));
     let mut shown = guide.split("```rust\n").skip(1).peekable();
     assert!(shown.peek().is_some(), "the guide shows Rust");
     for block in shown {

@@ -4,9 +4,8 @@ use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 use std::process::Command;
 
-use ceremony::holder::HolderSecrets;
-use ceremony::passphrase::Passphrase;
-use ceremony::sharefile;
+use ceremony::keys::passphrase::Passphrase;
+use ceremony::keys::{HolderSecrets, sharefile};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256, Sha512};
 

@@ -5,8 +5,8 @@ use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
-use ceremony::holder::HolderSecrets;
-use ceremony::passphrase::Passphrase;
+use ceremony::keys::HolderSecrets;
+use ceremony::keys::passphrase::Passphrase;
 use hsm::HsmClient;
 use serde_json::json;
 

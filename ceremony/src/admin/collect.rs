@@ -1,15 +1,14 @@
 //! Collects M shares of an admin set, checks each as it arrives, and combines them.
 
 use audit::Participant;
+use control::logbook::participant;
+use control::transcript::StepRecord;
 use quorum::{AdminChain, QuorumSecret};
 
 use super::error::AdminError;
 use super::steps::AdminStep;
-use crate::holder::HolderSecrets;
-use crate::logbook::participant;
-use crate::room;
-use crate::room::Desk;
-use crate::transcript::StepRecord;
+use crate::keys::HolderSecrets;
+use crate::terminal::{self, Prompter};
 
 /// M holders and the secret that their shares reconstruct.
 pub(super) struct Quorum {
@@ -19,17 +18,17 @@ pub(super) struct Quorum {
     pub(super) holders: Vec<Participant>,
 }
 
-/// The desk, with a count of completed steps.
+/// The prompter, with a count of completed steps.
 pub(super) struct Stage<'a> {
-    pub(super) desk: &'a mut dyn Desk,
+    pub(super) prompter: &'a mut dyn Prompter,
     pub(super) total: usize,
     number: u32,
 }
 
 impl<'a> Stage<'a> {
-    pub(super) fn new(desk: &'a mut dyn Desk, total: usize) -> Self {
+    pub(super) fn new(prompter: &'a mut dyn Prompter, total: usize) -> Self {
         Self {
-            desk,
+            prompter,
             total,
             number: 0,
         }
@@ -46,10 +45,10 @@ impl<'a> Stage<'a> {
             number: self.number,
             step: step.to_owned(),
             detail,
-            time: self.desk.now(),
+            time: self.prompter.now(),
         };
         let total = u32::try_from(self.total).unwrap_or(u32::MAX);
-        self.desk.report(&record, total.max(self.number));
+        self.prompter.report(&record, total.max(self.number));
     }
 
     /// Collects M shares of the set with this number. A wrong share is reported and discarded; the others are kept.
@@ -61,7 +60,7 @@ impl<'a> Stage<'a> {
         let mut collector = chain
             .collector(number)
             .ok_or(AdminError::NoSuchSet { number })?;
-        let keys = room::collect(self.desk, &mut collector)?;
+        let keys = terminal::collect(self.prompter, &mut collector)?;
         if !collector.is_complete() {
             return Err(AdminError::TooFewShares {
                 number,

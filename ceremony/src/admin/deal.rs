@@ -2,24 +2,23 @@
 
 use std::path::{Path, PathBuf};
 
+use base::files;
+use control::plan::SetPlan;
 use getrandom::SysRng;
 use getrandom::rand_core::UnwrapErr;
 use quorum::{
-    AdminChain, AdminRecord, AdminSignature, Collector, Holder, Name, QuorumSecret, SetDescription,
-    SetId, SetKind, Share, ShareValue, SignedAdminRecord, Version1, confirm_admin_share, split,
+    AdminChain, AdminRecord, AdminSignature, Collector, Name, QuorumSecret, SetDescription, SetId,
+    SetKind, Share, ShareValue, SignedAdminRecord, Version1, confirm_admin_share, split,
 };
 
 use super::collect::{Quorum, Stage};
 use super::error::AdminError;
 use super::steps::AdminStep;
-use crate::files;
-use crate::hand_over::NewCopy;
-use crate::holder::HolderSecrets;
-use crate::paper::PaperError;
-use crate::plan::{PlannedHolder, SetPlan};
-use crate::room::{CopyName, Desk, DeskError, Seat};
-use crate::sharefile::{self, OpenedShare};
-use crate::sharefile::{ShareCopy, ShareLabel};
+use crate::keys::hand_over::NewCopy;
+use crate::keys::paper::PaperError;
+use crate::keys::sharefile::{self, OpenedShare, ShareCopy, ShareLabel};
+use crate::keys::{HolderSecrets, try_plugins};
+use crate::terminal::{CopyName, Prompter, PrompterError, Seat};
 
 /// The set to deal, and the holders who authorise it.
 pub(super) struct Deal<'a> {
@@ -75,7 +74,7 @@ impl Deal<'_> {
             };
             match self.key_of(stage, seat)? {
                 Some(key) => {
-                    let copies = self.make_copies(&share, seat, &key, stage.desk, written)?;
+                    let copies = self.make_copies(&share, seat, &key, stage.prompter, written)?;
                     let mut offer = |copy: &OpenedShare| collector.offer(index, copy.encoded());
                     if !copies.first().is_some_and(|copy| offer(copy).is_accepted()) {
                         return Err(AdminError::NotWhatWasDealt { index });
@@ -86,9 +85,9 @@ impl Deal<'_> {
                 }
                 None => {
                     // A page counts only once its holder has read it back.
-                    let mut papers = stage.desk.papers_ordered().iter();
+                    let mut papers = stage.prompter.papers_ordered().iter();
                     if papers.any(|copy| copy.holder == planned.name) {
-                        return Err(DeskError::Absent(planned.name.clone()).into());
+                        return Err(PrompterError::Absent(planned.name.clone()).into());
                     }
                     self.leave(&share, seat, written)?;
                     waived.push(holder.index);
@@ -110,7 +109,7 @@ impl Deal<'_> {
             set,
             hsms: self.hsms.clone(),
             waived,
-            created: stage.desk.now(),
+            created: stage.prompter.now(),
         };
         let signed = self.sign(record, confirmations)?;
         Ok(Fresh {
@@ -137,7 +136,7 @@ impl Deal<'_> {
         let is_it = |key: &&HolderSecrets| key.public().sign_key == seat.holder.sign_key;
         match self.old.keys.iter().find(is_it) {
             Some(key) => Ok(Some(key.twin())),
-            None => Ok(stage.desk.call_if_here(seat)?),
+            None => Ok(stage.prompter.call_if_here(seat)?),
         }
     }
 
@@ -147,11 +146,11 @@ impl Deal<'_> {
         share: &Share,
         seat: Seat<'_>,
         key: &HolderSecrets,
-        desk: &mut dyn Desk,
+        prompter: &mut dyn Prompter,
         written: &mut Vec<PathBuf>,
     ) -> Result<Vec<OpenedShare>, AdminError> {
         let make = |number| {
-            let (medium, pin) = (desk.medium(seat, number)?, desk.pin(seat, number)?);
+            let (medium, pin) = (prompter.medium(seat, number)?, prompter.pin(seat, number)?);
             let copy = NewCopy {
                 share,
                 number,
@@ -162,7 +161,7 @@ impl Deal<'_> {
                 directory: self.out_dir,
                 label: &self.label(share),
             };
-            copy.hand_over(written, |printed| desk.read_page(seat, printed))
+            copy.hand_over(written, |printed| prompter.read_page(seat, printed))
                 .map_err(|error| AdminError::of_copy(seat.index, error))
         };
         (1..=self.plan.copies).map(make).collect()
@@ -215,30 +214,11 @@ impl Deal<'_> {
     }
 }
 
-/// A plan that repeats the current set: the same holders, M and N.
-pub(super) fn same_again(set: &SetDescription, copies: u8) -> Result<SetPlan, AdminError> {
-    let planned = |holder: &Holder| -> Result<PlannedHolder, AdminError> {
-        let unusable = |what: String| AdminError::Roster {
-            holder: holder.name.clone(),
-            what,
-        };
-        let name = holder.name.as_str().parse();
-        let recipient = holder.recipient.to_string().parse();
-        Ok(PlannedHolder {
-            name: name.map_err(|e| unusable(format!("name: {e}")))?,
-            sign_key: holder.sign_key,
-            recipient: recipient.map_err(|e| unusable(format!("recipient: {e}")))?,
-        })
-    };
-    Ok(SetPlan {
-        threshold: set.threshold(),
-        holders: set.roster().iter().map(planned).collect::<Result<_, _>>()?,
-        copies,
-    })
-}
-
 /// Refuses a PIN or page for a copy that the set does not have, so nobody believes it took effect.
-pub(super) fn refuse_stray_copies(desk: &dyn Desk, plan: &SetPlan) -> Result<(), AdminError> {
+pub(super) fn refuse_stray_copies(
+    prompter: &dyn Prompter,
+    plan: &SetPlan,
+) -> Result<(), AdminError> {
     let stray = |copies: &[CopyName]| {
         let is_planned = |copy: &CopyName| {
             (1..=plan.copies).contains(&copy.number)
@@ -247,7 +227,10 @@ pub(super) fn refuse_stray_copies(desk: &dyn Desk, plan: &SetPlan) -> Result<(),
         let stray = copies.iter().find(|copy| !is_planned(copy))?;
         Some((stray.holder.to_name(), stray.number))
     };
-    match (stray(&desk.pins_given()), stray(desk.papers_ordered())) {
+    match (
+        stray(&prompter.pins_given()),
+        stray(prompter.papers_ordered()),
+    ) {
         (Some((holder, copy)), _) => Err(AdminError::StrayPin { holder, copy }),
         (_, Some((holder, copy))) => Err(AdminError::StrayPaper { holder, copy }),
         (None, None) => Ok(()),
@@ -255,13 +238,16 @@ pub(super) fn refuse_stray_copies(desk: &dyn Desk, plan: &SetPlan) -> Result<(),
 }
 
 /// Checks that every copy can be sealed, before the SO PIN is assembled. An absent holder's share needs the plugin too.
-pub(super) fn check_hardware_keys(desk: &dyn Desk, plan: &SetPlan) -> Result<(), AdminError> {
-    if desk
+pub(super) fn check_hardware_keys(
+    prompter: &dyn Prompter,
+    plan: &SetPlan,
+) -> Result<(), AdminError> {
+    if prompter
         .papers_ordered()
         .iter()
         .any(|copy| plan.has_hardware_key(&copy.holder))
     {
         return Err(AdminError::Ask(PaperError::PluginRecipient.into()));
     }
-    Ok(plan.try_plugins()?)
+    Ok(try_plugins(plan)?)
 }

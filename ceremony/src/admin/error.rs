@@ -1,20 +1,20 @@
 //! Errors from using the admin set.
 
 use audit::AppendError;
+use base::files::FileError;
+use control::apart::ApartError;
+use control::approval::NotApproved;
+use control::reshare::HOLDER_APPROVES_REMEDY;
 use hsm::HsmError;
 use quorum::{
     AdminChainError, CombineError, Name, NameError, NotAHolder, SetError, SetId, ShareIndex,
 };
 use state::StateError;
 
-use crate::approval::NotApproved;
-use crate::files::FileError;
-use crate::hand_over::HandOverError;
-use crate::holder::UnusableKey;
-use crate::plan::HoldsTwo;
-use crate::reshare::HOLDER_APPROVES_REMEDY;
-use crate::room::{AskError, DeskError};
-use crate::sharefile::ShareFileError;
+use crate::keys::UnusableKey;
+use crate::keys::hand_over::HandOverError;
+use crate::keys::sharefile::ShareFileError;
+use crate::terminal::{AskError, PrompterError};
 
 /// Why an admin set operation failed.
 #[derive(Debug, thiserror::Error)]
@@ -36,29 +36,8 @@ pub enum AdminError {
         /// The HSM's serial number.
         hsm: Name,
     },
-    /// The planned holders could open the unlock set as well.
-    #[error(
-        "{overlap} of the planned admin holders are in the unlock set: with unlock M = {m_unlock} and admin M = \
-         {m_admin} they could open both sets alone, which is never allowed"
-    )]
-    OpenBoth {
-        overlap: usize,
-        m_unlock: u8,
-        m_admin: u8,
-    },
-    /// The planned unlock holders could also act as security officer.
-    #[error(
-        "{overlap} of the planned unlock holders are in admin set {number}, which holds the SO PIN: with unlock M = \
-         {m_unlock} and admin M = {m_admin} they could open both sets alone, which is never allowed"
-    )]
-    OpenBothAfterwards {
-        overlap: usize,
-        number: u32,
-        m_unlock: u8,
-        m_admin: u8,
-    },
     #[error(transparent)]
-    HoldsTwo(#[from] HoldsTwo),
+    Apart(#[from] ApartError),
     #[error("the plan has no [admin] table, so it does not say who gets the next admin set")]
     NoAdminTable,
     #[error("the plan is for another D-TA, {0}")]
@@ -69,9 +48,6 @@ pub enum AdminError {
     NotApproved(#[from] NotApproved),
     #[error("{0} is both an approver of this plan and a current holder")]
     HolderApproves(String),
-    /// A holder of the admin set would also be an approver.
-    #[error("{0} is both an approver of this plan and a holder of the current admin set")]
-    OfficerApproves(String),
     #[error(
         "a PIN was given for copy {copy} of the share for {holder}, but the new set has no such copy"
     )]
@@ -133,9 +109,6 @@ pub enum AdminError {
     },
     #[error("share {index} was read back and differs from the share that was written")]
     NotWhatWasDealt { index: ShareIndex },
-    /// A holder of the current set cannot be given a new share.
-    #[error("cannot address a new share to {holder}: {what}")]
-    Roster { holder: Name, what: String },
     /// A serial number that is not valid in a record.
     #[error("the HSM's serial number is not valid in an admin record")]
     Serial {
@@ -160,7 +133,7 @@ pub enum AdminError {
     #[error("cannot write to the audit log")]
     Log(#[from] AppendError),
     #[error(transparent)]
-    Desk(#[from] DeskError),
+    Prompter(#[from] PrompterError),
     #[error(transparent)]
     Ask(#[from] AskError),
     #[error("cannot write a share")]
@@ -170,7 +143,7 @@ pub enum AdminError {
 }
 
 impl AdminError {
-    pub(super) fn of_copy(index: ShareIndex, error: HandOverError<DeskError>) -> Self {
+    pub(super) fn of_copy(index: ShareIndex, error: HandOverError<PrompterError>) -> Self {
         match error {
             HandOverError::Write(error) => error.into(),
             HandOverError::ReadBack(source) => Self::ReadBack {
@@ -213,12 +186,8 @@ impl AdminError {
                 Some("check the holders' names and the number of copies; nothing was changed")
             }
             Self::UnusableKey(error) => error.remedy(),
-            Self::OpenBoth { .. } => Some("choose other admin holders, or a higher M"),
-            Self::OpenBothAfterwards { .. } => Some(
-                "choose other unlock holders, or a higher M; or first hand the SO PIN to other people with dta ceremony admin renew",
-            ),
-            Self::OfficerApproves(_) | Self::HolderApproves(_) => Some(HOLDER_APPROVES_REMEDY),
-            Self::HoldsTwo(error) => Some(error.remedy()),
+            Self::Apart(error) => error.remedy(),
+            Self::HolderApproves(_) => Some(HOLDER_APPROVES_REMEDY),
             Self::NoAdminTable => Some("name the next admin holders in a plan, and check it"),
             Self::OtherAuthority(_) => Some("pass the plan that was written for this D-TA"),
             Self::OtherMoment(_) => Some(
@@ -240,7 +209,7 @@ impl AdminError {
             Self::Hsm(error) => error.remedy(),
             Self::State(error) => error.remedy(),
             Self::Log(error) => error.remedy(),
-            Self::Desk(error) => error.remedy(),
+            Self::Prompter(error) => error.remedy(),
             Self::Ask(error) => error.remedy(),
             Self::Share(error) => error.remedy(),
             Self::File(error) => error.remedy(),

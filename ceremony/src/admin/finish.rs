@@ -7,6 +7,7 @@
 //! Anybody with access to the HSM can change the notes on it. So they alone never rule out the newest PIN.
 
 use audit::{Event, Log};
+use control::logbook::audit_set;
 use hsm::{HsmError, LastTry, Pin};
 use quorum::AdminChain;
 use state::StateDir;
@@ -17,8 +18,7 @@ use super::run::renewed;
 use super::standing::{Standing, standing};
 use super::steps::AdminStep;
 use super::token::{AdminHsm, Change, so_pin};
-use crate::logbook::audit_set;
-use crate::room::Desk;
+use crate::terminal::Prompter;
 
 /// The inputs for finishing an interrupted change.
 pub struct Finish<'a> {
@@ -39,7 +39,7 @@ pub struct Finish<'a> {
 ///
 /// # Errors
 /// [`AdminError`]. The PIN in force is then unchanged, and the caller can retry.
-pub fn finish(order: Finish<'_>, desk: &mut dyn Desk) -> Result<Vec<String>, AdminError> {
+pub fn finish(order: Finish<'_>, prompter: &mut dyn Prompter) -> Result<Vec<String>, AdminError> {
     let (chain, standings) = standing(order.state, order.hsms)?;
     // Store records that only an HSM has, as happens after an older disk is restored.
     order.state.keep_admin_records(&chain)?;
@@ -48,7 +48,7 @@ pub fn finish(order: Finish<'_>, desk: &mut dyn Desk) -> Result<Vec<String>, Adm
         return Ok(Vec::new());
     }
     let mut running = Running {
-        stage: Stage::new(desk, 1 + unsettled),
+        stage: Stage::new(prompter, 1 + unsettled),
         chain: &chain,
         newest: None,
         before: Vec::new(),

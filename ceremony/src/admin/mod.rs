@@ -13,24 +13,26 @@
 //! An HSM's SO PIN always belongs to the old set or the new one, and the shares of both exist. The record is on disk
 //! and on the token before the PIN changes. A note that the new set is in force follows the change.
 
-mod apart;
 mod collect;
+pub(crate) mod command;
 mod deal;
 mod error;
-mod finish;
+pub mod finish;
+mod machine;
+mod people;
 mod planned;
 mod run;
-mod standing;
+mod script;
+pub mod standing;
 mod steps;
 mod token;
 
-pub(crate) use apart::keep_from_recovered;
-pub use apart::{keep_from_admin, keep_from_approvers, keep_people_apart};
 pub use error::AdminError;
 pub use finish::{Finish, finish};
 pub use planned::PlannedSet;
 pub use run::{AdminReport, AdminUse, Order, perform};
 pub(crate) use run::{First, put_first_in_force};
+pub use script::OfficerUse;
 pub use standing::{Standing, standing};
 pub use steps::{AdminStep, SetInForce, UserPin};
 pub use token::{AdminHsm, random_user_pin};

@@ -1,13 +1,13 @@
 //! The plan for the next admin set. Like any plan, it is reviewed, approved, and valid for only one state of one D-TA.
 
+use control::apart::keep_from_approvers;
+use control::approval::Approved;
+use control::plan::{Plan, SetPlan};
+use control::reshare::holder_who_approves;
 use quorum::SetDescription;
 use state::StateDir;
 
-use super::apart::keep_from_approvers;
 use super::error::AdminError;
-use crate::approval::Approved;
-use crate::plan::{Plan, SetPlan};
-use crate::reshare::holder_who_approves;
 
 /// A plan whose `[admin]` names the holders of the next set, with its approvals.
 #[derive(Clone, Copy, Debug)]

@@ -5,6 +5,9 @@ use std::path::{Path, PathBuf};
 
 use audit::{Event, Log};
 use base::Hash;
+use control::apart::{keep_from_others, same_again};
+use control::logbook::{audit_set, participant};
+use control::plan::{PlannedHolder, SetPlan};
 use hsm::{LastTry, Pin};
 use quorum::{
     AdminChain, AuthorityId, Holder, Name, QuorumSecret, SetDescription, SetId, SignedAdminRecord,
@@ -12,17 +15,14 @@ use quorum::{
 };
 use state::StateDir;
 
-use super::apart::keep_from_others;
 use super::collect::{Quorum, Stage, names};
-use super::deal::{Deal, Fresh, check_hardware_keys, refuse_stray_copies, same_again};
+use super::deal::{Deal, Fresh, check_hardware_keys, refuse_stray_copies};
 use super::error::AdminError;
 use super::planned::PlannedSet;
 use super::standing::standing;
 use super::steps::{AdminStep, SetInForce, UserPin};
 use super::token::{AdminHsm, Change, so_pin};
-use crate::logbook::{audit_set, participant};
-use crate::plan::{PlannedHolder, SetPlan};
-use crate::room::Desk;
+use crate::terminal::Prompter;
 
 /// What the SO PIN is used for.
 #[derive(Debug)]
@@ -94,10 +94,10 @@ pub struct AdminReport {
 /// - While storing it: [`AdminError::RecordUnsure`]. The record may have been stored, so the share files stay. Nobody
 ///   could finish without them.
 /// - Afterwards: [`AdminError::Interrupted`]. Continue with [`super::finish()`].
-pub fn perform(order: Order<'_>, desk: &mut dyn Desk) -> Result<AdminReport, AdminError> {
+pub fn perform(order: Order<'_>, prompter: &mut dyn Prompter) -> Result<AdminReport, AdminError> {
     let mut written = Vec::new();
     let done = Run {
-        stage: Stage::new(desk, 0),
+        stage: Stage::new(prompter, 0),
         order,
     }
     .perform(&mut written);
@@ -135,8 +135,8 @@ impl Run<'_> {
         let paper = self.order.planned.map(|planned| planned.plan);
         let approval = paper.and_then(|plan| plan.approval.as_ref());
         keep_from_others(&plan, paper, self.order.state)?;
-        refuse_stray_copies(self.stage.desk, &plan)?;
-        check_hardware_keys(self.stage.desk, &plan)?;
+        refuse_stray_copies(self.stage.prompter, &plan)?;
+        check_hardware_keys(self.stage.prompter, &plan)?;
         self.stage.total = AdminStep::count(self.order.hsms.len(), &plan, approval);
         for hsm in &mut *self.order.hsms {
             let info = hsm.look()?;

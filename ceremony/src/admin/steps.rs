@@ -2,10 +2,10 @@
 
 use std::fmt::{self, Display};
 
+use control::approval::approved;
+use control::plan::{ApprovalPlan, SetPlan};
 use quorum::{AdminChain, Manifest, ShareIndex, Threshold};
 
-use crate::approval::approved;
-use crate::plan::{ApprovalPlan, SetPlan};
 use crate::words::BLANK;
 
 /// A completed step, with the facts that it established.

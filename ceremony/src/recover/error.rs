@@ -3,6 +3,8 @@
 use std::path::PathBuf;
 
 use audit::{CheckpointFault, VerifyError};
+use control::plan::HoldsTwo;
+use control::reshare::HOLDER_APPROVES_REMEDY;
 use hsm::HsmError;
 use quorum::{CombineError, Epoch, ManifestHash, Name};
 use state::backup::BackupError;
@@ -11,10 +13,8 @@ use state::{AnchorError, LockMemoryError, OpenKHsmError, SealError};
 use super::pins::Pin;
 use crate::admin::AdminError;
 use crate::failure::Failure;
-use crate::init::{DraftError, InitError, of_own_process};
-use crate::plan::HoldsTwo;
-use crate::reshare::HOLDER_APPROVES_REMEDY;
-use crate::room::AskError;
+use crate::found::{DraftError, InitError, of_own_process};
+use crate::terminal::AskError;
 
 /// A failed recovery.
 pub type RecoverFailure = Failure<RecoverError>;

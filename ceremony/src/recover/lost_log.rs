@@ -6,11 +6,11 @@
 use std::path::{Path, PathBuf};
 
 use audit::{Checkpoint, VerifierKey, VerifyOptions};
+use base::files;
+use control::logbook::verifier_of_all;
 use state::backup::Backup;
 
 use super::error::RecoverError;
-use crate::files;
-use crate::logbook::verifier_of_all;
 
 /// The maximum size of a signed note, in bytes.
 pub const LONGEST_NOTE: u64 = 64 * 1024;

@@ -8,14 +8,24 @@
 //! removes what it created. A killed run leaves things behind, and no later run overwrites them. Recovery never changes
 //! the backup, the old token or the old log.
 
+pub(crate) mod command;
 mod error;
 mod lost_log;
 mod pins;
+mod script;
+mod verify;
 
 use std::path::{Path, PathBuf};
 
 use audit::{Checkpoint, Event, TreeHead};
 use base::{Hash, Hex};
+use control::apart::keep_from_recovered;
+use control::approval::Approved;
+use control::hsms::node_labels;
+use control::logbook::{audit_set, participant, verifier_key};
+use control::plan::Plan;
+use control::reshare::holder_who_approves;
+use control::transcript::{Authorisation, RecoveryRecord, SignedTranscript};
 use getrandom::SysRng;
 use getrandom::rand_core::UnwrapErr;
 use hsm::{HsmClient, HsmError};
@@ -29,21 +39,15 @@ use state::{
     open_k_hsm, wrap_k_hsm,
 };
 
+use self::lost_log::LostLog;
+use crate::found::{Ceremony, Commit, Dealing, Dealt, Founded, Init, ManifestDraft, Purpose, Step};
+use crate::keys::HolderSecrets;
+use crate::terminal::{self, Prompter};
+
 pub use self::error::{RecoverError, RecoverFailure};
 pub use self::lost_log::LONGEST_NOTE;
-use self::lost_log::LostLog;
 pub use self::pins::{BadPins, LONGEST_PINS, Pin, Pins};
-use crate::admin::keep_from_recovered;
-use crate::approval::Approved;
-use crate::holder::HolderSecrets;
-use crate::hsms::node_labels;
-use crate::init::{Ceremony, Commit, Dealing, Dealt, Founded, Init, ManifestDraft, Purpose, Step};
-use crate::logbook::{audit_set, participant, verifier_key};
-use crate::plan::Plan;
-use crate::reshare::holder_who_approves;
-use crate::room;
-use crate::room::Desk;
-use crate::transcript::{Authorisation, RecoveryRecord, SignedTranscript};
+pub use verify::{RecoveryPapers, verify_recovery};
 
 /// The inputs of a recovery.
 #[derive(Clone, Copy, Debug)]
@@ -106,7 +110,7 @@ pub struct Recovered {
 ///
 /// # Errors
 /// [`RecoverFailure`]: why, and what is left behind.
-pub fn run(recover: Recover<'_>, desk: &mut dyn Desk) -> Result<Recovered, RecoverFailure> {
+pub fn run(recover: Recover<'_>, prompter: &mut dyn Prompter) -> Result<Recovered, RecoverFailure> {
     let init = Init {
         plan: recover.plan,
         approved: recover.approved,
@@ -119,7 +123,7 @@ pub fn run(recover: Recover<'_>, desk: &mut dyn Desk) -> Result<Recovered, Recov
     };
     let mut run = Run {
         recover,
-        ceremony: Ceremony::new(init, desk),
+        ceremony: Ceremony::new(init, prompter),
     };
     match run.perform() {
         Ok(recovered) => Ok(recovered),
@@ -145,7 +149,7 @@ impl Run<'_> {
     fn perform(&mut self) -> Result<Recovered, RecoverError> {
         let Recover { plan, backup, .. } = self.recover;
         check_plan(plan, backup.chain().current())?;
-        keep_from_recovered(plan, backup)?;
+        keep_from_recovered(plan, backup).map_err(crate::admin::AdminError::from)?;
         self.ceremony.done(Step::Plan);
         self.ceremony.check_approvals()?;
         self.ceremony.prepare_directories()?;
@@ -300,7 +304,7 @@ impl Run<'_> {
         let domain = domain.ok_or(RecoverError::NoDomainSet)?;
         let mut collector =
             Collector::of_kind(chain, SetKind::Domain).ok_or(RecoverError::NoDomainSet)?;
-        let keys = room::collect(self.ceremony.desk, &mut collector)?;
+        let keys = terminal::collect(self.ceremony.prompter, &mut collector)?;
         if !collector.is_complete() {
             return Err(RecoverError::TooFewShares {
                 have: collector.have(),

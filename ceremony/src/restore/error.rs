@@ -3,13 +3,13 @@
 use std::path::PathBuf;
 
 use audit::{AppendError, CheckpointError, CheckpointFault, OpenError, VerifyError};
+use base::files::FileError;
 use hsm::{HsmError, TokenId};
 use quorum::{Epoch, Name};
 use state::backup::RestoreError as StateRestoreError;
 use state::{AnchorError, OpenKHsmError};
 
 use crate::failure::Failure;
-use crate::files::FileError;
 
 /// A failed restore.
 pub type RestoreFailure = Failure<RestoreError>;

@@ -5,7 +5,9 @@
 //! `state.db` is created last, in one step, so no authority can start from an unfinished run. The token, the original
 //! log and the anchor directory are not changed.
 
+pub(crate) mod command;
 mod error;
+mod script;
 mod steps;
 
 use std::ops::ControlFlow;
@@ -16,14 +18,14 @@ use audit::{
     anchored_checkpoint, copy_log,
 };
 use base::Hex;
+use control::hsms::node_on;
+use control::logbook::{AUDIT_DIR, audit_set, verifier_of_all};
 use hsm::{HsmClient, HsmError};
 use quorum::{HsmKey, ManifestChain, Name, NodeKey};
 use state::backup::Backup;
 use state::{AnchorError, SealContext, StateDir, checkpoint_label, compare_anchor, open_k_hsm};
 
-use crate::hsms::node_on;
-use crate::init::{Leftovers, STATE_FILES};
-use crate::logbook::{AUDIT_DIR, audit_set, verifier_of_all};
+use crate::found::{Leftovers, STATE_FILES};
 
 pub use self::error::{RestoreError, RestoreFailure};
 pub use self::steps::RestoreStep;

@@ -8,13 +8,13 @@ const COLUMNS: usize = 78;
 const INTO_A_STRING: &str = "writing into a string does not fail";
 
 #[derive(Clone, Debug)]
-pub(super) struct Section {
-    pub(super) title: &'static str,
-    pub(super) entries: Vec<Entry>,
+pub(crate) struct Section {
+    pub(crate) title: &'static str,
+    pub(crate) entries: Vec<Entry>,
 }
 
 #[derive(Clone, Debug)]
-pub(super) enum Entry {
+pub(crate) enum Entry {
     /// A sentence.
     Say(String),
     /// Something to bring, do or check, with a box for initials.
@@ -34,7 +34,7 @@ pub(super) fn tick(head: impl Into<String>, text: impl Into<String>) -> Entry {
 }
 
 /// The same without a heading.
-pub(super) fn to_do(text: impl Into<String>) -> Entry {
+pub(crate) fn to_do(text: impl Into<String>) -> Entry {
     tick("", text)
 }
 

@@ -1,10 +1,10 @@
 //! The parts that all scripts share: the attendees, the first checks, numbered screens, and troubleshooting sheets.
 
+use control::plan::{ApprovalPlan, Plan, SetPlan};
 use quorum::{SetDescription, SetKind};
 
 use super::page::{Entry, Section, exception_sheets, tick, to_do};
-use crate::init::Step;
-use crate::plan::{ApprovalPlan, Plan, SetPlan};
+use crate::found::Step;
 
 /// The operator and the witnesses.
 fn crew() -> [Entry; 3] {
@@ -18,9 +18,9 @@ fn crew() -> [Entry; 3] {
 }
 
 /// The holders of a set that is dealt.
-pub(super) fn people(head: &str, set: &SetPlan) -> Vec<Entry> {
+pub(crate) fn people(head: &str, set: &SetPlan) -> Vec<Entry> {
     let numbered = (1..).zip(&set.holders);
-    let line = |(number, holder): (u8, &crate::plan::PlannedHolder)| {
+    let line = |(number, holder): (u8, &control::plan::PlannedHolder)| {
         tick(
             format!("{head} {number}"),
             format!("{}, signing key {}", holder.name, holder.sign_key),
@@ -30,7 +30,7 @@ pub(super) fn people(head: &str, set: &SetPlan) -> Vec<Entry> {
 }
 
 /// Lists the holders of an existing set, any of whom may attend.
-pub(super) fn whoever_comes(head: &str, set: &SetDescription) -> Vec<Entry> {
+pub(crate) fn whoever_comes(head: &str, set: &SetDescription) -> Vec<Entry> {
     let line = |holder: &quorum::Holder| {
         tick(
             format!("{head} {}", holder.index),
@@ -41,7 +41,7 @@ pub(super) fn whoever_comes(head: &str, set: &SetDescription) -> Vec<Entry> {
 }
 
 /// The plan's approvers.
-pub(super) fn approvers(approval: Option<&ApprovalPlan>) -> Vec<Entry> {
+pub(crate) fn approvers(approval: Option<&ApprovalPlan>) -> Vec<Entry> {
     let approvers = approval.iter().flat_map(|approval| &approval.approvers);
     (1..)
         .zip(approvers)
@@ -58,7 +58,7 @@ pub(super) fn approvers(approval: Option<&ApprovalPlan>) -> Vec<Entry> {
 }
 
 /// ` --approval FILE ...` if the plan names approvers.
-pub(super) fn approval_flags(approval: Option<&ApprovalPlan>) -> &'static str {
+pub(crate) fn approval_flags(approval: Option<&ApprovalPlan>) -> &'static str {
     match approval {
         Some(_) => " --approval FILE ...",
         None => "",
@@ -66,7 +66,7 @@ pub(super) fn approval_flags(approval: Option<&ApprovalPlan>) -> &'static str {
 }
 
 /// The Roles section: the introduction, the crew and the other participants.
-pub(super) fn roles(told: String, people: impl IntoIterator<Item = Entry>) -> Section {
+pub(crate) fn roles(told: String, people: impl IntoIterator<Item = Entry>) -> Section {
     let told =
         format!("{told} Everybody signs below, and initials each step that they have witnessed.");
     let mut entries = vec![Entry::Say(told)];
@@ -80,7 +80,7 @@ pub(super) fn roles(told: String, people: impl IntoIterator<Item = Entry>) -> Se
 }
 
 /// The section that lists what to bring.
-pub(super) fn materials(own: Vec<Entry>, approval: Option<&ApprovalPlan>) -> Section {
+pub(crate) fn materials(own: Vec<Entry>, approval: Option<&ApprovalPlan>) -> Section {
     let mut entries = own;
     entries.extend(
         approval.map(|approval| to_do(format!("{} approval files from the approvers", approval.m))),
@@ -92,7 +92,7 @@ pub(super) fn materials(own: Vec<Entry>, approval: Option<&ApprovalPlan>) -> Sec
 }
 
 /// The checks on a plan, and what is read out, before the ceremony starts.
-pub(super) fn before(approval: Option<&ApprovalPlan>, notices: Vec<String>) -> Vec<Entry> {
+pub(crate) fn before(approval: Option<&ApprovalPlan>, notices: Vec<String>) -> Vec<Entry> {
     let mut entries = vec![
         to_do("command: dta ceremony check plan.toml - it says: no mistakes"),
         to_do("the plan's 24 words are read out and match the first page"),
@@ -107,14 +107,14 @@ pub(super) fn before(approval: Option<&ApprovalPlan>, notices: Vec<String>) -> V
 }
 
 /// The check that the approvers have signed, if the plan names any.
-pub(super) fn approved(approval: Option<&ApprovalPlan>) -> Option<Entry> {
+pub(crate) fn approved(approval: Option<&ApprovalPlan>) -> Option<Entry> {
     let text = "each approver has heard the same 24 words and run: dta ceremony approve plan.toml --holder-key FILE";
     approval.map(|_| to_do(text))
 }
 
 /// The steps of a ceremony as the screen will show them. Each line is preceded by who comes to the keyboard, if
 /// anybody.
-pub(super) fn numbered(
+pub(crate) fn numbered(
     steps: impl ExactSizeIterator<Item = (Option<Entry>, String)>,
 ) -> Vec<Entry> {
     let total = steps.len();
@@ -130,7 +130,7 @@ pub(super) fn numbered(
 }
 
 /// An unnumbered screen line.
-pub(super) fn screen(text: impl Into<String>) -> Entry {
+pub(crate) fn screen(text: impl Into<String>) -> Entry {
     Entry::Screen {
         head: String::new(),
         text: text.into(),
@@ -138,21 +138,21 @@ pub(super) fn screen(text: impl Into<String>) -> Entry {
 }
 
 /// Lines for writing down the first and last words of a hash that is read out.
-pub(super) const AUTHORITY_ID: [Entry; 2] = [
+pub(crate) const AUTHORITY_ID: [Entry; 2] = [
     Entry::Line("authority id, first 6 words"),
     Entry::Line("authority id, last 6 words"),
 ];
-pub(super) const MANIFEST: [Entry; 2] = [
+pub(crate) const MANIFEST: [Entry; 2] = [
     Entry::Line("manifest, first 6 words"),
     Entry::Line("manifest, last 6 words"),
 ];
-pub(super) const TRANSCRIPT: [Entry; 2] = [
+pub(crate) const TRANSCRIPT: [Entry; 2] = [
     Entry::Line("transcript, first 6 words"),
     Entry::Line("transcript, last 6 words"),
 ];
 
 /// The checks that each holder has taken their share. `which` is a prefix for the word "share", such as `new `.
-pub(super) fn taken<'a>(
+pub(crate) fn taken<'a>(
     which: &str,
     sets: impl IntoIterator<Item = (SetKind, &'a SetPlan)>,
 ) -> Vec<Entry> {
@@ -178,7 +178,7 @@ pub(super) fn taken<'a>(
 }
 
 /// The exception sheets: this ceremony's own problems, placed between those common to all ceremonies.
-pub(super) fn exceptions(own: impl IntoIterator<Item = (&'static str, String)>) -> Section {
+pub(crate) fn exceptions(own: impl IntoIterator<Item = (&'static str, String)>) -> Section {
     let differs = (
         "A hash, word or key that is read out does not match",
         "Stop. Nobody continues alone. Find out which file is wrong, and start again with the right one.".to_owned(),
@@ -194,7 +194,7 @@ pub(super) fn exceptions(own: impl IntoIterator<Item = (&'static str, String)>) 
 }
 
 /// The screens of a founding or a recovery. Each share is preceded by who comes to the keyboard.
-pub(super) fn screens(plan: &Plan, sequence: &[Step<'_>]) -> Vec<Entry> {
+pub(crate) fn screens(plan: &Plan, sequence: &[Step<'_>]) -> Vec<Entry> {
     numbered(sequence.iter().map(|step| {
         let holder = match step {
             Step::Share { set, index } => {

@@ -1,20 +1,20 @@
 //! Checks that the verifiers of several ceremonies share.
 
 use audit::VerifierKey;
+use control::approval::{Approved, SignedApproval};
+use control::confirmation::SetConfirmation;
+use control::logbook::verifier_key;
+use control::plan::{Approvable, Plan, SetPlan};
+use control::transcript::{Account, Attendance, Signed, StepRecord, Transcript};
 use quorum::{
     AuthorityId, Holder, Manifest, ManifestChain, ManifestHash, ManifestSignature, Name, NodeKey,
     SetDescription, SetKind,
 };
 
 use super::Misfit;
-use crate::approval::{Approved, SignedApproval};
-use crate::confirmation::SetConfirmation;
-use crate::logbook::verifier_key;
-use crate::plan::{Approvable, Plan, SetPlan};
-use crate::transcript::{Account, Attendance, Signed, StepRecord, Transcript};
 
 /// Checks that the resulting manifest matches the transcript, with one token and one node.
-pub(super) fn check_manifest(
+pub(crate) fn check_manifest(
     transcript: &Transcript,
     chain: &ManifestChain,
     manifest: &Manifest,
@@ -59,7 +59,7 @@ pub(super) fn check_machine(manifest: &Manifest) -> Result<(), Misfit> {
 }
 
 /// Checks that the plan matches the transcript and names the manifest's sealing method.
-pub(super) fn check_plan(
+pub(crate) fn check_plan(
     transcript: &Transcript,
     plan: &Plan,
     manifest: &Manifest,
@@ -94,7 +94,7 @@ pub(super) fn check_plan(
 }
 
 /// Checks that `authority.vkey`, if supplied, contains the node key.
-pub(super) fn check_verifier(
+pub(crate) fn check_verifier(
     verifier: Option<&VerifierKey>,
     authority: AuthorityId,
     node: &NodeKey,
@@ -110,7 +110,7 @@ pub(super) fn check_verifier(
 }
 
 /// States who signed the transcript of a single-machine ceremony.
-pub(super) fn signed_by(node: &NodeKey) -> String {
+pub(crate) fn signed_by(node: &NodeKey) -> String {
     format!(
         "the transcript is signed by the manifest's node key {}",
         node.node
@@ -118,7 +118,7 @@ pub(super) fn signed_by(node: &NodeKey) -> String {
 }
 
 /// States which ceremony the transcript is proven to record.
-pub(super) fn of_this_plan(transcript: &Transcript) -> String {
+pub(crate) fn of_this_plan(transcript: &Transcript) -> String {
     format!(
         "it matches this plan, {} of {}, on token {}, serial {}, firmware {}",
         transcript.m,
@@ -130,7 +130,7 @@ pub(super) fn of_this_plan(transcript: &Transcript) -> String {
 }
 
 /// Checks that manifest, plan and attendance list the same people and keys for one set.
-pub(super) fn check_roster(
+pub(crate) fn check_roster(
     set: &SetDescription,
     planned: &SetPlan,
     present: &[Attendance],
@@ -170,14 +170,14 @@ pub(super) fn check_roster(
 }
 
 /// A change of manifest: the old one, the new one, and who signed it.
-pub(super) struct Change<'a> {
-    pub(super) before: &'a Manifest,
-    pub(super) after: &'a Manifest,
-    pub(super) signatures: &'a [ManifestSignature],
+pub(crate) struct Change<'a> {
+    pub(crate) before: &'a Manifest,
+    pub(crate) after: &'a Manifest,
+    pub(crate) signatures: &'a [ManifestSignature],
 }
 
 /// Finds the change that produced the manifest with this hash.
-pub(super) fn find_change<'c>(
+pub(crate) fn find_change<'c>(
     made: &ManifestHash,
     chain: &'c ManifestChain,
 ) -> Result<Change<'c>, Misfit> {
@@ -196,7 +196,7 @@ pub(super) fn find_change<'c>(
 }
 
 /// Finds the manifest's node that signed a transcript.
-pub(super) fn signed_by_node<'c, T: Account>(
+pub(crate) fn signed_by_node<'c, T: Account>(
     signed: &Signed<T>,
     manifest: &'c Manifest,
 ) -> Result<&'c NodeKey, Misfit> {
@@ -213,7 +213,7 @@ pub(super) fn signed_by_node<'c, T: Account>(
 }
 
 /// Whether every holder of the set has confirmed opening their share.
-pub(super) fn confirmed(
+pub(crate) fn confirmed(
     manifest: ManifestHash,
     (kind, set): (SetKind, &SetDescription),
     confirmations: &[SetConfirmation],
@@ -225,7 +225,7 @@ pub(super) fn confirmed(
             .all(|signed| signed.check(manifest, (kind, set)).is_ok())
 }
 
-pub(super) fn names(present: &[Attendance]) -> String {
+pub(crate) fn names(present: &[Attendance]) -> String {
     let names: Vec<_> = present
         .iter()
         .map(|present| present.name.as_str())
@@ -233,7 +233,7 @@ pub(super) fn names(present: &[Attendance]) -> String {
     names.join(", ")
 }
 
-pub(super) fn check_approvals(
+pub(crate) fn check_approvals(
     approvals: &[SignedApproval],
     plan: &impl Approvable,
 ) -> Result<String, Misfit> {
@@ -252,7 +252,7 @@ pub(super) fn check_approvals(
     })
 }
 
-pub(super) fn check_steps(steps: &[StepRecord], expected: &[&'static str]) -> Result<(), Misfit> {
+pub(crate) fn check_steps(steps: &[StepRecord], expected: &[&'static str]) -> Result<(), Misfit> {
     for at in 0..expected.len().max(steps.len()) {
         let found = steps.get(at);
         let fits = found.is_some_and(|step| {
@@ -274,7 +274,7 @@ pub(super) fn check_steps(steps: &[StepRecord], expected: &[&'static str]) -> Re
     Ok(())
 }
 
-pub(super) fn same<T: PartialEq + ToString>(
+pub(crate) fn same<T: PartialEq + ToString>(
     field: &'static str,
     transcript: &T,
     paper: &'static str,

@@ -1,9 +1,8 @@
 //! The first mismatch found in a ceremony's documents.
 
+use control::approval::NotApproved;
+use control::hsms::HsmChangeError;
 use quorum::{ChainError, SetKind};
-
-use crate::approval::NotApproved;
-use crate::hsms::HsmChangeError;
 
 /// The first mismatch.
 #[derive(Debug, thiserror::Error)]

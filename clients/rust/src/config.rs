@@ -25,7 +25,6 @@
 //! Paths are relative to `customer.toml`. The operators supply the pins out of band. No two D-TAs may have the same
 //! authority id or commitment.
 
-mod endpoint;
 mod error;
 mod file;
 
@@ -46,8 +45,8 @@ use crate::retry::Retry;
 use crate::tls::Roots;
 use crate::together::Together;
 
-pub use endpoint::Endpoint;
 pub use error::ConfigError;
+pub use wire::address::Endpoint;
 
 /// A customer's configuration, fully loaded and validated.
 #[derive(Debug)]

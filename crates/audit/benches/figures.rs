@@ -14,7 +14,6 @@ use std::time::{Duration, Instant};
 
 use audit::{Checkpoint, InclusionProof, Log, Timestamp, VerifyOptions, verify};
 use aws_lc_rs::digest::{Context, SHA256};
-
 use common::{Node, event, options};
 
 /// The size of the small log. Like the large one, it spans more than the hour of nonces that startup reads back.
@@ -148,7 +147,7 @@ fn seconds(rounds: usize, work: impl Fn()) -> f64 {
     (0..rounds).map(took).fold(f64::INFINITY, f64::min)
 }
 
-/// Writes a journal directly, in the format of docs/formats.md. Appending this many entries would take too long.
+/// Writes a journal directly, in the format of docs/formats/audit-log.md. Appending this many entries would take too long.
 fn write_journal(path: &Path, entries: u64) {
     let header = fs::read(path).unwrap();
     let mut out = BufWriter::with_capacity(1 << 20, File::create(path).unwrap());

@@ -1,7 +1,113 @@
-//! Errors as text.
+//! The error that a person sees: exit code, message, cause and remedy.
+//!
+//! An error has a type of its own only where code decides by it. [`into_error!`](crate::into_error) converts it.
+
+use std::error::Error as StdError;
+use std::fmt::{self, Display};
+use std::process::ExitCode;
+
+/// What a command or a procedure returns.
+pub type Result<T = (), E = Error> = std::result::Result<T, E>;
+
+/// The exit codes of `dta`, the same for every subcommand (0 is success).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(u8)]
+pub enum Exit {
+    /// The command failed for a reason that no other code covers.
+    Failed = 1,
+    /// The command line itself was wrong.
+    Usage = 2,
+    /// The authority is sealed.
+    Sealed = 3,
+    /// A request was refused or a verification failed.
+    Refused = 4,
+    /// A problem with the HSM, its module, its token or its PIN.
+    Hsm = 5,
+    /// Something already exists, is locked, or conflicts with what is on disk.
+    Conflict = 6,
+    /// The audit log cannot be written, so nothing is issued.
+    AuditBlocked = 7,
+}
+
+impl From<Exit> for ExitCode {
+    fn from(exit: Exit) -> Self {
+        Self::from(exit as u8)
+    }
+}
+
+/// What went wrong, why, and what to do next. Its message and its causes are those of the error that it wraps.
+#[derive(Debug)]
+pub struct Error {
+    exit: Exit,
+    inner: Box<dyn StdError + Send + Sync>,
+    remedy: Option<String>,
+}
+
+impl Error {
+    /// Wraps an error or a message.
+    pub fn new(exit: Exit, error: impl Into<Box<dyn StdError + Send + Sync>>) -> Self {
+        Self {
+            exit,
+            inner: error.into(),
+            remedy: None,
+        }
+    }
+
+    /// Sets the line `try: ...`; `None` leaves it out.
+    #[must_use]
+    pub fn with_remedy(mut self, remedy: Option<impl Display>) -> Self {
+        self.remedy = remedy.map(|text| text.to_string());
+        self
+    }
+
+    pub fn exit(&self) -> Exit {
+        self.exit
+    }
+
+    pub fn remedy(&self) -> Option<&str> {
+        self.remedy.as_deref()
+    }
+
+    /// The error that was wrapped, if it is of this type.
+    pub fn downcast_ref<T: StdError + 'static>(&self) -> Option<&T> {
+        self.inner.downcast_ref()
+    }
+}
+
+impl Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.inner.fmt(f)
+    }
+}
+
+impl StdError for Error {
+    fn source(&self) -> Option<&(dyn StdError + 'static)> {
+        self.inner.source()
+    }
+}
+
+/// An error with exit code 1.
+pub fn failed(error: impl Into<Box<dyn StdError + Send + Sync>>) -> Error {
+    Error::new(Exit::Failed, error)
+}
+
+/// Lets `?` convert each type to an [`Error`]. The function picks the exit code, and the type's own method `remedy`
+/// supplies the remedy.
+#[macro_export]
+macro_rules! into_error {
+    ($($error:ty => $exit:expr),+ $(,)?) => {
+        $(impl From<$error> for $crate::Error {
+            fn from(error: $error) -> Self {
+                let exit: fn(&$error) -> $crate::Exit = $exit;
+                let (exit, remedy) = (exit(&error), error.remedy());
+                Self::new(exit, error).with_remedy(remedy)
+            }
+        })+
+    };
+}
 
 /// An error and its causes on one line, without repetition.
-pub fn causes(error: &dyn std::error::Error) -> String {
+pub fn causes(error: &dyn StdError) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
     while let Some(error) = cause {

@@ -1,7 +1,13 @@
-//! Encodings that several crates share. Each is defined once, so that signer and verifier cannot disagree.
+//! What several crates share. Each encoding is defined once, so that signer and verifier cannot disagree.
+//!
+//! The feature `unix` adds what needs an operating system. WebAssembly is built without it.
 #![forbid(unsafe_code)]
 
+#[cfg(feature = "unix")]
+pub mod clock;
 pub mod error;
+#[cfg(feature = "unix")]
+pub mod files;
 mod hex;
 pub mod hpke;
 pub mod json;
@@ -10,5 +16,11 @@ pub mod seal;
 pub mod sync;
 pub mod text;
 pub mod time;
+#[cfg(feature = "unix")]
+mod user;
 
+pub use error::{Error, Exit, Result};
 pub use hex::{Hash, Hex, HexError, sha256};
+
+#[cfg(feature = "unix")]
+pub use user::User;

@@ -74,6 +74,14 @@ impl AnchorObject {
 /// A seal key's label is this prefix, the set id, a dash and the epoch.
 pub const SEAL_KEY_PREFIX: &str = "dta-seal-";
 
+/// The label of a set's seal key on the token.
+#[must_use]
+pub fn seal_key_label(set_id: quorum::SetId, epoch: quorum::Epoch) -> quorum::Name {
+    format!("{SEAL_KEY_PREFIX}{set_id}-{epoch}")
+        .parse()
+        .expect("a prefix, a set id and an epoch are at most 64 plain characters")
+}
+
 /// Compares the token behind `client` with `chain`. `key` is the seal key that the chain lists for this token.
 ///
 /// If there is no anchor object, the seal keys' labels decide. The disk is older if its key is gone and a key of a

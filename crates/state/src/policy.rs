@@ -1,7 +1,5 @@
 //! What a customer may ask for, and how much of it.
 
-mod address;
-mod origin;
 mod rate;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,10 +10,10 @@ use std::str::FromStr;
 use mpin::Suite;
 use serde::{Deserialize, Deserializer, Serialize};
 
-pub use self::address::IpRange;
-pub use self::origin::WebOrigin;
-pub use self::rate::Rate;
 use crate::names::UnknownName;
+
+pub use self::rate::Rate;
+pub use wire::address::{IpRange, WebOrigin};
 
 /// A customer's policy. Every field has a default, so older policies still parse and a file lists only what differs.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -238,13 +236,6 @@ pub enum PolicyError {
         name: &'static str,
         value: u32,
     },
-    #[error("{text:?} is not an address range such as 192.0.2.0/24 or 2001:db8::/32")]
-    IpRange { text: String },
-    /// The address has host bits set.
-    #[error("{text} has bits set after its prefix; the range is {range}")]
-    HostBits { text: String, range: String },
-    #[error("{text:?} is not a web origin such as https://app.example (lower case, no path)")]
-    Origin { text: String },
     #[error(
         "a list in a policy may have at most {} elements, not {length}",
         Policy::MOST_LISTED

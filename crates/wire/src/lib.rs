@@ -5,6 +5,7 @@
 //! |---|---|
 //! | [`problem`] | the closed list of problem types, RFC 9457 `application/problem+json` |
 //! | [`problem_page`] | the help page behind each problem type's URI |
+//! | [`address`] | the URL of a D-TA, address ranges and web origins |
 //! | [`api`] | bodies of `/v1`, parsed strictly, every error naming its field |
 //! | [`keys`] | customers' and nodes' signature keys: Ed25519 and ECDSA P-256 |
 //! | [`import`] | key files as OpenSSL, OpenSSH and JOSE write them |
@@ -18,6 +19,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod address;
 pub mod api;
 pub mod chunk_line;
 pub mod import;

@@ -26,6 +26,7 @@ pub mod id_tokens;
 pub mod ids;
 pub mod invitations;
 pub mod mail;
+pub mod miracl;
 mod names;
 pub mod oidc;
 pub mod outbox;
@@ -37,7 +38,6 @@ pub mod roster;
 mod secrets;
 mod sessions;
 pub mod settings;
-pub mod stock;
 mod store;
 #[cfg(test)]
 mod tests;

@@ -117,7 +117,7 @@ pub(crate) enum Use {
     Enrol,
     /// A password for RADIUS.
     Password,
-    /// The steps of [`crate::stock`], in their order. None of them enrols a PIN page device.
+    /// The steps of [`crate::miracl`], in their order. None of them enrols a PIN page device.
     QuickCode,
     Activation,
     FirstLogin,

@@ -116,7 +116,7 @@ impl Login<'_> {
         }
     }
 
-    /// Whether `name` is some user's `sub`. A token of [`crate::stock`] with that name would pass for that user's.
+    /// Whether `name` is some user's `sub`. A token of [`crate::miracl`] with that name would pass for that user's.
     pub(crate) fn is_a_sub(&self, name: &str) -> Result<bool> {
         match folded(name).parse() {
             Ok(id) => Ok(self.store.find_user(id)?.is_some()),

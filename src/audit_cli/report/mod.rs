@@ -16,7 +16,9 @@ use audit::{
     Checkpoint, Clock, Entries, Progress, SignedEntries, SystemClock, Timestamp, VerifierKey,
     VerifyError, VerifyOptions, VerifyReport,
 };
-use ceremony::files::{self, Privacy};
+use base::files::{self, Privacy};
+use base::{Error, Exit, Result};
+use ceremony::cli::new_file::refuse_existing;
 use serde_json::json;
 
 use self::facts::{Facts, Period};
@@ -29,8 +31,6 @@ use super::reading::{
     refuse_impossible, said_of,
 };
 use super::{input, seen, words};
-use crate::cli::new_file::refuse_existing;
-use crate::term::{CliError, CliResult, Exit};
 
 /// Arguments of `dta audit report`.
 #[derive(Debug, clap::Args)]
@@ -64,10 +64,10 @@ pub(crate) struct ReportArgs {
 
 /// Verifies the log and writes the page. If verification fails, it still writes the page, and both the page and the
 /// exit code report the failure.
-pub(super) fn report(args: ReportArgs) -> CliResult {
+pub(super) fn report(args: ReportArgs) -> Result {
     refuse_existing(&args.out)?;
     let period = Period::new(args.from, args.to).ok_or_else(|| {
-        CliError::new(Exit::Usage, "a report must cover 1 to 366 days").with_remedy(Some(
+        Error::new(Exit::Usage, "a report must cover 1 to 366 days").with_remedy(Some(
             "pass the first day to --from and the last day to --to",
         ))
     })?;

@@ -6,13 +6,14 @@ use std::time::Duration;
 
 use login::DAY;
 use login::mail::moment;
+use login_server::link::Audience;
+use login_server::portal;
+use login_server::verifier::operator::Order;
+use login_server::verifier::{self, Loaded, Status};
+use service::listener;
 
 use super::{Level, Visit};
-use crate::service::door;
-use crate::service::login_link::Audience;
-use crate::verifier::operator::Order;
-use crate::verifier::{self, Loaded, Status};
-use crate::{login_cli, portal};
+use crate::login_cli;
 
 impl Visit<'_> {
     pub(super) fn login_service(&mut self) {
@@ -35,7 +36,7 @@ impl Visit<'_> {
                 }
             });
             self.certificates(
-                door::certificate(chain, key, host.as_deref())
+                listener::certificate(chain, key, host.as_deref())
                     .map(|tls| tls.certificates())
                     .map_err(Into::into),
             );

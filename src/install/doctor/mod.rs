@@ -12,23 +12,25 @@ use std::process::Command;
 use std::sync::mpsc;
 use std::time::Duration;
 
+use authority;
+use base::Result;
 use base::error::causes;
 use base::time::unix_seconds;
+use ceremony::cli::installed::{installed, logins};
+use ceremony::cli::socket::SocketArgs;
+use ceremony::exits::hsm_error;
+use ceremony::terminal::print_json;
+use control::operator::{Hindrance, StatusReport};
 use hsm::{HsmChild, HsmClient, HsmError};
+use proxy;
 use rustix::process::{Resource, getrlimit};
 use serde::Serialize;
+use service::certificates::Certificate;
+use service::config::load;
+use service::link::clock_warning;
+use service::process::free_bytes;
 
 use super::{failed, units};
-use crate::ceremony_cli::hsm_error;
-use crate::cli::installed::{installed, logins};
-use crate::cli::socket::SocketArgs;
-use crate::operator::{Hindrance, StatusReport};
-use crate::service::certificates::Certificate;
-use crate::service::config::load;
-use crate::service::link::clock_warning;
-use crate::service::process::free_bytes;
-use crate::term::{CliResult, print_json};
-use crate::{authority, proxy};
 
 const DISK_PATIENCE: Duration = Duration::from_secs(10);
 
@@ -51,7 +53,7 @@ pub(crate) struct DoctorArgs {
     pub(super) json: bool,
 }
 
-pub(crate) fn doctor(args: &DoctorArgs) -> CliResult {
+pub(crate) fn doctor(args: &DoctorArgs) -> Result {
     let mut findings = Vec::new();
     for (name, directory) in chosen(args)? {
         let mut visit = Visit {
@@ -84,7 +86,7 @@ pub(crate) fn doctor(args: &DoctorArgs) -> CliResult {
     }
 }
 
-fn chosen(args: &DoctorArgs) -> CliResult<Vec<(String, PathBuf)>> {
+fn chosen(args: &DoctorArgs) -> Result<Vec<(String, PathBuf)>> {
     if let Some(directory) = &args.config_dir {
         return Ok(vec![(directory.display().to_string(), directory.clone())]);
     }
@@ -198,7 +200,7 @@ impl Visit<'_> {
     }
 
     /// A host need not have all three roles.
-    fn read<T>(&mut self, role: &str, read: impl FnOnce(&Path) -> CliResult<T>) -> Option<T> {
+    fn read<T>(&mut self, role: &str, read: impl FnOnce(&Path) -> Result<T>) -> Option<T> {
         let path =
             Some(self.directory.join(format!("{role}.toml"))).filter(|path| path.exists())?;
         let config = self.attempt("configuration", read(&path));
@@ -318,7 +320,7 @@ impl Visit<'_> {
         }
     }
 
-    fn certificates(&mut self, read: CliResult<Vec<Certificate>>) {
+    fn certificates(&mut self, read: Result<Vec<Certificate>>) {
         for one in self.attempt("certificate", read).unwrap_or_default() {
             let level = if one.fault().is_some() {
                 Level::Fail
@@ -582,7 +584,7 @@ impl Visit<'_> {
 
     /// Tests access as the role's user, so that groups, ACLs and parent directories count.
     fn readable(&mut self, role: &str, path: &Path) {
-        let Some(hsm::User { name, .. }) = self
+        let Some(base::User { name, .. }) = self
             .user(role)
             .filter(|_| rustix::process::geteuid().is_root() && path.exists())
         else {
@@ -680,20 +682,20 @@ impl Visit<'_> {
     }
 
     /// The user that systemd runs a role as.
-    fn user(&self, role: &str) -> Option<hsm::User> {
+    fn user(&self, role: &str) -> Option<base::User> {
         self.unit_values(role, "service", "User")
             .pop()?
             .try_into()
             .ok()
     }
 
-    fn attempt<T>(&mut self, topic: &'static str, outcome: CliResult<T>) -> Option<T> {
+    fn attempt<T>(&mut self, topic: &'static str, outcome: Result<T>) -> Option<T> {
         outcome
             .inspect_err(|error| {
                 self.say(
                     Level::Fail,
                     topic,
-                    causes(error.source()),
+                    causes(&error),
                     error.remedy().unwrap_or("see docs/operations.md"),
                 )
             })

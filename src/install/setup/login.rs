@@ -4,17 +4,17 @@ use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-use ceremony::files;
+use base::error::failed;
+use base::{Error, Exit, Result, files};
 use client::{Client, Source, Which};
 use login::id_tokens::{Algorithm, IdTokenKey};
 use login::settings::Origin;
+use login_server::verifier::database;
 use toml::Value;
 use zeroize::Zeroizing;
 
 use super::{SetupArgs, Site, at, write_missing};
 use crate::request::{failure, wait};
-use crate::term::{CliError, CliResult, Exit, failed};
-use crate::verifier::database;
 
 const VERIFIER: &str = "dta-verifier";
 const ID_TOKEN_KEYS: [(&str, Algorithm); 2] = [
@@ -22,7 +22,7 @@ const ID_TOKEN_KEYS: [(&str, Algorithm); 2] = [
     ("id-token-es256.pem", Algorithm::Es256),
 ];
 
-pub(super) fn set_up(site: &Site, args: &SetupArgs, issuer: &Origin, customer: &Path) -> CliResult {
+pub(super) fn set_up(site: &Site, args: &SetupArgs, issuer: &Origin, customer: &Path) -> Result {
     let has_tls = issuer.is_https() && !args.behind_proxy;
     let given = if has_tls { args.certificate()? } else { None };
     let certificate = has_tls.then(|| {
@@ -37,7 +37,7 @@ pub(super) fn set_up(site: &Site, args: &SetupArgs, issuer: &Origin, customer: &
         url.port_or_known_default().unwrap_or_default()
     ))?;
     if !has_tls && !listen.ip().is_loopback() {
-        return Err(CliError::new(
+        return Err(Error::new(
             Exit::Usage,
             "without TLS, --listen must be a loopback address",
         ));
@@ -91,7 +91,7 @@ pub(super) fn set_up(site: &Site, args: &SetupArgs, issuer: &Origin, customer: &
 }
 
 /// The copies of `customer.toml` and its certificates to store next to `verifier.toml`.
-fn copy_of_customer(site: &Site, path: &Path) -> CliResult<Vec<(PathBuf, String)>> {
+fn copy_of_customer(site: &Site, path: &Path) -> Result<Vec<(PathBuf, String)>> {
     let read = |path: &Path| files::read_text(path, base::text::LONGEST_FILE);
     let mut table = base::text::parse(&read(path)?, str::parse::<toml::Table>).map_err(failed)?;
     table.insert("key_file".to_owned(), "customer.key".into());

@@ -8,7 +8,10 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, lchown};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use ceremony::files::{self, Privacy};
+use base::files::{self, Privacy};
+use base::{Error, Exit, Result};
+use ceremony::cli::installed::{installed, logins};
+use ceremony::exits::hsm_error;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose,
@@ -19,14 +22,11 @@ use zeroize::Zeroizing;
 use super::doctor::{DoctorArgs, doctor};
 use super::failed;
 use super::questions::{Answers, SetupArgs};
-use crate::ceremony_cli::hsm_error;
-use crate::cli::installed::{installed, logins};
-use crate::term::{CliError, CliResult, Exit};
 
 /// The first D-TA's authority serves its metrics here, its proxy on the next port, and so on.
 const FIRST_MONITOR_PORT: u16 = 9_464;
 
-pub(crate) fn setup(args: SetupArgs) -> CliResult {
+pub(crate) fn setup(args: SetupArgs) -> Result {
     let site = Site::of(&args)?;
     // The services must be able to reach their files, regardless of root's umask.
     rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o022));
@@ -48,7 +48,7 @@ pub(crate) fn setup(args: SetupArgs) -> CliResult {
     })
 }
 
-fn set_up_dta(site: &Site, args: &SetupArgs) -> CliResult {
+fn set_up_dta(site: &Site, args: &SetupArgs) -> Result {
     let answers = args.answers()?;
     let texts = site.texts(&answers);
     let pin_file = site.etc("pin");
@@ -77,7 +77,7 @@ fn set_up_dta(site: &Site, args: &SetupArgs) -> CliResult {
     Ok(())
 }
 
-fn write_missing(texts: &[(PathBuf, String)], args: &SetupArgs) -> CliResult {
+fn write_missing(texts: &[(PathBuf, String)], args: &SetupArgs) -> Result {
     for (path, text) in texts.iter().filter(|(path, _)| !path.exists()) {
         fs::create_dir_all(path.with_file_name("")).map_err(at(path))?;
         files::create(path, text.as_bytes(), Privacy::Public)?;
@@ -98,7 +98,7 @@ struct Site {
 }
 
 impl Site {
-    fn of(args: &SetupArgs) -> CliResult<Self> {
+    fn of(args: &SetupArgs) -> Result<Self> {
         let is_system = args.root == Path::new("/");
         if is_system && !rustix::process::geteuid().is_root() {
             return Err(failed(
@@ -133,7 +133,7 @@ impl Site {
     fn refuse_others<'a>(
         &self,
         mut wanted: impl Iterator<Item = (&'a PathBuf, &'a [u8])>,
-    ) -> CliResult {
+    ) -> Result {
         if let Some((path, _)) = wanted.find(|(path, content)| {
             fs::read(path).is_ok_and(|found| Zeroizing::new(found).ct_ne(content).into())
         }) {
@@ -145,7 +145,7 @@ impl Site {
                 "edit it and run `dta doctor {}`, or remove it so that setup writes it again",
                 self.name
             );
-            return Err(CliError::new(Exit::Conflict, what).with_remedy(Some(remedy)));
+            return Err(Error::new(Exit::Conflict, what).with_remedy(Some(remedy)));
         }
         Ok(())
     }
@@ -279,9 +279,9 @@ impl Site {
     }
 
     /// The user and group id, or `None` if the caller owns everything.
-    fn account(&self, user: &str) -> CliResult<Option<(u32, u32)>> {
+    fn account(&self, user: &str) -> Result<Option<(u32, u32)>> {
         let found = || {
-            let user = hsm::User::try_from(user.to_owned()).ok()?;
+            let user = base::User::try_from(user.to_owned()).ok()?;
             Some((user.uid, user.account()?.1))
         };
         let missing = || {
@@ -293,13 +293,13 @@ impl Site {
             .transpose()
     }
 
-    fn give(&self, path: &Path, user: &str) -> CliResult {
+    fn give(&self, path: &Path, user: &str) -> Result {
         let (uid, gid) = self.account(user)?.unzip();
         lchown(path, uid, gid).map_err(at(path))
     }
 
     /// Never takes over a directory that holds another user's files.
-    fn private_directory(&self, path: &Path, user: &str) -> CliResult {
+    fn private_directory(&self, path: &Path, user: &str) -> Result {
         fs::create_dir_all(path).map_err(at(path))?;
         if fs::read_dir(path).map_err(at(path))?.next().is_none() {
             fs::set_permissions(path, Permissions::from_mode(0o700)).map_err(at(path))?;
@@ -313,12 +313,12 @@ impl Site {
             "{} is not empty and does not belong to {user}",
             path.display()
         );
-        Err(CliError::new(Exit::Conflict, what)
+        Err(Error::new(Exit::Conflict, what)
             .with_remedy(Some("give the D-TA a directory of its own")))
     }
 
     /// Creates the socket directory the same way as the units do at each start.
-    fn socket_directory(&self) -> CliResult {
+    fn socket_directory(&self) -> Result {
         let path = self.place("run/dta");
         fs::create_dir_all(&path).map_err(at(&path))?;
         if self.is_system {
@@ -332,7 +332,7 @@ impl Site {
     }
 
     /// Writes a secret file, unless it already exists.
-    fn secret(&self, file: &str, content: &[u8], user: &str) -> CliResult {
+    fn secret(&self, file: &str, content: &[u8], user: &str) -> Result {
         let path = self.etc(file);
         if !path.exists() {
             files::create(&path, content, Privacy::Secret)?;
@@ -341,7 +341,7 @@ impl Site {
     }
 
     /// The service's user owns the PIN file, so that ceremonies run by root load SoftHSM2 as that user too.
-    fn software_token(&self) -> CliResult {
+    fn software_token(&self) -> Result {
         self.private_directory(&self.place("var/lib/dta-hsm"), "dta-hsm")?;
         for (file, user) in [("pin", "dta-hsm"), ("so-pin", "root")] {
             let mut random = Zeroizing::new([0; 16]);
@@ -367,7 +367,7 @@ impl Site {
     /// only this certificate.
     ///
     /// Apple's devices demand `serverAuth`, SHA-2, the host as an alternative name, and at most 825 days.
-    fn certificate(&self, host: &str, user: &str) -> CliResult {
+    fn certificate(&self, host: &str, user: &str) -> Result {
         let (ca_key, key) = (
             KeyPair::generate().map_err(failed)?,
             KeyPair::generate().map_err(failed)?,
@@ -413,7 +413,7 @@ impl Site {
     }
 }
 
-fn at(path: &Path) -> impl Fn(io::Error) -> CliError {
+fn at(path: &Path) -> impl Fn(io::Error) -> Error {
     move |error| {
         failed(format!("cannot create {}: {error}", path.display()))
             .with_remedy(Some("fix the cause, then run the same command again"))

@@ -21,14 +21,14 @@ const MOST_NAMED: usize = 10;
 const SAMPLED_ROWS: usize = 200;
 
 #[derive(Debug, Default)]
-pub(super) struct List {
+pub struct List {
     /// In file order, without duplicates.
-    pub(super) identities: Vec<IdentityHex>,
+    pub identities: Vec<IdentityHex>,
     /// Notes on skipped input.
-    pub(super) notes: Vec<String>,
+    pub notes: Vec<String>,
 }
 
-pub(super) fn parse(bytes: &[u8]) -> Result<List, String> {
+pub fn parse(bytes: &[u8]) -> Result<List, String> {
     let text = text::tidy(&text::decode(bytes).map_err(|error| error.to_string())?);
     let delimiter = find_delimiter(&text);
     let (column, first_line) = find_column(&text, delimiter)?;

@@ -4,13 +4,15 @@
 //! resumes after any interruption. `OUT` appears only when complete. Only `--replace` overwrites, and only a file of
 //! permits.
 
-mod identities;
+pub mod identities;
 mod part;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use ceremony::room::console;
+use base::{Error, Exit, Result};
+use ceremony::cli::new_file::refuse_existing;
+use ceremony::terminal::console;
 use client::{Chunk, Client, ClientError, DayRange, Issued};
 use indicatif::{ProgressBar, ProgressStyle};
 use mpin::Encoding;
@@ -20,8 +22,6 @@ use zeroize::Zeroizing;
 
 use self::part::{Head, Part};
 use super::{KeyChoice, Target, failure, wait};
-use crate::cli::new_file::refuse_existing;
-use crate::term::{CliError, CliResult, Exit};
 
 /// The permits to fetch.
 pub(super) struct Order<'a> {
@@ -37,7 +37,7 @@ pub(super) struct Order<'a> {
 }
 
 /// Fetches all permits that are still missing.
-pub(super) fn fetch(order: &Order<'_>) -> CliResult {
+pub(super) fn fetch(order: &Order<'_>) -> Result {
     if !(order.replace && Head::of_file(order.out).is_some()) {
         refuse_existing(order.out)?;
     }
@@ -61,7 +61,7 @@ pub(super) fn fetch(order: &Order<'_>) -> CliResult {
         let fetched = wait(fetch_rest(order, &client, &identities, &mut part))?;
         let (done, all) = (part.identities(), identities.len());
         fetched.map_err(|error| {
-            if error.cause::<ClientError>().is_some_and(failure::is_final) {
+            if error.downcast_ref::<ClientError>().is_some_and(failure::is_final) {
                 return error;
             }
             let remedy = format!(
@@ -90,7 +90,7 @@ async fn fetch_rest(
     client: &Client,
     identities: &[IdentityHex],
     part: &mut Part,
-) -> CliResult {
+) -> Result {
     let left = &identities[part.identities()..];
     let (which, source) = (order.key.which(), order.target.source());
     let chunks = client.permit_chunks(left, order.days, which, source).await;
@@ -125,7 +125,7 @@ fn write(
     issued: &Issued<Chunk>,
     left: &[IdentityHex],
     encoding: Encoding,
-) -> CliResult {
+) -> Result {
     let chunk = &issued.share;
     let begun = part.begun_here();
     part.begin_chunk(&part::Made::of(issued))?;
@@ -142,8 +142,8 @@ fn write(
     part.end_chunk(chunk.identities)
 }
 
-fn read_list(path: &Path) -> CliResult<Vec<IdentityHex>> {
-    let wrong = |error: String| CliError::new(Exit::Usage, error);
+fn read_list(path: &Path) -> Result<Vec<IdentityHex>> {
+    let wrong = |error: String| Error::new(Exit::Usage, error);
     let bytes = base::text::read_bytes(path, identities::LONGEST_LIST)
         .map_err(|error| wrong(format!("cannot read {}: {error}", path.display())))?;
     let list = identities::parse(&bytes).map_err(|error| {

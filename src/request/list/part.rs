@@ -15,14 +15,13 @@ use std::io::{Read as _, Seek as _, SeekFrom, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
+use base::{Error, Exit, Result};
+use ceremony::cli::new_file::sync_directory;
 use client::{Issued, Revoked};
 use rustix::fs::FlockOperation;
 use serde::{Deserialize, Serialize};
 use wire::api::{IdentityHex, PermitDate};
 use zeroize::Zeroizing;
-
-use crate::cli::new_file::sync_directory;
-use crate::term::{CliError, CliResult, Exit};
 
 /// The first line, which describes the request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -122,7 +121,7 @@ impl Part {
         head: &Head,
         list: &[IdentityHex],
         replace: bool,
-    ) -> CliResult<Self> {
+    ) -> Result<Self> {
         let failed = |error: std::io::Error| failed(path, &error);
         let mut file = OpenOptions::new()
             .read(true)
@@ -135,7 +134,7 @@ impl Part {
             .map_err(failed)?;
         if rustix::fs::flock(&file, FlockOperation::NonBlockingLockExclusive).is_err() {
             let error = format!("another command is writing {}", path.display());
-            return Err(CliError::new(Exit::Conflict, error));
+            return Err(Error::new(Exit::Conflict, error));
         }
         let length = file.metadata().map_err(failed)?.len();
         let mut text = Zeroizing::new(Vec::with_capacity(usize::try_from(length).unwrap_or(0) + 1));
@@ -146,7 +145,7 @@ impl Part {
         let (made, whole) = read(&text, head, list).map_err(|error| {
             let error = format!("{}: {error}", path.display());
             let remedy = "choose another --out, or delete that file to start over; in a nightly job, pass --replace";
-            CliError::new(Exit::Conflict, error).with_remedy(Some(remedy))
+            Error::new(Exit::Conflict, error).with_remedy(Some(remedy))
         })?;
         file.set_len(whole.length as u64).map_err(failed)?;
         file.seek(SeekFrom::End(0)).map_err(failed)?;
@@ -185,7 +184,7 @@ impl Part {
     }
 
     /// Begins a chunk made with these keys. They must match the keys of all earlier chunks.
-    pub(super) fn begin_chunk(&mut self, made: &Made) -> CliResult {
+    pub(super) fn begin_chunk(&mut self, made: &Made) -> Result {
         match &self.made {
             Some(before) if before == made => {}
             Some(_) => {
@@ -195,7 +194,7 @@ impl Part {
                 );
                 let remedy =
                     "select those keys with --key or --together, or delete the file to start over";
-                return Err(CliError::new(Exit::Conflict, error).with_remedy(Some(remedy)));
+                return Err(Error::new(Exit::Conflict, error).with_remedy(Some(remedy)));
             }
             None => {
                 self.append(&line_of(made))?;
@@ -235,7 +234,7 @@ impl Part {
     }
 
     /// Makes the chunk durable.
-    pub(super) fn end_chunk(&mut self, identities: usize) -> CliResult {
+    pub(super) fn end_chunk(&mut self, identities: usize) -> Result {
         let chunk = std::mem::take(&mut self.chunk);
         self.append(&chunk)?;
         self.whole.identities += identities;
@@ -245,7 +244,7 @@ impl Part {
     }
 
     /// Renames the file to `out`.
-    pub(super) fn finish(self, out: &Path) -> CliResult {
+    pub(super) fn finish(self, out: &Path) -> Result {
         if self.replace {
             return std::fs::rename(&self.path, out)
                 .and_then(|()| sync_directory(out))
@@ -261,7 +260,7 @@ impl Part {
                     out.display(),
                     self.path.display()
                 );
-                CliError::new(Exit::Conflict, text)
+                Error::new(Exit::Conflict, text)
             }
             _ => failed(out, &error),
         })
@@ -280,7 +279,7 @@ impl Part {
         }
     }
 
-    fn append(&mut self, bytes: &[u8]) -> CliResult {
+    fn append(&mut self, bytes: &[u8]) -> Result {
         let written = self.file.write_all(bytes);
         written
             .and_then(|()| self.file.sync_data())
@@ -359,9 +358,9 @@ fn line_of(value: &impl Serialize) -> Vec<u8> {
     line
 }
 
-fn failed(path: &Path, error: &std::io::Error) -> CliError {
+fn failed(path: &Path, error: &std::io::Error) -> Error {
     let text = format!("cannot write {}: {error}", path.display());
-    CliError::new(Exit::Failed, text)
+    Error::new(Exit::Failed, text)
 }
 
 #[cfg(test)]

@@ -29,7 +29,7 @@ fn made(commitment: &str) -> Made {
     }
 }
 
-fn open(directory: &TempDir) -> CliResult<Part> {
+fn open(directory: &TempDir) -> Result<Part> {
     Part::open(&directory.path().join("out.part"), &head(), &list(), false)
 }
 
@@ -42,7 +42,7 @@ fn add(part: &mut Part, identity: usize) {
     part.end_chunk(1).unwrap();
 }
 
-fn message(error: &CliError) -> String {
+fn message(error: &Error) -> String {
     format!("{error:?}")
 }
 

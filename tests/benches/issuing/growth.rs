@@ -4,9 +4,8 @@
 use std::time::{Duration, Instant};
 
 use audit::{Event, Log, Options};
-use ceremony::holder::HolderSecrets;
-use ceremony::passphrase::Passphrase;
-use ceremony::sharefile;
+use ceremony::keys::passphrase::Passphrase;
+use ceremony::keys::{HolderSecrets, sharefile};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use mpin::Suite;
 use quorum::{Collector, Timestamp};

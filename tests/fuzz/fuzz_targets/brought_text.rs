@@ -1,11 +1,8 @@
 //! Fuzzes the readers for user-supplied texts and for lists of identities.
 #![no_main]
 
-#[allow(dead_code)]
-#[path = "../../../src/request/list/identities.rs"]
-mod identities;
-
 use base::text;
+use dta::request::list::identities;
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|bytes: &[u8]| {

@@ -1,8 +1,8 @@
 //! Approvals round-trip, and so do the words that encode a hash.
 #![no_main]
 
-use ceremony::approval::SignedApproval;
 use ceremony::words;
+use control::approval::SignedApproval;
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|bytes: &[u8]| {

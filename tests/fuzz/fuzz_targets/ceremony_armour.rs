@@ -1,10 +1,10 @@
 //! Armoured requests and answers, possibly mangled by mail: parsing never panics, and parsed documents round-trip.
 #![no_main]
 
-use ceremony::armour::Armoured;
-use ceremony::hsms::HsmAnswer;
-use ceremony::reshare::{ChangeRequest, ReshareAnswer};
-use ceremony::session::{Envelope, SessionRequest};
+use control::armour::Armoured;
+use control::hsms::HsmAnswer;
+use control::reshare::{ChangeRequest, ReshareAnswer};
+use control::session::{Envelope, SessionRequest};
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|bytes: &[u8]| {

@@ -3,7 +3,7 @@
 
 use std::sync::LazyLock;
 
-use ceremony::session::{Envelope, SignedSession};
+use control::session::{Envelope, SignedSession};
 use libfuzzer_sys::fuzz_target;
 use quorum::ManifestChain;
 

@@ -3,8 +3,8 @@
 
 use std::sync::LazyLock;
 
-use ceremony::Passphrase;
-use ceremony::holder::{HolderPublic, HolderSecrets};
+use ceremony::keys::{HolderSecrets, Passphrase};
+use control::holder::HolderPublic;
 use libfuzzer_sys::fuzz_target;
 
 static PASSPHRASE: LazyLock<Passphrase> = LazyLock::new(|| {

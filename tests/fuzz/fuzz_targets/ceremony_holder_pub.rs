@@ -1,7 +1,7 @@
 //! A `.holder.pub` file either fails to parse, or is the canonical JSON of its content.
 #![no_main]
 
-use ceremony::holder::HolderPublic;
+use control::holder::HolderPublic;
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|bytes: &[u8]| match HolderPublic::parse(bytes) {

@@ -4,9 +4,8 @@
 
 use std::sync::LazyLock;
 
-use ceremony::Passphrase;
-use ceremony::holder::HolderSecrets;
-use ceremony::paper::Page;
+use ceremony::keys::paper::Page;
+use ceremony::keys::{HolderSecrets, Passphrase};
 use libfuzzer_sys::fuzz_target;
 use sha2::{Digest as _, Sha256};
 

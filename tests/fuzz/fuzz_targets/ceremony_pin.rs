@@ -1,7 +1,7 @@
 //! Parses the PIN layer without running its key derivation, and checks newly chosen PINs.
 #![no_main]
 
-use ceremony::pin::{PinnedShare, SharePin};
+use ceremony::keys::pin::{PinnedShare, SharePin};
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|bytes: &[u8]| {

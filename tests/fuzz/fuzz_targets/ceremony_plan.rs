@@ -2,7 +2,7 @@
 //! HSM to add or remove.
 #![no_main]
 
-use ceremony::plan::{AnyPlan, check_any};
+use control::plan::{AnyPlan, check_any};
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|text: &str| match check_any(text) {

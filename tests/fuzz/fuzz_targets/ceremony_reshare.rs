@@ -5,7 +5,7 @@
 use std::fmt::Debug;
 use std::sync::LazyLock;
 
-use ceremony::reshare::{Confirmation, SignedOneTimeKey, SignedProposal, Waiver, split_new_share};
+use control::reshare::{Confirmation, SignedOneTimeKey, SignedProposal, Waiver, split_new_share};
 use libfuzzer_sys::fuzz_target;
 use quorum::ManifestChain;
 use serde::Serialize;

@@ -1,7 +1,7 @@
 //! The file in which a holder's tool records epochs either fails to parse or round-trips.
 #![no_main]
 
-use ceremony::session::Seen;
+use ceremony::unlock::Seen;
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|bytes: &[u8]| {

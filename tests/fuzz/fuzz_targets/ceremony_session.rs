@@ -4,7 +4,7 @@
 
 use std::sync::LazyLock;
 
-use ceremony::session::SignedSession;
+use control::session::SignedSession;
 use libfuzzer_sys::fuzz_target;
 use quorum::ManifestChain;
 

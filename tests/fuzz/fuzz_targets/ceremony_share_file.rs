@@ -4,9 +4,8 @@
 
 use std::sync::LazyLock;
 
-use ceremony::Passphrase;
-use ceremony::holder::HolderSecrets;
-use ceremony::sharefile::{self, Unsealed};
+use ceremony::keys::sharefile::{self, Unsealed};
+use ceremony::keys::{HolderSecrets, Passphrase};
 use libfuzzer_sys::fuzz_target;
 
 /// A throw-away holder.

@@ -5,10 +5,10 @@ use std::error::Error;
 use std::fmt::Display;
 use std::str::FromStr;
 
-use ceremony::Passphrase;
-use ceremony::holder::{HolderName, ShareRecipient};
-use ceremony::session::SessionPurpose;
-use ceremony::sharefile::ShareFileName;
+use ceremony::keys::Passphrase;
+use ceremony::keys::sharefile::ShareFileName;
+use control::holder::{HolderName, ShareRecipient};
+use control::session::SessionPurpose;
 use libfuzzer_sys::fuzz_target;
 
 fn one_spelling<T: FromStr<Err: Error> + Display>(text: &str) {

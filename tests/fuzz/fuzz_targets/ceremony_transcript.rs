@@ -1,9 +1,9 @@
 //! Any transcript that parses (founding, reshare or change of HSMs) is the canonical JSON of its content.
 #![no_main]
 
-use ceremony::hsms::HsmTranscript;
-use ceremony::reshare::ReshareTranscript;
-use ceremony::transcript::{Account, CeremonyKind, Signed, Transcript};
+use control::hsms::HsmTranscript;
+use control::reshare::ReshareTranscript;
+use control::transcript::{Account, CeremonyKind, Signed, Transcript};
 use libfuzzer_sys::fuzz_target;
 
 fn read<T: Account + PartialEq + std::fmt::Debug>(bytes: &[u8]) {

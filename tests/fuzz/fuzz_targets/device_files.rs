@@ -1,17 +1,7 @@
 //! Parsing the test device's file and the server-share file never panics. Parsed device files round-trip.
 #![no_main]
-#![allow(dead_code, reason = "the files of the binary are used in part")]
 
-#[path = "../../../src/device/files.rs"]
-mod files;
-#[path = "../../../src/cli"]
-mod cli {
-    pub(crate) mod new_file;
-}
-#[path = "../../../src/term.rs"]
-mod term;
-
-use files::{DeviceFile, read_server_share};
+use dta::device::files::{DeviceFile, read_server_share};
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|bytes: &[u8]| {

@@ -1,12 +1,8 @@
 //! Lines between the test device and the test M-Pin server either fail to parse or round-trip.
 #![no_main]
-#![allow(dead_code, reason = "the file of the binary is used in part")]
 
-#[path = "../../../src/device/messages.rs"]
-mod messages;
-
+use dta::device::messages::{Answer, Hello, Reply};
 use libfuzzer_sys::fuzz_target;
-use messages::{Answer, Hello, Reply};
 use mpin::{Identity, LoginPoint};
 use serde::Serialize;
 use serde::de::DeserializeOwned;

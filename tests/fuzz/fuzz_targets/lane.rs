@@ -1,12 +1,8 @@
 //! Messages on the lane between proxy and authority either fail to parse or round-trip.
 #![no_main]
 
-#[allow(dead_code)]
-#[path = "../../../src/service/lane.rs"]
-mod lane;
-
 use futures_util::FutureExt;
-use lane::Reader;
+use service::lane::Reader;
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| {
     let mut reader = Reader::new(data);

@@ -1,19 +1,11 @@
 //! Lines of the operator socket, in both directions.
 #![no_main]
-#![allow(
-    dead_code,
-    unused_imports,
-    reason = "the files of the binary are used in part"
-)]
 
-#[path = "../../../src/operator/mod.rs"]
-mod operator;
-
-use libfuzzer_sys::fuzz_target;
-use operator::{
+use control::operator::{
     CustomerListReply, CustomerReport, ManifestChainReply, Reply, Request, SessionReply,
     ShareReply, StatusReport,
 };
+use libfuzzer_sys::fuzz_target;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

@@ -1,17 +1,5 @@
 //! Any `authority.toml` or `proxy.toml` yields a configuration or an error with a remedy.
 #![no_main]
-#![allow(dead_code, reason = "the files of the binary are used in part")]
-
-#[path = "../../../src/authority/config.rs"]
-mod authority;
-#[path = "../../../src/proxy/config.rs"]
-mod proxy;
-#[path = "../../../src/service"]
-mod service {
-    pub(crate) mod config;
-}
-#[path = "../../../src/term.rs"]
-mod term;
 
 use libfuzzer_sys::fuzz_target;
 use service::config::{ConfigError, load};

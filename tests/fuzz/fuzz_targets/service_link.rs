@@ -1,12 +1,8 @@
 //! Messages between authority and proxy: registry snapshots and refusal counts.
 #![no_main]
-#![allow(dead_code, reason = "the file of the binary is used in part")]
-
-#[path = "../../../src/service/link.rs"]
-mod link;
 
 use libfuzzer_sys::fuzz_target;
-use link::{ClockReport, Health, RefusalReport, Snapshot};
+use service::link::{ClockReport, Health, RefusalReport, Snapshot};
 use wire::keys::VerifyingKey;
 
 fuzz_target!(|bytes: &[u8]| {

@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use ceremony::holder::HolderSecrets;
-use ceremony::passphrase::Passphrase;
+use ceremony::keys::HolderSecrets;
+use ceremony::keys::passphrase::Passphrase;
 use hsm::protocol::MAX_MESSAGE_BYTES;
 use quorum::Threshold;
 

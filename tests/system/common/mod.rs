@@ -25,8 +25,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::OnceLock;
 
-use ceremony::holder::{HolderSecrets, key_path};
-use ceremony::passphrase::Passphrase;
+use ceremony::keys::passphrase::Passphrase;
+use ceremony::keys::{HolderSecrets, key_path};
 use clock::Clock;
 use hsm::harness::SoftHsm;
 use process::{Ran, Server, dta};

@@ -3,8 +3,8 @@
 
 use std::path::Path;
 
-use ceremony::holder::{HolderSecrets, PluginIdentity};
-use ceremony::passphrase::Passphrase;
+use ceremony::keys::passphrase::Passphrase;
+use ceremony::keys::{HolderSecrets, PluginIdentity};
 use serde_json::{Value, json};
 
 use crate::common::process::Ran;
@@ -117,13 +117,8 @@ fn every_ceremony_of_the_guide_works_when_everybody_has_a_hardware_key() {
     let directory = tempfile::tempdir().unwrap();
     let path = |name: &str| directory.path().join(name);
     std::fs::create_dir(path("sticks")).unwrap();
-    std::fs::copy("docs/examples/trial.sh", path("trial.sh")).unwrap();
-    let script = [
-        include_str!("../guides/ceremony.sh"),
-        include_str!("guide.sh"),
-        &crate::docs::ceremony_commands(),
-    ];
-    let mut command = shell(directory.path(), &script.join("\n"));
+    let script = crate::docs::ceremony_script(include_str!("guide.sh"));
+    let mut command = shell(directory.path(), &script);
     command
         .env("PLUGINS", PLUGINS)
         .env("STICKS", path("sticks"));

@@ -1,7 +1,7 @@
 //! With names of maximum length, every ceremony and unlock screen still fits 80 columns, and no name is cut.
 
-use ceremony::holder::HolderSecrets;
-use ceremony::passphrase::Passphrase;
+use ceremony::keys::HolderSecrets;
+use ceremony::keys::passphrase::Passphrase;
 
 use super::*;
 use crate::common::write_holder;

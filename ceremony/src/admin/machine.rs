@@ -1,0 +1,189 @@
+//! Opens what is needed to use the SO PIN: the state directory, the log, and an officer's process for each HSM.
+
+use std::path::{Path, PathBuf};
+
+use audit::{Event, Log, Options};
+use base::{Error, Exit, Result};
+use control::logbook::{AUDIT_DIR, verifier_of_all};
+use hsm::{Config, HsmError, PinState, TokenId};
+use quorum::{ManifestChain, NodeKey};
+use state::StateDir;
+
+use super::AdminHsm;
+use crate::cli::spawn::{spawn_hsm, spawn_officer};
+use crate::exits::hsm_error;
+use crate::terminal::console;
+
+/// The purpose that the log records when the SO PIN is used to reset the user PIN.
+const RESET_PIN: &str = "reset-pin";
+
+/// Arguments that all admin commands share.
+#[derive(Debug, clap::Args)]
+pub(super) struct Machine {
+    /// The state directory. The authority must be stopped: only one process may use it.
+    #[arg(long, value_name = "DIR")]
+    pub(super) state_dir: PathBuf,
+    /// The hsm.toml of the HSM.
+    #[arg(long, value_name = "FILE")]
+    hsm_config: PathBuf,
+    /// The hsm.toml of another HSM of this D-TA; repeat for each.
+    #[arg(long = "also-hsm-config", value_name = "FILE")]
+    also: Vec<PathBuf>,
+    /// Where the authority keeps the last checkpoint of its log, as in authority.toml.
+    #[arg(long, value_name = "DIR")]
+    anchor_dir: Option<PathBuf>,
+}
+
+pub(super) fn open_state(machine: &Machine) -> Result<StateDir> {
+    StateDir::open(&machine.state_dir).map_err(|error| {
+        let in_use = matches!(error, state::StateError::InUse { .. });
+        let remedy = match in_use {
+            true => Some(
+                "stop the authority first (systemctl stop dta-authority@NAME): nothing else may run while the admin \
+                 set is in use",
+            ),
+            false => error.remedy(),
+        };
+        let exit = match error.exit_code() {
+            6 => Exit::Conflict,
+            4 => Exit::Refused,
+            _ => Exit::Failed,
+        };
+        Error::new(exit, error).with_remedy(remedy)
+    })
+}
+
+/// The audit log, and what it records about the user PIN.
+pub(super) struct OpenLog {
+    pub(super) log: Log,
+    /// Whether `pin_file` may differ from the HSM's user PIN. True after a `reset-pin`, finished or interrupted, until
+    /// an unlock proves that the PIN is right.
+    pin_in_doubt: bool,
+}
+
+pub(super) fn open_log(machine: &Machine, chain: &ManifestChain) -> Result<OpenLog> {
+    let options = Options {
+        anchor_dir: machine.anchor_dir.clone(),
+        ..Options::default()
+    };
+    let key = verifier_of_all(chain, node_of(chain));
+    let mut pin_in_doubt = false;
+    let directory = machine.state_dir.join(AUDIT_DIR);
+    let opened = Log::open_with(&directory, &key, options, |entry, weight| {
+        if entry.event == "unlocked" && weight.is_signed() {
+            pin_in_doubt = false;
+        } else if entry.event == "admin-pin-used"
+            && let Ok(Event::AdminPinUsed { purpose, .. }) = entry.event()
+        {
+            pin_in_doubt |= purpose == RESET_PIN;
+        }
+    });
+    let (log, _) = opened.map_err(|error| {
+        let remedy = error.remedy();
+        Error::new(Exit::Conflict, error).with_remedy(remedy)
+    })?;
+    log.name_unsigned().map_err(|error| {
+        let remedy = error.remedy();
+        Error::new(Exit::AuditBlocked, error).with_remedy(remedy)
+    })?;
+    Ok(OpenLog { log, pin_in_doubt })
+}
+
+/// Starts an officer's process for each HSM on the command line.
+pub(super) fn open_hsms(machine: &Machine, chain: &ManifestChain) -> Result<Vec<AdminHsm>> {
+    let configs = std::iter::once(&machine.hsm_config).chain(&machine.also);
+    let mut hsms: Vec<AdminHsm> = Vec::new();
+    for path in configs {
+        let token = token_of(path, chain)?;
+        if hsms.iter().any(|hsm| hsm.serial() == token.serial) {
+            let message = format!("HSM {} is named twice", token.serial);
+            return Err(Error::new(Exit::Usage, message));
+        }
+        let officer = spawn_officer(path, &token, Vec::new()).map_err(hsm_error)?;
+        hsms.push(AdminHsm::new(officer));
+    }
+    Ok(hsms)
+}
+
+/// Finds the manifest's HSM that a configuration refers to, by label and, if present, by serial number.
+fn token_of(path: &Path, chain: &ManifestChain) -> Result<TokenId> {
+    let config = Config::read(path).map_err(hsm_error)?;
+    let keys = &chain.current().hsm_keys;
+    let mut fitting = keys.iter().filter(|key| {
+        key.token_label.as_str() == config.token_label
+            && config
+                .token_serial
+                .as_ref()
+                .is_none_or(|serial| serial == key.hsm.as_str())
+    });
+    match (fitting.next(), fitting.next()) {
+        (Some(key), None) => Ok(TokenId {
+            label: config.token_label,
+            serial: key.hsm.to_string(),
+        }),
+        (None, _) => {
+            let known: Vec<&str> = keys.iter().map(|key| key.hsm.as_str()).collect();
+            let message = format!(
+                "{} names token {:?}, which is not in the manifest; the manifest lists {}",
+                path.display(),
+                config.token_label,
+                known.join(", ")
+            );
+            Err(Error::new(Exit::Conflict, message)
+                .with_remedy(Some("pass the hsm.toml of one of this D-TA's HSMs")))
+        }
+        (Some(_), Some(_)) => {
+            let message = format!(
+                "two HSMs of this D-TA have a token labelled {:?}",
+                config.token_label
+            );
+            Err(Error::new(Exit::Conflict, message)
+                .with_remedy(Some("set token_serial in hsm.toml")))
+        }
+    }
+}
+
+/// Signs the log while it is still open, if the user can log in. Otherwise the authority signs it at its next start.
+/// Never tries a user PIN that may be wrong: a PIN try is worth more than an early signature.
+pub(super) fn sign_log(
+    machine: &Machine,
+    (opened, chain): (&OpenLog, &ManifestChain),
+    hsms: &mut [AdminHsm],
+) {
+    if opened.pin_in_doubt {
+        console::print_complaint(
+            "note: ",
+            "the authority will sign the log at its next start: after reset-pin, the user PIN in pin_file may not \
+             match the HSM's, so this command does not risk a try",
+        );
+        return;
+    }
+    let user_pin = hsms
+        .first_mut()
+        .map(|hsm| hsm.look().map(|info| info.user_pin));
+    if !matches!(user_pin, Some(Ok(PinState::Normal))) {
+        return;
+    }
+    let Ok(child) = spawn_hsm(&machine.hsm_config) else {
+        return;
+    };
+    let client = child.client();
+    let node = node_of(chain).node.clone();
+    let signed = opened
+        .log
+        .checkpoint(|bytes: &[u8]| -> Result<Vec<u8>, HsmError> {
+            client.sign(node.as_str(), bytes)
+        });
+    if let Err(error) = signed {
+        eprintln!("note: the authority will sign the log at its next start ({error})");
+    }
+}
+
+/// The default node, unless the HSM identifies another: the one with the manifest's first node key.
+fn node_of(chain: &ManifestChain) -> &NodeKey {
+    chain
+        .current()
+        .node_keys
+        .first()
+        .expect("a manifest has at least one node key")
+}

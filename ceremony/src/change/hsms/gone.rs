@@ -1,0 +1,96 @@
+//! `dta hsm gone`: declares that a removed HSM will never return.
+
+use std::path::PathBuf;
+
+use base::{Error, Exit, Result};
+use control::operator::{HsmGoneReply, Op};
+
+use super::outputs::say_destroyed;
+use crate::cli::socket::SocketArgs;
+use crate::terminal::{Needed, console, print_json, screens};
+
+/// Declare that a removed HSM is gone for good.
+///
+/// Use this for an HSM that was burnt, crushed or lost before anybody could confirm that its seal keys were destroyed.
+/// The authority looks for it once more. If the HSM answers, the keys are destroyed instead. If the authority cannot
+/// tell whether it is there, the command is refused.
+///
+/// Otherwise the log records who declared it gone, and `dta status` no longer lists its keys as awaiting destruction.
+/// This destroys nothing: anyone who finds the HSM can still open an old copy of the disk with M shares from that time.
+///
+/// It asks you to retype the serial number. Without a terminal, pass the number to --yes.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Example: dta hsm gone 7f3a9b2c --yes 7f3a9b2c")]
+pub struct GoneArgs {
+    /// Its serial number, as in `dta status`.
+    serial: String,
+    /// Repeat the serial number here to skip the prompt.
+    #[arg(long, value_name = "SERIAL")]
+    yes: Option<String>,
+    /// The socket of a `dta hsm` where the HSM might still answer, in addition to `other_hsm_sockets`.
+    #[arg(long, value_name = "SOCKET")]
+    hsm_socket: Option<PathBuf>,
+    #[command(flatten)]
+    socket: SocketArgs,
+    /// Print one JSON object.
+    #[arg(long)]
+    json: bool,
+}
+
+pub(super) fn run(args: &GoneArgs) -> Result {
+    let typed = match &args.yes {
+        Some(yes) => Some(yes.clone()),
+        None => ask(&args.serial)?,
+    };
+    if typed.as_deref() != Some(&args.serial) {
+        let message = format!("you have not confirmed that HSM {} is gone", args.serial);
+        let remedy = "type its serial number when asked, or pass it a second time with --yes";
+        return Err(Error::new(Exit::Refused, message).with_remedy(Some(remedy)));
+    }
+    let socket = args.hsm_socket.as_ref();
+    let reply: HsmGoneReply = args.socket.call(Op::HsmGone {
+        serial: args.serial.clone(),
+        socket: socket.map(|socket| socket.display().to_string()),
+    })?;
+    if args.json {
+        return print_json(&reply);
+    }
+    say_destroyed(&reply.destroyed);
+    for key in &reply.given_up {
+        let line = format!(
+            "HSM {} is declared gone. Nobody could confirm that its seal key {key} was destroyed. Destroy every copy \
+             of the disk from before its removal. If the HSM turns up, initialise it with the vendor's tool.",
+            reply.hsm
+        );
+        screens::print_wrapped("", &line);
+    }
+    if !reply.given_up.is_empty() {
+        match reply.tried.is_empty() {
+            true => println!("The authority did not look for it: no socket was named."),
+            false => println!("The authority looked for it here:"),
+        }
+        for found in &reply.tried {
+            screens::print_wrapped("  ", found);
+        }
+    }
+    Ok(())
+}
+
+/// Explains the consequences and asks for the serial number again. `None` if prompting is impossible.
+fn ask(serial: &str) -> Result<Option<String>> {
+    if !console::can_ask() {
+        return Ok(None);
+    }
+    console::print_complaint(
+        "",
+        &format!(
+            "The D-TA will stop waiting for HSM {serial}. This destroys nothing: anyone who finds the HSM can open \
+             an old copy of the disk with M shares from that time."
+        ),
+    );
+    let typed = console::ask(
+        "Type its serial number to declare it gone: ",
+        Needed::CONSENT,
+    )?;
+    Ok(Some(typed))
+}

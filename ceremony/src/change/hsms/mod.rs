@@ -1,0 +1,17 @@
+//! `dta hsm add` and `remove`: the holders' and the operator's side. `control::hsms` has the protocol.
+
+pub(crate) mod answer;
+pub(crate) mod command;
+mod gone;
+mod in_person;
+mod outputs;
+mod plan;
+mod script;
+mod steps;
+#[cfg(test)]
+mod tests;
+mod verify;
+
+pub use command::{HsmCommand, run_hsm};
+pub use steps::HsmTableStep;
+pub use verify::{HsmPapers, verify_hsms};

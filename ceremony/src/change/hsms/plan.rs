@@ -1,0 +1,92 @@
+//! `dta hsm plan`: the plan of a change of HSMs, for those who review and approve it.
+
+use std::path::PathBuf;
+
+use base::{Error, Exit, Result};
+use control::plan::{HsmTemplate, PlannedChange, TokenChoice, hsm_template};
+use hsm::fitness::Fitness;
+use hsm::{HsmClient, Timeouts};
+use serde_json::json;
+
+use crate::cli::hsm_check;
+use crate::cli::socket::{SocketArgs, manifest_chain};
+use crate::command::plan::read_people;
+use crate::exits::hsm_error;
+use crate::terminal::print_json;
+
+/// Print a plan for adding or removing an HSM.
+///
+/// The plan names the running authority's current manifest, so it is valid only until that manifest changes.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:\n  \
+    dta hsm plan --add --hsm-socket /run/dta/hsm2.sock > hsm2.toml\n  \
+    dta hsm plan --remove 7f3a9b2c > less.toml")]
+#[group(id = "which", required = true, multiple = false, args = ["add", "remove"])]
+pub struct PlanArgs {
+    /// Add the HSM behind --hsm-socket.
+    #[arg(long, requires = "hsm_socket")]
+    add: bool,
+    /// Remove the HSM with this serial number, as shown by `dta hsm list`.
+    #[arg(long, value_name = "SERIAL")]
+    remove: Option<String>,
+    /// The socket of the `dta hsm` that serves the new token. The token is tested as in `dta hsm check`.
+    #[arg(long, value_name = "SOCKET")]
+    hsm_socket: Option<PathBuf>,
+    /// An approver's public file, from `dta holder new`. Pass at least two, or none.
+    #[arg(long = "approver-pub", value_name = "FILE")]
+    approvers: Vec<PathBuf>,
+    #[command(flatten)]
+    socket: SocketArgs,
+}
+
+pub(super) fn run(args: &PlanArgs) -> Result {
+    let chain = manifest_chain(&args.socket)?;
+    let current = chain.current();
+    let (change, token) = match (&args.remove, &args.hsm_socket) {
+        (Some(serial), _) => {
+            let mut keys = current.hsm_keys.iter();
+            let key = keys.find(|key| key.hsm.as_str() == serial);
+            let key = key.ok_or_else(|| {
+                Error::new(Exit::Refused, format!("there is no HSM {serial}"))
+                    .with_remedy(Some("see `dta hsm list`"))
+            })?;
+            let token = TokenChoice {
+                label: key.token_label.to_string(),
+                serial: serial.clone(),
+                seal: key.seal.way(),
+            };
+            (PlannedChange::Remove, token)
+        }
+        (None, Some(socket)) => {
+            let client = HsmClient::new(socket, Timeouts::default());
+            let found = client.token_info().map_err(hsm_error)?;
+            let fitness = Fitness::of(&client, &found, None);
+            let token = hsm_check::choose(found, &fitness)?;
+            (PlannedChange::Add, token)
+        }
+        (None, None) => return Err(Error::new(Exit::Usage, "--hsm-socket is needed")),
+    };
+    let text = hsm_template(HsmTemplate {
+        authority: &current.authority,
+        succeeds: &current.hash(),
+        change,
+        token: &token,
+        approvers: &read_people(&args.approvers)?,
+    });
+    let text = text.map_err(|error| {
+        let remedy = error.remedy();
+        Error::new(Exit::Usage, error).with_remedy(remedy)
+    })?;
+    print!("{text}");
+    Ok(())
+}
+
+/// `--hash`: prints the hash of the current manifest, for a plan.
+pub(super) fn print_hash(socket: &SocketArgs, json: bool) -> Result {
+    let hash = manifest_chain(socket)?.current().hash();
+    if json {
+        return print_json(&json!({ "manifest_hash": hash }));
+    }
+    println!("{hash}");
+    Ok(())
+}

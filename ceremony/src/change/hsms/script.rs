@@ -1,0 +1,192 @@
+//! The script for an HSM change with everybody at one terminal. Its lines come from [`HsmTableStep`], as the command's
+//! output does.
+
+use control::hsms::{HsmChangeError, check_plan};
+use control::plan::{HsmPlan, PlannedChange};
+use quorum::Manifest;
+
+use super::HsmTableStep;
+use crate::script::page::{Section, to_do};
+use crate::script::parts::{
+    self, MANIFEST, TRANSCRIPT, approval_flags, approvers, numbered, whoever_comes,
+};
+use crate::script::{PLAN, Script};
+
+impl Script {
+    /// The script for the HSM change in `plan`. `in_force` is the D-TA's current manifest.
+    ///
+    /// # Errors
+    /// [`HsmChangeError`] when the plan is not for this D-TA in its current state.
+    pub fn of_hsm_change(plan: &HsmPlan, in_force: &Manifest) -> Result<Self, HsmChangeError> {
+        check_plan(plan, in_force)?;
+        let title = match plan.change {
+            PlannedChange::Add => "Script for adding an HSM",
+            PlannedChange::Remove => "Script for removing an HSM",
+        };
+        let sections = sections(plan, in_force);
+        Ok(Self::about(
+            (title, &plan.authority),
+            PLAN,
+            plan.hash.as_bytes(),
+            sections,
+        ))
+    }
+}
+
+fn sections(plan: &HsmPlan, in_force: &Manifest) -> Vec<Section> {
+    vec![
+        roles(plan, in_force),
+        materials(plan, in_force),
+        before(plan),
+        steps(plan, in_force),
+        after(plan),
+        exceptions(plan),
+    ]
+}
+
+fn roles(plan: &HsmPlan, in_force: &Manifest) -> Section {
+    let threshold = in_force.unlock.threshold();
+    let told = format!(
+        "Any {} of these {} holders must attend, with their keys; shares are not needed. They agree that the D-TA \
+         has one HSM {}, and to nothing else.",
+        threshold.m(),
+        threshold.n(),
+        match plan.change {
+            PlannedChange::Add => "more",
+            PlannedChange::Remove => "fewer",
+        }
+    );
+    let mut around = whoever_comes("holder", &in_force.unlock);
+    around.extend(approvers(plan.approval.as_ref()));
+    parts::roles(told, around)
+}
+
+fn materials(plan: &HsmPlan, in_force: &Manifest) -> Section {
+    let mut own = vec![
+        to_do(
+            "the authority's machine; dta status shows that the authority is running and unlocked",
+        ),
+        to_do(format!(
+            "the HSM that {}: token {}, serial {}, served by a dta hsm process",
+            match plan.change {
+                PlannedChange::Add => "is added",
+                PlannedChange::Remove => "is removed",
+            },
+            plan.token.label,
+            plan.token.serial
+        )),
+    ];
+    let others = in_force.hsm_keys.iter();
+    let others = others.filter(|key| key.hsm.as_str() != plan.token.serial);
+    own.extend(others.map(|key| {
+        to_do(format!(
+            "existing HSM: token {}, serial {}",
+            key.token_label, key.hsm
+        ))
+    }));
+    own.extend([
+        to_do("each holder: your own key file, your passphrase"),
+        to_do("the plan file, whose hash is on the first page; pens, and a copy of this script for each witness"),
+    ]);
+    parts::materials(own, plan.approval.as_ref())
+}
+
+fn before(plan: &HsmPlan) -> Section {
+    let mut entries = vec![
+        to_do(
+            "the vendor's tool shows that the HSM itself has the label and serial number in the plan",
+        ),
+        to_do(format!(
+            "command: dta hsm list - the HSM is {}",
+            match plan.change {
+                PlannedChange::Add => "not listed",
+                PlannedChange::Remove => "listed, and is not the one in use",
+            }
+        )),
+    ];
+    entries.extend(parts::before(plan.approval.as_ref(), plan.notices()));
+    Section {
+        title: "Before the change",
+        entries,
+    }
+}
+
+fn steps(plan: &HsmPlan, in_force: &Manifest) -> Section {
+    let m = usize::from(in_force.unlock.threshold().m());
+    let mut entries = vec![to_do(format!(
+        "command: dta hsm {} plan.toml --hsm-socket SOCKET --out DIR{}",
+        plan.change,
+        approval_flags(plan.approval.as_ref())
+    ))];
+    entries.extend((1..=m).map(|number| {
+        to_do(format!(
+            "holder {number} of {m} comes to the keyboard alone and enters their key file and passphrase; name \
+             ...................."
+        ))
+    }));
+    let sequence = HsmTableStep::sequence(m);
+    entries.extend(numbered(
+        sequence.iter().map(|step| (None, step.line(plan))),
+    ));
+    Section {
+        title: "The change: each line as the screen shows it",
+        entries,
+    }
+}
+
+fn after(plan: &HsmPlan) -> Section {
+    let mut entries = Vec::from(MANIFEST);
+    entries.extend(TRANSCRIPT);
+    entries.push(to_do(
+        "command: dta ceremony verify --transcript transcript-NUMBER.json --manifest FILE ... --plan plan.toml \
+         --vkey authority.vkey, with every manifest from the first onwards",
+    ));
+    entries.extend(match plan.change {
+        PlannedChange::Add => [
+            to_do("before the new HSM is used, every customer has the more_node_keys line from dta customer show"),
+            to_do("if there is an admin set, it takes over the new HSM: dta ceremony admin finish --so-pin-file FILE"),
+        ],
+        PlannedChange::Remove => [
+            to_do("command: dta status - it shows no owed line, so the keys on the removed HSM are destroyed"),
+            to_do("the removed HSM's socket is no longer in any authority.toml"),
+        ],
+    });
+    entries.push(to_do(
+        "every witness has a copy of the new manifest, authority.vkey and the transcript",
+    ));
+    Section {
+        title: "Afterwards",
+        entries,
+    }
+}
+
+fn exceptions(plan: &HsmPlan) -> Section {
+    let own = match plan.change {
+        PlannedChange::Add => (
+            "The token is refused: it has an anchor from another D-TA or from a later manifest",
+            "Stop. Nothing on the token was changed. Either it is not a fresh token, or this disk is an old copy: find out which.".to_owned(),
+        ),
+        PlannedChange::Remove => (
+            "The HSM cannot be reached",
+            "Omit --hsm-socket to remove it anyway. Its keys are then not destroyed, and dta status shows owed. Find \
+             the HSM and destroy it. If it was stolen, treat it like a stolen backup of the HSM."
+                .to_owned(),
+        ),
+    };
+    parts::exceptions([
+        own,
+        (
+            "The command fails before everybody has signed",
+            "The list of HSMs is unchanged. Write down the error and start section 4 again."
+                .to_owned(),
+        ),
+        (
+            "The power fails, or the process is killed",
+            format!(
+                "dta hsm list shows the current HSMs. If the change is complete, dta hsm {} --papers --out DIR \
+                 writes the papers. Otherwise unlock, and start section 4 again.",
+                plan.change
+            ),
+        ),
+    ])
+}

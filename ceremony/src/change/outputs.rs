@@ -1,0 +1,136 @@
+//! The papers (output files) of a change of holders or HSMs: their names, the guard against overwriting, and the
+//! follow-up steps.
+
+use std::fs::DirBuilder;
+use std::io::ErrorKind;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+
+use base::files::{self, FileError, Privacy};
+use base::{Error, Exit, Result};
+use quorum::{Holder, ManifestChain, ManifestHash, Name, SetDescription, SetKind};
+
+use crate::keys::sharefile::{ShareFileName, ShareLabel};
+use crate::unlock::SeenFile;
+
+/// The next step after any change that invalidates earlier backups.
+pub(crate) const BACKUP_NEXT: &str =
+    "run `dta backup --out FILE` now; earlier backups can no longer be restored.";
+
+/// The next step after a ceremony that made a domain set.
+pub(crate) const DRILL_NEXT: &str = "have the new domain set open its first backup in a drill (`dta ceremony drill \
+ --domain`). Only a drill proves to its holders that the escrow key is theirs.";
+
+#[derive(Clone, Copy)]
+pub(crate) enum PaperKind {
+    /// The new manifest and the transcript.
+    Reshare,
+    /// The log's keys as well, because the nodes change.
+    Hsms,
+}
+
+/// The contents of the papers.
+pub(crate) struct PublicFiles<'a> {
+    /// The manifest that the transcript belongs to.
+    pub(crate) manifest: ManifestHash,
+    pub(crate) transcript: Vec<u8>,
+    /// The contents of `authority.vkey`, if the log's keys have changed.
+    pub(crate) verifier_key: Option<&'a str>,
+}
+
+impl PaperKind {
+    /// File names for the change that makes manifest `number`, where genesis is 1. Each change makes one manifest, so
+    /// names never clash.
+    fn names(self, number: usize) -> Vec<String> {
+        let mut names = vec![
+            format!("manifest-{number}.json"),
+            format!("transcript-{number}.json"),
+        ];
+        if let Self::Hsms = self {
+            names.push("authority.vkey".to_owned());
+        }
+        names
+    }
+
+    /// Refuses a directory that already has the next change's papers, before any prompt.
+    pub(crate) fn refuse_existing(self, out: &Path, chain: &ManifestChain) -> Result {
+        refuse_existing(self.paths(out, chain.manifests().len() + 1))
+    }
+
+    fn paths(self, out: &Path, number: usize) -> impl Iterator<Item = PathBuf> {
+        self.names(number).into_iter().map(|name| out.join(name))
+    }
+}
+
+impl PublicFiles<'_> {
+    /// Writes all papers to `out`. If any of them exists, writes none.
+    pub(crate) fn write(self, out: &Path, chain: &ManifestChain) -> Result<Vec<PathBuf>> {
+        let mut manifests = chain.manifests().iter();
+        let at = manifests.position(|signed| signed.manifest.hash() == self.manifest);
+        let at = at.ok_or_else(|| {
+            let message =
+                "the authority's transcript refers to a manifest that the authority does not have";
+            Error::new(Exit::Refused, message)
+        })?;
+        let mut manifest = chain.manifests()[at].to_json();
+        manifest.push(b'\n');
+        let (kind, keys) = match self.verifier_key {
+            None => (PaperKind::Reshare, Vec::new()),
+            Some(keys) => (PaperKind::Hsms, keys.as_bytes().to_vec()),
+        };
+        let paths: Vec<_> = kind.paths(out, at + 1).collect();
+        refuse_existing(paths.iter().cloned())?;
+        for (path, bytes) in paths.iter().zip([manifest, self.transcript, keys]) {
+            files::create(path, &bytes, Privacy::Public)?;
+        }
+        Ok(paths)
+    }
+}
+
+/// Refuses to overwrite anything, and names the first file that exists.
+pub(crate) fn refuse_existing(paths: impl IntoIterator<Item = PathBuf>) -> Result {
+    for path in paths {
+        if path.symlink_metadata().is_ok() {
+            return Err(FileError::Exists(path).into());
+        }
+    }
+    Ok(())
+}
+
+/// Creates the directory with access for its owner only, unless it exists.
+pub(crate) fn make_directory(path: &Path) -> Result {
+    match DirBuilder::new().mode(0o700).create(path) {
+        Err(error) if error.kind() != ErrorKind::AlreadyExists => {
+            let message = format!("cannot create {}: {error}", path.display());
+            Err(Error::new(Exit::Failed, message))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Records the new manifest for every holder key present, so that those holders refuse the previous one.
+pub(crate) fn remember<'a>(keys: impl Iterator<Item = &'a Path>, chain: &ManifestChain) -> Result {
+    for path in keys {
+        let memory = SeenFile::of(path, None);
+        let mut seen = memory.load()?;
+        let current = chain.current();
+        seen.remember(chain.authority_id(), current.unlock.epoch(), current.hash());
+        memory.save(&seen)?;
+    }
+    Ok(())
+}
+
+/// The name under which a ceremony writes the first copy of a holder's share.
+pub(crate) fn first_copy(
+    authority: &Name,
+    kind: SetKind,
+    set: &SetDescription,
+    holder: &Holder,
+) -> String {
+    ShareLabel::new(authority, kind, &holder.name).file_name(ShareFileName {
+        set_id: set.set_id(),
+        epoch: set.epoch(),
+        index: holder.index,
+        copy: 1,
+    })
+}

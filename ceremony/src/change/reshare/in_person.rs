@@ -1,0 +1,452 @@
+//! A reshare with some or all of the holders at one terminal.
+//!
+//! If no reshare is open, this opens one and either commits or aborts it. If one is open, the holders present add their
+//! answers to the remote ones. It is committed once none is missing.
+
+use std::fmt::Display;
+use std::path::{Path, PathBuf};
+
+use base::{Error, Exit, Result};
+use control::operator::{DestroyedKey, Op, ReshareProgress, ReshareReply, StatusReport};
+use control::plan::Plan;
+use control::reshare::{
+    ChangeRequest, Consent, ReshareAnswer, awaits_key, check_plan, check_waivable,
+};
+use control::session::SessionPurpose;
+use control::transcript::StepRecord;
+use quorum::{Holder, HolderKey, SetKind};
+use serde_json::json;
+
+use super::calling::{Room, Turns};
+use super::command::{ReshareArgs, find_open, opening, request_of};
+use super::ending::{Failed, Opened};
+use super::new_share::{KEY_CAME_BEFORE, NewHolder, take_share};
+use super::people::has_confirmed;
+use super::progress::say_progress;
+use super::submit::{self, Completion};
+use super::{Candidate, Reviewed, TableStep, examine};
+use crate::change::outputs::{PaperKind, make_directory, remember};
+use crate::cli::copy_args::NewCopies;
+use crate::cli::plan_file::PlanFile;
+use crate::cli::share_args::Table;
+use crate::cli::socket::manifest_chain;
+use crate::command::plan::print_notices;
+use crate::keys::sharefile::OpenedShare;
+use crate::keys::{HolderSecrets, try_plugins};
+use crate::terminal::console::{self, Quiet};
+use crate::terminal::{print_json, screens};
+use crate::unlock::{Question, SeenFile};
+
+/// The lifetime in minutes when all holders are present: the longest that an authority allows.
+const A_DAY: u16 = 1440;
+
+pub(super) fn run(args: &ReshareArgs) -> Result {
+    let _quiet = args.asks().then(Quiet::begin);
+    let (path, out) = (args.plan()?, args.out()?);
+    let file = PlanFile::approved(path, &args.approvals)?;
+    let plan = file.plan(args.json)?;
+    let text = file.text;
+    let before = match find_open(&args.socket)? {
+        Some(reply) => Some(Open::read(args, reply, &text)?),
+        None => None,
+    };
+    let op = match &before {
+        Some(_) => None,
+        // Plan and approvals are read before anybody is asked for a passphrase.
+        None => Some(opening(args, path, args.minutes.or(Some(A_DAY)))?),
+    };
+    let chain = manifest_chain(&args.socket)?;
+    check_plan(&plan, chain.current())?;
+    PaperKind::Reshare.refuse_existing(out, &chain)?;
+    for name in &args.people.waived {
+        check_waivable(&plan, name)?;
+    }
+    if before.is_none() {
+        // Everybody takes their share on this machine.
+        plan.sets().try_for_each(|(_, set)| try_plugins(set))?;
+    }
+    if args.shows() {
+        print_notices(&plan.notices());
+    }
+    let asks = args.asks();
+    let mut copies = NewCopies::read(args.people.for_copies(), &plan, asks)?;
+    let room = Room {
+        people: &args.people,
+        plan: &plan,
+        chain: &chain,
+        before: before.as_ref().map(|open| &open.progress),
+    };
+    let called = args.people.nobody_is_named() && asks;
+    let table = if called {
+        room.call_in(&mut copies).inspect_err(|_| {
+            let text = match &before {
+                None => "Nothing was opened or changed: the old set is still current.",
+                Some(_) => {
+                    "The reshare stays open. The old set remains current until the last step."
+                }
+            };
+            console::print_complaint("", text);
+        })?
+    } else {
+        if args.shows() {
+            room.say_changes();
+        }
+        args.people.gather_for(&chain)?
+    };
+    if before.is_none() {
+        table.suffices(&args.people, &plan, &chain)?;
+    }
+    if asks && !called {
+        room.call_for_pins(&table, &mut copies)?;
+    }
+    let directory = (!out.exists()).then_some(out);
+    make_directory(out)?;
+    let (open, opened) = match (before, op) {
+        (Some(open), _) => (open, Opened::Before),
+        (None, Some(op)) => (Open::anew(args, op, &text)?, Opened::Here),
+        (None, None) => unreachable!("an operation is made when nothing is open"),
+    };
+    let mut ceremony = Ceremony {
+        args,
+        plan: &plan,
+        request: &open.request,
+        before: &open.progress,
+        table: &table,
+        copies: &copies,
+        turns: Turns {
+            taken: table.keys.len() > 1,
+        },
+        out,
+        opened,
+        commit_was_asked: false,
+        brought_keys: Vec::new(),
+        steps: 0,
+        files: Vec::new(),
+    };
+    ceremony.perform().map_err(|error| {
+        let failed = Failed {
+            socket: &args.socket,
+            request: &open.request,
+            opened,
+            commit_was_asked: ceremony.commit_was_asked,
+            files: &ceremony.files,
+            directory,
+        };
+        failed.end(error)
+    })
+}
+
+/// The open reshare, as presented to the holders.
+struct Open {
+    request: ChangeRequest,
+    progress: ReshareProgress,
+}
+
+impl Open {
+    fn read(args: &ReshareArgs, reply: ReshareReply, text: &str) -> Result<Self> {
+        let request = request_of(&args.socket, &reply)?;
+        request.compare_plan(text)?;
+        Ok(Self {
+            request,
+            progress: reply.progress,
+        })
+    }
+
+    /// Opens a reshare, and aborts it at once if the reply cannot be read.
+    fn anew(args: &ReshareArgs, op: Op, text: &str) -> Result<Self> {
+        let reply: ReshareReply = args.socket.call(op)?;
+        Self::read(args, reply, text).inspect_err(|_| {
+            let _ = args.socket.ask::<StatusReport>(Op::ReshareAbort {});
+        })
+    }
+}
+
+impl ReshareArgs {
+    /// Whether to prompt. Passphrase files imply an unattended run. When prompting, only non-secret answers are echoed,
+    /// because a holder may type the next PIN while the last is still being processed.
+    pub(super) fn asks(&self) -> bool {
+        self.people.passphrase_files.is_empty() && console::can_ask()
+    }
+
+    /// Whether to show screens. With `--json` they appear only when prompting, separately from the result.
+    fn shows(&self) -> bool {
+        !self.json || self.asks()
+    }
+}
+
+impl Table {
+    fn key_of(&self, holder: &Holder) -> Option<&HolderSecrets> {
+        let mut keys = self.keys.iter().map(|(_, key)| key);
+        keys.find(|key| key.public().sign_key == holder.sign_key)
+    }
+}
+
+struct Ceremony<'a> {
+    args: &'a ReshareArgs,
+    plan: &'a Plan,
+    request: &'a ChangeRequest,
+    /// The progress when this command started.
+    before: &'a ReshareProgress,
+    table: &'a Table,
+    copies: &'a NewCopies,
+    turns: Turns,
+    out: &'a Path,
+    opened: Opened,
+    commit_was_asked: bool,
+    /// The holders who have brought a one-time key at this terminal.
+    brought_keys: Vec<HolderKey>,
+    steps: u32,
+    files: Vec<PathBuf>,
+}
+
+impl Ceremony<'_> {
+    fn perform(&mut self) -> Result {
+        let request = self.request;
+        let reviewed = examine(Candidate {
+            proposal: &request.proposal,
+            session: &request.session,
+            chain: &request.chain,
+            plan: self.plan,
+            approvals: &request.approvals,
+        })?;
+        self.say_how_long();
+        let set = &reviewed.manifest().unlock;
+        self.done(&TableStep::Proposal {
+            set_id: &set.set_id(),
+            epoch: &set.epoch(),
+        });
+        for change in reviewed.changes() {
+            self.done(&TableStep::Change(change));
+        }
+        let mut progress = None;
+        for (at, share) in &self.table.shares {
+            progress = self.consent(&reviewed, *at, share)?.or(progress);
+        }
+        for (kind, holder, sealed) in request.sealed() {
+            progress = self
+                .hand_over(&reviewed, (kind, holder), sealed)?
+                .or(progress);
+        }
+        let nobody_spoke = progress.is_none();
+        let progress = progress.unwrap_or_else(|| self.before.clone());
+        match &progress.missing {
+            None => self.commit(&progress),
+            Some(missing) if self.opened == Opened::Here => {
+                let remedy =
+                    "run it again when everybody can come; for remote holders, use --open first";
+                Err(Error::new(Exit::Conflict, missing.as_str()).with_remedy(Some(remedy)))
+            }
+            Some(_) if nobody_spoke => {
+                let message = "nobody present has anything to add to this reshare";
+                let remedy = "pass --holder-key for a new holder, or --share and --holder-key for an old one";
+                Err(Error::new(Exit::Usage, message).with_remedy(Some(remedy)))
+            }
+            Some(_) => self.leave_open(&progress),
+        }
+    }
+
+    fn say_how_long(&self) {
+        if self.args.shows() {
+            let until = self.request.session.session.expires;
+            let text = format!(
+                "The reshare is open until {until} at the latest; nothing changes before its last step."
+            );
+            screens::print_wrapped("", &text);
+        }
+    }
+
+    fn commit(&mut self, progress: &ReshareProgress) -> Result {
+        let mut papers = Completion::new(self.request, self.out)?;
+        for path in submit::keep_waived(self.out, self.request, progress)? {
+            if !self.files.contains(&path) {
+                self.files.push(path);
+            }
+        }
+        self.commit_was_asked = true;
+        let done = papers.commit(&self.args.socket)?;
+        self.done(&TableStep::Commit);
+        let several = done.chain.current().hsm_keys.len() > 1;
+        for DestroyedKey { hsm, key } in &done.destroyed {
+            let hsm = several.then_some(hsm as &dyn Display);
+            self.done(&TableStep::Destroy { key, hsm });
+        }
+        let chain = done.chain.clone();
+        papers.write()?;
+        remember(
+            self.table.keys.iter().map(|(path, _)| path.as_path()),
+            &chain,
+        )?;
+        papers.announce(self.args.json, &self.files)
+    }
+
+    /// Leaves the reshare open for the remote holders who have yet to answer.
+    fn leave_open(&self, progress: &ReshareProgress) -> Result {
+        if self.args.json {
+            return print_json(&json!({ "progress": progress, "files": self.files }));
+        }
+        say_progress(self.request, progress);
+        for path in &self.files {
+            println!("  {}", path.display());
+        }
+        Ok(())
+    }
+
+    /// Handles one old holder: checks the session, seals the share to it, and signs the new manifest.
+    fn consent(
+        &mut self,
+        reviewed: &Reviewed<'_>,
+        at: usize,
+        share: &OpenedShare,
+    ) -> Result<Option<ReshareProgress>> {
+        let (path, holder) = &self.table.keys[at];
+        let memory = SeenFile::of(path, None);
+        let seen = memory.load()?;
+        let answerable = crate::unlock::examine(Question {
+            session: &self.request.session,
+            chain: &self.request.chain,
+            purpose: SessionPurpose::Reshare,
+            now: screens::wall_clock(),
+            seen: &seen,
+            holder,
+            share,
+        })?;
+        memory.save(&answerable.recognised().remember())?;
+        let mut answer = self.answer();
+        answer.consent = Some(Consent {
+            envelope: answerable.answer()?,
+            signature: reviewed.sign(holder)?,
+        });
+        let progress = submit::submit(&self.args.socket, &answer)?;
+        self.done(&TableStep::Consent {
+            name: holder.name(),
+        });
+        Ok(progress)
+    }
+
+    /// Handles one new holder: writes, reads back, opens, verifies and confirms the share. The holder may instead be
+    /// waived or answer remotely.
+    fn hand_over(
+        &mut self,
+        reviewed: &Reviewed<'_>,
+        (kind, holder): (SetKind, &Holder),
+        sealed: &str,
+    ) -> Result<Option<ReshareProgress>> {
+        let name = holder.name.as_str();
+        if self.args.asks() && has_confirmed(self.before, kind, name) {
+            return Ok(None);
+        }
+        let Some(key) = self.table.key_of(holder) else {
+            return match self.args.people.waives(kind, name) {
+                true => self.waive(reviewed, holder, sealed),
+                false => Ok(None),
+            };
+        };
+        let has_hardware = self.args.asks() && key.public().recipient.is_hardware();
+        let comes = has_hardware || self.copies.is_typed_back(kind, name);
+        if comes {
+            let plug = if has_hardware {
+                " Plug in your hardware key."
+            } else {
+                ""
+            };
+            self.turns.call(&format!("It is {name}'s turn.{plug}"))?;
+        }
+        if self.args.shows()
+            && self
+                .before
+                .one_time_keys
+                .iter()
+                .any(|brought| brought == name)
+        {
+            screens::print_wrapped("note: ", &format!("For {name}: {KEY_CAME_BEFORE}"));
+        }
+        let sealed = match awaits_key(sealed) {
+            true => &self.fetch_share(reviewed, key, (kind, holder))?,
+            false => sealed,
+        };
+        let new = NewHolder {
+            key,
+            reviewed,
+            plan: self.plan,
+            out: self.out,
+            copies: self.copies,
+        };
+        let word = take_share(new, kind, sealed, &mut self.files)?;
+        self.turns.taken |= comes && self.table.keys.len() > 1;
+        let mut answer = self.answer();
+        word.put(&mut answer);
+        let progress = submit::submit(&self.args.socket, &answer)?;
+        self.done(&TableStep::Share {
+            set: kind,
+            index: holder.index,
+            name: &holder.name,
+        });
+        Ok(progress)
+    }
+
+    /// Brings the authority a holder's one-time key, and returns the share that it seals to that key.
+    fn fetch_share(
+        &mut self,
+        reviewed: &Reviewed<'_>,
+        key: &HolderSecrets,
+        (kind, holder): (SetKind, &Holder),
+    ) -> Result<String> {
+        let socket = &self.args.socket;
+        // One key serves both shares of a holder who is in two sets.
+        if !self.brought_keys.contains(&holder.sign_key) {
+            let mut answer = self.answer();
+            answer.one_time_key = Some(reviewed.one_time_key(key)?);
+            submit::submit(socket, &answer)?;
+            self.brought_keys.push(holder.sign_key);
+        }
+        let request = request_of(socket, &socket.call(Op::ReshareGet {})?)?;
+        let mut slots = request.sealed();
+        let slot = slots.find(|(of, to, _)| *of == kind && *to == holder);
+        Ok(slot.map_or("", |(_, _, sealed)| sealed).to_owned())
+    }
+
+    /// Writes the share as the authority sealed it, and has the old holders present sign a waiver.
+    fn waive(
+        &mut self,
+        reviewed: &Reviewed<'_>,
+        absent: &Holder,
+        sealed: &str,
+    ) -> Result<Option<ReshareProgress>> {
+        let path = submit::keep_share(self.out, reviewed.manifest(), absent, sealed)?;
+        self.files.push(path);
+        let mut answer = self.answer();
+        for (at, _) in &self.table.shares {
+            let waiver = reviewed.waive(&self.table.keys[*at].1, absent)?;
+            answer.waivers.push(waiver);
+        }
+        let progress = submit::submit(&self.args.socket, &answer)?;
+        self.done(&TableStep::Waiver {
+            index: absent.index,
+            name: &absent.name,
+            signers: self.table.shares.len(),
+        });
+        Ok(progress)
+    }
+
+    fn answer(&self) -> ReshareAnswer {
+        ReshareAnswer::to_session(self.request.session.session.session)
+    }
+
+    fn done(&mut self, step: &TableStep<'_>) {
+        self.steps += 1;
+        if !self.args.shows() {
+            return;
+        }
+        let planned = TableStep::sequence(self.plan, self.request.chain.current()).len();
+        let needed = usize::from(self.request.chain.current().unlock.threshold().m());
+        // More old holders may be present than are needed.
+        let total = planned - needed + self.table.shares.len();
+        let record = StepRecord {
+            number: self.steps,
+            step: step.name().to_owned(),
+            detail: step.line(self.plan),
+            time: screens::wall_clock(),
+        };
+        screens::print_step(&record, u32::try_from(total).unwrap_or(u32::MAX));
+    }
+}

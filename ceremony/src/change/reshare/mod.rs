@@ -1,0 +1,33 @@
+//! `dta ceremony reshare`: the holders' and the operator's side. `control::reshare` has the protocol.
+
+pub(crate) mod answer;
+mod calling;
+#[cfg(test)]
+mod change_tests;
+pub(crate) mod command;
+mod ending;
+mod in_person;
+#[cfg(test)]
+mod model_tests;
+mod new_share;
+mod one_time_key;
+mod people;
+mod progress;
+#[cfg(test)]
+mod remote_tests;
+mod review;
+mod script;
+mod steps;
+mod submit;
+#[cfg(test)]
+pub(crate) mod testroom;
+#[cfg(test)]
+mod tests;
+mod verify;
+
+pub(super) use calling::call_signers;
+pub use one_time_key::open_new_share;
+pub(super) use progress::{header, roster};
+pub use review::{Candidate, NotMyShare, Reviewed, examine};
+pub use steps::TableStep;
+pub use verify::{ResharePapers, verify_reshare};

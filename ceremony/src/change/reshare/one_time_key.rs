@@ -1,0 +1,61 @@
+//! The holder's side of a [`OneTimeKey`]: makes it, and opens the new share with it.
+
+use std::path::Path;
+
+use age::secrecy::ExposeSecret;
+use control::holder::ShareRecipient;
+use control::reshare::{OneTimeKey, split_new_share};
+use quorum::{ManifestHash, Version1};
+
+use crate::keys::HolderSecrets;
+use crate::keys::sharefile::{self, OpenedShare, ShareFileError, Unsealed};
+
+/// Makes a key for the reshare that leads to `manifest`, and checks that the hardware key opens it.
+pub(super) fn make(
+    manifest: ManifestHash,
+    holder: &HolderSecrets,
+) -> Result<OneTimeKey, ShareFileError> {
+    let identity = age::x25519::Identity::generate();
+    let secret = identity.to_string();
+    let public = holder.public();
+    let sealed = sharefile::seal_and_open(
+        secret.expose_secret().as_bytes(),
+        &public.recipient,
+        holder,
+        Path::new("the one-time key"),
+    )?;
+    Ok(OneTimeKey {
+        v: Version1,
+        manifest,
+        sign_key: public.sign_key,
+        recipient: ShareRecipient::from(identity.to_public()).to_recipient(),
+        sealed,
+    })
+}
+
+/// Opens an entry of a request's `shares` with its holder's key.
+///
+/// # Errors
+/// When it is damaged or another holder's, or the holder's plugin fails.
+pub fn open_new_share(sealed: &str, holder: &HolderSecrets) -> Result<OpenedShare, ShareFileError> {
+    let name = holder.name();
+    let called = format!("the new share of {name}");
+    let (Some(key), share) = split_new_share(sealed) else {
+        return sharefile::open_text(sealed, &called, holder);
+    };
+    let path = Path::new(&called);
+    let secret = sharefile::decrypt(path, key.as_bytes(), holder)?;
+    let identity: age::x25519::Identity = std::str::from_utf8(&secret)
+        .ok()
+        .and_then(|text| text.parse().ok())
+        .ok_or_else(|| ShareFileError::Damaged {
+            path: path.to_owned(),
+            reason: "its one-time key is not an X25519 identity",
+        })?;
+    let plaintext = sharefile::decrypt_with(path, share.as_bytes(), &identity, name)?;
+    Unsealed::parse(&plaintext, path)?.without_pin()
+}
+
+#[cfg(test)]
+#[path = "one_time_key_tests.rs"]
+mod tests;

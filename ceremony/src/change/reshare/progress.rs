@@ -1,0 +1,110 @@
+//! Who has answered in an open reshare, and who is missing.
+
+use base::Result;
+use control::operator::{AcceptedShare, ReshareProgress};
+use control::reshare::{ChangeRequest, SetChange, dealt};
+use quorum::{Holder, SetDescription, SetKind};
+
+use super::command::{ReshareArgs, join, request_of};
+use super::people::has_confirmed;
+use crate::terminal::{console, print_json, screens};
+
+/// `dta ceremony reshare --show`
+pub(super) fn show(args: &ReshareArgs) -> Result {
+    let reply = join(&args.socket)?;
+    if args.json {
+        return print_json(&reply.progress);
+    }
+    say_progress(&request_of(&args.socket, &reply)?, &reply.progress);
+    Ok(())
+}
+
+/// Shows what is open, each holder's answer, and what is missing.
+pub(super) fn say_progress(request: &ChangeRequest, progress: &ReshareProgress) {
+    for line in board(request, progress) {
+        println!("{line}");
+    }
+    for name in &progress.one_time_keys {
+        let mut slots = request.sealed();
+        if slots.any(|(kind, holder, _)| {
+            holder.name.as_str() == name && !has_confirmed(progress, kind, name)
+        }) {
+            let text = format!(
+                "{name} has brought a one-time key. Write the request again with --request, and send it to {name}: it \
+                 now contains the share."
+            );
+            screens::print_wrapped("", &text);
+        }
+    }
+    match &progress.missing {
+        Some(missing) => screens::print_wrapped("", missing),
+        None => {
+            println!("nobody is missing: finish with `dta ceremony reshare --commit --out DIR`")
+        }
+    }
+}
+
+fn board(request: &ChangeRequest, progress: &ReshareProgress) -> Vec<String> {
+    let proposal = &request.proposal.proposal;
+    let (old, new) = (&request.chain.current().unlock, &proposal.manifest.unlock);
+    let mut lines = header(request, progress.session.left);
+    for change in SetChange::between(request.chain.current(), &proposal.manifest) {
+        lines.extend(console::wrapped("", &change.to_string()));
+    }
+    lines.push(format!("of the {} current holders:", old.threshold()));
+    let old_word = |holder: &Holder| match spoke(&progress.consented, holder) {
+        true => "consented".to_owned(),
+        false => "-".to_owned(),
+    };
+    lines.extend(roster(old, old_word));
+    lines.push(format!("of the {} new holders:", new.threshold()));
+    let new_word = |holder: &Holder| {
+        let waivers = progress.waivers.iter();
+        let waivers = waivers.filter(|waiver| waiver.index == holder.index.get());
+        match (spoke(&progress.confirmed, holder), waivers.count()) {
+            (true, _) => "confirmed".to_owned(),
+            (false, 0) => "-".to_owned(),
+            (false, count) => format!("waived {count}/{}", old.threshold().m()),
+        }
+    };
+    lines.extend(roster(new, new_word));
+    for (kind, set) in dealt(&proposal.manifest, request.chain.current()) {
+        if kind != SetKind::Unlock {
+            let word = |holder: &Holder| match spoke(&progress.domain_confirmed, holder) {
+                true => "confirmed".to_owned(),
+                false => "-".to_owned(),
+            };
+            lines.push(format!("of the {} new {kind} holders:", set.threshold()));
+            lines.extend(roster(set, word));
+        }
+    }
+    lines
+}
+
+/// Describes the open change, with `left` seconds remaining.
+pub(crate) fn header(request: &ChangeRequest, left: u64) -> Vec<String> {
+    let session = &request.session.session;
+    vec![
+        format!("session   {}", session.session),
+        format!("authority {}", request.chain.current().authority),
+        format!("purpose   {}", session.purpose),
+        format!("plan      {}", request.proposal.proposal.plan),
+        format!(
+            "until     {} ({}:{:02} left)",
+            session.expires,
+            left / 60,
+            left % 60
+        ),
+    ]
+}
+
+/// One line per holder of a set, with their status.
+pub(crate) fn roster(set: &SetDescription, word: impl Fn(&Holder) -> String) -> Vec<String> {
+    let line = |holder: &Holder| format!("  {:<10} {}", word(holder), holder.name);
+    set.roster().iter().map(line).collect()
+}
+
+/// Whether this holder's answer is in the list.
+pub(super) fn spoke(list: &[AcceptedShare], holder: &Holder) -> bool {
+    list.iter().any(|share| share.index == holder.index.get())
+}

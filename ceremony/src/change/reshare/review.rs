@@ -1,0 +1,267 @@
+//! The holders' side of a reshare. Old holders examine and sign the proposal. New holders open and confirm their
+//! shares.
+
+use aws_lc_rs::constant_time::verify_slices_are_equal;
+use control::approval::{Approved, SignedApproval};
+use control::confirmation::SetConfirmation;
+use control::holder::ShareRecipient;
+use control::plan::{Plan, PlanHash};
+use control::reshare::papers::slot_of;
+use control::reshare::{
+    CONFIRMATION, Confirmation, ExamineError, SetChange, SignedOneTimeKey, SignedProposal, WAIVER,
+    Waiver, check_plan, check_waivable, dealt, differs_from,
+};
+use control::session::SignedSession;
+use quorum::{
+    Holder, HsmKey, Manifest, ManifestChain, ManifestSignature, NotAHolder, SetDescription,
+    SetKind, Version1,
+};
+
+use super::one_time_key;
+use crate::keys::HolderSecrets;
+use crate::keys::sharefile::{OpenedShare, ShareFileError};
+
+/// What a holder was shown.
+#[derive(Clone, Copy, Debug)]
+pub struct Candidate<'a> {
+    /// The authority's proposal.
+    pub proposal: &'a SignedProposal,
+    /// The session that came with the proposal.
+    pub session: &'a SignedSession,
+    /// The current manifest chain, already verified.
+    pub chain: &'a ManifestChain,
+    /// The plan that was reviewed.
+    pub plan: &'a Plan,
+    /// The approvals of the plan that the authority received.
+    pub approvals: &'a [SignedApproval],
+}
+
+/// A proposal that matches the plan. Holders can sign no other kind.
+#[derive(Debug)]
+pub struct Reviewed<'a> {
+    candidate: Candidate<'a>,
+}
+
+/// Checks a proposal against the chain and the plan.
+///
+/// # Errors
+/// The first reason not to sign.
+pub fn examine(candidate: Candidate<'_>) -> Result<Reviewed<'_>, ExamineError> {
+    let Candidate {
+        proposal,
+        session,
+        chain,
+        plan,
+        approvals,
+    } = candidate;
+    let current = chain.current();
+    let signed = |key| proposal.is_signed_by(key);
+    let mut nodes = current.node_keys.iter();
+    if !nodes.any(|key| key.node == session.session.node && signed(key)) {
+        return Err(ExamineError::NotSigned);
+    }
+    if proposal.proposal.session.as_bytes() != session.session.hash().as_bytes() {
+        return Err(ExamineError::OtherSession);
+    }
+    if plan.hash != PlanHash(proposal.proposal.plan) {
+        return Err(ExamineError::NotThePlan("plan"));
+    }
+    check_plan(plan, current)?;
+    let numbered = approvals.iter().zip(1..);
+    let numbered = numbered.map(|(signed, number)| (format!("approval {number}"), signed.clone()));
+    Approved::check(plan, numbered.collect())?;
+    check_successor(&proposal.proposal.manifest, current)?;
+    if proposal.proposal.manifest.suites != Some(plan.suite_names()) {
+        return Err(ExamineError::NotThePlan("suites"));
+    }
+    if let Some(part) = differs_from(plan, &proposal.proposal.manifest, current) {
+        return Err(ExamineError::NotThePlan(part));
+    }
+    Ok(Reviewed { candidate })
+}
+
+fn check_successor(next: &Manifest, current: &Manifest) -> Result<(), ExamineError> {
+    let hsms = |manifest: &Manifest| -> Vec<_> {
+        let keys = manifest.hsm_keys.iter();
+        keys.map(|key| (key.hsm.clone(), key.token_label.clone(), key.seal.way()))
+            .collect()
+    };
+    let is_same = |(new, old): (&HsmKey, &HsmKey)| {
+        new.key_label == old.key_label || (!new.seal.is_aes_gcm() && new.seal == old.seal)
+    };
+    let reused = next.hsm_keys.iter().zip(&current.hsm_keys).any(is_same);
+    let faults = [
+        ("predecessor", next.predecessor != Some(current.hash())),
+        ("authority", next.authority != current.authority),
+        ("admin set", next.admin != current.admin),
+        ("authorisation", next.authorised_by.is_some()),
+        (
+            "epoch",
+            current.unlock.epoch().next() != Some(next.unlock.epoch()),
+        ),
+        ("set id", next.unlock.set_id() == current.unlock.set_id()),
+        ("HSMs", hsms(next) != hsms(current)),
+        ("seal key", reused),
+        ("node keys", next.node_keys != current.node_keys),
+        ("check value", next.check_value == current.check_value),
+    ];
+    match faults.iter().find(|(_, wrong)| *wrong) {
+        Some((what, _)) => Err(ExamineError::NoSuccessor(what)),
+        None => Ok(()),
+    }
+}
+
+impl<'a> Reviewed<'a> {
+    /// The proposed manifest.
+    #[must_use]
+    pub fn manifest(&self) -> &'a Manifest {
+        &self.candidate.proposal.proposal.manifest
+    }
+
+    /// How each dealt set would change.
+    #[must_use]
+    pub fn changes(&self) -> Vec<SetChange> {
+        SetChange::between(self.candidate.chain.current(), self.manifest())
+    }
+
+    /// Signs the proposed manifest as an old holder's consent.
+    pub fn sign(&self, holder: &HolderSecrets) -> Result<ManifestSignature, ExamineError> {
+        let signers = &self.candidate.chain.current().unlock;
+        Ok(self.manifest().sign(signers, holder.signing_key())?)
+    }
+
+    /// The sets whose holders must confirm: the unlock set, and the domain set if a new one is dealt.
+    #[must_use]
+    pub fn dealt(&self) -> Vec<(SetKind, &'a SetDescription)> {
+        dealt(self.manifest(), self.candidate.chain.current())
+    }
+
+    /// Makes and signs the key that a new holder with a plugin's key brings for their shares.
+    ///
+    /// # Errors
+    /// When the plugin is missing, or the hardware key does not open what the plugin sealed. Nothing is signed.
+    pub fn one_time_key(&self, holder: &HolderSecrets) -> Result<SignedOneTimeKey, ShareFileError> {
+        Ok(one_time_key::make(self.manifest().hash(), holder)?.sign(holder.signing_key()))
+    }
+
+    /// Signs a new holder's confirmation of the share they opened.
+    ///
+    /// # Errors
+    /// [`NotMyShare`]: nothing is signed.
+    pub fn confirm(
+        &self,
+        holder: &HolderSecrets,
+        opened: &OpenedShare,
+    ) -> Result<Confirmation, NotMyShare> {
+        let set = &self.manifest().unlock;
+        let slot = self.check_share(set, holder, opened)?;
+        let hash = self.manifest().hash();
+        Ok(Confirmation {
+            v: Version1,
+            manifest: hash,
+            index: slot.index,
+            holder: slot.name.clone(),
+            signature: holder.sign(CONFIRMATION, &slot_of(&hash, slot.index)),
+        })
+    }
+
+    /// The same for a holder of the new domain set.
+    ///
+    /// # Errors
+    /// [`NotMyShare`]: nothing is signed.
+    pub fn confirm_domain(
+        &self,
+        holder: &HolderSecrets,
+        opened: &OpenedShare,
+    ) -> Result<SetConfirmation, NotMyShare> {
+        let not_mine = |what| NotMyShare {
+            holder: holder.name().to_string(),
+            what,
+        };
+        let mut sets = self.dealt().into_iter();
+        let (_, set) = sets
+            .find(|(kind, _)| *kind == SetKind::Domain)
+            .ok_or_else(|| not_mine("set"))?;
+        self.check_share(set, holder, opened)?;
+        let hash = self.manifest().hash();
+        SetConfirmation::sign(hash, (SetKind::Domain, set), holder.signing_key())
+            .ok_or_else(|| not_mine("holder"))
+    }
+
+    /// Whether `opened` is the share of `set` that the manifest describes for this holder.
+    fn check_share<'s>(
+        &self,
+        set: &'s SetDescription,
+        holder: &HolderSecrets,
+        opened: &OpenedShare,
+    ) -> Result<&'s Holder, NotMyShare> {
+        let share = opened.share();
+        let not_mine = |what| NotMyShare {
+            holder: holder.name().to_string(),
+            what,
+        };
+        let slot = set
+            .holder_by_key(&holder.public().sign_key)
+            .ok_or_else(|| not_mine("holder"))?;
+        let planned = slot.recipient.as_str().parse::<ShareRecipient>();
+        let needs_plugin = planned.is_ok_and(|recipient| recipient.plugin().is_some());
+        let faults = [
+            (
+                "authority",
+                share.genesis != self.candidate.chain.authority_id(),
+            ),
+            ("set", share.set_id != set.set_id()),
+            ("epoch", share.epoch != set.epoch()),
+            ("threshold", share.threshold != set.threshold()),
+            ("index", share.index() != slot.index),
+            ("holder", share.holder != slot.name),
+            // With a one-time key, the share opens even if the plan has another recipient than the holder's.
+            (
+                "recipient",
+                needs_plugin && slot.recipient != holder.public().recipient.to_recipient(),
+            ),
+            ("value", !set.commitments().accept(&share.value)),
+            (
+                "encoding",
+                verify_slices_are_equal(&share.encode(), opened.encoded()).is_err(),
+            ),
+        ];
+        match faults.iter().find(|(_, wrong)| *wrong) {
+            Some((what, _)) => Err(not_mine(what)),
+            None => Ok(slot),
+        }
+    }
+
+    /// Signs an old holder's waiver, so that the new holder `absent` need not confirm.
+    pub fn waive(&self, holder: &HolderSecrets, absent: &Holder) -> Result<Waiver, ExamineError> {
+        check_waivable(self.candidate.plan, absent.name.as_str())?;
+        let signers = &self.candidate.chain.current().unlock;
+        let signer = signers
+            .holder_by_key(&holder.public().sign_key)
+            .ok_or(NotAHolder)?;
+        let hash = self.manifest().hash();
+        Ok(Waiver {
+            v: Version1,
+            manifest: hash,
+            index: absent.index,
+            holder: absent.name.clone(),
+            signer: signer.index,
+            signature: holder.sign(WAIVER, &slot_of(&hash, absent.index)),
+        })
+    }
+}
+
+/// The opened share is not the one that the manifest describes for this holder.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the new share of {holder} does not match the new manifest: its {what} differs")]
+pub struct NotMyShare {
+    holder: String,
+    what: &'static str,
+}
+
+impl NotMyShare {
+    #[must_use]
+    pub fn remedy(&self) -> Option<&'static str> {
+        Some("do not confirm; tell the operator and the other holders")
+    }
+}

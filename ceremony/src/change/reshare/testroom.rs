@@ -1,0 +1,308 @@
+//! A D-TA in the middle of a reshare, for tests.
+#![allow(clippy::unwrap_used)]
+
+use std::time::{Duration, Instant};
+
+use control::approval::Approved;
+use control::plan::{self, Plan, TemplateInput, TokenChoice};
+use control::reshare::*;
+use control::session::{Envelope, Opening, QuorumSession, SessionPurpose};
+use control::transcript::{Account, TranscriptToken};
+use getrandom::SysRng;
+use getrandom::rand_core::UnwrapErr;
+use quorum::{CheckValue, HsmKey, ManifestSignature, Timestamp};
+
+use super::*;
+use crate::keys::HolderSecrets;
+use crate::keys::sharefile::{self, OpenedShare};
+use crate::testing::{Dealt, node_key, node_sign};
+use crate::unlock::{Answerable, Question, Seen};
+
+/// A D-TA with an open reshare to other holders.
+pub(crate) struct Room {
+    pub(crate) old: Dealt,
+    pub(crate) new: Vec<HolderSecrets>,
+    pub(crate) plan: Plan,
+    pub(crate) text: String,
+    pub(crate) reshare: Reshare,
+    pub(crate) directory: tempfile::TempDir,
+    pub(crate) opened: Instant,
+}
+
+pub(crate) fn now() -> Timestamp {
+    "2026-11-21T09:00:00Z".parse().unwrap()
+}
+
+pub(crate) fn open_share(path: &std::path::Path, holder: &HolderSecrets) -> OpenedShare {
+    sharefile::open(path, holder).unwrap()
+}
+
+pub(crate) fn plan_for(dealt: &Dealt, m: u8, holders: &[HolderSecrets]) -> Plan {
+    plan::check(&plan_text(dealt, m, holders)).unwrap()
+}
+
+/// The plan of a reshare to these holders.
+pub(crate) fn plan_text(dealt: &Dealt, m: u8, holders: &[HolderSecrets]) -> String {
+    plan_with_domain(dealt, (m, holders), None)
+}
+
+/// The same with a new domain set.
+pub(crate) fn plan_with_domain(
+    dealt: &Dealt,
+    (m, holders): (u8, &[HolderSecrets]),
+    domain: Option<(u8, &[control::holder::HolderPublic])>,
+) -> String {
+    let public: Vec<_> = holders
+        .iter()
+        .map(|holder| holder.public().clone())
+        .collect();
+    let token = TokenChoice {
+        label: "dta".to_owned(),
+        serial: "7f3a".to_owned(),
+        seal: Default::default(),
+    };
+    let text = plan::template(TemplateInput {
+        authority: &dealt.chain.current().authority,
+        m,
+        holders: &public,
+        token: &token,
+        admin: None,
+        domain: domain.map(|(m, holders)| plan::TemplateSet { m, holders }),
+        approvers: &[],
+    })
+    .unwrap();
+    let succeeds = format!(
+        "plan = 1\nsucceeds = \"{}\"\n",
+        dealt.chain.current().hash()
+    );
+    text.replacen("plan = 1\n", &succeeds, 1)
+}
+
+impl Room {
+    /// From `old` M of N to `new` M of N; the first new holder is the first old one.
+    pub(crate) fn new(old: (u8, u8), new: (u8, u8)) -> Self {
+        let dealt = Dealt::new(old.0, old.1);
+        let name = |number: u8| format!("new-{number}").parse().unwrap();
+        let new_holders: Vec<_> = (1..=new.1)
+            .map(|number| HolderSecrets::generate(&name(number)).unwrap())
+            .collect();
+        let text = plan_text(&dealt, new.0, &new_holders);
+        let plan = plan::check(&text).unwrap();
+        let opened = Instant::now();
+        let reshare = propose(&dealt, &plan, opened);
+        Self {
+            old: dealt,
+            new: new_holders,
+            plan,
+            text,
+            reshare,
+            directory: tempfile::tempdir().unwrap(),
+            opened,
+        }
+    }
+
+    pub(crate) fn reviewed(&self) -> Reviewed<'_> {
+        examine(self.candidate()).unwrap()
+    }
+
+    pub(crate) fn candidate(&self) -> Candidate<'_> {
+        Candidate {
+            proposal: self.reshare.proposal(),
+            session: self.reshare.session().document(),
+            chain: &self.old.chain,
+            plan: &self.plan,
+            approvals: &[],
+        }
+    }
+
+    pub(crate) fn consent_of(&self, number: u8) -> (Envelope, ManifestSignature) {
+        let at = usize::from(number) - 1;
+        let path = self.old.write_share(self.directory.path(), number);
+        let share = open_share(&path, &self.old.holders[at]);
+        std::fs::remove_file(path).unwrap();
+        let seen = Seen::default();
+        let answerable: Answerable<'_> = crate::unlock::examine(Question {
+            session: self.reshare.session().document(),
+            chain: &self.old.chain,
+            purpose: SessionPurpose::Reshare,
+            now: now(),
+            seen: &seen,
+            holder: &self.old.holders[at],
+            share: &share,
+        })
+        .unwrap();
+        let envelope = answerable.answer().unwrap();
+        (
+            envelope,
+            self.reviewed().sign(&self.old.holders[at]).unwrap(),
+        )
+    }
+
+    pub(crate) fn consent(&mut self, number: u8) {
+        let (envelope, signature) = self.consent_of(number);
+        self.reshare
+            .consent(&envelope, &signature, self.opened)
+            .unwrap();
+    }
+
+    /// The share that holder `number` of the new set gets by opening their sealed share.
+    pub(crate) fn new_share(&self, number: u8) -> OpenedShare {
+        let at = usize::from(number) - 1;
+        let path = self.directory.path().join(format!("{number}.share"));
+        let sealed = &self.reshare.sealed_shares().unwrap()[at];
+        std::fs::write(&path, sealed).unwrap();
+        open_share(&path, &self.new[at])
+    }
+
+    pub(crate) fn confirmation_of(&self, number: u8) -> Confirmation {
+        let holder = &self.new[usize::from(number) - 1];
+        self.reviewed()
+            .confirm(holder, &self.new_share(number))
+            .unwrap()
+    }
+
+    pub(crate) fn waiver_of(&self, signer: u8, absent: u8) -> Waiver {
+        let reviewed = self.reviewed();
+        let absent = &reviewed.manifest().unlock.roster()[usize::from(absent) - 1];
+        let signer = &self.old.holders[usize::from(signer) - 1];
+        reviewed.waive(signer, absent).unwrap()
+    }
+}
+
+/// Opens a reshare session.
+pub(crate) fn open_session(dealt: &Dealt, opened: Instant) -> QuorumSession {
+    open_session_for(dealt, opened, SessionPurpose::Reshare)
+}
+
+/// Opens a session for any purpose.
+pub(crate) fn open_session_for(
+    dealt: &Dealt,
+    opened: Instant,
+    purpose: SessionPurpose,
+) -> QuorumSession {
+    let node = "node-1".parse().unwrap();
+    let opening = Opening {
+        chain: &dealt.chain,
+        node: &node,
+        purpose,
+        checkpoint: None,
+        note: None,
+        binary: [1; 32],
+        config: [2; 32],
+        created: now(),
+        now: opened,
+        lifetime: Duration::from_secs(600),
+    };
+    let sign = |bytes: &[u8]| Ok::<_, std::convert::Infallible>(node_sign(&node_key(), bytes));
+    QuorumSession::open(opening, sign).unwrap()
+}
+
+pub(crate) fn propose(dealt: &Dealt, plan: &Plan, opened: Instant) -> Reshare {
+    let sign = |bytes: &[u8]| node_sign(&node_key(), bytes);
+    let session = open_session(dealt, opened);
+    let dealing = Dealing::deal(
+        plan,
+        &Approved::by_nobody(),
+        &dealt.chain,
+        &mut UnwrapErr(SysRng),
+    )
+    .unwrap();
+    let facts = Facts {
+        hsm_keys: vec![HsmKey {
+            hsm: "7f3a".parse().unwrap(),
+            token_label: "dta".parse().unwrap(),
+            key_label: "seal-2".parse().unwrap(),
+            seal: Default::default(),
+        }],
+        check_value: CheckValue::from_bytes([8; 32]),
+        created: now(),
+    };
+    let signed = |bytes: &[u8]| Ok::<_, std::convert::Infallible>(sign(bytes).try_into().unwrap());
+    dealing.propose(facts, session, signed).unwrap().unwrap()
+}
+
+impl Room {
+    /// The request for remote holders.
+    pub(crate) fn request(&self) -> ChangeRequest {
+        ChangeRequest {
+            session: self.reshare.session().document().clone(),
+            proposal: self.reshare.proposal().clone(),
+            chain: self.old.chain.clone(),
+            plan: self.text.clone(),
+            approvals: Vec::new(),
+            shares: self.reshare.sealed_shares().unwrap(),
+        }
+    }
+
+    /// Finishes the reshare and returns its transcript, with every step that an authority records.
+    pub(crate) fn transcript(&mut self) -> (SignedReshareTranscript, Successor) {
+        let successor = self.reshare.finish(self.opened).unwrap();
+        let token = TranscriptToken {
+            label: "dta".to_owned(),
+            serial: "7f3a".to_owned(),
+            manufacturer: "m".to_owned(),
+            model: "x".to_owned(),
+            firmware: "1.0".to_owned(),
+        };
+        let (word, manifest) = (&"...", self.reshare.manifest());
+        let mut minutes = Steps::default();
+        let mut steps = vec![
+            ReshareStep::Plan,
+            ReshareStep::Token { token: &token },
+            ReshareStep::Deal {
+                set_id: word,
+                epoch: word,
+            },
+            ReshareStep::SealKey {
+                way: Default::default(),
+                label: word,
+                serial: word,
+            },
+            ReshareStep::KHsm,
+            ReshareStep::Manifest {
+                hash: word,
+                predecessor: word,
+            },
+        ];
+        for waiver in &successor.waivers {
+            steps.push(ReshareStep::Waiver {
+                signer: &waiver.signer,
+                name: &waiver.holder,
+            });
+        }
+        for holder in &successor.consented {
+            steps.push(ReshareStep::Consent { name: &holder.name });
+        }
+        for confirmation in &successor.confirmations {
+            steps.push(ReshareStep::Share {
+                index: &confirmation.index,
+                name: &confirmation.holder,
+                key: None,
+            });
+        }
+        steps.push(ReshareStep::OpenSet);
+        for step in &steps {
+            minutes.note(step, &self.plan, now());
+        }
+        let transcript = ReshareTranscript::write(ReshareRecord {
+            plan: &self.plan,
+            approved: &Approved::by_nobody(),
+            successor: &successor,
+            session: self.reshare.session().document().session.session,
+            tokens: &[token],
+            minutes: &minutes,
+            tool: "dta 0",
+            node: &manifest.node_keys[0].node,
+        });
+        (sign(transcript), successor)
+    }
+}
+
+/// Signs a transcript with the node key.
+pub(crate) fn sign(transcript: ReshareTranscript) -> SignedReshareTranscript {
+    let signature = node_sign(&node_key(), &transcript.signed_bytes());
+    SignedReshareTranscript {
+        transcript,
+        signature: base::Hex(signature.try_into().unwrap()),
+    }
+}

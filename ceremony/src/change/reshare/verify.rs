@@ -1,0 +1,396 @@
+//! Verifies the transcript, manifest chain and plan of a reshare. Success proves that:
+//!
+//! - M old holders signed the new manifest for exactly this plan;
+//! - every new holder confirmed their share, or was waived by M old holders;
+//! - the node key signed the transcript.
+
+use audit::VerifierKey;
+use control::plan::Plan;
+use control::reshare::{
+    ReshareStep, ReshareTranscript, SetChange, SignedReshareTranscript, check_waivable, dealt,
+    differs_from,
+};
+use control::transcript::{CeremonyKind, clock_note};
+use quorum::{Holder, ManifestChain, NodeKey, SetDescription, SetKind};
+
+use crate::verify::checks::{
+    Change, check_approvals, check_verifier, find_change, same, signed_by_node,
+};
+use crate::verify::{Misfit, Proven};
+
+/// The documents to compare.
+#[derive(Clone, Copy, Debug)]
+pub struct ResharePapers<'a> {
+    pub transcript: &'a SignedReshareTranscript,
+    /// The manifests from genesis up to at least the resulting one.
+    pub chain: &'a ManifestChain,
+    pub plan: &'a Plan,
+    /// `authority.vkey`, if supplied.
+    pub verifier: Option<&'a VerifierKey>,
+}
+
+/// Verifies the documents of a reshare.
+///
+/// # Errors
+/// [`Misfit`]: the first thing that does not fit.
+pub fn verify_reshare(papers: ResharePapers<'_>) -> Result<Proven, Misfit> {
+    let (transcript, plan) = (&papers.transcript.transcript, papers.plan);
+    if transcript.ceremony != CeremonyKind::Reshare {
+        return Err(Misfit::OtherCeremony);
+    }
+    let change = find_change(&transcript.manifest_hash, papers.chain)?;
+    let node = signed_by_node(papers.transcript, change.before)?;
+    check_manifests(transcript, papers.chain, &change)?;
+    check_plan(transcript, plan, &change)?;
+    let approvals = check_approvals(&transcript.approvals, plan)?;
+    check_consents(transcript, &change)?;
+    let waived = check_confirmations(transcript, &change)?;
+    check_waived(&waived, plan)?;
+    check_domain(transcript, &change)?;
+    check_steps(transcript, plan)?;
+    check_verifier(papers.verifier, papers.chain.authority_id(), node)?;
+    let mut proven = proven(&papers, node, approvals);
+    proven.extend(waivers(transcript, &waived, &change.before.unlock));
+    proven.extend(one_time_keys(plan));
+    proven.extend(circumstances(&papers));
+    Ok(Proven(proven))
+}
+
+fn proven(papers: &ResharePapers<'_>, node: &NodeKey, approvals: String) -> Vec<String> {
+    let transcript = &papers.transcript.transcript;
+    let names = transcript.consented.iter().map(|old| old.name.as_str());
+    let mut proven = vec![
+        format!(
+            "{} manifests of {} form a chain from genesis to epoch {}, signed by {}",
+            papers.chain.manifests().len(),
+            transcript.authority,
+            transcript.epoch,
+            names.collect::<Vec<_>>().join(", ")
+        ),
+        format!(
+            "the transcript is signed by node key {} of the previous manifest",
+            node.node
+        ),
+        format!(
+            "it matches this plan, {} of {}, which succeeds manifest {}",
+            transcript.m, transcript.n, transcript.predecessor
+        ),
+        approvals,
+    ];
+    proven.extend(transcript.changes.iter().map(SetChange::to_string));
+    proven.push(format!(
+        "{} of {} new holders have confirmed their shares",
+        transcript.confirmations.len(),
+        transcript.n
+    ));
+    if let Some(domain) = transcript.domain_confirmations.len().checked_sub(1) {
+        proven.push(format!(
+            "all {} holders of the new domain set have confirmed their shares",
+            domain + 1
+        ));
+    }
+    proven
+}
+
+/// Lists the new holders who have not confirmed, and the `old` holders who signed their waivers.
+fn waivers<'a>(
+    transcript: &'a ReshareTranscript,
+    waived: &'a [&Holder],
+    old: &'a SetDescription,
+) -> impl Iterator<Item = String> + 'a {
+    waived.iter().map(move |absent| {
+        let signers = transcript.waivers.iter();
+        let signers = signers.filter(|waiver| waiver.index == absent.index);
+        let names = signers.filter_map(|waiver| Some(old.holder(waiver.signer)?.name.as_str()));
+        format!(
+            "{} has not confirmed; the old holders {} signed a waiver",
+            absent.name,
+            names.collect::<Vec<_>>().join(", ")
+        )
+    })
+}
+
+/// Lists the holders whose shares the authority could not seal to the recipients in the manifest.
+fn one_time_keys(plan: &Plan) -> impl Iterator<Item = String> {
+    plan.holders().filter_map(|holder| {
+        let (name, plugin) = (&holder.name, holder.recipient.plugin()?);
+        Some(format!(
+            "{name} has confirmed a share for age-plugin-{plugin}; the audit log records the one-time key that it was \
+             sent under as `reshare-key`"
+        ))
+    })
+}
+
+/// Lists the tokens that the reshare used, the keys it superseded, and its steps.
+fn circumstances(papers: &ResharePapers<'_>) -> Vec<String> {
+    let transcript = &papers.transcript.transcript;
+    let mut proven = Vec::new();
+    for token in &transcript.tokens {
+        proven.push(format!(
+            "the reshare used token {}, serial {}, firmware {}",
+            token.label, token.serial, token.firmware
+        ));
+    }
+    for key in &transcript.left_behind {
+        proven.push(format!(
+            "seal key {} on HSM {} is superseded; the audit log records `seal-key-destroyed` when it is gone",
+            key.key_label, key.hsm
+        ));
+    }
+    proven.push(format!(
+        "it records every step of a reshare for this plan, {} in all, run by {}",
+        transcript.steps.len(),
+        transcript.tool
+    ));
+    if papers.verifier.is_some() {
+        proven.push("authority.vkey matches the manifest's node key".to_owned());
+    }
+    proven.extend(clock_note(&transcript.steps));
+    proven
+}
+
+fn check_manifests(
+    transcript: &ReshareTranscript,
+    chain: &ManifestChain,
+    change: &Change<'_>,
+) -> Result<(), Misfit> {
+    let (the, after) = ("the manifest", change.after);
+    let set = &after.unlock;
+    same(
+        "authority_id",
+        &transcript.authority_id,
+        the,
+        &chain.authority_id(),
+    )?;
+    same(
+        "predecessor",
+        &transcript.predecessor,
+        the,
+        &change.before.hash(),
+    )?;
+    same("authority", &transcript.authority, the, &after.authority)?;
+    same("set_id", &transcript.set_id, the, &set.set_id())?;
+    same("epoch", &transcript.epoch, the, &set.epoch())?;
+    same("m", &transcript.m, the, &set.threshold().m())?;
+    same("n", &transcript.n, the, &set.threshold().n())?;
+    let listed = |items: Vec<String>| items.join(", ");
+    let changes = SetChange::between(change.before, after);
+    if transcript.changes != changes {
+        let said =
+            |changes: &[SetChange]| listed(changes.iter().map(SetChange::to_string).collect());
+        return Err(Misfit::Field {
+            field: "changes",
+            transcript: said(&transcript.changes),
+            paper: the,
+            other: said(&changes),
+        });
+    }
+    let tokens = transcript.tokens.iter();
+    let keys = after.hsm_keys.iter();
+    same(
+        "tokens",
+        &listed(
+            tokens
+                .map(|t| format!("{} {}", t.serial, t.label))
+                .collect(),
+        ),
+        the,
+        &listed(
+            keys.map(|key| format!("{} {}", key.hsm, key.token_label))
+                .collect(),
+        ),
+    )?;
+    let described = |keys: &[quorum::HsmKey]| {
+        let keys = keys.iter();
+        keys.map(|key| format!("{} on {}", key.key_label, key.hsm))
+            .collect()
+    };
+    same(
+        "left_behind",
+        &listed(described(&transcript.left_behind)),
+        the,
+        &listed(described(&change.before.hsm_keys)),
+    )
+}
+
+fn check_plan(
+    transcript: &ReshareTranscript,
+    plan: &Plan,
+    change: &Change<'_>,
+) -> Result<(), Misfit> {
+    let the = "the plan";
+    same("plan", &transcript.plan, the, &plan.hash.0)?;
+    same("authority", &transcript.authority, the, &plan.authority)?;
+    let succeeds = plan
+        .succeeds
+        .map_or("nothing".to_owned(), |h| h.to_string());
+    same(
+        "predecessor",
+        &transcript.predecessor.to_string(),
+        the,
+        &succeeds,
+    )?;
+    match differs_from(plan, change.after, change.before) {
+        None => Ok(()),
+        Some(what) => Err(Misfit::Field {
+            field: what,
+            transcript: format!("the one in manifest {}", change.after.hash()),
+            paper: the,
+            other: "a different one".to_owned(),
+        }),
+    }
+}
+
+/// The chain vouches for the signatures in the manifest; the transcript must name exactly their holders.
+fn check_consents(transcript: &ReshareTranscript, change: &Change<'_>) -> Result<(), Misfit> {
+    let named = |holder: &Holder| format!("{} {} {}", holder.index, holder.name, holder.sign_key);
+    let old = &change.before.unlock;
+    let signers = change.signatures.iter();
+    let signers = signers.filter_map(|signature| old.holder(signature.index));
+    let told = transcript.consented.iter();
+    let told = told.map(|old| format!("{} {} {}", old.index, old.name, old.sign_key));
+    same(
+        "consented",
+        &told.collect::<Vec<_>>().join(", "),
+        "the manifest",
+        &signers.map(named).collect::<Vec<_>>().join(", "),
+    )
+}
+
+/// Checks that every confirmation and waiver is signed for this manifest. Returns the holders who did not confirm.
+fn check_confirmations<'c>(
+    transcript: &ReshareTranscript,
+    change: &Change<'c>,
+) -> Result<Vec<&'c Holder>, Misfit> {
+    let (old, new) = (&change.before.unlock, &change.after.unlock);
+    let hash = change.after.hash();
+    let named = |set: &'c SetDescription, index, name: &quorum::Name| {
+        set.holder(index).filter(|holder| holder.name == *name)
+    };
+    let mut confirmed = std::collections::BTreeSet::new();
+    for word in &transcript.confirmations {
+        named(new, word.index, &word.holder)
+            .filter(|holder| word.manifest == hash && word.is_signed_by(&holder.sign_key))
+            .ok_or_else(|| Misfit::Word {
+                what: "confirmation",
+                name: word.holder.to_string(),
+            })?;
+        confirmed.insert(word.index);
+    }
+    let mut waived = std::collections::BTreeSet::new();
+    for word in &transcript.waivers {
+        let signer = old.holder(word.signer);
+        named(new, word.index, &word.holder)
+            .and(signer)
+            .filter(|signer| word.manifest == hash && word.is_signed_by(&signer.sign_key))
+            .ok_or_else(|| Misfit::Word {
+                what: "waiver",
+                name: word.holder.to_string(),
+            })?;
+        waived.insert((word.index, word.signer));
+    }
+    let absent = |holder: &&Holder| !confirmed.contains(&holder.index);
+    let absent: Vec<_> = new.roster().iter().filter(absent).collect();
+    let need = old.threshold().m();
+    for holder in &absent {
+        let have = waived.iter().filter(|(index, _)| *index == holder.index);
+        let have = have.count();
+        if have < usize::from(need) {
+            return Err(Misfit::NotConfirmed {
+                name: holder.name.to_string(),
+                have,
+                need,
+            });
+        }
+    }
+    let (have, need) = (confirmed.len(), new.threshold().m());
+    if have < usize::from(need) {
+        return Err(Misfit::TooFewConfirmed { have, need });
+    }
+    Ok(absent)
+}
+
+/// No waiver replaces the confirmation of a holder whose key needs a plugin: nobody would have that share.
+fn check_waived(waived: &[&Holder], plan: &Plan) -> Result<(), Misfit> {
+    waived.iter().try_for_each(|holder| {
+        check_waivable(plan, holder.name.as_str()).map_err(|_| Misfit::Word {
+            what: "confirmation",
+            name: holder.name.to_string(),
+        })
+    })
+}
+
+/// Checks that every holder of a new domain set confirmed. An unchanged domain set must have no confirmations.
+fn check_domain(transcript: &ReshareTranscript, change: &Change<'_>) -> Result<(), Misfit> {
+    let mut new = dealt(change.after, change.before).into_iter();
+    let new = new.find(|(kind, _)| *kind == SetKind::Domain);
+    let words = &transcript.domain_confirmations;
+    let hash = change.after.hash();
+    for word in words {
+        new.and_then(|set| word.check(hash, set).ok())
+            .ok_or_else(|| Misfit::Word {
+                what: "domain confirmation",
+                name: word.name.to_string(),
+            })?;
+    }
+    let Some((_, set)) = new else { return Ok(()) };
+    let absent = |holder: &&Holder| !words.iter().any(|word| word.index == holder.index);
+    match set.roster().iter().find(absent) {
+        None => Ok(()),
+        Some(holder) => Err(Misfit::Word {
+            what: "domain confirmation",
+            name: holder.name.to_string(),
+        }),
+    }
+}
+
+/// Checks the order of the steps: the preparation, the holders' answers in any order, then opening the new set.
+fn check_steps(transcript: &ReshareTranscript, plan: &Plan) -> Result<(), Misfit> {
+    let prepared = ReshareStep::prepared(plan, transcript.tokens.len());
+    let mut words: Vec<&str> = Vec::new();
+    words.extend(transcript.consented.iter().map(|_| "consent"));
+    words.extend(transcript.confirmations.iter().map(|_| "share"));
+    words.extend(
+        transcript
+            .domain_confirmations
+            .iter()
+            .map(|_| "domain-share"),
+    );
+    words.extend(transcript.waivers.iter().map(|_| "waiver"));
+    let total = prepared.len() + words.len() + 1;
+    for at in 0..total.max(transcript.steps.len()) {
+        let found = transcript.steps.get(at);
+        let name = found.map(|step| step.step.as_str());
+        let numbered = found.is_some_and(|step| usize::try_from(step.number) == Ok(at + 1));
+        let expected = if let Some(expected) = prepared.get(at) {
+            (name == Some(*expected)).then_some(()).ok_or(*expected)
+        } else if at + 1 == total {
+            (name == Some("open-set")).then_some(()).ok_or("open-set")
+        } else {
+            match words.iter().position(|word| name == Some(*word)) {
+                Some(place) => {
+                    words.swap_remove(place);
+                    Ok(())
+                }
+                None => Err(words.first().copied().unwrap_or("nothing")),
+            }
+        };
+        let wrong = match expected {
+            Ok(()) if numbered => continue,
+            Ok(()) => name.unwrap_or("nothing"),
+            Err(expected) => expected,
+        };
+        return Err(Misfit::Step {
+            number: at + 1,
+            found: found.map_or("nothing".to_owned(), |step| {
+                format!("{} {}", step.number, step.step)
+            }),
+            expected: format!("{} {wrong}", at + 1),
+        });
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+#[path = "verify_tests.rs"]
+mod tests;

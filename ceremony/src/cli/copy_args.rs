@@ -1,0 +1,343 @@
+//! Arguments about one copy of one holder's share: `HOLDER:COPY=VALUE`, or `HOLDER:SET:COPY=VALUE` where somebody holds
+//! shares of two sets.
+
+use std::path::PathBuf;
+use std::str::FromStr;
+
+use base::files::FileError;
+use base::{Error, Exit, Result};
+use control::holder::HolderName;
+use control::plan::{Plan, SetPlan};
+use quorum::{HolderKey, SetKind, ShareIndex};
+
+use crate::keys::hand_over::{self, HandOverError, NewCopy, Printed};
+use crate::keys::paper::{Page, PaperError};
+use crate::keys::pin::SharePin;
+use crate::keys::sharefile::OpenedShare;
+use crate::terminal::{CopyName, OnPaper, PaperAtHand, PinAtHand, console, prompts, screens};
+
+/// `HOLDER:COPY=VALUE`, such as `alice:2=alice.pin`, or `HOLDER:SET:COPY=VALUE`.
+#[derive(Clone, Debug)]
+pub(crate) struct ForCopy<T> {
+    holder: HolderName,
+    set: Option<SetKind>,
+    copy: u8,
+    value: T,
+}
+
+/// The medium of a copy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum Medium {
+    /// SETID-EPOCH-INDEX-COPY.share
+    File,
+    /// A page to print, as text and as HTML.
+    Paper,
+}
+
+impl FromStr for Medium {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        match text {
+            "file" => Ok(Self::File),
+            "paper" => Ok(Self::Paper),
+            _ => Err("expected file or paper"),
+        }
+    }
+}
+
+impl<T: FromStr> FromStr for ForCopy<T> {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let expected = "expected HOLDER:COPY=VALUE, such as alice:1=..., or HOLDER:SET:COPY=VALUE";
+        let (whose, value) = text.split_once('=').ok_or(expected)?;
+        let (holder, copy) = whose.split_once(':').ok_or(expected)?;
+        let (set, copy) = match copy.split_once(':') {
+            None => (None, copy),
+            Some((set, copy)) => {
+                let mut kinds = SetKind::ALL.into_iter();
+                let kind = kinds.find(|kind| kind.as_str() == set);
+                (Some(kind.ok_or(expected)?), copy)
+            }
+        };
+        Ok(Self {
+            holder: holder.parse().map_err(|_| expected)?,
+            set,
+            copy: copy.parse().map_err(|_| expected)?,
+            value: value.parse().map_err(|_| expected)?,
+        })
+    }
+}
+
+/// The shares that a command deals.
+#[derive(Clone, Copy)]
+pub(crate) enum Dealt<'a> {
+    Planned(&'a Plan),
+    /// An admin set. Its ceremony knows the holders, and checks the names itself.
+    Admin,
+}
+
+impl<T> ForCopy<T> {
+    /// The copy that this argument refers to.
+    fn copy_of(&self, dealt: Dealt<'_>) -> Result<CopyName> {
+        match (dealt, self.set) {
+            (Dealt::Planned(plan), _) => self.copy_in(plan),
+            (Dealt::Admin, None | Some(SetKind::Admin)) => Ok(CopyName {
+                holder: self.holder.clone(),
+                set: SetKind::Admin,
+                number: self.copy,
+            }),
+            (Dealt::Admin, Some(named)) => Err(usage(
+                format!("no shares of the {named} set are dealt here"),
+                "leave the set out: HOLDER:COPY=VALUE",
+            )),
+        }
+    }
+
+    /// The copy that this argument refers to: in the named set, or else in the holder's only set.
+    fn copy_in(&self, plan: &Plan) -> Result<CopyName> {
+        let fits = |(kind, set): &(SetKind, &SetPlan)| {
+            let mut holders = set.holders.iter();
+            self.set.is_none_or(|named| named == *kind)
+                && holders.any(|planned| planned.name == self.holder)
+                && (1..=set.copies).contains(&self.copy)
+        };
+        let (holder, copy) = (&self.holder, self.copy);
+        let mut sets = plan.sets().filter(fits).map(|(kind, _)| kind);
+        let (message, remedy) = match (sets.next(), sets.next()) {
+            (Some(set), None) => {
+                return Ok(CopyName {
+                    holder: holder.clone(),
+                    set,
+                    number: copy,
+                });
+            }
+            (None, _) => (
+                format!("the plan has no copy {copy} of a share for {holder}"),
+                "check `copies` and the holders' names in the plan",
+            ),
+            (Some(one), Some(other)) => (
+                format!("{holder} holds shares of both the {one} and the {other} set"),
+                "name the set: HOLDER:SET:COPY=VALUE",
+            ),
+        };
+        Err(usage(message, remedy))
+    }
+}
+
+fn usage(message: String, remedy: &'static str) -> Error {
+    Error::new(Exit::Usage, message).with_remedy(Some(remedy))
+}
+
+/// Reads the PINs. Refuses a PIN for a copy that is not in the plan.
+pub(crate) fn pins(given: &[ForCopy<PathBuf>], dealt: Dealt<'_>) -> Result<Vec<PinAtHand>> {
+    let read = |given: &ForCopy<PathBuf>| -> Result<PinAtHand> {
+        let copy = given.copy_of(dealt)?;
+        Ok(PinAtHand {
+            pin: SharePin::chosen_from_file(&given.value, copy.holder.as_str())?,
+            holder: copy.holder,
+            set: copy.set,
+            copy: copy.number,
+        })
+    };
+    given.iter().map(read).collect()
+}
+
+/// The settings for each copy of the new shares, from the command line and from the holder's choices.
+pub(crate) struct NewCopies {
+    pins: Vec<PinAtHand>,
+    pub(crate) papers: OnPaper,
+}
+
+/// A holder's slot in a set that a plan deals.
+pub(crate) struct NewSlot {
+    pub(crate) holder: HolderName,
+    pub(crate) set: SetKind,
+    index: ShareIndex,
+    /// The number of copies of the share.
+    copies: u8,
+}
+
+impl NewSlot {
+    /// All slots of this key's holder.
+    pub(crate) fn of(plan: &Plan, key: &HolderKey) -> Vec<Self> {
+        let slot = |(kind, set): (SetKind, &SetPlan)| {
+            let mut slots = set.threshold.indexes().zip(&set.holders);
+            let (index, holder) = slots.find(|(_, holder)| holder.sign_key == *key)?;
+            Some(Self {
+                holder: holder.name.clone(),
+                set: kind,
+                index,
+                copies: set.copies,
+            })
+        };
+        plan.sets().filter_map(slot).collect()
+    }
+
+    fn copies(&self) -> impl Iterator<Item = CopyName> {
+        (1..=self.copies).map(|number| CopyName {
+            holder: self.holder.clone(),
+            set: self.set,
+            number,
+        })
+    }
+}
+
+/// The command-line arguments for copies of new shares.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct ForCopies<'a> {
+    pub(crate) pin_files: &'a [ForCopy<PathBuf>],
+    pub(crate) onto: &'a [ForCopy<Medium>],
+    pub(crate) scans: &'a [ForCopy<PathBuf>],
+}
+
+impl NewCopies {
+    /// Reads the PIN files. Refuses arguments for a copy that is not in the plan. If prompting is impossible, also
+    /// refuses a page without a scan.
+    pub(crate) fn read(given: ForCopies<'_>, plan: &Plan, ask: bool) -> Result<Self> {
+        let dealt = Dealt::Planned(plan);
+        Ok(Self {
+            papers: papers(given.onto, given.scans, dealt, ask)?,
+            pins: pins(given.pin_files, dealt)?,
+        })
+    }
+
+    /// Whether a PIN was given for every copy of a share.
+    pub(crate) fn has_pins(&self, slot: &NewSlot) -> bool {
+        slot.copies().all(|copy| self.pin(&copy).is_some())
+    }
+
+    /// Asks the holder at the terminal to choose a PIN for each copy of their new share that has none yet.
+    pub(crate) fn choose_pins(&mut self, slot: &NewSlot) -> Result {
+        if self.has_pins(slot) {
+            return Ok(());
+        }
+        let NewSlot {
+            holder, set, index, ..
+        } = slot;
+        console::say("");
+        screens::print_wrapped("", &format!("New {set} share {index} is for {holder}."));
+        for copy in slot.copies() {
+            if self.pin(&copy).is_some() {
+                continue;
+            }
+            if let Some(pin) = prompts::choose_pin(copy.number, holder.as_str())? {
+                self.pins.push(PinAtHand {
+                    holder: copy.holder,
+                    set: copy.set,
+                    copy: copy.number,
+                    pin,
+                });
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether this holder must type a copy back in from its printout.
+    pub(crate) fn is_typed_back(&self, set: SetKind, holder: &str) -> bool {
+        self.papers
+            .unscanned()
+            .any(|copy| copy.set == set && copy.holder.as_str() == holder)
+    }
+
+    pub(crate) fn pin(&self, copy: &CopyName) -> Option<&SharePin> {
+        let wanted = |pin: &&PinAtHand| {
+            pin.holder == copy.holder && pin.set == copy.set && pin.copy == copy.number
+        };
+        self.pins.iter().find(wanted).map(|pin| &pin.pin)
+    }
+}
+
+/// The copies to make on paper. Refuses one for a hardware key now, before any holder has come.
+pub(crate) fn on_paper(given: &[ForCopy<Medium>], dealt: Dealt<'_>) -> Result<Vec<CopyName>> {
+    let mut papers = Vec::new();
+    for copy in given {
+        let name = copy.copy_of(dealt)?;
+        if copy.value != Medium::Paper {
+            continue;
+        }
+        if let Dealt::Planned(plan) = dealt
+            && plan
+                .set(name.set)
+                .is_some_and(|set| set.has_hardware_key(&name.holder))
+        {
+            return Err(PaperError::PluginRecipient.into());
+        }
+        papers.push(name);
+    }
+    Ok(papers)
+}
+
+/// The copies on paper. Each needs a scan, unless `ask` is set and somebody can type it back in.
+pub(crate) fn papers(
+    onto: &[ForCopy<Medium>],
+    scans: &[ForCopy<PathBuf>],
+    dealt: Dealt<'_>,
+    ask: bool,
+) -> Result<OnPaper> {
+    let copies = on_paper(onto, dealt)?;
+    let scans = scans_of(&copies, scans, dealt)?;
+    let papers = OnPaper { copies, scans };
+    if !ask && let Some(CopyName { holder, number, .. }) = papers.unscanned().next() {
+        return Err(usage(
+            format!("nobody can read back the printout of copy {number} for {holder}"),
+            "pass --paper-readback HOLDER:COPY=FILE with the file that will hold the scan of the page",
+        ));
+    }
+    Ok(papers)
+}
+
+/// Makes a copy of a holder's own share. Deletes a page whose printout does not read back.
+pub(crate) fn make_own(
+    copy: &NewCopy<'_>,
+    written: &mut Vec<PathBuf>,
+    read_page: impl FnOnce(Printed<'_>) -> Result<Page>,
+) -> Result<OpenedShare> {
+    let before = written.len();
+    let made = copy.hand_over(written, read_page);
+    if let Err(HandOverError::Paper(_) | HandOverError::NotRead(_)) = made {
+        for page in written.drain(before..) {
+            let _ = std::fs::remove_file(page);
+        }
+    }
+    made.map_err(|error| match error {
+        HandOverError::Write(error) | HandOverError::ReadBack(error) => error.into(),
+        HandOverError::Paper(error) => error.into(),
+        HandOverError::NotRead(error) => error,
+        HandOverError::Differs(path) if copy.medium == hand_over::Medium::FileOrExisting => {
+            FileError::Exists(path).into()
+        }
+        HandOverError::Differs(path) => {
+            let message = format!(
+                "{} was written but does not read back as the same share",
+                path.display()
+            );
+            Error::new(Exit::Failed, message).with_remedy(Some("use another medium"))
+        }
+    })
+}
+
+/// The scans. Each must belong to a copy on paper.
+fn scans_of(
+    papers: &[CopyName],
+    scans: &[ForCopy<PathBuf>],
+    dealt: Dealt<'_>,
+) -> Result<Vec<PaperAtHand>> {
+    let mut at_hand = Vec::new();
+    for scan in scans {
+        let copy = scan.copy_of(dealt)?;
+        if !papers.contains(&copy) {
+            let CopyName { holder, number, .. } = copy;
+            return Err(usage(
+                format!("--paper-readback {holder}:{number} refers to a copy that is not on paper"),
+                "pass --onto HOLDER:COPY=paper for it, too",
+            ));
+        }
+        at_hand.push(PaperAtHand {
+            copy,
+            scan: scan.value.clone(),
+        });
+    }
+    Ok(at_hand)
+}

@@ -1,0 +1,76 @@
+//! Arguments for dealing shares without prompts: the keys, PINs and pages of the holders present.
+
+use std::path::PathBuf;
+
+use base::Result;
+use control::plan::Plan;
+use control::transcript::StepRecord;
+use quorum::Timestamp;
+
+use super::copy_args::{self, Dealt, ForCopy, Medium};
+use super::share_args::open_keys;
+use crate::terminal::{KeysAtHand, screens};
+
+/// The holders who are present, and the settings for their copies.
+#[derive(Debug, clap::Args)]
+pub(crate) struct DealArgs {
+    /// An approver's signature on this exact plan, from `dta ceremony approve`; repeat for each, or pass their
+    /// directory.
+    #[arg(long = "approval", value_name = "FILE|DIR")]
+    pub(crate) approvals: Vec<PathBuf>,
+    /// The key file of a holder who is present; repeat for each. By default the tool prompts every holder on the
+    /// terminal.
+    #[arg(long = "holder-key", value_name = "FILE")]
+    holder_keys: Vec<PathBuf>,
+    /// The passphrase file for each --holder-key, in the same order.
+    #[arg(long = "passphrase-file", value_name = "FILE")]
+    passphrase_files: Vec<PathBuf>,
+    /// The PIN file for one copy of one new share, such as alice:2=FILE; repeat for each. Copies without one have no
+    /// PIN. If a holder gets shares of two sets, name the set: alice:domain:2=FILE.
+    #[arg(
+        long = "pin-file",
+        value_name = "HOLDER:[SET:]COPY=FILE",
+        requires = "holder_keys"
+    )]
+    pin_files: Vec<ForCopy<PathBuf>>,
+    /// Make one copy of one new share on paper instead of as a file, such as alice:2=paper; repeat for each.
+    #[arg(
+        long = "onto",
+        value_name = "HOLDER:[SET:]COPY=MEDIUM",
+        requires = "holder_keys"
+    )]
+    onto: Vec<ForCopy<Medium>>,
+    /// The file that will hold the scan of an --onto page, such as alice:2=scan.txt; repeat for each page. After
+    /// writing the page, the tool waits up to 10 minutes for it. Move the file there only when it is complete.
+    #[arg(
+        long = "paper-readback",
+        value_name = "HOLDER:[SET:]COPY=FILE",
+        requires = "onto"
+    )]
+    paper_readbacks: Vec<ForCopy<PathBuf>>,
+}
+
+/// The prompter for holders who passed everything on the command line.
+type AtHand = KeysAtHand<fn() -> Timestamp>;
+
+impl DealArgs {
+    /// The prompter for the holders on the command line, or `None` if everybody must be prompted. Opens all keys before
+    /// anything is created, so a wrong passphrase costs nothing.
+    pub(crate) fn prompter(&self, plan: &Plan, json: bool) -> Result<Option<AtHand>> {
+        if self.holder_keys.is_empty() {
+            return Ok(None);
+        }
+        let keys = open_keys(&self.holder_keys, &self.passphrase_files)?;
+        let report: fn(&StepRecord, u32) = if json { |_, _| {} } else { screens::print_step };
+        let clock: fn() -> Timestamp = screens::wall_clock;
+        let prompter = KeysAtHand::new(keys, clock, report)
+            .with_pins(copy_args::pins(&self.pin_files, Dealt::Planned(plan))?)
+            .with_papers(copy_args::papers(
+                &self.onto,
+                &self.paper_readbacks,
+                Dealt::Planned(plan),
+                false,
+            )?);
+        Ok(Some(prompter))
+    }
+}

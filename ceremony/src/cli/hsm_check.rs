@@ -1,0 +1,236 @@
+//! `dta hsm check`, and the same trial for the commands that write a plan.
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
+use std::path::{self, Path, PathBuf};
+
+use base::{Error, Exit, Result};
+use control::plan::TokenChoice;
+use hsm::fitness::{Finding, Fitness, Level};
+use hsm::{Config, HsmChild, HsmError, LastTry, Pin, PinSource, TokenInfo};
+use quorum::SoPin;
+use serde_json::json;
+
+use super::spawn::{last_try, spawn_for_trial, spawn_officer};
+use crate::exits::hsm_error;
+use crate::terminal::{console, print_json, screens};
+
+/// Check whether an HSM is suitable for a D-TA.
+///
+/// It creates temporary objects and then destroys them. A wrong PIN costs one try. It exits with 5 if any check reports
+/// FAIL.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:\n  \
+    dta hsm check --module /usr/lib/softhsm/libsofthsm2.so --token-label east --pin-file pin\n  \
+    dta hsm check --config /etc/dta/east/hsm.toml --so-pin-file so-pin")]
+pub struct CheckArgs {
+    /// The vendor's PKCS#11 library.
+    #[arg(long, value_name = "FILE", required_unless_present = "config")]
+    module: Option<PathBuf>,
+    /// The token's label.
+    #[arg(long, value_name = "LABEL", required_unless_present = "config")]
+    token_label: Option<String>,
+    /// Its serial number, if two tokens have that label.
+    #[arg(long, value_name = "SERIAL")]
+    token_serial: Option<String>,
+    /// The user PIN, in a file of mode 0600.
+    #[arg(long, value_name = "FILE", required_unless_present = "config")]
+    pin_file: Option<PathBuf>,
+    /// Take module, token and PIN file from this hsm.toml.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["module", "token_label", "token_serial", "pin_file"])]
+    config: Option<PathBuf>,
+    /// The security officer's PIN, to test support for an admin set too. The test sets both PINs to their current
+    /// values.
+    #[arg(long, value_name = "FILE")]
+    so_pin_file: Option<PathBuf>,
+    /// Try a PIN even if the token reports that only one try is left.
+    #[arg(long)]
+    spend_last_try: bool,
+    /// Print one JSON object.
+    #[arg(long)]
+    json: bool,
+}
+
+pub(crate) fn run(args: &CheckArgs) -> Result {
+    let failed = |error| Error::new(Exit::Failed, error);
+    let so_pin = read_so_pin(args.so_pin_file.as_deref())?;
+    let directory = tempfile::tempdir().map_err(failed)?;
+    let config = match &args.config {
+        Some(path) => path.clone(),
+        None => args.write_config(directory.path()).map_err(failed)?,
+    };
+    let module = Config::read(&config).map_err(hsm_error)?.module;
+    let (mut fitness, verdict) = match Trial::begin(&config, last_try(args.spend_last_try)) {
+        Ok(trial) => trial.in_full(so_pin.as_ref()),
+        Err(error) => (unreached(&error), "No checks could be run on this HSM."),
+    };
+    if fitness.findings.iter().all(|one| one.topic != "module") {
+        fitness.findings.insert(
+            0,
+            Finding {
+                level: Level::Ok,
+                topic: "module",
+                what: module.display().to_string(),
+                remedy: None,
+            },
+        );
+    }
+    if args.json {
+        print_json(
+            &json!({ "ok": fitness.will_do(), "seal": fitness.way, "findings": fitness.findings, "verdict": verdict }),
+        )?;
+    } else {
+        fitness.findings.iter().for_each(print);
+    }
+    if !fitness.will_do() {
+        return Err(Error::new(Exit::Hsm, verdict));
+    }
+    if !args.json {
+        println!("{verdict}");
+    }
+    Ok(())
+}
+
+impl CheckArgs {
+    /// Writes an hsm.toml from the flags. It contains no secret, and must be readable by the PIN file's owner, who
+    /// loads the module.
+    fn write_config(&self, directory: &Path) -> std::io::Result<PathBuf> {
+        let whole = |path: &PathBuf| {
+            path::absolute(path)
+                .unwrap_or_else(|_| path.clone())
+                .display()
+                .to_string()
+        };
+        // A bare name that is not a local file is left to the loader.
+        let library = |path: &PathBuf| match path.exists() || path.components().count() > 1 {
+            true => whole(path),
+            false => path.display().to_string(),
+        };
+        let keys = [
+            ("module", self.module.as_ref().map(library)),
+            ("token_label", self.token_label.clone()),
+            ("token_serial", self.token_serial.clone()),
+            ("pin_file", self.pin_file.as_ref().map(whole)),
+            ("socket", Some("hsm.sock".to_owned())),
+        ];
+        let table: toml::Table = keys
+            .into_iter()
+            .filter_map(|(key, value)| Some((key.to_owned(), value?.into())))
+            .collect();
+        let file = directory.join("hsm.toml");
+        fs::write(&file, table.to_string())?;
+        fs::set_permissions(&file, Permissions::from_mode(0o644))?;
+        fs::set_permissions(directory, Permissions::from_mode(0o755))?;
+        Ok(file)
+    }
+}
+
+/// A private `dta hsm` that has logged in to the token.
+pub(crate) struct Trial<'a> {
+    pub(crate) info: TokenInfo,
+    config: &'a Path,
+    module: PathBuf,
+    last_try: LastTry,
+    child: HsmChild,
+}
+
+impl<'a> Trial<'a> {
+    pub(crate) fn begin(config: &'a Path, last_try: LastTry) -> Result<Self, HsmError> {
+        let child = spawn_for_trial(config, last_try)?;
+        Ok(Self {
+            info: child.client().token_info()?,
+            config,
+            module: Config::read(config)?.module,
+            last_try,
+            child,
+        })
+    }
+
+    pub(crate) fn as_user(&self) -> Fitness {
+        let mut fitness = Fitness::of(&self.child.client(), &self.info, None);
+        // Such a token reports the chip's maker, so only the library's name identifies it.
+        if self.module.to_string_lossy().contains("tpm2_pkcs11") {
+            fitness.keeps_files("tpm2-pkcs11");
+        }
+        fitness
+    }
+
+    pub(crate) fn as_officer(&self, fitness: &mut Fitness, so_pin: Option<&Pin>) {
+        match spawn_officer(self.config, &self.info.id(), Vec::new()) {
+            Ok(mut officer) => fitness.admin_set(
+                &mut officer,
+                SoPin::LENGTH,
+                so_pin.map(|pin| (pin, self.last_try)),
+            ),
+            Err(error) => fitness.fail("admin set", &error),
+        }
+    }
+
+    /// All findings, and the closing verdict.
+    fn in_full(&self, so_pin: Option<&Pin>) -> (Fitness, &'static str) {
+        let mut fitness = self.as_user();
+        let (will_do, of_user) = (fitness.will_do(), fitness.findings.len());
+        self.as_officer(&mut fitness, so_pin);
+        let verdict = match (will_do, fitness.will_do()) {
+            (false, _) => "This HSM is not suitable as it is.",
+            (true, false) => "As it is, this HSM is suitable only without an admin set.",
+            (true, true) => "This HSM is suitable.",
+        };
+        // No SO PIN means that the user does not want an admin set tested.
+        if so_pin.is_none() {
+            fitness.findings[of_user..]
+                .iter_mut()
+                .for_each(|one| one.level = Level::Info);
+        }
+        if will_do {
+            fitness.times();
+        }
+        (fitness, verdict)
+    }
+}
+
+/// The token for a plan, if it is suitable. Warnings go to standard error.
+pub(crate) fn choose(info: TokenInfo, fitness: &Fitness) -> Result<TokenChoice> {
+    let token = TokenChoice {
+        label: info.label,
+        serial: info.serial,
+        seal: fitness.verdict().map_err(hsm_error)?,
+    };
+    for note in fitness.at(Level::Info).chain(token.notice()) {
+        console::print_complaint("note: ", &note);
+    }
+    Ok(token)
+}
+
+pub(crate) fn read_so_pin(file: Option<&Path>) -> Result<Option<Pin>> {
+    file.map(|file| PinSource::File(file.to_owned()).read().map_err(hsm_error))
+        .transpose()
+}
+
+fn unreached(error: &HsmError) -> Fitness {
+    let topic = match error {
+        HsmError::ModuleNotFound { .. }
+        | HsmError::ModuleNotLoadable { .. }
+        | HsmError::CannotStart { .. } => "module",
+        HsmError::PinFile { .. }
+        | HsmError::WrongPin { .. }
+        | HsmError::PinLocked { .. }
+        | HsmError::PinUnusable { .. } => "PIN tries",
+        _ => "token",
+    };
+    let mut fitness = Fitness::default();
+    fitness.fail(topic, error);
+    fitness
+}
+
+fn print(finding: &Finding) {
+    let level = match finding.level {
+        Level::Ok => "ok",
+        Level::Info => "info",
+        Level::Fail => "FAIL",
+    };
+    screens::print_wrapped(&format!("{level:<5}{:<12}", finding.topic), &finding.what);
+    if let Some(remedy) = finding.remedy {
+        screens::print_wrapped(&format!("{:17}try: ", ""), remedy);
+    }
+}

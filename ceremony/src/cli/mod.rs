@@ -1,0 +1,26 @@
+//! What the commands share: flags, the files that they name, child processes, and the operator socket.
+
+pub(crate) mod again;
+pub mod approvals;
+pub mod backup;
+pub(crate) mod copy_args;
+pub(crate) mod deal_args;
+pub(crate) mod hsm_check;
+pub mod installed;
+pub mod key_order;
+pub mod new_file;
+pub mod plan_file;
+pub(crate) mod share_args;
+pub mod socket;
+pub(crate) mod spawn;
+
+pub use spawn::last_try;
+
+/// What a ceremony may create in a state directory.
+pub(crate) const STATE_ENTRIES: [&str; 5] = [
+    control::logbook::AUDIT_DIR,
+    "state.lock",
+    "state.db",
+    "state.db-wal",
+    "state.db-shm",
+];

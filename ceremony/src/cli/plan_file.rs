@@ -1,0 +1,126 @@
+//! Reads a plan named on the command line.
+//!
+//! People sign the SHA-256 of the plan file, and an editor can change that hash without changing a word. So the file is
+//! read in two forms: as it is, and tidied back to what `dta ceremony plan` wrote. The first is used unless it is not a
+//! valid plan or a signed paper names the second. The same form is then checked, shown and carried out.
+
+use std::path::{Path, PathBuf};
+
+use base::{Error, Exit, Hash, Result, files, sha256, text};
+use control::plan::{self, AnyPlan, HsmPlan, LONGEST_PLAN, Mistakes, Plan};
+use serde_json::json;
+
+use super::approvals;
+use crate::terminal::{console, print_json};
+
+pub struct PlanFile<'a> {
+    pub(crate) path: &'a Path,
+    /// The form of the text that is used.
+    pub text: String,
+}
+
+impl<'a> PlanFile<'a> {
+    pub fn read(path: &'a Path) -> Result<Self> {
+        let bytes = files::read(path, LONGEST_PLAN)?;
+        let decoded = files::decode(path, &bytes)?;
+        let trimmed = text::trimmed(&decoded);
+        let mut readings = str::from_utf8(&bytes).into_iter().chain([trimmed.as_str()]);
+        let good = readings.find(|text| plan::check_any(text).is_ok());
+        // Errors use the file's line numbers.
+        let text = good.map_or_else(|| text::tidy(&decoded).to_string(), str::to_owned);
+        Ok(Self { path, text })
+    }
+
+    /// Selects the form that most of these approvals are for.
+    pub(crate) fn approved(path: &'a Path, approvals: &[PathBuf]) -> Result<Self> {
+        let (file, approvals) = (Self::read(path)?, approvals::read(approvals, |_| true)?);
+        Ok(file.most_named(|hash| {
+            approvals
+                .iter()
+                .filter(|(_, signed)| signed.approval.plan == hash)
+                .count()
+        }))
+    }
+
+    /// Selects the form whose hash is in this transcript.
+    pub fn named_in(self, transcript: &str) -> Self {
+        self.most_named(|hash| transcript.matches(&hash.to_string()).count())
+    }
+
+    /// The authority's text, if it differs from the file only in how it was saved.
+    pub(crate) fn like_request(mut self, asked: &str) -> Self {
+        let tidied = text::trimmed(asked);
+        // An invisible character must not hide a line, or change a value.
+        let values = |text: &str| text.parse::<toml::Table>().ok();
+        if tidied == text::trimmed(&self.text) && values(asked) == values(&self.text) {
+            asked.clone_into(&mut self.text);
+        }
+        self
+    }
+
+    pub(crate) fn tidied(&self) -> Self {
+        Self {
+            path: self.path,
+            text: text::trimmed(&self.text).to_string(),
+        }
+    }
+
+    /// A notice for people who compare hashes, if an editor has re-saved the file.
+    pub(crate) fn notice(&self) -> Option<String> {
+        let tidied = self.tidied();
+        (tidied.text != self.text).then(|| format!(
+            "This file has Windows line endings, a byte-order mark or stray spaces, which change its hash. Without \
+             them the hash is {}. If the others read out that hash, approve with --tidy.", tidied.hash()))
+    }
+
+    pub(crate) fn plan(&self, json: bool) -> Result<Plan> {
+        self.checked(json, plan::check)
+    }
+
+    pub(crate) fn any_plan(&self, json: bool) -> Result<AnyPlan> {
+        self.checked(json, plan::check_any)
+    }
+
+    pub(crate) fn hsm_plan(&self, json: bool) -> Result<HsmPlan> {
+        self.checked(json, plan::check_hsm)
+    }
+
+    fn hash(&self) -> Hash {
+        sha256(self.text.as_bytes())
+    }
+
+    fn most_named(self, count: impl Fn(Hash) -> usize) -> Self {
+        let tidied = self.tidied();
+        if count(tidied.hash()) > count(self.hash()) {
+            tidied
+        } else {
+            self
+        }
+    }
+
+    /// Prints the mistakes, one to a line.
+    fn checked<T>(&self, json: bool, check: fn(&str) -> Result<T, Mistakes>) -> Result<T> {
+        let path = self.path.display();
+        let mistakes = match check(&self.text) {
+            Ok(plan) => return Ok(plan),
+            Err(mistakes) => mistakes,
+        };
+        if json {
+            let list = mistakes
+                .0
+                .iter()
+                .map(|m| json!({"line": m.line, "field": m.field, "message": m.message}));
+            print_json(&json!({ "mistakes": list.collect::<Vec<_>>() }))?;
+        } else {
+            for mistake in &mistakes.0 {
+                console::print_complaint("", &format!("{path}: {mistake}"));
+            }
+        }
+        let count = mistakes.0.len();
+        let noun = if count == 1 { "mistake" } else { "mistakes" };
+        Err(
+            Error::new(Exit::Refused, format!("{path} has {count} {noun}"))
+                .with_remedy(mistakes.remedy()),
+        )
+    }
+}

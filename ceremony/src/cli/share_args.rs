@@ -1,0 +1,247 @@
+//! Reads a holder's share and its PIN. The share comes from a file, a page of words or the keyboard.
+
+use std::path::{Path, PathBuf};
+
+use base::{Error, Exit, Result};
+use quorum::SetId;
+
+use crate::keys::HolderSecrets;
+use crate::keys::paper::{self, Page, PaperError};
+use crate::keys::pin::SharePin;
+use crate::keys::sharefile::{self, OpenedShare, ShareFileError, ShareLabel, Unsealed};
+use crate::terminal::{AskError, prompts, screens};
+
+/// The share, as a file or on paper.
+#[derive(Debug, clap::Args)]
+#[group(skip)]
+pub(crate) struct ShareArgs {
+    /// The share file.
+    #[arg(long, value_name = "FILE", required_unless_present = "paper")]
+    share: Option<PathBuf>,
+    /// Use a paper share instead: a file with its words or its scanned QR code, or `-` to type the words.
+    #[arg(long, value_name = "FILE", conflicts_with = "share")]
+    paper: Option<PathBuf>,
+    /// Take the PIN of this copy from the first line of this file.
+    #[arg(long, value_name = "FILE")]
+    pin_file: Option<PathBuf>,
+}
+
+impl ShareArgs {
+    /// The first share of `given`, if it has one.
+    pub(crate) fn first_of(given: &Given<'_>) -> Option<Self> {
+        let (share, paper) = (given.shares.first().cloned(), given.pages.first().cloned());
+        let pin_file = given.pin_files.first().cloned();
+        (share.is_some() || paper.is_some()).then_some(Self {
+            share,
+            paper,
+            pin_file,
+        })
+    }
+
+    pub(crate) fn is_named(&self) -> bool {
+        self.share.is_some() || self.paper.is_some()
+    }
+
+    /// The label from the file name, for naming another copy of this share.
+    pub(crate) fn label(&self, set_id: SetId) -> ShareLabel {
+        let file = self.share.as_ref().or(self.paper.as_ref());
+        file.map(|file| ShareLabel::of(file, set_id))
+            .unwrap_or_default()
+    }
+
+    /// The share file, if it is not on paper.
+    pub(crate) fn file(&self) -> Option<&Path> {
+        self.share.as_deref()
+    }
+
+    /// Checks what needs no key, so that nobody types a passphrase for nothing.
+    pub(crate) fn look_at(&self) -> Result<(), AskError> {
+        let given = Given {
+            shares: self.share.as_slice(),
+            pages: self.paper.as_slice(),
+            pin_files: self.pin_file.as_slice(),
+            ..Given::default()
+        };
+        given.look_at()
+    }
+
+    /// Opens the share with its holder's key, and its PIN if there is one.
+    pub(crate) fn open(&self, holder: &HolderSecrets) -> Result<OpenedShare, AskError> {
+        let unsealed = match &self.paper {
+            Some(page) => read_page(page)?.unseal(holder)?,
+            None => {
+                let file = self.share.as_deref();
+                sharefile::unseal(file.expect("clap asks for --share or --paper"), holder)?
+            }
+        };
+        prompts::open_share(unsealed, self.pin_file.as_deref())
+    }
+}
+
+/// Reads a page from a file, or from the keyboard for `-`.
+pub(crate) fn read_page(path: &Path) -> Result<Page, AskError> {
+    if path == Path::new("-") {
+        return prompts::type_page();
+    }
+    Ok(paper::read(path)?)
+}
+
+/// The files of the holders present, as passed on the command line.
+#[derive(Default)]
+pub(crate) struct Given<'a> {
+    pub(crate) shares: &'a [PathBuf],
+    pub(crate) pages: &'a [PathBuf],
+    pub(crate) pin_files: &'a [PathBuf],
+    pub(crate) holder_keys: &'a [PathBuf],
+    pub(crate) passphrase_files: &'a [PathBuf],
+}
+
+impl Given<'_> {
+    /// Checks the shares, pages and PIN files as far as that needs no key. A pipe can be read only once, so it is left
+    /// alone.
+    fn look_at(&self) -> Result<(), AskError> {
+        let is_no_pipe = |path: &&PathBuf| {
+            let found = path.metadata();
+            !found.is_ok_and(|found| !found.is_file() && !found.is_dir())
+        };
+        for share in self.shares.iter().filter(is_no_pipe) {
+            sharefile::look_at(share)?;
+        }
+        for page in self.pages.iter().filter(is_no_pipe) {
+            if page != Path::new("-") {
+                paper::read(page)?;
+            }
+        }
+        for pin in self.pin_files.iter().filter(is_no_pipe) {
+            SharePin::from_file(pin).map_err(AskError::Pin)?;
+        }
+        Ok(())
+    }
+}
+
+/// An opened share that has yet to be checked.
+pub(crate) struct Offered<'a> {
+    pub(crate) path: &'a Path,
+    /// The key that opened it.
+    pub(crate) key: &'a HolderSecrets,
+    pub(crate) share: &'a OpenedShare,
+}
+
+/// The keys and shares of the holders present.
+#[derive(Default)]
+pub(crate) struct Table {
+    pub(crate) keys: Vec<(PathBuf, HolderSecrets)>,
+    /// Shares of the current set, each with the index of its holder's key.
+    pub(crate) shares: Vec<(usize, OpenedShare)>,
+}
+
+impl Table {
+    /// Opens all keys and shares before contacting an authority, so a mistake costs nothing.
+    pub(crate) fn gather(given: &Given<'_>) -> Result<Self> {
+        Self::gather_judged(given, |_| Ok(()))
+    }
+
+    /// Like `gather`, but checks each share before opening the next.
+    pub(crate) fn gather_judged(
+        given: &Given<'_>,
+        mut judge: impl FnMut(&Offered<'_>) -> Result,
+    ) -> Result<Self> {
+        let (shares, pages) = (given.shares.len(), given.pages.len());
+        let pins = given.pin_files.len();
+        if ![0, shares, shares + pages].contains(&pins) {
+            let message = format!("{shares} --share and {pins} --pin-file do not pair up");
+            let remedy = Some(
+                "pass one --pin-file for each --share, then one for each --paper, in the same order",
+            );
+            return Err(Error::new(Exit::Usage, message).with_remedy(remedy));
+        }
+        if given.passphrase_files.is_empty() {
+            given.look_at()?;
+        }
+        let mut pins = given.pin_files.iter().map(PathBuf::as_path);
+        let opened = open_keys(given.holder_keys, given.passphrase_files)?;
+        let keys: Vec<_> = given.holder_keys.iter().cloned().zip(opened).collect();
+        let mut table = Self {
+            keys,
+            shares: Vec::new(),
+        };
+        for path in given.shares {
+            let pin = pins.next();
+            let opened = table.open(path, pin, |key| Ok(sharefile::unseal(path, key)?))?;
+            judge(&table.offered(path, &opened))?;
+            table.shares.push(opened);
+        }
+        for path in given.pages {
+            let (page, pin) = (read_page(path)?, pins.next());
+            let opened = table.open(path, pin, |key| Ok(page.unseal(key)?))?;
+            judge(&table.offered(path, &opened))?;
+            table.shares.push(opened);
+        }
+        Ok(table)
+    }
+
+    fn offered<'a>(&'a self, path: &'a Path, opened: &'a (usize, OpenedShare)) -> Offered<'a> {
+        let (at, share) = opened;
+        Offered {
+            path,
+            key: &self.keys[*at].1,
+            share,
+        }
+    }
+
+    /// Opens the share at `path` with whichever key works.
+    fn open(
+        &self,
+        path: &Path,
+        pin_file: Option<&Path>,
+        unseal: impl Fn(&HolderSecrets) -> Result<Unsealed, AskError>,
+    ) -> Result<(usize, OpenedShare)> {
+        match prompts::try_keys(self.keys.iter().map(|(_, key)| key), unseal) {
+            Ok((at, unsealed)) => return Ok((at, prompts::open_share(unsealed, pin_file)?)),
+            Err(
+                AskError::Share(ShareFileError::NotForThisHolder { .. })
+                | AskError::Page(PaperError::NotForThisHolder(_)),
+            ) => {}
+            Err(_) if self.keys.is_empty() => {}
+            Err(error) => return Err(error.into()),
+        }
+        let message = format!("none of the keys you passed opens {}", path.display());
+        let remedy = Some("pass --holder-key with the key of the share's holder");
+        Err(Error::new(Exit::Refused, message).with_remedy(remedy))
+    }
+}
+
+/// `SHARE=FILE`, each for one of the `shares`.
+pub(crate) fn share_pins(shares: &[PathBuf], given: &[String]) -> Result<Vec<(PathBuf, PathBuf)>> {
+    let split = |text: &String| {
+        let (share, pin) = text.split_once('=').unwrap_or((text, ""));
+        let (share, pin) = (PathBuf::from(share), PathBuf::from(pin));
+        if shares.contains(&share) && !pin.as_os_str().is_empty() {
+            return Ok((share, pin));
+        }
+        let message = format!("--share-pin {text} does not match any --share file");
+        Err(Error::new(Exit::Usage, message).with_remedy(Some(
+            "write SHARE=FILE, with SHARE exactly as you passed it to --share",
+        )))
+    };
+    given.iter().map(split).collect()
+}
+
+/// Opens each key file with the matching passphrase file, or prompts for the passphrase. Never prompts if a key file is
+/// missing.
+pub(crate) fn open_keys(paths: &[PathBuf], passphrases: &[PathBuf]) -> Result<Vec<HolderSecrets>> {
+    let (keys, files) = (paths.len(), passphrases.len());
+    if files != 0 && files != keys {
+        let message = format!("{keys} --holder-key and {files} --passphrase-file do not pair up");
+        let remedy = Some("pass one --passphrase-file for each --holder-key, in the same order");
+        return Err(Error::new(Exit::Usage, message).with_remedy(remedy));
+    }
+    let open = |(at, path): (usize, &PathBuf)| {
+        let passphrase = passphrases.get(at).map(PathBuf::as_path);
+        Ok(screens::open_key(path, passphrase)?)
+    };
+    if let Some(missing) = paths.iter().enumerate().find(|(_, path)| !path.exists()) {
+        open(missing)?;
+    }
+    paths.iter().enumerate().map(open).collect()
+}

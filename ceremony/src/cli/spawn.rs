@@ -1,0 +1,69 @@
+//! Starts the processes that load the PKCS#11 module for a ceremony.
+
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+
+use base::Result;
+use hsm::{HsmChild, HsmError, LastTry, Officer, TokenId};
+
+use crate::exits::hsm_error;
+
+/// Starts a private `dta hsm` from this binary. Its log would clutter the ceremony's screen, so without `DTA_LOG` it
+/// reports only failures. It also omits mechanisms that the PKCS#11 binding does not know.
+pub(crate) fn spawn_hsm(config: &Path) -> Result<HsmChild> {
+    spawn_hsm_in(&std::env::temp_dir(), config, Vec::new(), LastTry::Spare).map_err(hsm_error)
+}
+
+/// Starts a silent `dta hsm` for testing the HSM. The findings cover everything that its log would show.
+pub(crate) fn spawn_for_trial(config: &Path, last_try: LastTry) -> Result<HsmChild, HsmError> {
+    let log = std::env::var_os("DTA_LOG").unwrap_or_else(|| "off".into());
+    HsmChild::spawn_in(
+        &std::env::temp_dir(),
+        &this_program()?,
+        config,
+        &[("DTA_LOG".into(), log)],
+        last_try,
+    )
+}
+
+/// Starts the security officer's process for `token`, as quiet as the user's.
+pub(crate) fn spawn_officer(
+    config: &Path,
+    token: &TokenId,
+    mut environment: Vec<(OsString, OsString)>,
+) -> Result<Officer, HsmError> {
+    if std::env::var_os("DTA_LOG").is_none() {
+        // The ceremony itself reports the HSM's refusals.
+        environment.push(("DTA_LOG".into(), "error,cryptoki=off".into()));
+    }
+    Officer::spawn(&this_program()?, config, token, &environment)
+}
+
+/// Starts a private `dta hsm` with its socket in `place` and extra environment variables.
+pub(crate) fn spawn_hsm_in(
+    place: &Path,
+    config: &Path,
+    mut environment: Vec<(OsString, OsString)>,
+    last_try: LastTry,
+) -> Result<HsmChild, HsmError> {
+    if std::env::var_os("DTA_LOG").is_none() {
+        environment.push(("DTA_LOG".into(), "warn,cryptoki=off".into()));
+    }
+    HsmChild::spawn_in(place, &this_program()?, config, &environment, last_try)
+}
+
+pub(crate) fn this_program() -> Result<PathBuf, HsmError> {
+    std::env::current_exe().map_err(|error| HsmError::CannotStart {
+        program: "dta".into(),
+        problem: error.to_string(),
+    })
+}
+
+/// Converts the `--spend-last-try` flag.
+pub fn last_try(spend: bool) -> LastTry {
+    if spend {
+        LastTry::Spend
+    } else {
+        LastTry::Spare
+    }
+}

@@ -1,0 +1,362 @@
+//! `dta ceremony plan` and `dta ceremony check`.
+
+use std::path::{Path, PathBuf};
+
+use base::seal::SealWay;
+use base::{Error, Exit, Result, files};
+use control::approval::Approved;
+use control::holder::{HolderName, HolderPublic, LONGEST_PUBLIC_FILE};
+use control::operator::{Op, StatusReport};
+use control::plan::{
+    self, AnyPlan, Approvable, ApprovalPlan, HsmPlan, Plan, PlannedChange, Predecessor, SetPlan,
+    TemplateInput, TemplateSet, TokenChoice,
+};
+use quorum::{Name, SetKind};
+use serde_json::json;
+
+use super::verify::read_manifest_in_force;
+use crate::cli::hsm_check::{self, Trial};
+use crate::cli::plan_file::PlanFile;
+use crate::cli::socket::SocketArgs;
+use crate::cli::{approvals, last_try};
+use crate::exits::hsm_error;
+use crate::keys::{paper, try_plugin};
+use crate::terminal::{console, print_json, screens};
+use crate::words;
+
+/// Write a commented plan to standard output.
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Example: dta ceremony plan --authority east --m 2 --holder-pub a.holder.pub \
+                  --holder-pub b.holder.pub --holder-pub c.holder.pub --hsm-config hsm.toml > plan.toml"
+)]
+pub struct PlanArgs {
+    /// The name of the D-TA.
+    #[arg(long, value_name = "NAME")]
+    authority: Name,
+    /// How many holders are needed to unlock.
+    #[arg(long)]
+    m: u8,
+    /// A holder's public file; once for each holder, in the order of their shares.
+    #[arg(long = "holder-pub", value_name = "FILE", required = true)]
+    holders: Vec<PathBuf>,
+    /// How many admin holders are needed to reconstruct the HSM's security officer PIN.
+    #[arg(long, value_name = "M", requires = "admin")]
+    admin_m: Option<u8>,
+    /// An admin holder's public file; once for each, in the order of their shares.
+    #[arg(long = "admin-pub", value_name = "FILE", requires = "admin_m")]
+    admin: Vec<PathBuf>,
+    /// How many domain holders are needed to recover without the HSM.
+    #[arg(long, value_name = "M", requires = "domain")]
+    domain_m: Option<u8>,
+    /// A domain holder's public file; once for each, in the order of their shares.
+    #[arg(long = "domain-pub", value_name = "FILE", requires = "domain_m")]
+    domain: Vec<PathBuf>,
+    /// An approver's public file, from `dta holder new`. Pass at least two, or none.
+    #[arg(long = "approver-pub", value_name = "FILE")]
+    approvers: Vec<PathBuf>,
+    /// The machine's hsm.toml, which names the token. The token is tested as in `dta hsm check`. If the file sets
+    /// token_serial, the token need not be reachable.
+    #[arg(long, value_name = "FILE")]
+    hsm_config: PathBuf,
+    /// With an admin set: the token's current SO PIN, to test now what its security officer can do.
+    #[arg(
+        long,
+        value_name = "FILE",
+        requires = "admin",
+        conflicts_with = "follows"
+    )]
+    so_pin_file: Option<PathBuf>,
+    /// Try a PIN even if the token reports that only one try is left.
+    #[arg(long)]
+    spend_last_try: bool,
+    /// For a reshare or a recovery: the current manifest, as a file or a hash.
+    #[arg(long, value_name = "MANIFEST", conflicts_with_all = ["follows", "admin"])]
+    succeeds: Option<String>,
+    /// For a later admin set: the current admin set, as its id, one of its share files, or the manifest that names it.
+    #[arg(long, value_name = "ADMIN-SET", requires = "admin")]
+    follows: Option<String>,
+}
+
+/// Check a plan, and list every mistake by line and field.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:\n  dta ceremony check plan.toml\n  \
+    dta ceremony check reshare.toml --socket /run/dta/operator.sock")]
+pub struct CheckArgs {
+    /// The plan.
+    plan: PathBuf,
+    /// Also ask the authority on this operator socket whether it would accept the plan for a reshare. The plan must
+    /// succeed its manifest, and must leave nobody with M shares of both the unlock and the admin set.
+    #[arg(long, value_name = "PATH")]
+    socket: Option<PathBuf>,
+    /// Print one JSON object.
+    #[arg(long)]
+    json: bool,
+}
+
+pub(crate) fn run_plan(args: PlanArgs) -> Result {
+    let holders = read_people(&args.holders)?;
+    let admin = read_people(&args.admin)?;
+    let domain = read_people(&args.domain)?;
+    let approvers = read_people(&args.approvers)?;
+    let token = token_of(&args)?;
+    let input = TemplateInput {
+        authority: &args.authority,
+        m: args.m,
+        holders: &holders,
+        admin: args.admin_m.map(|m| TemplateSet { m, holders: &admin }),
+        domain: args.domain_m.map(|m| TemplateSet {
+            m,
+            holders: &domain,
+        }),
+        approvers: &approvers,
+        token: &token,
+    };
+    let text = plan::template(input).map_err(|error| {
+        let remedy = error.remedy();
+        Error::new(Exit::Usage, error).with_remedy(remedy)
+    })?;
+    match predecessor(&args)? {
+        Some(before) => print!("{}", before.named_in(&text)),
+        None => print!("{text}"),
+    }
+    let people = [&holders, &admin, &domain, &approvers]
+        .into_iter()
+        .flatten();
+    if let Some(notice) = plan::notice_of_names(people.map(|person| &person.name)) {
+        console::print_complaint("note: ", &notice);
+    }
+    Ok(())
+}
+
+fn predecessor(args: &PlanArgs) -> Result<Option<Predecessor>> {
+    if let Some(named) = &args.succeeds {
+        let hash = named
+            .parse()
+            .or_else(|_| read_manifest_in_force(named.as_ref()).map(|manifest| manifest.hash()));
+        return Ok(Some(Predecessor::Manifest(hash?)));
+    }
+    let Some(named) = &args.follows else {
+        return Ok(None);
+    };
+    let share = || Some(paper::copy_of(Path::new(named).file_name()?.to_str()?)?.set_id);
+    if let Some(id) = named.parse().ok().or_else(share) {
+        return Ok(Some(Predecessor::AdminSet(id)));
+    }
+    match read_manifest_in_force(named.as_ref())?.admin {
+        Some(set) => Ok(Some(Predecessor::AdminSet(set.set_id()))),
+        None => Err(
+            Error::new(Exit::Refused, format!("{named} names no admin set"))
+                .with_remedy(Some("pass the id that `dta ceremony admin status` shows")),
+        ),
+    }
+}
+
+pub(crate) fn run_check(args: CheckArgs) -> Result {
+    let file = PlanFile::read(&args.plan)?;
+    let any = file.any_plan(args.json)?;
+    if !args.json {
+        print_notices(file.notice().as_slice());
+    }
+    let plan = match any {
+        AnyPlan::Ceremony(plan) => *plan,
+        AnyPlan::Hsm(plan) => return report_hsm_plan(&args, &plan),
+    };
+    if let Some(socket) = &args.socket {
+        let socket = socket.clone();
+        let plan = file.text;
+        let _: StatusReport = SocketArgs { socket }.call(Op::ReshareCheck { plan })?;
+    }
+    let mut notices = plan.notices();
+    notices.extend(try_plugins(&plan)?);
+    if args.json {
+        let size = |set: &SetPlan| json!({"m": set.threshold.m(), "n": set.threshold.n()});
+        return print_json(&json!({
+            "plan": plan.hash.to_string(),
+            "authority": plan.authority,
+            "m": plan.unlock.threshold.m(),
+            "n": plan.unlock.threshold.n(),
+            "admin": plan.admin.as_ref().map(size),
+            "domain": plan.domain.as_ref().map(size),
+            "words": words::of_hash(plan.hash.as_bytes()),
+            "succeeds": plan.succeeds,
+            "follows": plan.follows,
+            "approvals_needed": plan.approval.as_ref().map_or(0, |approval| approval.m),
+            "notices": notices,
+            "mistakes": [],
+        }));
+    }
+    screens::print_wrapped("", &format!("{}: no mistakes", args.plan.display()));
+    print_notices(&notices);
+    print_summary(&plan);
+    Ok(())
+}
+
+/// Has each holder's plugin seal a text. A missing plugin is only a notice, because reviewers check on their own
+/// machines, and a remote holder needs none here.
+fn try_plugins(plan: &Plan) -> Result<Vec<String>> {
+    let mut notices = Vec::new();
+    for holder in plan.holders() {
+        match try_plugin(&holder.name, &holder.recipient) {
+            Err(error) if error.lacks_plugin() => notices.push(format!(
+                "The plugin of {0} is not on this machine's PATH, so {0} cannot take the share here, and the \
+                 recipient was not checked.",
+                holder.name
+            )),
+            tried => tried?,
+        }
+    }
+    Ok(notices)
+}
+
+fn report_hsm_plan(args: &CheckArgs, plan: &HsmPlan) -> Result {
+    if args.json {
+        return print_json(&json!({
+            "plan": plan.hash.to_string(),
+            "authority": plan.authority,
+            "change": plan.change.as_str(),
+            "token_label": plan.token.label,
+            "token_serial": plan.token.serial,
+            "words": words::of_hash(plan.hash.as_bytes()),
+            "succeeds": plan.succeeds,
+            "approvals_needed": plan.approval.as_ref().map_or(0, |approval| approval.m),
+            "notices": plan.notices(),
+            "mistakes": [],
+        }));
+    }
+    screens::print_wrapped("", &format!("{}: no mistakes", args.plan.display()));
+    print_notices(&plan.notices());
+    print_hsm_summary(plan);
+    Ok(())
+}
+
+/// Prints a summary of the plan, and its hash for reading aloud.
+pub(crate) fn print_summary(plan: &Plan) {
+    for (kind, set) in plan.sets() {
+        let who = match kind {
+            SetKind::Unlock => format!("{}: {} holders unlock", plan.authority, set.threshold),
+            SetKind::Admin => format!("{} hold the SO PIN of its HSM", set.threshold),
+            SetKind::Domain => format!("{} recover it without its HSM", set.threshold),
+        };
+        screens::print_wrapped("", &who);
+        for (holder, number) in set.holders.iter().zip(1..) {
+            print_person(number, &holder.name, &holder.sign_key);
+        }
+    }
+    print_approvers(plan.approval());
+    println!("token {}, serial {}", plan.token.label, plan.token.serial);
+    if let Some(before) = &plan.succeeds {
+        screens::print_hash("succeeds", before.as_bytes());
+    }
+    if let Some(before) = &plan.follows {
+        println!("follows admin set {before}");
+    }
+    screens::print_hash("sha256", plan.hash.as_bytes());
+}
+
+/// Prints a summary of a plan for a change of HSMs.
+pub(crate) fn print_hsm_summary(plan: &HsmPlan) {
+    let what = match plan.change {
+        PlannedChange::Add => "add one HSM",
+        PlannedChange::Remove => "remove one HSM",
+    };
+    screens::print_wrapped("", &format!("{}: {what}", plan.authority));
+    println!("token {}, serial {}", plan.token.label, plan.token.serial);
+    print_approvers(plan.approval());
+    screens::print_hash("succeeds", plan.succeeds.as_bytes());
+    screens::print_hash("sha256", plan.hash.as_bytes());
+}
+
+fn print_approvers(approval: Option<&ApprovalPlan>) {
+    let Some(approval) = approval else { return };
+    println!("{} of {} approve", approval.m, approval.approvers.len());
+    for (approver, number) in approval.approvers.iter().zip(1..) {
+        print_person(number, &approver.name, &approver.sign_key);
+    }
+}
+
+fn print_person(number: usize, name: &HolderName, key: &quorum::HolderKey) {
+    println!("  {number:>2}  {name}\n      {key}");
+}
+
+/// Prints warnings about a plan that is otherwise valid.
+pub(crate) fn print_notices(notices: &[String]) {
+    for notice in notices {
+        screens::print_wrapped("note: ", notice);
+    }
+}
+
+pub(crate) fn read_people(paths: &[PathBuf]) -> Result<Vec<HolderPublic>> {
+    paths.iter().map(|path| read_public(path)).collect()
+}
+
+fn read_public(path: &Path) -> Result<HolderPublic> {
+    HolderPublic::parse(&files::read(path, LONGEST_PUBLIC_FILE)?).map_err(|error| {
+        let remedy = error.remedy();
+        Error::new(
+            Exit::Refused,
+            PublicFile {
+                path: path.to_owned(),
+                source: error,
+            },
+        )
+        .with_remedy(remedy)
+    })
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("cannot use {}", path.display())]
+struct PublicFile {
+    path: PathBuf,
+    source: control::holder::HolderPublicError,
+}
+
+fn token_of(args: &PlanArgs) -> Result<TokenChoice> {
+    let config = hsm::Config::read(&args.hsm_config).map_err(hsm_error)?;
+    let untried = |label, serial| TokenChoice {
+        label,
+        serial,
+        seal: SealWay::AesGcm,
+    };
+    // A later admin set creates no keys, and may be planned when the user PIN is lost.
+    if let (Some(_), Some(serial)) = (&args.follows, &config.token_serial) {
+        return Ok(untried(config.token_label, serial.clone()));
+    }
+    let trial = match (
+        Trial::begin(&args.hsm_config, last_try(args.spend_last_try)),
+        config.token_serial,
+    ) {
+        (Ok(trial), _) if args.follows.is_some() => {
+            return Ok(untried(trial.info.label, trial.info.serial));
+        }
+        (Ok(trial), _) => trial,
+        (Err(error), Some(serial)) => {
+            console::print_complaint(
+                "note: ",
+                &format!(
+                    "could not test the HSM ({error}); run `dta hsm check` before the holders arrive"
+                ),
+            );
+            return Ok(untried(config.token_label, serial));
+        }
+        (Err(error), None) => return Err(hsm_error(error)),
+    };
+    let so_pin = hsm_check::read_so_pin(args.so_pin_file.as_deref())?;
+    let mut fitness = trial.as_user();
+    if args.admin_m.is_some() {
+        trial.as_officer(&mut fitness, so_pin.as_ref());
+    }
+    hsm_check::choose(trial.info, &fitness)
+}
+
+/// Reads and checks the approvals. Reports invalid ones even if there are enough without them.
+pub(crate) fn read_approvals(paths: &[PathBuf], plan: &impl Approvable) -> Result<Approved> {
+    let given = approvals::read(paths, |signed| {
+        signed.approval.plan.as_bytes() == plan.hash().as_bytes()
+    })?;
+    let approved = Approved::check(plan, given)?;
+    for bad in approved.bad() {
+        console::print_complaint("not counted: ", &bad.to_string());
+    }
+    Ok(approved)
+}

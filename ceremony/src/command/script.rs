@@ -1,0 +1,150 @@
+//! `dta ceremony script`: the ceremony on paper.
+
+use std::path::{Path, PathBuf};
+
+use base::{Error, Exit, Result};
+use control::plan::{AnyPlan, Plan};
+use quorum::{Manifest, SetKind};
+
+use super::verify::read_manifest_in_force;
+use crate::admin::OfficerUse;
+use crate::cli::plan_file::PlanFile;
+use crate::script::Script;
+
+/// Print the script of a ceremony: roles, materials, each step with a box for initials, exception sheets.
+///
+/// Without --for, the plan selects the script: a founding, a reshare with everybody at one terminal (if it has
+/// `succeeds`), or a change of HSMs. For an existing D-TA, pass --manifest. A restore and a drill need only --manifest,
+/// and no plan.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:\n  \
+    dta ceremony script plan.toml --html > script.html\n  \
+    dta ceremony script reshare.toml --manifest manifest.json > script.txt\n  \
+    dta ceremony script recover.toml --for recover --manifest manifest.json > script.txt\n  \
+    dta ceremony script add.toml --manifest manifest.json > script.txt\n  \
+    dta ceremony script plan.toml --for reset-pin --manifest manifest.json > script.txt\n  \
+    dta ceremony script --for drill --manifest manifest.json > script.txt\n  \
+    dta ceremony script --for restore --manifest manifest.json > script.txt")]
+pub struct ScriptArgs {
+    /// The plan, if the ceremony has one.
+    #[arg(required_unless_present = "ceremony")]
+    plan: Option<PathBuf>,
+    /// Which ceremony [default: what the plan is for].
+    #[arg(long = "for", value_name = "CEREMONY", value_enum)]
+    ceremony: Option<Scripted>,
+    /// The current manifest or the one in the backup, or a chain of manifests that ends with it.
+    #[arg(long, value_name = "FILE")]
+    manifest: Option<PathBuf>,
+    /// Write one printable HTML page instead of plain text.
+    #[arg(long)]
+    html: bool,
+}
+
+/// The ceremonies that have a script.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+enum Scripted {
+    /// Found a D-TA.
+    Run,
+    /// Change its holders.
+    Reshare,
+    /// Recover it on another HSM.
+    Recover,
+    /// Restore it after losing its disk but not its HSM.
+    Restore,
+    /// Prove that the unlock set opens a backup.
+    Drill,
+    /// Prove that the domain set opens a backup.
+    DomainDrill,
+    /// Reset the HSM's user PIN, and deal new shares to the plan's `[admin]` holders.
+    ResetPin,
+    /// Deal the SO PIN to the plan's `[admin]` holders.
+    Renew,
+    /// Add or remove an HSM, according to the plan.
+    Hsm,
+}
+
+pub(crate) fn run_script(args: ScriptArgs) -> Result {
+    let script = args.script()?;
+    print!(
+        "{}",
+        if args.html {
+            script.to_html()
+        } else {
+            script.to_text()
+        }
+    );
+    Ok(())
+}
+
+impl ScriptArgs {
+    fn script(&self) -> Result<Script> {
+        let Some(path) = &self.plan else {
+            return self.without_plan();
+        };
+        let of_admin = |plan: &Plan, what| -> Result<Script> {
+            Ok(Script::of_admin(what, plan, &self.manifest()?)?)
+        };
+        match PlanFile::read(path)?.any_plan(false)? {
+            AnyPlan::Hsm(plan) => match self.ceremony {
+                None | Some(Scripted::Hsm) => Ok(Script::of_hsm_change(&plan, &self.manifest()?)?),
+                Some(_) => Err(other_plan(path, "a change of HSMs")),
+            },
+            AnyPlan::Ceremony(plan) => match self.ceremony.unwrap_or(ceremony_of(&plan)) {
+                Scripted::Run => Ok(Script::of_founding(&plan)?),
+                Scripted::Reshare => Ok(Script::of_reshare(&plan, &self.manifest()?)?),
+                Scripted::Recover => Ok(Script::of_recovery(&plan, &self.manifest()?)?),
+                Scripted::ResetPin => of_admin(&plan, OfficerUse::ResetPin),
+                Scripted::Renew => of_admin(&plan, OfficerUse::Renew),
+                Scripted::Hsm => Err(other_plan(path, "holders")),
+                Scripted::Restore | Scripted::Drill | Scripted::DomainDrill => {
+                    let message = "a restore and a drill have no plan";
+                    Err(Error::new(Exit::Usage, message)
+                        .with_remedy(Some("omit the plan, and pass --manifest")))
+                }
+            },
+        }
+    }
+
+    /// The scripts for ceremonies that have no plan.
+    fn without_plan(&self) -> Result<Script> {
+        match self.ceremony {
+            Some(Scripted::Restore) => Ok(Script::of_restore(&self.manifest()?)),
+            Some(Scripted::Drill) => Ok(Script::of_drill(SetKind::Unlock, &self.manifest()?)?),
+            Some(Scripted::DomainDrill) => {
+                Ok(Script::of_drill(SetKind::Domain, &self.manifest()?)?)
+            }
+            _ => {
+                let message = "this ceremony needs a plan";
+                Err(Error::new(Exit::Usage, message)
+                    .with_remedy(Some("pass the plan before the flags")))
+            }
+        }
+    }
+
+    fn manifest(&self) -> Result<Manifest> {
+        let path = self.manifest.as_deref().ok_or_else(|| {
+            let message =
+                "this script is for an existing D-TA, so --manifest is needed to list its holders and HSMs";
+            Error::new(Exit::Usage, message).with_remedy(Some(
+                "pass --manifest with the last manifest.json or manifest-NUMBER.json",
+            ))
+        })?;
+        read_manifest_in_force(path)
+    }
+}
+
+fn ceremony_of(plan: &Plan) -> Scripted {
+    match plan.succeeds {
+        None => Scripted::Run,
+        Some(_) => Scripted::Reshare,
+    }
+}
+
+fn other_plan(path: &Path, of: &str) -> Error {
+    let message = format!(
+        "{} is a plan for {of}, not for this ceremony",
+        path.display()
+    );
+    Error::new(Exit::Usage, message)
+        .with_remedy(Some("omit --for, or pass the plan for that ceremony"))
+}

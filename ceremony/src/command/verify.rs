@@ -1,0 +1,211 @@
+//! `dta ceremony verify`: transcript, manifests and plan, offline.
+
+use std::path::{Path, PathBuf};
+
+use audit::VerifierKey;
+use base::{Error, Exit, Hex, Result, files};
+use control::hsms::SignedHsmTranscript;
+use control::plan::{AnyPlan, Approvable, HsmPlan};
+use control::reshare::SignedReshareTranscript;
+use control::transcript::{CeremonyKind, SignedTranscript};
+use quorum::{AuthorityId, Manifest, ManifestChain, SignedManifest};
+use serde_json::json;
+
+use crate::change::hsms::HsmPapers;
+use crate::change::reshare::ResharePapers;
+use crate::cli::plan_file::PlanFile;
+use crate::found::FoundingPapers;
+use crate::recover::RecoveryPapers;
+use crate::terminal::{print_json, screens};
+use crate::verify::{Misfit, Proven};
+use crate::words;
+
+/// The size limit of a manifest or transcript, in bytes.
+const LONGEST_PAPER: u64 = 4 * 1024 * 1024;
+
+/// Check offline that a transcript, its manifests and a plan belong together, and print what that proves.
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Examples:\n  dta ceremony verify --transcript transcript.json --manifest manifest.json \
+ --plan plan.toml --vkey authority.vkey\n  dta ceremony verify --transcript transcript-2.json --manifest \
+ manifest.json --manifest manifest-2.json --plan reshare.toml\n\
+ \n\
+ On a mismatch, it names the first one and exits with 4."
+)]
+pub struct VerifyArgs {
+    /// transcript.json of the ceremony, or transcript-NUMBER.json of a reshare or of a change of HSMs.
+    #[arg(long, value_name = "FILE")]
+    transcript: PathBuf,
+    /// The ceremony's manifest.json. For a reshare or a change of HSMs, pass every manifest from the genesis on, in
+    /// order. A recovery's manifest.json contains them all.
+    #[arg(long = "manifest", value_name = "FILE", required = true)]
+    manifests: Vec<PathBuf>,
+    /// The plan that was carried out.
+    #[arg(long, value_name = "FILE")]
+    plan: PathBuf,
+    /// authority.vkey of the ceremony.
+    #[arg(long, value_name = "FILE")]
+    vkey: Option<PathBuf>,
+    /// Print one JSON object.
+    #[arg(long)]
+    json: bool,
+}
+
+pub(crate) fn run_verify(args: VerifyArgs) -> Result {
+    let plan = PlanFile::read(&args.plan)?
+        .named_in(&files::read_json(&args.transcript, LONGEST_PAPER)?)
+        .any_plan(args.json)?;
+    let manifests = args.manifests.iter().map(|path| read(path, read_manifests));
+    let manifests = manifests.collect::<Result<Vec<_>>>()?.concat();
+    let read_key = |path| {
+        let text = base::text::trimmed(&files::read_text(path, LONGEST_PAPER)?);
+        VerifierKey::from_file(&text).map_err(|error| refused(path, &error))
+    };
+    let verifier = args.vkey.as_deref().map(read_key).transpose()?;
+    let papers = Given {
+        plan: &plan,
+        manifests: &manifests,
+        verifier: verifier.as_ref(),
+    };
+    let kind = read(&args.transcript, |bytes| {
+        CeremonyKind::of_transcript(bytes).map_err(|e| e.to_string())
+    })?;
+    let verified = papers.verify(kind, &args.transcript)?;
+    let Verified { proven, id, hash } = verified;
+    if args.json {
+        return print_json(&json!({
+            "authority_id": id,
+            "authority_words": words::of_hash(id.as_bytes()),
+            "transcript_hash": hash.to_string(),
+            "plan": plan.hash().to_string(),
+            "proven": proven.0,
+        }));
+    }
+    for line in &proven.0 {
+        screens::print_wrapped("ok  ", line);
+    }
+    screens::print_hash("authority id", id.as_bytes());
+    screens::print_hash("transcript  ", hash.as_bytes());
+    screens::print_hash("plan        ", plan.hash().as_bytes());
+    Ok(())
+}
+
+/// What the transcript is compared with.
+struct Given<'a> {
+    plan: &'a AnyPlan,
+    manifests: &'a [SignedManifest],
+    verifier: Option<&'a VerifierKey>,
+}
+
+struct Verified {
+    proven: Proven,
+    id: AuthorityId,
+    hash: Hex<32>,
+}
+
+impl Given<'_> {
+    /// All supplied manifests, which must start with the genesis.
+    fn chain(&self) -> Result<ManifestChain> {
+        if self.manifests[0].manifest.predecessor.is_some() {
+            let message = "the first --manifest is not the genesis: earlier manifests are missing";
+            let remedy = "pass every manifest in order: manifest.json, manifest-2.json and so on";
+            return Err(Error::new(Exit::Usage, message).with_remedy(Some(remedy)));
+        }
+        Ok(ManifestChain::verify(self.manifests.to_vec()).map_err(Misfit::from)?)
+    }
+
+    fn verify(&self, kind: CeremonyKind, path: &Path) -> Result<Verified> {
+        let said = |e: &dyn std::fmt::Display| e.to_string();
+        let verifier = self.verifier;
+        let plan = match self.plan {
+            AnyPlan::Ceremony(plan) => plan,
+            AnyPlan::Hsm(plan) => return self.verify_hsms(plan, path),
+        };
+        if kind == CeremonyKind::Reshare {
+            let parse = |bytes: &[u8]| SignedReshareTranscript::parse(bytes).map_err(|e| said(&e));
+            let (transcript, chain) = (&read(path, parse)?, &self.chain()?);
+            let papers = ResharePapers {
+                transcript,
+                chain,
+                plan,
+                verifier,
+            };
+            return Ok(Verified {
+                proven: crate::change::reshare::verify_reshare(papers)?,
+                id: chain.authority_id(),
+                hash: transcript.hash(),
+            });
+        }
+        let parse = |bytes: &[u8]| SignedTranscript::parse(bytes).map_err(|e| said(&e));
+        let transcript = &read(path, parse)?;
+        let proven = match kind {
+            CeremonyKind::Recovery => crate::recover::verify_recovery(RecoveryPapers {
+                transcript,
+                chain: &self.chain()?,
+                plan,
+                verifier,
+            })?,
+            _ => crate::found::verify(FoundingPapers {
+                transcript,
+                manifest: &self.manifests[0],
+                plan,
+                verifier,
+            })?,
+        };
+        // The verified papers name this same D-TA.
+        Ok(Verified {
+            proven,
+            id: transcript.transcript.authority_id,
+            hash: transcript.hash(),
+        })
+    }
+
+    fn verify_hsms(&self, plan: &HsmPlan, path: &Path) -> Result<Verified> {
+        let parse = |bytes: &[u8]| SignedHsmTranscript::parse(bytes).map_err(|e| e.to_string());
+        let transcript = &read(path, parse)?;
+        let chain = &self.chain()?;
+        let papers = HsmPapers {
+            transcript,
+            chain,
+            plan,
+            verifier: self.verifier,
+        };
+        Ok(Verified {
+            proven: crate::change::hsms::verify_hsms(papers)?,
+            id: chain.authority_id(),
+            hash: transcript.hash(),
+        })
+    }
+}
+
+/// The last of the manifests in a file.
+pub(crate) fn read_manifest_in_force(path: &Path) -> Result<Manifest> {
+    let mut manifests = read(path, read_manifests)?;
+    let last = manifests.pop();
+    Ok(last.expect("a chain has a genesis").manifest)
+}
+
+/// One manifest, or several as a recovery writes them.
+fn read_manifests(bytes: &[u8]) -> Result<Vec<SignedManifest>, String> {
+    if bytes.trim_ascii_start().starts_with(b"[") {
+        let chain = ManifestChain::from_json(bytes).map_err(|e| e.to_string())?;
+        return Ok(chain.manifests().to_vec());
+    }
+    SignedManifest::from_json(bytes)
+        .map(|manifest| vec![manifest])
+        .map_err(|e| e.to_string())
+}
+
+fn read<T>(path: &Path, parse: impl FnOnce(&[u8]) -> Result<T, String>) -> Result<T> {
+    let mut json = files::read_json(path, LONGEST_PAPER)?.to_string();
+    // A transcript contains sentences. If it has no ordinary spaces left, an editor has replaced them.
+    if !json.contains(' ') && CeremonyKind::of_transcript(json.as_bytes()).is_ok() {
+        json = json.replace('\u{a0}', " ");
+    }
+    parse(json.as_bytes()).map_err(|error| refused(path, &error))
+}
+
+fn refused(path: &Path, error: &dyn std::fmt::Display) -> Error {
+    Error::new(Exit::Refused, format!("{}: {error}", path.display()))
+        .with_remedy(Some("pass the file that the ceremony wrote"))
+}

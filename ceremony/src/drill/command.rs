@@ -1,0 +1,415 @@
+//! `dta ceremony drill`: proves that a set still opens a backup. Nothing goes live and nothing changes.
+//!
+//! The unlock set drills in a session of the running authority, locally or by armoured text over any channel. The
+//! domain set drills offline, and the authority records its signed report.
+
+use std::io::Write;
+use std::path::{Path, PathBuf};
+
+use base::files::{self, Privacy};
+use base::{Error, Exit, Result};
+use control::armour::LONGEST_ARMOUR;
+use control::operator::{
+    DrillLoaded, DrillOutcome, DrillProgress, DrillReply, Op, PIECE, SessionReply, StatusReport,
+};
+use control::session::{Envelope, SessionPurpose, SessionRequest, SignedSession};
+use serde_json::json;
+
+use crate::cli::backup::read_backup;
+use crate::cli::new_file::refuse_existing;
+use crate::cli::share_args::{Given, Table};
+use crate::cli::socket::{SocketArgs, share_refused};
+use crate::drill;
+use crate::keys::HolderSecrets;
+use crate::keys::sharefile::OpenedShare;
+use crate::terminal::{console, print_json, screens};
+use crate::unlock::answering::{self, ShareHolder};
+use crate::unlock::command::refusal;
+use crate::unlock::{Answerable, SeenFile, asking};
+
+/// Prove that a set still opens a backup, without going live.
+///
+/// For the unlock set, M holders submit their shares to a session of the running authority, sealed or unlocked. The
+/// authority opens the backup in memory with the HSM, compares every commitment, and wipes the secrets. With --backup
+/// this command opens a drill; without it, it joins the open one.
+///
+/// For the domain set, pass --domain on any machine, with all M holders present. Without --share, the tool prompts them
+/// in turn. Then use --record to report the drill to the authority.
+#[derive(Debug, clap::Args)]
+#[command(
+    group = clap::ArgGroup::new("given").multiple(true),
+    after_help = "Examples:\n  \
+    dta ceremony drill --backup east.backup --share 5eed...-1-2-1.share \
+    --holder-key bob.holder\n  \
+    dta ceremony drill --share 5eed...-1-1-1.share --holder-key alice.holder\n  \
+    dta ceremony drill --request request.txt\n  \
+    dta answer request.txt --out answer.txt \
+    --share 5eed...-1-1-1.share --holder-key alice.holder\n  \
+    dta ceremony drill --submit answer.txt\n  \
+    dta ceremony drill --domain --backup east.backup --out report.json \
+    --share 77aa...-1-1-1.share --holder-key erin.holder \
+    --share 77aa...-1-2-1.share --holder-key frank.holder\n  \
+    dta ceremony drill --record report.json"
+)]
+pub struct DrillArgs {
+    /// The backup to open.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) backup: Option<PathBuf>,
+    /// A holder's share; repeat for each holder who is present.
+    #[arg(
+        long = "share",
+        value_name = "FILE",
+        group = "given",
+        requires = "holder_keys"
+    )]
+    pub(crate) shares: Vec<PathBuf>,
+    /// A paper share: a file with its words or its scanned QR code, or `-` to type the words.
+    #[arg(
+        long = "paper",
+        value_name = "FILE",
+        group = "given",
+        requires = "holder_keys"
+    )]
+    pub(crate) pages: Vec<PathBuf>,
+    /// The PIN file for each --share, then for each --paper, in the same order. By default the tool prompts if a share
+    /// has a PIN.
+    #[arg(long = "pin-file", value_name = "FILE", requires = "given")]
+    pin_files: Vec<PathBuf>,
+    /// A holder's key file; repeat for each.
+    #[arg(long = "holder-key", value_name = "FILE", requires = "given")]
+    holder_keys: Vec<PathBuf>,
+    /// The passphrase file for each --holder-key, in the same order. By default the tool prompts for each passphrase.
+    #[arg(long = "passphrase-file", value_name = "FILE")]
+    pub(crate) passphrase_files: Vec<PathBuf>,
+    /// Drill the domain set, offline on this machine.
+    #[arg(long, requires = "backup")]
+    domain: bool,
+    /// Record the report of a domain set's drill in the authority's log.
+    #[arg(long, value_name = "FILE", group = "mode")]
+    record: Option<PathBuf>,
+    /// Write the open drill's request to this new file, for remote holders.
+    #[arg(long, value_name = "FILE", group = "mode")]
+    request: Option<PathBuf>,
+    /// Answer the request in this file; no authority is needed.
+    #[arg(long, value_name = "FILE", group = "mode", hide = true, requires_all = ["given", "out"])]
+    remote: Option<PathBuf>,
+    /// Submit a remote holder's answer to the authority.
+    #[arg(long, value_name = "FILE", group = "mode")]
+    submit: Option<PathBuf>,
+    /// Close the open drill and wipe its shares.
+    #[arg(long, group = "mode")]
+    close: bool,
+    /// Write the report (--domain) to this new file.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) out: Option<PathBuf>,
+    /// How long the drill stays open, 1 to 1440 minutes
+    /// [default: session_minutes of authority.toml].
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..=1440), requires = "backup")]
+    minutes: Option<u16>,
+    #[command(flatten)]
+    pub(crate) socket: SocketArgs,
+    /// Print one JSON object.
+    #[arg(long)]
+    pub(crate) json: bool,
+}
+
+pub(crate) fn run(args: DrillArgs) -> Result {
+    if args.domain {
+        return super::domain::run(&args);
+    }
+    if let Some(path) = &args.record {
+        return super::domain::record(&args, path);
+    }
+    if let Some(path) = &args.request {
+        return write_request(&args, path);
+    }
+    if let Some(path) = &args.remote {
+        return answer_elsewhere(&args, path);
+    }
+    if let Some(path) = &args.submit {
+        return submit(&args, path);
+    }
+    if args.close {
+        let report: StatusReport = args.socket.call(Op::DrillClose {})?;
+        return say(&args, &report, "closed: the drill's shares were wiped");
+    }
+    at_the_machine(&args)
+}
+
+/// Opens a drill or joins the open one, and submits the local shares.
+fn at_the_machine(args: &DrillArgs) -> Result {
+    if args.backup.is_none() && args.brings_no_share() {
+        let message = "--backup opens a drill, --share and --holder-key join one";
+        return Err(Error::new(Exit::Usage, message));
+    }
+    // Check the local inputs before contacting the authority, so that a mistake costs nothing.
+    let table = args.gather()?;
+    let reply: DrillReply = match &args.backup {
+        Some(path) => {
+            let backup = read_backup(path)?;
+            give_text(&args.socket, backup.to_bytes())?;
+            args.socket.call(Op::DrillOpen {
+                minutes: args.minutes,
+            })?
+        }
+        None => join(&args.socket)?,
+    };
+    let (mut last, backup) = (None, reply.backup.clone());
+    let given = give_all(args, reply, &table, &mut last);
+    if given.is_err() && args.backup.is_some() {
+        leave(args, last.as_ref());
+    }
+    let session = given?;
+    match last {
+        Some(progress) if args.json => {
+            let mut said = json!(progress);
+            said["backup"] = json!(backup);
+            print_json(&said)
+        }
+        None if args.json => print_json(&session),
+        None => {
+            println!("Holders here: `dta ceremony drill --share ... --holder-key ...`.");
+            println!("Remote holders: `dta ceremony drill --request FILE`.");
+            Ok(())
+        }
+        Some(_) => Ok(()),
+    }
+}
+
+/// Submits the shares to the open drill in turn. `last` is the progress after the last accepted share.
+fn give_all(
+    args: &DrillArgs,
+    reply: DrillReply,
+    table: &Table,
+    last: &mut Option<DrillProgress>,
+) -> Result<SignedSession> {
+    let backup = reply.backup.clone();
+    let request = read(args, reply)?;
+    if args.backup.is_some() && !args.json {
+        println!("drill     {}", request.session.session.session);
+        println!("backup    {backup}");
+        println!("until     {}", request.session.session.expires);
+    }
+    for (at, share) in &table.shares {
+        let (path, key) = &table.keys[*at];
+        let envelope = answer(args, &request, path, key, share)?;
+        let progress = give(args, &request, &envelope)?;
+        if !args.json {
+            report(&progress);
+        }
+        *last = Some(progress);
+    }
+    Ok(request.session)
+}
+
+/// Closes a drill that this command opened if it has no shares yet, so that it does not block the next attempt.
+fn leave(args: &DrillArgs, last: Option<&DrillProgress>) {
+    let text = match last {
+        Some(progress) if progress.outcome.is_some() => return,
+        Some(progress) => format!(
+            "the drill stays open with {} of {} shares: continue without --backup, or end it with `dta ceremony drill --close`",
+            progress.have, progress.m
+        ),
+        None => match args.socket.call::<StatusReport>(Op::DrillClose {}) {
+            Ok(_) => "the drill that this command opened is now closed".to_owned(),
+            // The drill has ended, or the authority has stopped.
+            Err(_) => return,
+        },
+    };
+    console::print_complaint("note: ", &text);
+}
+
+fn join(socket: &SocketArgs) -> Result<DrillReply> {
+    socket.call(Op::DrillGet {}).map_err(|error: Error| {
+        error.with_remedy(Some("open a drill with `dta ceremony drill --backup FILE`"))
+    })
+}
+
+fn read(args: &DrillArgs, reply: DrillReply) -> Result<SessionRequest> {
+    let session = reply.session;
+    asking::read(&args.socket, SessionReply { session })
+}
+
+/// Sends the text of a backup or report in chunks.
+pub(crate) fn give_text(socket: &SocketArgs, text: &[u8]) -> Result {
+    let text = std::str::from_utf8(text).map_err(|error| Error::new(Exit::Refused, error))?;
+    let mut offset = 0;
+    while offset < text.len() {
+        let end = text.floor_char_boundary(offset + PIECE);
+        let piece = text[offset..end].to_owned();
+        let loaded: DrillLoaded = socket.call(Op::DrillLoad {
+            offset: offset as u64,
+            text: piece,
+        })?;
+        if loaded.bytes != end as u64 {
+            let message = "the authority received a different number of bytes than was sent";
+            return Err(Error::new(Exit::Failed, message));
+        }
+        offset = end;
+    }
+    Ok(())
+}
+
+/// Checks the request against everything the holder knows, shows it, and seals the share to it.
+fn answer(
+    args: &DrillArgs,
+    request: &SessionRequest,
+    path: &Path,
+    key: &HolderSecrets,
+    share: &OpenedShare,
+) -> Result<Envelope> {
+    let holder = ShareHolder {
+        seen: SeenFile::of(path, None),
+        key,
+        share,
+    };
+    let (envelope, _) = holder.seal_for(
+        request,
+        SessionPurpose::Drill,
+        |verdict, why| share_refused(verdict, why),
+        |asked| show(asked).and_then(|()| confirm(args)),
+    )?;
+    Ok(envelope)
+}
+
+fn show(answerable: &Answerable<'_>) -> Result {
+    let recognised = answerable.recognised();
+    let mut lines = answering::describe(recognised, Some(answerable.slot()));
+    for note in answering::notes(recognised) {
+        lines.extend(console::wrapped("note: ", &note));
+    }
+    let mut out = std::io::stderr();
+    lines
+        .iter()
+        .try_for_each(|line| writeln!(out, "{line}"))
+        .map_err(|error| Error::new(Exit::Failed, error))
+}
+
+/// A person at a terminal must confirm every drill. Passing passphrase files counts as consent.
+fn confirm(args: &DrillArgs) -> Result {
+    if !args.passphrase_files.is_empty() || !console::can_ask() {
+        return Ok(());
+    }
+    if console::ask_yes("Give your share for a drill?")? {
+        return Ok(());
+    }
+    Err(Error::new(Exit::Refused, "you did not give your share"))
+}
+
+fn give(args: &DrillArgs, request: &SessionRequest, envelope: &Envelope) -> Result<DrillProgress> {
+    let progress: Result<DrillProgress, _> = args.socket.ask(Op::DrillShare {
+        session: Box::new(request.session.clone()),
+        envelope: envelope.clone(),
+    })?;
+    progress.map_err(|problem| refusal(args.json, problem))
+}
+
+fn report(progress: &DrillProgress) {
+    let share = &progress.share;
+    let judged = drill::judged(
+        (&share.index, &share.holder, &progress.verdict),
+        (progress.have, progress.m),
+    );
+    screens::print_wrapped("", &judged);
+    if let Some(DrillOutcome {
+        keys,
+        customers,
+        compared,
+    }) = &progress.outcome
+    {
+        println!("{}", drill::OPENED_WITH_THE_HSM);
+        println!(
+            "opened    {} of {}, each matching its commitment",
+            counted(*keys, "master key"),
+            counted(*customers, "customer")
+        );
+        println!("compared  {compared} of them with the running D-TA");
+        println!("{}", drill::NOTHING_CHANGED);
+    }
+}
+
+/// `1 customer`, `2 customers`
+pub(crate) fn counted(number: u64, what: &str) -> String {
+    let plural = if number == 1 { "" } else { "s" };
+    format!("{number} {what}{plural}")
+}
+
+fn write_request(args: &DrillArgs, path: &Path) -> Result {
+    let reply = join(&args.socket)?;
+    let request = read(args, reply)?;
+    files::create(path, request.to_armour().as_bytes(), Privacy::Public)?;
+    let until = request.session.session.expires;
+    if args.json {
+        return print_json(&json!({ "request_file": path, "until": until }));
+    }
+    screens::print_wrapped(
+        "",
+        &format!("Wrote {}; answers must arrive by {until}", path.display()),
+    );
+    Ok(())
+}
+
+fn answer_elsewhere(args: &DrillArgs, path: &Path) -> Result {
+    let out = args
+        .out
+        .as_deref()
+        .ok_or_else(|| Error::new(Exit::Usage, "--out must name a new file for the answer"))?;
+    refuse_existing(out)?;
+    let request = asking::read_request(path)?;
+    let table = args.gather()?;
+    let [(at, share)] = table.shares.as_slice() else {
+        let message = "an answer carries one holder's share; answer separately for each holder";
+        return Err(Error::new(Exit::Usage, message));
+    };
+    let (path, key) = &table.keys[*at];
+    let envelope = answer(args, &request, path, key, share)?;
+    files::create(out, envelope.to_armour().as_bytes(), Privacy::Public)?;
+    if args.json {
+        return print_json(&json!({ "answer_file": out }));
+    }
+    screens::print_wrapped(
+        "",
+        &format!(
+            "Wrote {}; only this drill can read the share in it",
+            out.display()
+        ),
+    );
+    Ok(())
+}
+
+fn submit(args: &DrillArgs, path: &Path) -> Result {
+    let envelope = Envelope::from_armour(&files::read(path, LONGEST_ARMOUR as u64)?)?;
+    let reply = join(&args.socket)?;
+    let request = read(args, reply)?;
+    let progress = give(args, &request, &envelope)?;
+    if args.json {
+        return print_json(&progress);
+    }
+    report(&progress);
+    Ok(())
+}
+
+pub(crate) fn say(args: &DrillArgs, status: &StatusReport, line: &str) -> Result {
+    if args.json {
+        return print_json(status);
+    }
+    println!("{line}");
+    Ok(())
+}
+
+impl DrillArgs {
+    /// Opens the keys and shares of the holders who are present.
+    pub(crate) fn gather(&self) -> Result<Table> {
+        Table::gather(&Given {
+            shares: &self.shares,
+            pages: &self.pages,
+            pin_files: &self.pin_files,
+            holder_keys: &self.holder_keys,
+            passphrase_files: &self.passphrase_files,
+        })
+    }
+
+    pub(crate) fn brings_no_share(&self) -> bool {
+        self.shares.is_empty() && self.pages.is_empty()
+    }
+}

@@ -1,0 +1,100 @@
+//! The drill of the domain set: offline, on one machine, with a signed report that the authority records.
+
+use std::path::Path;
+
+use base::files::{self, Privacy};
+use base::{Error, Exit, Result};
+use control::drill::{LONGEST_REPORT, SignedReport};
+use control::operator::{Op, StatusReport};
+use state::backup::Backup;
+
+use super::DomainDrill;
+use super::command::{DrillArgs, counted, give_text, say};
+use crate::cli::backup::read_backup;
+use crate::cli::new_file::refuse_existing;
+use crate::drill;
+use crate::keys::HolderSecrets;
+use crate::terminal::keyboard::Terminal;
+use crate::terminal::{Judgement, Needed, console, print_json, screens};
+
+/// The drill of the domain set, offline.
+pub(super) fn run(args: &DrillArgs) -> Result {
+    if let Some(out) = &args.out {
+        refuse_existing(out)?;
+    }
+    let path = args
+        .backup
+        .as_deref()
+        .ok_or_else(|| Error::new(Exit::Usage, "--backup must name the backup to open"))?;
+    let backup = read_backup(path)?;
+    let signed = hold(args, &backup)?;
+    if let Some(out) = &args.out {
+        files::create(out, &signed.to_bytes(), Privacy::Public)?;
+    }
+    if args.json {
+        return print_json(&signed);
+    }
+    let report = &signed.report;
+    println!("{}", drill::OPENED_ALONE);
+    println!("backup    {}", report.backup);
+    println!("set       {}, the domain set", report.domain_set);
+    let names: Vec<_> = signed.signatures.iter().map(|s| s.name.as_str()).collect();
+    screens::print_wrapped("signed    ", &names.join(", "));
+    println!(
+        "opened    {}, each matching its commitment",
+        counted(report.keys.len() as u64, "master key")
+    );
+    println!("{}", drill::WIPED);
+    match &args.out {
+        Some(out) => screens::print_wrapped(
+            "",
+            &format!(
+                "Wrote the report to {}. Submit it with `dta ceremony drill --record`.",
+                out.display()
+            ),
+        ),
+        None => println!("No report was written; pass --out to get one to record."),
+    }
+    Ok(())
+}
+
+/// Checks the shares on the command line. On a terminal, then prompts more holders until there are enough shares.
+fn hold(args: &DrillArgs, backup: &Backup) -> Result<SignedReport> {
+    if args.brings_no_share() {
+        Needed::SHARE.check()?;
+    }
+    let table = args.gather()?;
+    let mut drill = DomainDrill::begin(backup)?;
+    let paths = args.shares.iter().chain(&args.pages);
+    for (path, (at, share)) in paths.zip(&table.shares) {
+        let key = &table.keys[*at].1;
+        let judgement = drill.offer(key, share);
+        say_judgement(args, &judgement, (path, key));
+    }
+    // Passphrase files imply an unattended run.
+    let somebody_is_here = args.passphrase_files.is_empty() && console::can_ask();
+    if somebody_is_here && !drill.is_complete() {
+        drill.call_holders(&mut Terminal::begin()?)?;
+    }
+    Ok(drill.finish(screens::wall_clock())?)
+}
+
+/// Reports the verdict on a share, with its file and the key that opened it.
+fn say_judgement(args: &DrillArgs, judgement: &Judgement, (path, key): (&Path, &HolderSecrets)) {
+    let path = path.display();
+    if !judgement.is_accepted() {
+        let refused = format!("{path}, opened by {}: {judgement}", key.name());
+        console::complain(&refused, judgement.remedy());
+    } else if !args.json {
+        screens::print_judgement(judgement);
+        println!("  {path}");
+    }
+}
+
+/// Reports an offline drill to the authority.
+pub(super) fn record(args: &DrillArgs, path: &Path) -> Result {
+    let signed = SignedReport::parse(files::read_json(path, LONGEST_REPORT as u64)?.as_bytes())?;
+    give_text(&args.socket, &signed.to_bytes())?;
+    let status: StatusReport = args.socket.call(Op::DrillRecord {})?;
+    say(args, &status, drill::RECORDED)
+}

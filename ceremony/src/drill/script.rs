@@ -1,0 +1,193 @@
+//! The script for a drill of the unlock set or the domain set. Its lines are the ones that the command shows.
+
+use quorum::{Manifest, SetDescription, SetKind};
+
+use super::{NOTHING_CHANGED, OPENED_ALONE, OPENED_WITH_THE_HSM, RECORDED, WIPED, judged};
+use crate::script::page::{Entry, Section, to_do};
+use crate::script::parts::{self, screen, whoever_comes};
+use crate::script::{NoScript, Script};
+use crate::terminal::next_holder::call;
+use crate::words::BLANK;
+
+impl Script {
+    /// The script for a drill of the unlock set or the domain set.
+    ///
+    /// # Errors
+    /// [`NoScript::NoSet`] for a set that the D-TA does not have, or that has no drill.
+    pub fn of_drill(kind: SetKind, in_force: &Manifest) -> Result<Self, NoScript> {
+        let set = match (kind, &in_force.domain) {
+            (SetKind::Unlock, _) => &in_force.unlock,
+            (SetKind::Domain, Some(domain)) => &domain.set,
+            (SetKind::Domain | SetKind::Admin, _) => return Err(NoScript::NoSet(kind)),
+        };
+        let title = match kind {
+            SetKind::Domain => "Script for a drill of the domain set",
+            _ => "Script for a drill",
+        };
+        let sections = sections(kind, set, in_force);
+        Ok(Self::without_plan(title, in_force, sections))
+    }
+}
+
+fn sections(kind: SetKind, set: &SetDescription, in_force: &Manifest) -> Vec<Section> {
+    vec![
+        roles(kind, set),
+        materials(kind),
+        before(kind),
+        match kind {
+            SetKind::Domain => alone(set),
+            _ => with_the_hsm(set, in_force),
+        },
+        after(kind),
+        exceptions(kind),
+    ]
+}
+
+fn roles(kind: SetKind, set: &SetDescription) -> Section {
+    let told = format!(
+        "Any {} of these {} holders must attend, with share and key. Prefer different holders from last time, \
+         because a drill tests only the shares that are brought. Nothing goes live.",
+        set.threshold().m(),
+        set.threshold().n()
+    );
+    let head = match kind {
+        SetKind::Unlock => "holder",
+        kind => kind.as_str(),
+    };
+    parts::roles(told, whoever_comes(head, set))
+}
+
+fn materials(kind: SetKind) -> Section {
+    let machine = match kind {
+        SetKind::Domain => {
+            "a machine that nobody else uses today, with dta; it needs no HSM and no network"
+        }
+        _ => {
+            "the authority's machine; the authority is running, sealed or unlocked, and can reach the HSM"
+        }
+    };
+    let own = vec![
+        to_do(machine),
+        to_do("the latest backup, fetched from storage"),
+        to_do("each holder: share file or page, key file, your passphrase"),
+        to_do("pens, and a copy of this script for each witness"),
+    ];
+    parts::materials(own, None)
+}
+
+fn before(kind: SetKind) -> Section {
+    let mut entries = vec![
+        to_do(
+            "command: dta backup inspect FILE - it shows the expected set or, for an older backup, the expected authority id",
+        ),
+        Entry::Line("backup: date, sha256"),
+    ];
+    if kind != SetKind::Domain {
+        entries.push(to_do(
+            "nobody is waiting to unlock; an unlock session would end the drill",
+        ));
+    }
+    Section {
+        title: "Before the drill",
+        entries,
+    }
+}
+
+fn with_the_hsm(set: &SetDescription, in_force: &Manifest) -> Section {
+    let m = set.threshold().m();
+    let mut entries = vec![
+        to_do("command: dta ceremony drill --backup FILE"),
+        screen(format!("drill {BLANK}")),
+    ];
+    for number in 1..=m {
+        entries.push(to_do(format!(
+            "holder {number} of {m} comes to the keyboard alone and runs: dta ceremony drill --share FILE \
+             --holder-key FILE; compares the authority id and the roster with their own paper; name \
+             ...................."
+        )));
+        entries.push(screen(format!("{} asks for: drill", in_force.authority)));
+        entries.push(screen(judged((&BLANK, &BLANK, &"accepted"), (number, m))));
+    }
+    entries.extend([OPENED_WITH_THE_HSM, NOTHING_CHANGED].map(screen));
+    Section {
+        title: "The drill: what the screen shows",
+        entries,
+    }
+}
+
+fn alone(set: &SetDescription) -> Section {
+    let m = set.threshold().m();
+    let mut entries = vec![to_do(
+        "command: dta ceremony drill --domain --backup FILE --out report.json",
+    )];
+    for number in 1..=m {
+        entries.push(screen(call(
+            &format!("The {} set", SetKind::Domain),
+            &(number - 1),
+            m,
+        )));
+        entries.push(to_do(format!(
+            "domain holder {number} of {m} comes to the keyboard alone and enters their share file, key file and \
+             passphrase; name ...................."
+        )));
+        entries.push(screen(format!("share {BLANK} of {BLANK} is accepted")));
+    }
+    entries.extend([OPENED_ALONE, WIPED].map(screen));
+    entries.push(to_do(
+        "the share files are removed from this machine; each holder takes their own medium away",
+    ));
+    entries.push(to_do(
+        "on the authority's machine, command: dta ceremony drill --record report.json",
+    ));
+    entries.push(screen(RECORDED));
+    Section {
+        title: "The drill: what the screen shows",
+        entries,
+    }
+}
+
+fn after(kind: SetKind) -> Section {
+    let mut entries = vec![
+        Entry::Line("master keys, customers"),
+        to_do(format!(
+            "command: dta status - the drill line shows {kind}, today's date, and when the next drill is due"
+        )),
+        to_do("each holder has their own share and key back, and nobody else's"),
+    ];
+    if kind == SetKind::Domain {
+        entries.push(to_do("a copy of report.json is filed with the minutes"));
+    }
+    Section {
+        title: "Afterwards",
+        entries,
+    }
+}
+
+fn exceptions(kind: SetKind) -> Section {
+    let missing = match kind {
+        SetKind::Domain => {
+            "Without M good domain shares, losing the HSM is the end of this D-TA. If fewer are left, plan a reshare \
+             with a new [domain] now."
+        }
+        _ => {
+            "If fewer than M good shares are left, plan a reshare now, while the authority is unlocked."
+        }
+    };
+    parts::exceptions([
+        (
+            "A share is refused",
+            format!(
+                "The screen shows why. Accepted shares are kept. Let the holder try another copy, or call another holder. {missing}"
+            ),
+        ),
+        (
+            "The shares are accepted but the backup does not open",
+            "This backup is unusable. Write down what the screen shows. Drill an earlier backup, and make a new one immediately."
+                .to_owned(),
+        ),
+        (
+            "The drill ends before M holders have entered their shares",
+            "The drill has expired, or somebody needs to unlock. The shares entered so far are wiped. Start section 4 again.".to_owned(),
+        ),
+    ])
+}

@@ -1,0 +1,189 @@
+//! `dta ceremony run`: the ceremony, with its own `dta hsm` child.
+
+use std::cell::RefCell;
+use std::path::PathBuf;
+
+use base::{Error, Result};
+use control::plan::Plan;
+use hsm::{HsmClient, Pin, PinSource};
+use quorum::SetKind;
+use serde_json::json;
+use service::owner::GiveBack;
+
+use super::{Dealt, FirstOfficer, Init, InitError, Purpose, Report};
+use crate::admin::AdminHsm;
+use crate::cli::deal_args::DealArgs;
+use crate::cli::plan_file::PlanFile;
+use crate::cli::spawn::{spawn_hsm_in, spawn_officer};
+use crate::cli::{STATE_ENTRIES, again, last_try};
+use crate::command::plan::{print_notices, read_approvals};
+use crate::exits::hsm_error;
+use crate::terminal::keyboard::Terminal;
+use crate::terminal::{Prompter, print_json, screens};
+use crate::{found, words};
+
+/// The program and its version, for transcripts.
+pub(crate) const TOOL: &str = concat!("dta ", env!("CARGO_PKG_VERSION"));
+
+/// Found a D-TA from a plan. Nothing that exists is changed, and a failed run removes what it created.
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Example: dta ceremony run plan.toml --state-dir /var/lib/dta --hsm-config /etc/dta/hsm.toml --out \
+     ceremony/\n\
+     \n\
+     Without --holder-key, the tool prompts each holder in turn. If you pass it for every holder in the plan, there \
+     are no prompts."
+)]
+pub struct RunArgs {
+    /// The plan.
+    plan: PathBuf,
+    /// The state directory to create; it must be new or empty.
+    #[arg(long, value_name = "DIR")]
+    state_dir: PathBuf,
+    /// The machine's hsm.toml.
+    #[arg(long, value_name = "FILE")]
+    hsm_config: PathBuf,
+    /// Where shares, manifest.json, authority.vkey and transcript.json are written.
+    #[arg(long, value_name = "DIR")]
+    out: PathBuf,
+    #[command(flatten)]
+    deal: DealArgs,
+    /// With an admin set: a file of mode 0600 with the token's current SO PIN. By default the tool prompts for it. The
+    /// PIN is tried once, and replaced at the end by the one that the admin set shares.
+    #[arg(long, value_name = "FILE")]
+    so_pin_file: Option<PathBuf>,
+    /// Try the user PIN and the SO PIN even if the token reports that only one try is left.
+    #[arg(long)]
+    spend_last_try: bool,
+    /// Print one JSON object at the end, and nothing else.
+    #[arg(long)]
+    json: bool,
+}
+
+pub(crate) fn run(args: RunArgs) -> Result {
+    let _owner = GiveBack::of(&args.state_dir, &STATE_ENTRIES);
+    let plan = PlanFile::approved(&args.plan, &args.deal.approvals)?.plan(args.json)?;
+    let approved = read_approvals(&args.deal.approvals, &plan)?;
+    let mut prompter = prompter(&args, &plan)?;
+    if !args.json {
+        print_notices(&plan.notices());
+    }
+    let last_try = last_try(args.spend_last_try);
+    let child = spawn_hsm_in(
+        &std::env::temp_dir(),
+        &args.hsm_config,
+        Vec::new(),
+        last_try,
+    )
+    .map_err(hsm_error)?;
+    let hsm = child.client();
+    let so_pin = so_pin(&args, &plan)?;
+    let officer = match so_pin {
+        Some(_) => Some(first_officer(&args, &hsm)?),
+        None => None,
+    };
+    let officer = officer.as_ref().zip(so_pin.as_ref());
+    let order = Init {
+        plan: &plan,
+        approved: &approved,
+        purpose: Purpose::Found,
+        hsm: &hsm,
+        state_dir: &args.state_dir,
+        out_dir: &args.out,
+        tool: TOOL,
+        officer: officer.map(|(hsm, pin)| FirstOfficer { hsm, pin, last_try }),
+    };
+    let report = found::run(order, prompter.as_mut()).map_err(|failure| {
+        let refused = matches!(failure.error(), InitError::Exists(_));
+        again::say_aftermath(&failure, refused, [&args.state_dir, &args.out]);
+        Error::from(failure.into_error())
+    })?;
+    announce(&report, args.json)
+}
+
+/// The token's current SO PIN, for a plan with an admin set.
+fn so_pin(args: &RunArgs, plan: &Plan) -> Result<Option<Pin>> {
+    if plan.admin.is_none() {
+        return Ok(None);
+    }
+    let pin = match &args.so_pin_file {
+        Some(file) => PinSource::File(file.clone()).read().map_err(hsm_error)?,
+        None => Pin::from(screens::ask_so_pin(&plan.token.label)?),
+    };
+    Ok(Some(pin))
+}
+
+/// The security officer of the token that the user's process found.
+fn first_officer(args: &RunArgs, hsm: &HsmClient) -> Result<RefCell<AdminHsm>> {
+    let token = hsm.token_info().map_err(hsm_error)?.id();
+    let officer = spawn_officer(&args.hsm_config, &token, Vec::new()).map_err(hsm_error)?;
+    Ok(RefCell::new(AdminHsm::new(officer)))
+}
+
+fn prompter(args: &RunArgs, plan: &Plan) -> Result<Box<dyn Prompter>> {
+    let Some(prompter) = args.deal.prompter(plan, args.json)? else {
+        return Ok(Box::new(Terminal::begin()?));
+    };
+    for (_, set) in plan.sets() {
+        prompter.suffices_for(set)?;
+    }
+    Ok(Box::new(prompter))
+}
+
+fn announce(report: &Report, json: bool) -> Result {
+    if json {
+        return print_json(&json!({
+            "authority_id": report.authority_id,
+            "manifest_hash": report.manifest_hash,
+            "set_id": report.set_id,
+            "epoch": report.epoch,
+            "m": report.threshold.m(),
+            "n": report.threshold.n(),
+            "sets": report.sets.iter().map(|(set, set_id)| json!({"set": set, "set_id": set_id})).collect::<Vec<_>>(),
+            "node": report.node,
+            "authority_words": words::of_hash(report.authority_id.as_bytes()),
+            "transcript_words": words::of_hash(report.transcript_hash.as_bytes()),
+            "transcript_hash": report.transcript_hash.to_string(),
+            "shares": report.shares,
+            "manifest": report.manifest,
+            "verifier_key": report.verifier_key,
+            "transcript": report.transcript,
+        }));
+    }
+    println!(
+        "\nThe D-TA exists, and {} holders can open it.",
+        report.threshold
+    );
+    for (set, _) in report
+        .sets
+        .iter()
+        .filter(|(set, _)| *set != SetKind::Unlock)
+    {
+        let power = format!("Together the holders of its {set} set {}.", set.power());
+        screens::print_wrapped("", &power);
+    }
+    println!("Files:");
+    print_dealt(&report.dealt);
+    for path in [&report.manifest, &report.verifier_key, &report.transcript] {
+        println!("  {}", path.display());
+    }
+    if report.sets.iter().any(|(set, _)| *set == SetKind::Domain) {
+        screens::print_wrapped("Next: ", crate::change::outputs::DRILL_NEXT);
+    }
+    screens::read_out([
+        ("authority id", report.authority_id.as_bytes()),
+        ("transcript  ", report.transcript_hash.as_bytes()),
+    ]);
+    Ok(())
+}
+
+/// Prints which file holds whose share.
+pub(crate) fn print_dealt(dealt: &[Dealt]) {
+    for share in dealt {
+        let whose = format!("{} share {} of {}", share.set, share.index, share.holder);
+        screens::print_wrapped("  ", &whose);
+        for path in &share.files {
+            println!("    {}", path.display());
+        }
+    }
+}

@@ -1,0 +1,453 @@
+//! Builds a D-TA's first manifest without I/O: deal, confirm each share, finish.
+//!
+//! [`Dealing`] splits a fresh secret for each set in the plan and forgets the secret at once. [`ManifestDraft`] keeps
+//! the shares until every holder has confirmed theirs. The share read back from the holder's file must match the one
+//! dealt. An unlock holder then signs the manifest, and any other holder signs a [`SetConfirmation`].
+//!
+//! [`ManifestDraft::finish`] opens every set from the shares that were read back. So a D-TA is created only if its
+//! holders can open it. An unfinished draft has no value, and dropping it leaves nothing.
+
+use aws_lc_rs::constant_time::verify_slices_are_equal;
+use control::confirmation::SetConfirmation;
+use control::holder::ShareRecipient;
+use control::plan::{PlannedHolder, SetPlan};
+use quorum::{
+    AuthorityId, ChainError, CheckValue, Collector, CombineError, Commitments, DomainPublicKey,
+    DomainSet, Epoch, HsmKey, Manifest, ManifestChain, ManifestSignature, Name, NodeKey,
+    NodeSignature, NotAHolder, QuorumSecret, SetDescription, SetError, SetId, SetKind, Share,
+    ShareIndex, ShareValue, SignedManifest, Timestamp, Version1, split,
+};
+use rand_core::CryptoRng;
+use zeroize::Zeroizing;
+
+use crate::keys::HolderSecrets;
+use crate::keys::sharefile::OpenedShare;
+
+/// A fresh split for each set, before the manifest that describes them.
+#[derive(Debug)]
+pub struct Dealing {
+    unlock: DealtSet,
+    further: Vec<DealtSet>,
+}
+
+#[derive(Debug)]
+struct DealtSet {
+    kind: SetKind,
+    plan: SetPlan,
+    set_id: SetId,
+    epoch: Epoch,
+    values: Vec<ShareValue>,
+    commitments: Commitments,
+    domain_key: Option<DomainPublicKey>,
+}
+
+/// The contents of a genesis manifest, apart from its sets.
+#[derive(Clone, Debug)]
+pub struct DraftFacts {
+    pub authority: Name,
+    /// The seal key of this epoch.
+    pub hsm_key: HsmKey,
+    pub node_key: NodeKey,
+    /// The check value of this set's `k_hsm`.
+    pub check_value: CheckValue,
+    /// The suites that customers' keys may have.
+    pub suites: Vec<Name>,
+    /// The current time.
+    pub created: Timestamp,
+}
+
+/// A genesis or recovery manifest that is waiting for its holders to sign.
+#[derive(Debug)]
+pub struct ManifestDraft {
+    manifest: Manifest,
+    slots: Vec<Slot>,
+    /// In a recovery, the chain that this manifest continues.
+    before: Option<ManifestChain>,
+    /// The signatures of the domain holders who authorise a recovery.
+    authorised: Vec<ManifestSignature>,
+}
+
+#[derive(Debug)]
+struct Slot {
+    kind: SetKind,
+    share: Share,
+    recipient: ShareRecipient,
+    confirmed: Option<Confirmation>,
+}
+
+#[derive(Debug)]
+struct Confirmation {
+    read_back: OpenedShare,
+    signed: Signed,
+}
+
+#[derive(Debug)]
+enum Signed {
+    Manifest(ManifestSignature),
+    Share(SetConfirmation),
+}
+
+/// A D-TA whose holders have proved that they can open it.
+#[derive(Debug)]
+pub struct Founded {
+    /// The chain up to the new manifest. Its signers are the node and all N unlock holders, or in a recovery the node
+    /// and M domain holders.
+    pub chain: ManifestChain,
+    /// The unlock secret, from the shares that were read back.
+    pub secret: QuorumSecret,
+    /// The admin set's secret, if there is such a set, from the shares that were read back.
+    pub admin: Option<QuorumSecret>,
+    /// The confirmations of the admin and domain holders, and in a recovery also of the unlock holders. Ordered by set,
+    /// then by roster.
+    pub confirmations: Vec<(SetKind, SetConfirmation)>,
+}
+
+/// Why a holder's confirmation is refused, or the genesis manifest cannot be finished.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum DraftError {
+    #[error("the planned set is not valid")]
+    Set(#[from] SetError),
+    #[error("share {0} was read back and differs from the share that was written")]
+    ReadBack(ShareIndex),
+    /// The key that was opened is not the one in the plan.
+    #[error("the signing key of {name} is not the one that the plan lists for holder {index}")]
+    OtherKey { name: String, index: ShareIndex },
+    #[error("cannot sign the manifest")]
+    NotAHolder(#[from] NotAHolder),
+    #[error("share {0} was not confirmed by its holder")]
+    Unconfirmed(ShareIndex),
+    #[error("the genesis manifest does not verify")]
+    Chain(#[from] ChainError),
+    /// The set refused a share that was read back.
+    #[error("share {index} does not open the set: {verdict}")]
+    Refused { index: ShareIndex, verdict: String },
+    /// M shares do not reconstruct the secret.
+    #[error("the shares that were read back do not open the set")]
+    Combine(#[from] CombineError),
+    /// The key reconstructed from the domain shares does not match the manifest.
+    #[error("the domain shares that were read back do not reconstruct the manifest's domain key")]
+    OtherDomainKey,
+}
+
+impl DraftError {
+    #[must_use]
+    pub fn remedy(&self) -> Option<&'static str> {
+        match self {
+            Self::OtherKey { .. } => Some("open the key file of the holder named in the plan"),
+            Self::ReadBack(_) | Self::Refused { .. } => {
+                Some("check the medium that the shares are written to, then run this command again")
+            }
+            _ => None,
+        }
+    }
+}
+
+impl Dealing {
+    /// For each set in the plan, splits a fresh secret M of N under a fresh set id.
+    pub fn deal<'p>(
+        unlock: &SetPlan,
+        further: impl IntoIterator<Item = (SetKind, &'p SetPlan)>,
+        rng: &mut impl CryptoRng,
+    ) -> Self {
+        let first = Epoch::GENESIS;
+        Self {
+            unlock: DealtSet::deal((SetKind::Unlock, unlock), first, rng),
+            further: further
+                .into_iter()
+                .filter(|(kind, _)| *kind != SetKind::Unlock)
+                .map(|set| DealtSet::deal(set, first, rng))
+                .collect(),
+        }
+    }
+
+    /// Splits a fresh unlock secret for a later epoch.
+    pub fn deal_anew(unlock: &SetPlan, epoch: Epoch, rng: &mut impl CryptoRng) -> Self {
+        Self {
+            unlock: DealtSet::deal((SetKind::Unlock, unlock), epoch, rng),
+            further: Vec::new(),
+        }
+    }
+
+    /// The id of the unlock set's split.
+    #[must_use]
+    pub fn set_id(&self) -> SetId {
+        self.unlock.set_id
+    }
+
+    /// Every set with the id of its split, the unlock set first.
+    pub fn set_ids(&self) -> impl Iterator<Item = (SetKind, SetId)> {
+        let all = [&self.unlock].into_iter().chain(&self.further);
+        all.map(|set| (set.kind, set.set_id))
+    }
+
+    /// Writes the manifest and addresses the shares.
+    pub fn into_genesis(self, facts: DraftFacts) -> Result<ManifestDraft, DraftError> {
+        let mut manifest = facts.manifest(self.unlock.describe()?);
+        for dealt in &self.further {
+            let set = dealt.describe()?;
+            match dealt.domain_key {
+                Some(public_key) => manifest.domain = Some(DomainSet { set, public_key }),
+                None => manifest.admin = Some(set),
+            }
+        }
+        let authority = manifest.hash().into();
+        let all = [self.unlock].into_iter().chain(self.further);
+        Ok(ManifestDraft {
+            slots: all.flat_map(|dealt| dealt.address(authority)).collect(),
+            manifest,
+            before: None,
+            authorised: Vec::new(),
+        })
+    }
+
+    /// Writes a recovery manifest and addresses the shares. The manifest continues `before` and keeps its other sets.
+    pub fn into_recovery(
+        self,
+        facts: DraftFacts,
+        before: &ManifestChain,
+    ) -> Result<ManifestDraft, DraftError> {
+        let current = before.current();
+        let manifest = Manifest {
+            predecessor: Some(current.hash()),
+            authorised_by: Some(SetKind::Domain),
+            admin: current.admin.clone(),
+            domain: current.domain.clone(),
+            ..facts.manifest(self.unlock.describe()?)
+        };
+        Ok(ManifestDraft {
+            slots: self.unlock.address(before.authority_id()).collect(),
+            manifest,
+            before: Some(before.clone()),
+            authorised: Vec::new(),
+        })
+    }
+}
+
+impl DraftFacts {
+    /// A genesis manifest with one set.
+    fn manifest(self, unlock: SetDescription) -> Manifest {
+        Manifest {
+            version: Version1,
+            authority: self.authority,
+            predecessor: None,
+            authorised_by: None,
+            unlock,
+            admin: None,
+            domain: None,
+            hsm_keys: vec![self.hsm_key],
+            node_keys: vec![self.node_key],
+            check_value: self.check_value,
+            suites: Some(self.suites),
+            created: self.created,
+        }
+    }
+}
+
+impl DealtSet {
+    fn deal((kind, plan): (SetKind, &SetPlan), epoch: Epoch, rng: &mut impl CryptoRng) -> Self {
+        let set_id = SetId::random(rng);
+        let secret = QuorumSecret::random(rng);
+        let (values, commitments) = split(&secret, plan.threshold, rng);
+        Self {
+            kind,
+            plan: plan.clone(),
+            set_id,
+            epoch,
+            values,
+            commitments,
+            domain_key: (kind == SetKind::Domain).then(|| secret.domain_key(&set_id).public()),
+        }
+    }
+
+    fn describe(&self) -> Result<SetDescription, SetError> {
+        let commitments = self.commitments.clone();
+        self.plan.describe(self.set_id, self.epoch, commitments)
+    }
+
+    /// Pairs each share with its recipient.
+    fn address(self, genesis: AuthorityId) -> impl Iterator<Item = Slot> {
+        let (set_id, epoch, kind) = (self.set_id, self.epoch, self.kind);
+        let threshold = self.plan.threshold;
+        let slot = move |(value, planned): (ShareValue, PlannedHolder)| Slot {
+            kind,
+            share: Share {
+                genesis,
+                set_id,
+                epoch,
+                threshold,
+                holder: planned.name.to_name(),
+                value,
+            },
+            recipient: planned.recipient,
+            confirmed: None,
+        };
+        self.values.into_iter().zip(self.plan.holders).map(slot)
+    }
+}
+
+impl ManifestDraft {
+    /// The manifest that the holders sign.
+    #[must_use]
+    pub fn manifest(&self) -> &Manifest {
+        &self.manifest
+    }
+
+    /// A set's share at `index`, and its recipient. `None` beyond N.
+    #[must_use]
+    pub fn share(&self, kind: SetKind, index: ShareIndex) -> Option<(&Share, &ShareRecipient)> {
+        let mut slots = self.slots.iter();
+        slots
+            .find(|slot| slot.is(kind, index))
+            .map(|slot| (&slot.share, &slot.recipient))
+    }
+
+    /// Confirms a set's share at `index` against what was read back from its file, and has the holder sign.
+    ///
+    /// # Errors
+    /// [`DraftError::ReadBack`] or [`DraftError::OtherKey`]. The slot is then unchanged.
+    pub fn confirm(
+        &mut self,
+        (kind, index): (SetKind, ShareIndex),
+        read_back: OpenedShare,
+        holder: &HolderSecrets,
+    ) -> Result<(), DraftError> {
+        let set = self.manifest.set(kind).ok_or(DraftError::ReadBack(index))?;
+        let mut slots = self.slots.iter_mut();
+        let slot = slots
+            .find(|slot| slot.is(kind, index))
+            .ok_or(DraftError::ReadBack(index))?;
+        if verify_slices_are_equal(&slot.share.encode(), read_back.encoded()).is_err()
+            || !set.commitments().accept(&read_back.share().value)
+        {
+            return Err(DraftError::ReadBack(index));
+        }
+        let signed = match (kind, &self.before) {
+            (SetKind::Unlock, None) => {
+                Signed::Manifest(self.manifest.sign(set, holder.signing_key())?)
+            }
+            _ => {
+                let hash = self.manifest.hash();
+                let confirmed = SetConfirmation::sign(hash, (kind, set), holder.signing_key());
+                Signed::Share(confirmed.ok_or(NotAHolder)?)
+            }
+        };
+        if signed.index() != index {
+            return Err(DraftError::OtherKey {
+                name: holder.name().to_string(),
+                index,
+            });
+        }
+        slot.confirmed = Some(Confirmation { read_back, signed });
+        Ok(())
+    }
+
+    /// Has a holder of the existing domain set authorise a recovery.
+    pub fn authorise(&mut self, holder: &HolderSecrets) -> Result<(), DraftError> {
+        let before = self.before.as_ref().map(ManifestChain::current);
+        let domain = before.and_then(|manifest| manifest.set(SetKind::Domain));
+        let key = holder.signing_key();
+        let signed = self.manifest.sign(domain.ok_or(NotAHolder)?, key)?;
+        self.authorised.push(signed);
+        Ok(())
+    }
+
+    /// Opens every set from the shares that were read back and closes the chain.
+    ///
+    /// # Errors
+    /// When a holder has not confirmed, or a set does not open.
+    pub fn finish(self, node_signature: NodeSignature) -> Result<Founded, DraftError> {
+        let (mut signatures, mut confirmations) = (self.authorised, Vec::new());
+        let mut read_back = Vec::new();
+        for slot in self.slots {
+            let index = slot.share.index();
+            let confirmed = slot.confirmed.ok_or(DraftError::Unconfirmed(index))?;
+            match confirmed.signed {
+                Signed::Manifest(signature) => signatures.push(signature),
+                Signed::Share(confirmation) => confirmations.push((slot.kind, confirmation)),
+            }
+            read_back.push(ReadBack {
+                kind: slot.kind,
+                index,
+                encoded: confirmed.read_back.into_encoded(),
+            });
+        }
+        let signed = SignedManifest {
+            manifest: self.manifest,
+            signatures,
+            node_signature: Some(node_signature),
+        };
+        let chain = match self.before {
+            None => ManifestChain::verify(vec![signed])?,
+            Some(mut chain) => {
+                chain.append(signed)?;
+                chain
+            }
+        };
+        let open = |kind| open(&chain, kind, &read_back).transpose();
+        if let (Some(domain), Some(secret)) = (&chain.current().domain, open(SetKind::Domain)?)
+            && secret.domain_key(&domain.set.set_id()).public() != domain.public_key
+        {
+            return Err(DraftError::OtherDomainKey);
+        }
+        let collector = collect(Collector::new(&chain), &read_back)?;
+        Ok(Founded {
+            secret: collector.combine()?,
+            admin: open(SetKind::Admin)?,
+            confirmations,
+            chain,
+        })
+    }
+}
+
+impl Slot {
+    fn is(&self, kind: SetKind, index: ShareIndex) -> bool {
+        self.kind == kind && self.share.index() == index
+    }
+}
+
+impl Signed {
+    fn index(&self) -> ShareIndex {
+        match self {
+            Self::Manifest(signature) => signature.index,
+            Self::Share(confirmation) => confirmation.index,
+        }
+    }
+}
+
+/// A share as its holder read it back.
+struct ReadBack {
+    kind: SetKind,
+    index: ShareIndex,
+    encoded: Zeroizing<Vec<u8>>,
+}
+
+/// The secret of the admin or domain set. `None` if that set was not dealt.
+fn open(
+    chain: &ManifestChain,
+    kind: SetKind,
+    shares: &[ReadBack],
+) -> Option<Result<QuorumSecret, DraftError>> {
+    shares.iter().find(|share| share.kind == kind)?;
+    let collector = Collector::of_kind(chain, kind)?;
+    Some(collect(collector, shares).and_then(|collector| Ok(collector.combine()?)))
+}
+
+/// Adds all shares of the collector's set. Each must be accepted.
+fn collect(mut collector: Collector, shares: &[ReadBack]) -> Result<Collector, DraftError> {
+    let kind = collector.kind();
+    for share in shares.iter().filter(|share| share.kind == kind) {
+        let verdict = collector.offer(share.index, &share.encoded);
+        if !verdict.is_accepted() {
+            return Err(DraftError::Refused {
+                index: share.index,
+                verdict: verdict.to_string(),
+            });
+        }
+    }
+    Ok(collector)
+}
+
+#[cfg(test)]
+#[path = "draft_tests.rs"]
+mod tests;

@@ -1,0 +1,323 @@
+//! `dta holder new` and `dta holder inspect`.
+
+use std::path::PathBuf;
+
+use base::{Error, Exit, Result, files};
+use control::holder::{HolderName, HolderPublic, LONGEST_PUBLIC_FILE, ShareRecipient};
+use quorum::{ManifestChain, SetKind, ShareHeader, SignedManifest};
+use serde_json::json;
+
+use crate::cli::share_args::read_page;
+use crate::keys::sharefile::{self, ShareFileName, Unsealed};
+use crate::keys::{HolderSecrets, Passphrase, PluginIdentity};
+use crate::terminal::{print_json, prompts, screens};
+
+/// The size limit of an identity file, in bytes.
+const LONGEST_IDENTITY: u64 = 16 * 1024;
+
+/// The size limit of a manifest chain, in bytes.
+const LONGEST_CHAIN: u64 = 4 * 1024 * 1024;
+
+/// Create a holder's key: NAME.holder (secret, mode 0600) and NAME.holder.pub (public, for the plan).
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Examples:\n  dta holder new alice --dir /media/alice\n  \
+                  dta holder new bob --recipient age1yubikey1... --identity-file yubikey.txt"
+)]
+pub struct NewArgs {
+    /// The holder's name: up to 64 bytes of letters, digits, spaces and . _ - @ '
+    name: HolderName,
+    /// Where to write both files.
+    #[arg(long, value_name = "DIR", default_value = ".")]
+    dir: PathBuf,
+    /// Take the passphrase from the first line of this file instead of asking twice.
+    #[arg(long, value_name = "FILE")]
+    passphrase_file: Option<PathBuf>,
+    /// Seal shares to this age plugin recipient, such as age1yubikey1... or age1tag1..., instead of to a key in the
+    /// file.
+    #[arg(long, requires = "identity_file")]
+    recipient: Option<ShareRecipient>,
+    /// The file with the plugin's identity (AGE-PLUGIN-...) for --recipient.
+    #[arg(long, value_name = "FILE", requires = "recipient")]
+    identity_file: Option<PathBuf>,
+    /// Print one JSON object.
+    #[arg(long)]
+    json: bool,
+}
+
+/// Describe a NAME.holder.pub file, a share file or a paper share. The share's value is never shown.
+///
+/// With the holder's key it shows all details, even without the PIN. Without the key it shows only what is visible from
+/// outside. To check that the PIN opens the share, pass --try-pin.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:\n  \
+    dta holder inspect 5eed...-1-2-1.share --holder-key alice.holder --try-pin\n  \
+    dta holder inspect --paper words.txt --holder-key alice.holder")]
+pub struct InspectArgs {
+    /// The file: NAME.holder.pub or a share.
+    #[arg(required_unless_present = "paper")]
+    file: Option<PathBuf>,
+    /// Inspect a paper share instead: a file with its words, or `-` to type them.
+    #[arg(long, value_name = "FILE", conflicts_with = "file")]
+    paper: Option<PathBuf>,
+    /// The key that the share is sealed to.
+    #[arg(long, value_name = "FILE")]
+    holder_key: Option<PathBuf>,
+    /// Take the key's passphrase from the first line of this file.
+    #[arg(long, value_name = "FILE", requires = "holder_key")]
+    passphrase_file: Option<PathBuf>,
+    /// Ask for the share's PIN, and check that it opens the share.
+    #[arg(long, requires = "holder_key")]
+    try_pin: bool,
+    /// Like --try-pin, but take the PIN from the first line of this file.
+    #[arg(long, value_name = "FILE", requires = "holder_key")]
+    pin_file: Option<PathBuf>,
+    /// Use this manifest.json, or chain of manifests, to show what the share's set is for.
+    #[arg(long, value_name = "FILE")]
+    manifest: Option<PathBuf>,
+    /// Print one JSON object.
+    #[arg(long)]
+    json: bool,
+}
+
+pub(crate) fn run_new(args: NewArgs) -> Result {
+    let passphrase = match &args.passphrase_file {
+        Some(file) => Passphrase::chosen_from_file(file, args.name.as_str())?,
+        None => screens::choose_passphrase(&args.name)?,
+    };
+    let key = match plugin_identity(&args)? {
+        Some(identity) => HolderSecrets::generate_with(&args.name, identity)?,
+        None => HolderSecrets::generate(&args.name)?,
+    };
+    let (secret, public) = key.write(&args.dir, &passphrase)?;
+    let facts = key.public();
+    if args.json {
+        return print_json(&json!({
+            "name": facts.name.as_str(),
+            "recipient": facts.recipient.to_string(),
+            "sign_key": facts.sign_key.to_string(),
+            "key_file": secret,
+            "public_file": public,
+        }));
+    }
+    let told = [
+        (&secret, "secret: keep it apart from its passphrase"),
+        (&public, "public: give it to the plan's author"),
+    ];
+    for (path, what) in told {
+        screens::print_wrapped("", &format!("{}  {what}", path.display()));
+    }
+    println!("signing key {}", facts.sign_key);
+    println!("Read the signing key out at the ceremony; the plan must show the same.");
+    Ok(())
+}
+
+/// The first non-comment line of the identity file, with its recipient.
+fn plugin_identity(args: &NewArgs) -> Result<Option<PluginIdentity>> {
+    let (Some(recipient), Some(file)) = (&args.recipient, &args.identity_file) else {
+        return Ok(None);
+    };
+    let text = base::text::tidy(&files::read_text(file, LONGEST_IDENTITY)?);
+    let mut lines = text.lines().map(str::trim);
+    let identity = lines.find(|line| !line.is_empty() && !line.starts_with('#'));
+    PluginIdentity::new(identity.unwrap_or_default(), recipient.clone())
+        .map(Some)
+        .map_err(|why| {
+            Error::new(Exit::Refused, format!("{}: {why}", file.display())).with_remedy(Some(
+                "pass the identity that the plugin printed when it created the key, and its recipient",
+            ))
+        })
+}
+
+pub(crate) fn run_inspect(args: InspectArgs) -> Result {
+    let key = || -> Result<Option<HolderSecrets>> {
+        let Some(key) = &args.holder_key else {
+            return Ok(None);
+        };
+        Ok(Some(screens::open_key(
+            key,
+            args.passphrase_file.as_deref(),
+        )?))
+    };
+    if let Some(page) = &args.paper {
+        return inspect_page(&args, page, key()?.as_ref());
+    }
+    let file = args
+        .file
+        .as_deref()
+        .expect("clap asks for a file or --paper");
+    match (
+        key()?,
+        HolderPublic::parse(&files::read(file, LONGEST_PUBLIC_FILE)?),
+    ) {
+        (Some(key), _) => {
+            let name = file.file_name().and_then(|name| name.to_str());
+            let name: Option<ShareFileName> = name.and_then(|name| name.parse().ok());
+            let unsealed = sharefile::unseal(file, &key)?;
+            show_share(&args, "file", name.map(|name| name.copy), unsealed)
+        }
+        (None, Ok(public)) => show_public(&args, &public),
+        (None, Err(not_public)) => match sharefile::look_at(file) {
+            Ok(outside) => show_outside(&args, outside.name),
+            Err(damaged @ sharefile::ShareFileError::Damaged { .. }) => Err(damaged.into()),
+            Err(_) => Err(not_public.into()),
+        },
+    }
+}
+
+fn show_public(args: &InspectArgs, public: &HolderPublic) -> Result {
+    if args.json {
+        return print_json(&json!({
+            "kind": "holder",
+            "name": public.name.as_str(),
+            "recipient": public.recipient.to_string(),
+            "sign_key": public.sign_key.to_string(),
+        }));
+    }
+    println!(
+        "public file of holder {}, signed by its own key",
+        public.name
+    );
+    println!("signing key {}", public.sign_key);
+    screens::print_wrapped("recipient   ", &public.recipient.to_string());
+    Ok(())
+}
+
+fn show_outside(args: &InspectArgs, name: Option<ShareFileName>) -> Result {
+    if args.json {
+        return print_json(&json!({
+            "kind": "share",
+            "medium": "file",
+            "opened": false,
+            "set_id": name.map(|name| name.set_id),
+            "epoch": name.map(|name| name.epoch),
+            "index": name.map(|name| name.index),
+            "copy": name.map(|name| name.copy),
+        }));
+    }
+    println!("a share, sealed to its holder; nothing was opened");
+    match name {
+        Some(name) => {
+            println!("according to its file name (which anybody can change):");
+            println!("set       {}, epoch {}", name.set_id, name.epoch);
+            println!("index     {}", name.index);
+            println!("copy      {}", name.copy);
+        }
+        None => {
+            println!("the file was renamed; the ceremony called it SETID-EPOCH-INDEX-COPY.share")
+        }
+    }
+    println!("With --holder-key its holder can see the rest.");
+    Ok(())
+}
+
+fn inspect_page(args: &InspectArgs, path: &std::path::Path, key: Option<&HolderSecrets>) -> Result {
+    let page = read_page(path)?;
+    if let Some(key) = key {
+        return show_share(args, "paper", Some(page.copy()), page.unseal(key)?);
+    }
+    if args.json {
+        return print_json(&json!({
+            "kind": "share",
+            "medium": "paper",
+            "opened": false,
+            "copy": page.copy(),
+            "form": page.form().describe(),
+            "checksum": page.checksum(),
+        }));
+    }
+    println!(
+        "a share on paper, {}; nothing was opened",
+        page.form().describe()
+    );
+    println!("copy      {}", page.copy());
+    println!("checksum  {}", page.checksum());
+    println!("With --holder-key its holder can see the rest.");
+    Ok(())
+}
+
+fn show_share(args: &InspectArgs, medium: &str, copy: Option<u8>, unsealed: Unsealed) -> Result {
+    let share: ShareHeader = unsealed.header();
+    let kind = kind_of(args, &share)?;
+    let pin = matches!(unsealed, Unsealed::UnderPin(_));
+    let opened = !pin || args.try_pin || args.pin_file.is_some();
+    if opened {
+        prompts::open_share(unsealed, args.pin_file.as_deref())?;
+    }
+    if args.json {
+        return print_json(&json!({
+            "kind": "share",
+            "medium": medium,
+            "opened": opened,
+            "authority_id": share.genesis,
+            "set": kind,
+            "set_id": share.set_id,
+            "epoch": share.epoch,
+            "index": share.index,
+            "m": share.threshold.m(),
+            "n": share.threshold.n(),
+            "holder": share.holder,
+            "copy": copy,
+            "pin": pin,
+        }));
+    }
+    println!(
+        "share {} of {}, {} needed",
+        share.index,
+        share.threshold.n(),
+        share.threshold.m()
+    );
+    println!("holder    {}", share.holder);
+    println!("set       {}, epoch {}", share.set_id, share.epoch);
+    match kind {
+        Some(kind) => println!("its set   {kind}: its holders together {}", kind.power()),
+        None => println!("its set   --manifest shows what it is for"),
+    }
+    println!("authority {}", share.genesis);
+    match copy {
+        Some(copy) => println!("copy      {copy}, on {medium}"),
+        None => println!("copy      not in the file name, on {medium}"),
+    }
+    let pin = match (pin, opened) {
+        (false, _) => "none",
+        (true, true) => "yes, and it opens the share",
+        (true, false) => "yes, not tried; --try-pin asks for it",
+    };
+    println!("PIN       {pin}");
+    Ok(())
+}
+
+/// The kind of the share's set, according to `--manifest`.
+fn kind_of(args: &InspectArgs, share: &ShareHeader) -> Result<Option<SetKind>> {
+    let Some(path) = &args.manifest else {
+        return Ok(None);
+    };
+    let refused = |why: String, remedy| {
+        let message = format!("{}: {why}", path.display());
+        Error::new(Exit::Refused, message).with_remedy(Some(remedy))
+    };
+    let json = files::read_json(path, LONGEST_CHAIN)?;
+    let chain = ManifestChain::from_json(json.as_bytes()).or_else(|not_a_chain| {
+        let genesis = SignedManifest::from_json(json.as_bytes()).map_err(|_| not_a_chain)?;
+        ManifestChain::verify(vec![genesis])
+    });
+    let chain = chain.map_err(|error| refused(error.to_string(), error.remedy()))?;
+    if chain.authority_id() != share.genesis {
+        let why = format!(
+            "it belongs to authority {}, but the share belongs to {}",
+            chain.authority_id(),
+            share.genesis
+        );
+        return Err(refused(
+            why,
+            "pass the manifest of the share's own authority",
+        ));
+    }
+    match chain.find_set(&share.set_id) {
+        Some((kind, _)) => Ok(Some(kind)),
+        None => Err(refused(
+            format!("it does not describe set {}", share.set_id),
+            "pass the whole chain, or the newest manifest; later admin sets appear in no manifest",
+        )),
+    }
+}

@@ -1,0 +1,145 @@
+//! `dta holder duplicate`: a holder makes another copy of their share.
+
+use std::path::PathBuf;
+
+use base::{Error, Exit, Result};
+use serde_json::json;
+
+use crate::cli::copy_args::{Medium, make_own};
+use crate::cli::share_args::ShareArgs;
+use crate::keys::HolderSecrets;
+use crate::keys::hand_over::{self, NewCopy};
+use crate::keys::paper::{self, Page, PageFiles};
+use crate::keys::pin::SharePin;
+use crate::terminal::{print_json, prompts, screens, wait_for_scan};
+
+/// Make another copy of your share, as a file or on paper, with its own PIN or none.
+///
+/// It is the same share, so all copies together count only once. The tool reads the copy back before it reports
+/// success.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:\n  \
+    dta holder duplicate --share 5eed...-1-2-1.share --holder-key alice.holder --copy 2\n  \
+    dta holder duplicate --share 5eed...-1-2-1.share --holder-key alice.holder --copy 3 \
+    --onto paper\n  \
+    dta holder duplicate --paper - --holder-key alice.holder --copy 4")]
+pub struct DuplicateArgs {
+    #[command(flatten)]
+    source: ShareArgs,
+    /// The holder's key file.
+    #[arg(long, value_name = "FILE")]
+    holder_key: PathBuf,
+    /// Take the key's passphrase from the first line of this file.
+    #[arg(long, value_name = "FILE")]
+    passphrase_file: Option<PathBuf>,
+    /// The number of the new copy; the ceremony made copy 1.
+    #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u8).range(2..=99))]
+    copy: u8,
+    /// The medium of the new copy.
+    #[arg(long, value_enum, default_value_t = Medium::File)]
+    onto: Medium,
+    /// Protect the new copy with the PIN (4 to 48 digits) or passphrase in this file.
+    #[arg(long, value_name = "FILE")]
+    new_pin_file: Option<PathBuf>,
+    /// On paper: protect the page with the new passphrase only, so that it opens without the holder's key file.
+    #[arg(long)]
+    without_key: bool,
+    /// On paper: read the page back from a scan of the printout in this file, instead of from the keyboard. After
+    /// writing the page, the tool waits up to 10 minutes for it. Move the file there only when it is complete.
+    #[arg(long, value_name = "FILE")]
+    paper_readback: Option<PathBuf>,
+    /// Where to write it.
+    #[arg(long, value_name = "DIR", default_value = ".")]
+    dir: PathBuf,
+    /// Print one JSON object.
+    #[arg(long)]
+    json: bool,
+}
+
+pub(crate) fn run_duplicate(args: DuplicateArgs) -> Result {
+    if args.passphrase_file.is_none() {
+        args.source.look_at()?;
+    }
+    let holder = screens::open_key(&args.holder_key, args.passphrase_file.as_deref())?;
+    let share = args.source.open(&holder)?;
+    let pin = new_pin(&args, &holder)?;
+    let medium = match (args.onto, args.without_key, &pin) {
+        (Medium::File, ..) => hand_over::Medium::File,
+        (Medium::Paper, false, _) => hand_over::Medium::Paper,
+        (Medium::Paper, true, Some(_)) => hand_over::Medium::PaperWithoutKey,
+        (Medium::Paper, true, None) => {
+            return Err(Error::new(Exit::Usage, "--without-key needs a passphrase")
+                .with_remedy(Some("pass --new-pin-file, or leave --without-key out")));
+        }
+    };
+    let copy = NewCopy {
+        share: share.share(),
+        number: args.copy,
+        medium,
+        pin: pin.as_ref(),
+        recipient: &holder.public().recipient,
+        key: &holder,
+        directory: &args.dir,
+        label: &args.source.label(share.share().set_id),
+    };
+    let mut paths = Vec::new();
+    make_own(&copy, &mut paths, |printed| read_back(&args, printed.files))?;
+    if args.json {
+        return print_json(&json!({ "copy": args.copy, "pin": pin.is_some(), "files": paths }));
+    }
+    for path in &paths {
+        println!("{}", path.display());
+    }
+    println!(
+        "read back copy {} of share {}; all copies together count once",
+        args.copy,
+        share.share().index()
+    );
+    Ok(())
+}
+
+/// Reads the new PIN from its file, or prompts for it if the passphrase was typed too.
+fn new_pin(args: &DuplicateArgs, holder: &HolderSecrets) -> Result<Option<SharePin>> {
+    let name = holder.name().as_str();
+    let pin = match &args.new_pin_file {
+        Some(file) => Some(SharePin::chosen_from_file(file, name)?),
+        None if args.passphrase_file.is_some() => None,
+        None => prompts::choose_pin(args.copy, name)?,
+    };
+    if pin.as_ref().is_some_and(SharePin::is_digits) && !args.json {
+        screens::print_wrapped(
+            "note: ",
+            "a numeric PIN is only a confirmation; it protects nothing if both this copy and your key file are stolen.",
+        );
+    }
+    Ok(pin)
+}
+
+/// A page counts as a copy only after its printout has been read back.
+fn read_back(args: &DuplicateArgs, files: &PageFiles) -> Result<Page> {
+    let back = match &args.paper_readback {
+        Some(scan) => {
+            if files.paths().contains(&scan.as_path()) {
+                let message = format!(
+                    "{} is the page itself, not a scan of the printout",
+                    scan.display()
+                );
+                let remedy = "name the file that the scanner will write";
+                return Err(Error::new(Exit::Usage, message).with_remedy(Some(remedy)));
+            }
+            if !args.json {
+                screens::print_page(files);
+                screens::print_wrapped("", &format!("Waiting for its scan: {}", scan.display()));
+            }
+            wait_for_scan(scan)?;
+            paper::read(scan)?
+        }
+        None => {
+            if !args.json {
+                screens::print_page(files);
+            }
+            prompts::type_page()?
+        }
+    };
+    Ok(back)
+}

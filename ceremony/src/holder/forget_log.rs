@@ -1,0 +1,56 @@
+//! `dta holder forget-log`: lets a holder answer an authority again after its audit log was lost and restarted.
+
+use std::path::PathBuf;
+
+use base::{Error, Exit, Result};
+use quorum::AuthorityId;
+use serde_json::json;
+
+use crate::terminal::print_json;
+use crate::unlock::SeenFile;
+
+/// Forget what this holder has seen of an authority's audit log. Nothing else changes.
+///
+/// A holder's tool refuses an authority whose log is shorter than before, because that means the log was truncated or
+/// an old state was put back. Only a restore without the log starts a new log, and the operators announce that. Check
+/// with other holders first.
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Example: dta holder forget-log --holder-key alice.holder \
+    --authority 5f1c...e2"
+)]
+pub struct ForgetLogArgs {
+    /// The holder's key file.
+    #[arg(long, value_name = "FILE")]
+    holder_key: PathBuf,
+    /// The file that you pass as --seen when you answer.
+    #[arg(long, value_name = "FILE")]
+    seen: Option<PathBuf>,
+    /// The authority id.
+    #[arg(long, value_name = "HEX")]
+    authority: AuthorityId,
+    /// Print one JSON object.
+    #[arg(long)]
+    json: bool,
+}
+
+/// Exits with 4 if no log of that authority is remembered.
+pub(crate) fn run_forget_log(args: &ForgetLogArgs) -> Result {
+    let memory = SeenFile::of(&args.holder_key, args.seen.as_deref());
+    let mut seen = memory.load()?;
+    let Some(log) = seen.forget_log(args.authority) else {
+        let error = format!(
+            "{} has no record of the audit log of authority {}",
+            args.holder_key.display(),
+            args.authority
+        );
+        let remedy = "check --holder-key and --authority";
+        return Err(Error::new(Exit::Refused, error).with_remedy(Some(remedy)));
+    };
+    memory.save(&seen)?;
+    if args.json {
+        return print_json(&json!({ "forgotten": { "size": log.size, "root": log.root } }));
+    }
+    println!("forgotten: {} entries, root {}", log.size, log.root);
+    Ok(())
+}

@@ -1,0 +1,60 @@
+//! `dta holder passphrase`.
+
+use std::path::PathBuf;
+
+use base::Result;
+use serde_json::json;
+
+use crate::keys::Passphrase;
+use crate::terminal::{Needed, print_json, screens};
+
+const NEW: Needed = Needed {
+    what: "the new passphrase",
+    instead: "pass --new-passphrase-file, or run it on a terminal",
+};
+
+/// Change the passphrase of your key file.
+///
+/// The key stays the same, so your shares and your public file remain valid. Other copies of the file keep the old
+/// passphrase.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Example: dta holder passphrase --holder-key alice.holder")]
+pub struct PassphraseArgs {
+    /// Your key file.
+    #[arg(long, value_name = "FILE")]
+    holder_key: PathBuf,
+    /// Take the current passphrase from the first line of this file.
+    #[arg(long, value_name = "FILE")]
+    passphrase_file: Option<PathBuf>,
+    /// Take the new passphrase from the first line of this file instead of asking twice.
+    #[arg(long, value_name = "FILE")]
+    new_passphrase_file: Option<PathBuf>,
+    /// Print one JSON object.
+    #[arg(long)]
+    json: bool,
+}
+
+pub(crate) fn run(args: &PassphraseArgs) -> Result {
+    // Report a missing file before anybody types a passphrase.
+    if let Some(missing) = args
+        .new_passphrase_file
+        .as_ref()
+        .filter(|file| !file.exists())
+    {
+        Passphrase::from_file(missing)?;
+    }
+    let key = screens::open_key(&args.holder_key, args.passphrase_file.as_deref())?;
+    let new = match &args.new_passphrase_file {
+        Some(file) => Passphrase::chosen_from_file(file, key.name().as_str())?,
+        None => NEW
+            .check()
+            .and_then(|()| screens::choose_passphrase(key.name()))?,
+    };
+    key.rewrite(&args.holder_key, &new)?;
+    if args.json {
+        return print_json(&json!({ "name": key.name().as_str(), "key_file": args.holder_key }));
+    }
+    println!("Changed the passphrase of {}.", args.holder_key.display());
+    println!("Replace your other copies: they still open with the old passphrase.");
+    Ok(())
+}

@@ -1,0 +1,122 @@
+//! Hands one copy of a share to its holder: seals it, writes it as a file or a page, reads it back, opens it and
+//! compares it.
+//!
+//! A founding, a recovery, a reshare, a new admin set and `dta holder duplicate` all make their copies here.
+
+use std::path::{Path, PathBuf};
+
+use base::files::{self, FileError};
+use control::holder::ShareRecipient;
+use quorum::Share;
+
+use super::HolderSecrets;
+use super::paper::{Page, PageFiles, PaperError, Protection};
+use super::pin::SharePin;
+use super::sharefile::{self, OpenedShare, ShareCopy, ShareFileError, ShareLabel};
+
+/// The form that a copy of a share takes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Medium {
+    /// `LABEL-SETID-EPOCH-INDEX-COPY.share`
+    File,
+    /// The same, but accepts a file left by an earlier attempt if it contains exactly this share.
+    FileOrExisting,
+    /// A page to print, as text and as HTML.
+    Paper,
+    /// A page that opens with its passphrase, without the holder's key.
+    PaperWithoutKey,
+}
+
+/// A copy to be made.
+pub(crate) struct NewCopy<'a> {
+    pub share: &'a Share,
+    /// From 1.
+    pub number: u8,
+    pub medium: Medium,
+    pub pin: Option<&'a SharePin>,
+    /// The copy is sealed to this recipient, and read back with `key`.
+    pub recipient: &'a ShareRecipient,
+    pub key: &'a HolderSecrets,
+    pub directory: &'a Path,
+    pub label: &'a ShareLabel,
+}
+
+/// A page that has been written and must be read back.
+#[derive(Clone, Copy, Debug)]
+pub struct Printed<'a> {
+    /// The page's content, so that a prompter can ask again after a typo. [`NewCopy::hand_over`] still does its own
+    /// comparison.
+    pub page: &'a Page,
+    pub files: &'a PageFiles,
+}
+
+/// The step that failed. Each ceremony words its own message.
+#[derive(Debug)]
+pub(crate) enum HandOverError<E> {
+    Write(ShareFileError),
+    ReadBack(ShareFileError),
+    /// The file opens, but contains a different share.
+    Differs(PathBuf),
+    Paper(PaperError),
+    /// Nobody read the page back.
+    NotRead(E),
+}
+
+impl NewCopy<'_> {
+    /// Makes the copy, and returns the share as read back. `read_page` reads a page back from its printout. Each file
+    /// is added to `written` as soon as it exists, so the caller can remove it.
+    pub(crate) fn hand_over<E>(
+        &self,
+        written: &mut Vec<PathBuf>,
+        read_page: impl FnOnce(Printed<'_>) -> Result<Page, E>,
+    ) -> Result<OpenedShare, HandOverError<E>> {
+        let protection = match (self.medium, self.pin) {
+            (Medium::File | Medium::FileOrExisting, _) => return self.onto_file(written),
+            (Medium::Paper, None) => Protection::Key(self.recipient),
+            (Medium::Paper, Some(pin)) => Protection::KeyAndPin(self.recipient, pin),
+            (Medium::PaperWithoutKey, Some(passphrase)) => Protection::Passphrase(passphrase),
+            (Medium::PaperWithoutKey, None) => {
+                return Err(HandOverError::Paper(PaperError::CannotMake(
+                    "neither a key nor a passphrase would protect it",
+                )));
+            }
+        };
+        let page =
+            &Page::seal(self.share, self.number, protection).map_err(HandOverError::Paper)?;
+        let files = &PageFiles::write(self.directory, self.label, &self.share.header(), page)
+            .map_err(HandOverError::Paper)?;
+        written.extend(files.paths().map(PathBuf::from));
+        let back = read_page(Printed { page, files }).map_err(HandOverError::NotRead)?;
+        if back != *page {
+            return Err(HandOverError::Paper(PaperError::OtherPage));
+        }
+        let opened = back
+            .unseal(self.key)
+            .and_then(|unsealed| Ok(unsealed.with_pin(self.pin)?));
+        opened.map_err(HandOverError::Paper)
+    }
+
+    fn onto_file<E>(&self, written: &mut Vec<PathBuf>) -> Result<OpenedShare, HandOverError<E>> {
+        let form = ShareCopy::new(self.number, self.pin).labelled(self.label);
+        let path = match sharefile::write(self.directory, form, self.share, self.recipient) {
+            Err(ShareFileError::File(FileError::Exists(path)))
+                if self.medium == Medium::FileOrExisting =>
+            {
+                path
+            }
+            outcome => outcome.map_err(HandOverError::Write)?,
+        };
+        written.push(path.clone());
+        files::forget_cached(&path);
+        let opened = sharefile::unseal(&path, self.key)
+            .and_then(|unsealed| unsealed.with_pin(self.pin))
+            .map_err(HandOverError::ReadBack)?;
+        match aws_lc_rs::constant_time::verify_slices_are_equal(
+            opened.encoded(),
+            &self.share.encode(),
+        ) {
+            Ok(()) => Ok(opened),
+            Err(_) => Err(HandOverError::Differs(path)),
+        }
+    }
+}

@@ -1,0 +1,156 @@
+//! The identity that opens a holder's shares: an age X25519 identity, or an age plugin identity for a hardware key.
+
+use std::sync::OnceLock;
+
+use age::Callbacks;
+use age::plugin::{IdentityPluginV1, RecipientPluginV1};
+use age::secrecy::SecretString;
+use control::holder::ShareRecipient;
+
+/// An age plugin identity (`AGE-PLUGIN-NAME-1...`) and its recipient.
+///
+/// The identity names a slot on a hardware key, and the secret never leaves that key. Only the plugin can derive the
+/// recipient, so the two are kept together.
+#[derive(Clone)]
+pub struct PluginIdentity {
+    pub(super) identity: age::plugin::Identity,
+    pub(super) recipient: ShareRecipient,
+}
+
+impl PluginIdentity {
+    /// Pairs an identity with its recipient.
+    ///
+    /// # Errors
+    /// Says which of the two is wrong.
+    pub fn new(identity: &str, recipient: ShareRecipient) -> Result<Self, &'static str> {
+        let identity: age::plugin::Identity = identity
+            .parse()
+            .map_err(|_| "the age identity is not a plugin identity (AGE-PLUGIN-NAME-1...)")?;
+        // A tagged recipient names no plugin.
+        if !recipient.is_hardware()
+            || recipient
+                .plugin()
+                .is_some_and(|name| name != identity.plugin())
+        {
+            return Err("the identity and the recipient do not belong to the same age plugin");
+        }
+        Ok(Self {
+            identity,
+            recipient,
+        })
+    }
+
+    /// The two lines of a key file: the identity, then its recipient.
+    pub(super) fn to_lines(&self) -> String {
+        format!("{}\nrecipient {}", self.identity, self.recipient)
+    }
+}
+
+impl std::fmt::Debug for PluginIdentity {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "PluginIdentity({}, ..)", self.recipient)
+    }
+}
+
+/// The age plugin that a key needs is not installed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the age plugin {0} is not on the PATH")]
+pub struct MissingPlugin(String);
+
+impl MissingPlugin {
+    pub(super) fn called(name: &str) -> Self {
+        Self(format!("age-plugin-{name}"))
+    }
+}
+
+/// The plugin that seals to `recipient`.
+pub(crate) fn plugin_for(
+    recipient: &age::plugin::Recipient,
+) -> Result<impl age::Recipient, MissingPlugin> {
+    let name = recipient.plugin();
+    RecipientPluginV1::new(name, std::slice::from_ref(recipient), &[], ToTheHolder)
+        .map_err(|_| MissingPlugin::called(name))
+}
+
+/// The identity in a holder's key file.
+pub(super) enum OwnIdentity {
+    X25519(age::x25519::Identity),
+    Plugin(PluginIdentity),
+}
+
+impl OwnIdentity {
+    pub(super) fn recipient(&self) -> ShareRecipient {
+        match self {
+            Self::X25519(identity) => identity.to_public().into(),
+            Self::Plugin(plugin) => plugin.recipient.clone(),
+        }
+    }
+
+    /// The identity in the form that age takes.
+    pub(super) fn to_age(&self) -> Result<Box<dyn age::Identity>, MissingPlugin> {
+        match self {
+            Self::X25519(identity) => Ok(Box::new(identity.clone())),
+            Self::Plugin(PluginIdentity { identity, .. }) => {
+                let name = identity.plugin();
+                let plugin =
+                    IdentityPluginV1::new(name, std::slice::from_ref(identity), ToTheHolder)
+                        .map_err(|_| MissingPlugin::called(name))?;
+                Ok(Box::new(plugin))
+            }
+        }
+    }
+}
+
+/// How the plugin of a hardware key talks to its holder.
+#[derive(Clone, Copy, Debug)]
+pub struct PluginDialogue {
+    pub say: fn(&str),
+    pub ask: fn(&str) -> Option<String>,
+    pub ask_secret: fn(&str) -> Option<String>,
+}
+
+static DIALOGUE: OnceLock<PluginDialogue> = OnceLock::new();
+
+impl PluginDialogue {
+    /// Installs this dialogue for all plugins in the process. Until then, their prompts get no answer.
+    pub fn install(self) {
+        DIALOGUE.get_or_init(|| self);
+    }
+
+    /// Asks whether to retry after the plugin failed, for example because the key was not plugged in or not touched in
+    /// time.
+    pub(crate) fn tries_again(failure: &dyn std::fmt::Display) -> bool {
+        let question = format!("{failure}. Try the hardware key again? [Y/n] ");
+        let answer = DIALOGUE
+            .get()
+            .and_then(|dialogue| (dialogue.ask)(&question));
+        answer.is_some_and(|answer| !answer.starts_with(['n', 'N']))
+    }
+}
+
+/// Adapts the installed dialogue to age's callbacks.
+#[derive(Clone, Copy)]
+pub(super) struct ToTheHolder;
+
+impl Callbacks for ToTheHolder {
+    fn display_message(&self, message: &str) {
+        if let Some(dialogue) = DIALOGUE.get() {
+            (dialogue.say)(&format!("{message}\n"));
+        }
+    }
+
+    fn confirm(&self, message: &str, yes: &str, no: Option<&str>) -> Option<bool> {
+        let choice = format!("{message} [{yes}/{}]", no.unwrap_or("no"));
+        let answer = self.request_public_string(&choice)?;
+        Some(answer.eq_ignore_ascii_case(yes) || answer.eq_ignore_ascii_case("y"))
+    }
+
+    fn request_public_string(&self, description: &str) -> Option<String> {
+        (DIALOGUE.get()?.ask)(&format!("{description}: "))
+    }
+
+    fn request_passphrase(&self, description: &str) -> Option<SecretString> {
+        let entered = (DIALOGUE.get()?.ask_secret)(&format!("{description}: "))?;
+        Some(SecretString::from(entered))
+    }
+}

@@ -1,0 +1,217 @@
+//! The passphrase that protects a holder's key file. It is never printed, and a weak new passphrase is refused.
+
+use std::fmt;
+use std::path::Path;
+
+use age::secrecy::{ExposeSecret, SecretString};
+use base::files::{self, FileError};
+use base::text;
+use unicode_normalization::UnicodeNormalization;
+use zeroize::Zeroizing;
+
+/// The minimum number of characters in a new passphrase.
+pub const SHORTEST: usize = 12;
+/// The minimum number of distinct characters in a new passphrase.
+pub const FEWEST_DIFFERENT: usize = 6;
+const LONGEST_FILE: u64 = 4096;
+
+/// A passphrase. Zeroised on drop; `Debug` prints `Passphrase(..)`.
+pub struct Passphrase(SecretString);
+
+/// Why a passphrase is too weak to protect a key, or could not be read.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum PassphraseError {
+    /// Fewer than [`SHORTEST`] characters.
+    #[error("the passphrase has {0} characters; at least {SHORTEST} are needed")]
+    Short(usize),
+    /// Fewer than [`FEWEST_DIFFERENT`] different characters.
+    #[error(
+        "the passphrase has only {0} different characters; at least {FEWEST_DIFFERENT} are needed"
+    )]
+    Monotonous(usize),
+    #[error("the passphrase is too similar to the holder's name")]
+    Name,
+    #[error("the passphrase is empty")]
+    Empty,
+    #[error("the two entries differ")]
+    Differ,
+    #[error("the passphrase is not UTF-8 text")]
+    NotText,
+    #[error("cannot use the passphrase file")]
+    File(#[from] FileError),
+}
+
+impl PassphraseError {
+    #[must_use]
+    pub fn remedy(&self) -> Option<&'static str> {
+        match self {
+            Self::Short(_) | Self::Monotonous(_) | Self::Name => {
+                Some("five or six unrelated words make a good passphrase")
+            }
+            Self::Empty | Self::Differ => Some("enter it again"),
+            Self::NotText => Some("save the file as UTF-8"),
+            Self::File(error) => error.remedy(),
+        }
+    }
+}
+
+impl Passphrase {
+    /// A passphrase for opening an existing file. Accepts any non-empty text.
+    pub fn entered(text: String) -> Result<Self, PassphraseError> {
+        let text = SecretString::from(text);
+        if text.expose_secret().is_empty() {
+            Err(PassphraseError::Empty)
+        } else {
+            Ok(Self(text))
+        }
+    }
+
+    /// A new passphrase for the holder `name`. It must be long and varied enough for scrypt to protect it.
+    pub fn chosen(text: String, name: &str) -> Result<Self, PassphraseError> {
+        let passphrase = Self::entered(text)?.normalised();
+        let characters = Zeroizing::new(passphrase.expose().chars().collect::<Vec<_>>());
+        if characters.len() < SHORTEST {
+            return Err(PassphraseError::Short(characters.len()));
+        }
+        let mut different = Zeroizing::new(characters.to_vec());
+        different.sort_unstable();
+        different.dedup();
+        if different.len() < FEWEST_DIFFERENT {
+            return Err(PassphraseError::Monotonous(different.len()));
+        }
+        let lower = Zeroizing::new(passphrase.expose().to_lowercase());
+        let rest = Zeroizing::new(lower.replace(&name.to_lowercase(), ""));
+        if rest.chars().count() < SHORTEST / 2 {
+            return Err(PassphraseError::Name);
+        }
+        Ok(passphrase)
+    }
+
+    /// Reads the passphrase from the first line of a file, without the line ending.
+    ///
+    /// # Errors
+    /// [`PassphraseError::File`] (unreadable, or readable by everybody), `Empty`, `NotText`.
+    pub fn from_file(path: &Path) -> Result<Self, PassphraseError> {
+        Self::entered(first_line(path)?)
+    }
+
+    /// Like [`Passphrase::from_file`], with the checks of [`Passphrase::chosen`].
+    pub fn chosen_from_file(path: &Path, name: &str) -> Result<Self, PassphraseError> {
+        Self::chosen(first_line(path)?, name)
+    }
+
+    /// Whether both are the same once normalised, in constant time for equal lengths.
+    #[must_use]
+    pub fn is_same_as(&self, other: &Self) -> bool {
+        is_equal(&self.normalised().0, &other.normalised().0)
+    }
+
+    /// The form used for new passphrases: NFC, with no invisible characters at either end.
+    pub(crate) fn normalised(&self) -> Self {
+        Self(collect(self.visible().nfc()))
+    }
+
+    /// The distinct spellings to try when opening a file. Systems encode `ü` differently, and older files used the
+    /// passphrase without normalising it.
+    pub(crate) fn spellings(&self) -> Vec<SecretString> {
+        let mut spellings = vec![self.normalised().0];
+        for other in [self.secret(), collect(self.visible().nfd())] {
+            if !spellings.iter().any(|known| is_equal(known, &other)) {
+                spellings.push(other);
+            }
+        }
+        spellings
+    }
+
+    fn visible(&self) -> &str {
+        self.expose()
+            .trim_matches(|c: char| c.is_whitespace() || text::is_invisible(c))
+    }
+
+    pub(crate) fn secret(&self) -> SecretString {
+        self.0.clone()
+    }
+
+    pub(crate) fn expose(&self) -> &str {
+        self.0.expose_secret()
+    }
+}
+
+impl fmt::Debug for Passphrase {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Passphrase(..)")
+    }
+}
+
+fn is_equal(a: &SecretString, b: &SecretString) -> bool {
+    aws_lc_rs::constant_time::verify_slices_are_equal(
+        a.expose_secret().as_bytes(),
+        b.expose_secret().as_bytes(),
+    )
+    .is_ok()
+}
+
+/// Collects without growing the string, which would leave copies behind.
+fn collect(characters: impl Iterator<Item = char> + Clone) -> SecretString {
+    let mut text = String::with_capacity(characters.clone().map(char::len_utf8).sum());
+    text.extend(characters);
+    text.into()
+}
+
+pub(crate) fn first_line(path: &Path) -> Result<String, PassphraseError> {
+    let bytes = files::read_secret(path, LONGEST_FILE)?;
+    let decoded = text::decode(&bytes).map_err(|_| PassphraseError::NotText)?;
+    // An older key may have been created from this file with its byte order mark included.
+    let mark = if bytes.starts_with("\u{feff}".as_bytes()) {
+        "\u{feff}"
+    } else {
+        ""
+    };
+    Ok([mark, text::first_line(&decoded)].concat())
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    fn refusal(text: &str) -> String {
+        Passphrase::chosen(text.into(), "alice")
+            .unwrap_err()
+            .to_string()
+    }
+
+    #[test]
+    fn a_weak_new_passphrase_is_refused_and_the_reason_named() {
+        assert_eq!(
+            refusal("hunter2"),
+            "the passphrase has 7 characters; at least 12 are needed"
+        );
+        assert_eq!(
+            refusal("aaaaaaaaaaaaaab"),
+            "the passphrase has only 2 different characters; at least 6 are needed"
+        );
+        assert_eq!(
+            refusal("Alice-Alice-1"),
+            "the passphrase is too similar to the holder's name"
+        );
+        assert_eq!(refusal(""), "the passphrase is empty");
+        assert!(Passphrase::chosen("correct horse battery".into(), "alice").is_ok());
+    }
+
+    #[test]
+    fn a_passphrase_file_is_its_first_line() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("p");
+        files::create(
+            &path,
+            b"correct horse battery\r\nsecond line",
+            files::Privacy::Secret,
+        )
+        .unwrap();
+        let read = Passphrase::from_file(&path).unwrap();
+        assert!(read.is_same_as(&Passphrase::entered("correct horse battery".into()).unwrap()));
+        assert_eq!(format!("{read:?}"), "Passphrase(..)");
+    }
+}

@@ -1,0 +1,442 @@
+//! Share files: one share, sealed to its holder.
+//!
+//! `LABEL-SETID-EPOCH-INDEX-COPY.share` is an armoured age file for the holder's recipient. Its plaintext is either the
+//! line `dta share file v1 plain\n` followed by an encoded [`quorum::Share`], or the line `dta share file v1 pin\n`
+//! followed by that encoding encrypted with a PIN ([`super::pin`]). A share has one or more copies, and each may have
+//! its own PIN. This module neither verifies a share nor decides who gets it.
+
+mod error;
+mod name;
+
+use std::io::Read;
+use std::path::{Path, PathBuf};
+
+use age::armor::ArmoredReader;
+use base::files::{self, Privacy};
+use control::holder::{ARMOR_BEGINS, HolderName, PLAIN, ShareRecipient, encrypt_and_armor};
+use quorum::{Share, ShareHeader};
+use zeroize::Zeroizing;
+
+use super::pin::{self, PinCost, PinnedShare, SharePin};
+use super::{HolderSecrets, PluginDialogue, plugin_for};
+
+pub use error::ShareFileError;
+pub use name::{BadShareFileName, ShareFileName, ShareLabel};
+
+const UNDER_PIN: &[u8] = b"dta share file v1 pin\n";
+const HEADER_BEGINS: &[u8] = b"dta share file ";
+pub(crate) const LONGEST_FILE: u64 = 256 * 1024;
+const LONGEST_PLAINTEXT: usize = 1024;
+
+/// Which copy of a share is written, and what protects it.
+#[derive(Clone, Copy, Debug)]
+pub struct ShareCopy<'a> {
+    number: u8,
+    pin: Option<(&'a SharePin, PinCost)>,
+    label: Option<&'a ShareLabel>,
+}
+
+impl From<u8> for ShareCopy<'_> {
+    /// Copy `number`, from 1, without a PIN.
+    fn from(number: u8) -> Self {
+        Self {
+            number,
+            pin: None,
+            label: None,
+        }
+    }
+}
+
+impl<'a> ShareCopy<'a> {
+    /// Copy `number`, from 1, protected by `pin` if given.
+    #[must_use]
+    pub fn new(number: u8, pin: Option<&'a SharePin>) -> Self {
+        Self {
+            number,
+            pin: pin.map(|pin| (pin, PinCost::STANDARD)),
+            label: None,
+        }
+    }
+
+    /// Prefixes the file name with `label`.
+    #[must_use]
+    pub fn labelled(self, label: &'a ShareLabel) -> Self {
+        Self {
+            label: Some(label),
+            ..self
+        }
+    }
+
+    /// Like [`ShareCopy::new`], but with minimal key derivation for the PIN to keep tests fast. Not in release builds.
+    #[cfg(any(test, debug_assertions))]
+    #[must_use]
+    pub fn weakly(number: u8, pin: &'a SharePin) -> Self {
+        Self {
+            number,
+            pin: Some((pin, PinCost::weak())),
+            label: None,
+        }
+    }
+}
+
+/// A decrypted share. Zeroised on drop.
+#[derive(Debug)]
+pub struct OpenedShare {
+    share: Share,
+    encoded: Zeroizing<Vec<u8>>,
+}
+
+impl OpenedShare {
+    pub(crate) fn decode(encoded: Zeroizing<Vec<u8>>, path: &Path) -> Result<Self, ShareFileError> {
+        match Share::decode(&encoded) {
+            Ok(share) => Ok(Self { share, encoded }),
+            Err(source) => Err(ShareFileError::Share {
+                path: path.to_owned(),
+                source,
+            }),
+        }
+    }
+
+    /// The decoded share.
+    #[must_use]
+    pub fn share(&self) -> &Share {
+        &self.share
+    }
+
+    /// The encoded share, as a [`quorum::Collector`] takes it.
+    #[must_use]
+    pub fn encoded(&self) -> &[u8] {
+        &self.encoded
+    }
+
+    #[must_use]
+    pub fn into_encoded(self) -> Zeroizing<Vec<u8>> {
+        self.encoded
+    }
+}
+
+/// A share file decrypted with its holder's key. The share may still need a PIN.
+#[derive(Debug)]
+pub enum Unsealed {
+    /// The share has no PIN.
+    Plain(OpenedShare),
+    /// The share needs a PIN.
+    UnderPin(UnderPin),
+}
+
+impl Unsealed {
+    /// The share's header, which can be read without the PIN.
+    #[must_use]
+    pub fn header(&self) -> ShareHeader {
+        match self {
+            Self::Plain(opened) => opened.share.header(),
+            Self::UnderPin(closed) => closed.pinned.header().clone(),
+        }
+    }
+
+    /// The share, if it needs no PIN.
+    pub fn without_pin(self) -> Result<OpenedShare, ShareFileError> {
+        match self {
+            Self::Plain(opened) => Ok(opened),
+            Self::UnderPin(closed) => Err(closed.pin_needed()),
+        }
+    }
+
+    /// The share, opened with `pin` if it needs one.
+    pub fn with_pin(self, pin: Option<&SharePin>) -> Result<OpenedShare, ShareFileError> {
+        match (self, pin) {
+            (Self::UnderPin(closed), Some(pin)) => closed.open(pin),
+            (plain, _) => plain.without_pin(),
+        }
+    }
+
+    /// Parses the decrypted contents. `path` names the file in errors.
+    pub(crate) fn parse(plaintext: &[u8], path: &Path) -> Result<Self, ShareFileError> {
+        if let Some(encoded) = plaintext.strip_prefix(PLAIN) {
+            let encoded = Zeroizing::new(encoded.to_vec());
+            return OpenedShare::decode(encoded, path).map(Self::Plain);
+        }
+        match plaintext.strip_prefix(UNDER_PIN) {
+            Some(layer) => UnderPin::parse(layer, path).map(Self::UnderPin),
+            None => Err(unknown_form(path, plaintext)),
+        }
+    }
+}
+
+/// A share protected by a PIN. A wrong PIN leaves it unchanged.
+#[derive(Debug)]
+pub struct UnderPin {
+    pinned: PinnedShare,
+    path: PathBuf,
+}
+
+impl UnderPin {
+    pub(crate) fn pin_needed(&self) -> ShareFileError {
+        ShareFileError::PinNeeded(self.path.clone())
+    }
+
+    pub(crate) fn parse(layer: &[u8], path: &Path) -> Result<Self, ShareFileError> {
+        match PinnedShare::parse(layer) {
+            Ok(pinned) => Ok(Self {
+                pinned,
+                path: path.to_owned(),
+            }),
+            Err(source) => Err(ShareFileError::Pin {
+                path: path.to_owned(),
+                source,
+            }),
+        }
+    }
+
+    /// Opens the share with its PIN.
+    ///
+    /// # Errors
+    /// [`ShareFileError::WrongPin`]. Also fails if the machine lacks the memory to derive the key.
+    pub fn open(&self, pin: &SharePin) -> Result<OpenedShare, ShareFileError> {
+        match self.pinned.open(pin) {
+            Ok(Ok(encoded)) => OpenedShare::decode(encoded, &self.path),
+            Ok(Err(_)) => Err(ShareFileError::WrongPin(self.path.clone())),
+            Err(source) => Err(ShareFileError::Pin {
+                path: self.path.clone(),
+                source,
+            }),
+        }
+    }
+}
+
+/// Seals `share` to `recipient`, writes it into `dir` and returns its path. `copy` may be a bare number, which means no
+/// PIN.
+///
+/// # Errors
+/// [`ShareFileError::File`], including when the file exists, or [`ShareFileError::Seal`].
+pub fn write<'a>(
+    dir: &Path,
+    copy: impl Into<ShareCopy<'a>>,
+    share: &Share,
+    recipient: &ShareRecipient,
+) -> Result<PathBuf, ShareFileError> {
+    let copy = copy.into();
+    let name = ShareFileName {
+        set_id: share.set_id,
+        epoch: share.epoch,
+        index: share.index(),
+        copy: copy.number,
+    };
+    let path = dir.join(copy.label.unwrap_or(&ShareLabel::default()).file_name(name));
+    let plaintext = plaintext(copy, share, &path)?;
+    let sealed = seal(&plaintext, recipient, &path)?;
+    files::create(&path, sealed.as_bytes(), Privacy::Secret)?;
+    Ok(path)
+}
+
+/// Seals `plaintext` as an armoured age file, through the recipient's plugin if it has one. `path` names it in errors.
+pub(crate) fn seal(
+    plaintext: &[u8],
+    recipient: &ShareRecipient,
+    path: &Path,
+) -> Result<String, ShareFileError> {
+    let Some(recipient) = recipient.for_plugin() else {
+        return recipient
+            .seal(plaintext)
+            .map_err(|source| ShareFileError::Seal {
+                path: path.to_owned(),
+                source: Box::new(source),
+            });
+    };
+    let plugin = plugin_for(recipient).map_err(ShareFileError::NoPlugin)?;
+    encrypt_and_armor(&plugin, plaintext).map_err(|source| {
+        ShareFileError::Plugin(format!("age-plugin-{}: {source}", recipient.plugin()))
+    })
+}
+
+/// Like [`seal`], and checks that the holder's key opens the result.
+pub(crate) fn seal_and_open(
+    plaintext: &[u8],
+    recipient: &ShareRecipient,
+    holder: &HolderSecrets,
+    path: &Path,
+) -> Result<String, ShareFileError> {
+    let sealed = seal(plaintext, recipient, path)?;
+    match decrypt(path, sealed.as_bytes(), holder) {
+        Err(ShareFileError::NotForThisHolder { holder, .. }) => {
+            Err(ShareFileError::OtherKey { holder })
+        }
+        opened => opened.map(|_| sealed),
+    }
+}
+
+/// The plaintext to seal. `path` names the file in errors.
+pub(crate) fn plaintext(
+    copy: ShareCopy<'_>,
+    share: &Share,
+    path: &Path,
+) -> Result<Zeroizing<Vec<u8>>, ShareFileError> {
+    let encoded = share.encode();
+    let mut plaintext = Zeroizing::new(Vec::with_capacity(LONGEST_PLAINTEXT));
+    match copy.pin {
+        None => {
+            plaintext.extend_from_slice(PLAIN);
+            plaintext.extend_from_slice(&encoded);
+        }
+        Some((pin, cost)) => {
+            let layer = pin::seal(&encoded, pin, cost).map_err(|source| ShareFileError::Pin {
+                path: path.to_owned(),
+                source,
+            })?;
+            plaintext.extend_from_slice(UNDER_PIN);
+            plaintext.extend_from_slice(&layer);
+        }
+    }
+    Ok(plaintext)
+}
+
+/// Opens the share file at `path` with a holder's key. The share must have no PIN.
+///
+/// # Errors
+/// When the file is unreadable, damaged, not a share file or sealed to another holder. [`ShareFileError::PinNeeded`] if
+/// the share has a PIN.
+pub fn open(path: &Path, holder: &HolderSecrets) -> Result<OpenedShare, ShareFileError> {
+    unseal(path, holder)?.without_pin()
+}
+
+/// Opens the share file at `path` with a holder's key, except for any PIN layer.
+///
+/// # Errors
+/// When the file is unreadable, damaged, not a share file or sealed to another holder.
+pub fn unseal(path: &Path, holder: &HolderSecrets) -> Result<Unsealed, ShareFileError> {
+    let sealed = files::read_age(path, LONGEST_FILE)?;
+    Unsealed::parse(&decrypt(path, &sealed, holder)?, path)
+}
+
+/// Like [`open`], for a share file that arrived as part of a text. `called` names it in errors.
+pub fn open_text(
+    text: &str,
+    called: &str,
+    holder: &HolderSecrets,
+) -> Result<OpenedShare, ShareFileError> {
+    let path = Path::new(called);
+    if text.len() as u64 > LONGEST_FILE {
+        return Err(ShareFileError::NotAShareFile(path.to_owned()));
+    }
+    Unsealed::parse(&decrypt(path, text.as_bytes(), holder)?, path)?.without_pin()
+}
+
+/// What a share file reveals without its holder's key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Outside {
+    /// The parsed file name. `None` if the file was renamed.
+    pub name: Option<ShareFileName>,
+}
+
+/// Inspects a share file without decrypting it.
+///
+/// # Errors
+/// When it is not a share file.
+pub fn look_at(path: &Path) -> Result<Outside, ShareFileError> {
+    let sealed = files::read_age(path, LONGEST_FILE)?;
+    decryptor(path, &sealed)?;
+    let name = path.file_name().and_then(|name| name.to_str());
+    Ok(Outside {
+        name: name.and_then(|name| name.parse().ok()),
+    })
+}
+
+/// Decrypts an age file with a holder's key. At a terminal, the holder may try a hardware key again.
+pub(crate) fn decrypt(
+    path: &Path,
+    sealed: &[u8],
+    holder: &HolderSecrets,
+) -> Result<Zeroizing<Vec<u8>>, ShareFileError> {
+    loop {
+        let identity = holder.identity().map_err(ShareFileError::from);
+        match identity
+            .and_then(|identity| decrypt_with(path, sealed, identity.as_ref(), holder.name()))
+        {
+            Err(error @ (ShareFileError::Plugin(_) | ShareFileError::NoPlugin(_)))
+                if PluginDialogue::tries_again(&error) => {}
+            outcome => return outcome,
+        }
+    }
+}
+
+/// Decrypts an age file with an identity that belongs to `holder`.
+pub(crate) fn decrypt_with(
+    path: &Path,
+    sealed: &[u8],
+    identity: &dyn age::Identity,
+    holder: &HolderName,
+) -> Result<Zeroizing<Vec<u8>>, ShareFileError> {
+    let decryptor = decryptor(path, sealed)?;
+    let path = || path.to_owned();
+    let reader = decryptor
+        .decrypt(std::iter::once(identity))
+        .map_err(|error| match error {
+            age::DecryptError::NoMatchingKeys => ShareFileError::NotForThisHolder {
+                path: path(),
+                holder: holder.to_string(),
+            },
+            age::DecryptError::Plugin(errors) => ShareFileError::Plugin(
+                errors
+                    .iter()
+                    .map(ToString::to_string)
+                    .collect::<Vec<_>>()
+                    .join("; "),
+            ),
+            // The header is already in memory, so only the pipe to a plugin can fail here.
+            age::DecryptError::Io(error) => {
+                ShareFileError::Plugin(format!("it ended without an answer ({error})"))
+            }
+            _ => ShareFileError::Damaged {
+                path: path(),
+                reason: "its header was changed",
+            },
+        })?;
+    let mut plaintext = Zeroizing::new(Vec::with_capacity(LONGEST_PLAINTEXT + 1));
+    reader
+        .take(LONGEST_PLAINTEXT as u64 + 1)
+        .read_to_end(&mut plaintext)
+        .map_err(|_| ShareFileError::Damaged {
+            path: path(),
+            reason: "its contents were changed or truncated",
+        })?;
+    Ok(plaintext)
+}
+
+/// Distinguishes a share file from other files.
+fn decryptor<'s>(
+    path: &Path,
+    sealed: &'s [u8],
+) -> Result<age::Decryptor<impl Read + 's>, ShareFileError> {
+    let path = || path.to_owned();
+    let decryptor = age::Decryptor::new_buffered(ArmoredReader::new(sealed)).map_err(|_| {
+        match sealed.starts_with(ARMOR_BEGINS.as_bytes()) {
+            true => ShareFileError::Damaged {
+                path: path(),
+                reason: "its text was changed or truncated",
+            },
+            false => ShareFileError::NotAShareFile(path()),
+        }
+    })?;
+    if decryptor.is_scrypt() {
+        return Err(ShareFileError::SealedToAPassphrase(path()));
+    }
+    Ok(decryptor)
+}
+
+fn unknown_form(path: &Path, plaintext: &[u8]) -> ShareFileError {
+    let path = path.to_owned();
+    match plaintext
+        .strip_prefix(HEADER_BEGINS)
+        .and_then(|rest| rest.split(|byte| *byte == b'\n').next())
+    {
+        Some(form) => ShareFileError::UnknownForm {
+            path,
+            form: String::from_utf8_lossy(form).chars().take(40).collect(),
+        },
+        None => ShareFileError::NotAShareFile(path),
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests;

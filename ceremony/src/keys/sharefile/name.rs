@@ -1,0 +1,105 @@
+//! The names of share files.
+
+use std::fmt;
+use std::path::Path;
+use std::str::FromStr;
+
+use quorum::{Epoch, Name, SetId, SetKind, ShareIndex};
+use unicode_normalization::UnicodeNormalization;
+
+/// The beginning of the name, for people: `east-unlock-alice-`. No program relies on it, and older files have none.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ShareLabel(String);
+
+impl ShareLabel {
+    /// Drops accents and replaces other special characters with `_`, so that the name can be typed on any keyboard and
+    /// needs no shell quoting.
+    #[must_use]
+    pub fn new(authority: &Name, set: SetKind, holder: &Name) -> Self {
+        let plain = |c: char| match c.nfd().next() {
+            Some(letter) if letter.is_ascii_alphanumeric() => letter,
+            _ if c.is_alphanumeric() || "-.".contains(c) => c,
+            _ => '_',
+        };
+        let label = format!("{authority}-{set}-{holder}-");
+        Self(
+            label
+                .trim_start_matches(['-', '.'])
+                .chars()
+                .map(plain)
+                .collect(),
+        )
+    }
+
+    /// The part before the set id in the name of a share file or page.
+    #[must_use]
+    pub fn of(path: &Path, set_id: SetId) -> Self {
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        let parts = name.rsplit_once(&set_id.to_string());
+        parts
+            .map(|(label, _)| Self(label.to_owned()))
+            .unwrap_or_default()
+    }
+
+    #[must_use]
+    pub fn file_name(&self, end: ShareFileName) -> String {
+        format!("{}{end}", self.0)
+    }
+}
+
+/// The end of the name, for programs: `SETID-EPOCH-INDEX-COPY.share`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ShareFileName {
+    /// The set it belongs to, 32 hex digits.
+    pub set_id: SetId,
+    /// The epoch of that set.
+    pub epoch: Epoch,
+    /// Which share, 1 to 16.
+    pub index: ShareIndex,
+    /// The copy number, from 1. Duplicates have 2 or more.
+    pub copy: u8,
+}
+
+impl fmt::Display for ShareFileName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "{}-{}-{}-{}.share",
+            self.set_id, self.epoch, self.index, self.copy
+        )
+    }
+}
+
+/// A string that is not a share file name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("not a share file name; expected SETID-EPOCH-INDEX-COPY.share")]
+pub struct BadShareFileName;
+
+impl FromStr for ShareFileName {
+    type Err = BadShareFileName;
+
+    fn from_str(text: &str) -> Result<Self, BadShareFileName> {
+        let mut parts = text
+            .strip_suffix(".share")
+            .ok_or(BadShareFileName)?
+            .rsplit('-');
+        let mut part = || parts.next().ok_or(BadShareFileName);
+        let (copy, index, epoch, set_id) = (part()?, part()?, part()?, part()?);
+        let name = Self {
+            set_id: set_id.parse().map_err(|_| BadShareFileName)?,
+            epoch: Epoch::new(epoch.parse().map_err(|_| BadShareFileName)?),
+            index: index
+                .parse()
+                .ok()
+                .and_then(|i| ShareIndex::new(i).ok())
+                .ok_or(BadShareFileName)?,
+            copy: copy.parse().map_err(|_| BadShareFileName)?,
+        };
+        // Accept only the canonical spelling, without leading zeros or signs.
+        if text.ends_with(&name.to_string()) {
+            Ok(name)
+        } else {
+            Err(BadShareFileName)
+        }
+    }
+}

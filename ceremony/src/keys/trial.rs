@@ -1,0 +1,96 @@
+//! Tries a holder's key on this machine with a text that is no secret, before a ceremony depends on it.
+
+use std::fmt::Display;
+use std::path::Path;
+
+use control::holder::ShareRecipient;
+use control::plan::SetPlan;
+use quorum::SetDescription;
+
+use super::HolderSecrets;
+use super::sharefile::{self, ShareFileError};
+
+const TEXT: &[u8] = b"dta trial\n";
+const CALLED: &str = "the trial";
+
+/// A ceremony on this machine would stop at this holder.
+#[derive(Debug, thiserror::Error)]
+#[error("the key of {holder} cannot be used on this machine")]
+pub struct UnusableKey {
+    holder: String,
+    source: ShareFileError,
+}
+
+impl UnusableKey {
+    /// Whether only the plugin is missing. The key may well work on another machine.
+    #[must_use]
+    pub fn lacks_plugin(&self) -> bool {
+        matches!(self.source, ShareFileError::NoPlugin(_))
+    }
+
+    #[must_use]
+    pub fn remedy(&self) -> Option<&'static str> {
+        Some(match self.lacks_plugin() {
+            true => "install the plugin on the machine where the holders meet",
+            false => {
+                "plug in the hardware key, and compare the recipient in the plan with the one that its plugin lists"
+            }
+        })
+    }
+
+    fn of(holder: &dyn Display, source: ShareFileError) -> Self {
+        let holder = holder.to_string();
+        Self { holder, source }
+    }
+}
+
+/// Has the recipient's plugin, if it needs one, seal a text. Most plugins do that without the hardware.
+///
+/// # Errors
+/// When the plugin is missing, or fails.
+pub fn try_plugin(holder: &dyn Display, recipient: &ShareRecipient) -> Result<(), UnusableKey> {
+    if recipient.plugin().is_none() {
+        return Ok(());
+    }
+    let sealed = sharefile::seal(TEXT, recipient, Path::new(CALLED));
+    sealed
+        .map(drop)
+        .map_err(|source| UnusableKey::of(holder, source))
+}
+
+/// Like [`try_plugin`], for every holder of a planned set.
+///
+/// # Errors
+/// Names the first holder whose plugin fails.
+pub fn try_plugins(set: &SetPlan) -> Result<(), UnusableKey> {
+    let mut holders = set.holders.iter();
+    holders.try_for_each(|holder| try_plugin(&holder.name, &holder.recipient))
+}
+
+/// Like [`try_plugin`], for a set of which any M holders will do.
+///
+/// # Errors
+/// Names the first holder whose plugin fails, if fewer than M others remain.
+pub fn try_plugins_of_quorum(set: &SetDescription) -> Result<(), UnusableKey> {
+    let failed = set.roster().iter().filter_map(|holder| {
+        let recipient = holder.recipient.as_str().parse().ok()?;
+        try_plugin(&holder.name, &recipient).err()
+    });
+    let mut failed: Vec<_> = failed.collect();
+    let spare = set.threshold().n() - set.threshold().m();
+    match failed.len() > usize::from(spare) {
+        true => Err(failed.remove(0)),
+        false => Ok(()),
+    }
+}
+
+/// Seals a text to `recipient` and opens it with `key`. A hardware key must be plugged in.
+///
+/// # Errors
+/// When either fails.
+pub fn try_key(key: &HolderSecrets, recipient: &ShareRecipient) -> Result<(), UnusableKey> {
+    let sealed = sharefile::seal_and_open(TEXT, recipient, key, Path::new(CALLED));
+    sealed
+        .map(drop)
+        .map_err(|source| UnusableKey::of(key.name(), source))
+}

@@ -1,0 +1,253 @@
+//! `dta ceremony recover`: recovers a D-TA on another HSM, using its own `dta hsm` child.
+
+use std::path::{Path, PathBuf};
+
+use base::{Error, Exit, Result, files};
+use control::holder::HolderName;
+use control::plan::Plan;
+use control::reshare::SetChange;
+use quorum::{AuthorityId, Manifest};
+use serde_json::json;
+use service::owner::GiveBack;
+
+use super::{LONGEST_NOTE, LONGEST_PINS, Pins, Recover, RecoverError, Recovered};
+use crate::cli::backup::read_backup;
+use crate::cli::deal_args::DealArgs;
+use crate::cli::plan_file::PlanFile;
+use crate::cli::share_args::share_pins;
+use crate::cli::spawn::spawn_hsm;
+use crate::cli::{STATE_ENTRIES, again};
+use crate::command::plan::{print_notices, read_approvals};
+use crate::found::InitError;
+use crate::found::command::{TOOL, print_dealt};
+use crate::keys::try_plugins;
+use crate::terminal::keyboard::Terminal;
+use crate::terminal::{Judgement, Prompter, print_json, screens};
+use crate::{recover, words};
+
+/// Recover a D-TA that has lost its HSM on another one, from a backup and with M holders of its domain set.
+///
+/// The plan names the new token and the new unlock holders, and sets `succeeds` to the manifest hash that `dta backup
+/// inspect` shows. The customers' keys stay the same. Old shares and the old HSM cannot open the new state. Nothing
+/// that exists is changed, and a failed run removes what it created.
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Example: dta ceremony recover plan.toml --backup east.backup --state-dir /var/lib/dta --hsm-config \
+     /etc/dta/hsm.toml --out recovery/ --pins acme.toml\n\
+     \n\
+     Without --holder-key, the tool prompts everybody in turn: M domain holders for their share and key, then each \
+     new holder for their key. With it, there are no prompts.",
+    override_usage = "dta ceremony recover [OPTIONS] PLAN --backup FILE --state-dir DIR\n         \
+                      --hsm-config FILE --out DIR"
+)]
+pub struct RecoverArgs {
+    /// The plan.
+    plan: PathBuf,
+    /// The backup that `dta backup` wrote.
+    #[arg(long, value_name = "FILE")]
+    backup: PathBuf,
+    /// The state directory to create; it must be new or empty.
+    #[arg(long, value_name = "DIR")]
+    state_dir: PathBuf,
+    /// The machine's hsm.toml, for the new token.
+    #[arg(long, value_name = "FILE")]
+    hsm_config: PathBuf,
+    /// Where shares, manifest.json, authority.vkey and transcript.json are written.
+    #[arg(long, value_name = "DIR")]
+    out: PathBuf,
+    /// The lost log's last checkpoint, as a signed note from a witness or a customer. By default the backup's
+    /// checkpoint is used.
+    #[arg(long, value_name = "FILE")]
+    checkpoint: Option<PathBuf>,
+    /// A copy of the lost log, or what survives of it: the directory with `journal` and `checkpoint`. It is only read.
+    /// The backup's checkpoint and the one you pass must both belong to it.
+    #[arg(long, value_name = "DIR")]
+    audit: Option<PathBuf>,
+    /// A customer.toml whose pinned commitments must be among the recovered keys; repeat for each customer.
+    #[arg(long, value_name = "FILE")]
+    pins: Vec<PathBuf>,
+    /// Recover even though no customer's pins are available. Only the backup's own signature then vouches for it.
+    #[arg(long, conflicts_with = "pins")]
+    without_pins: bool,
+    /// A domain holder's share file, or a file with the words or scanned QR code of a paper share; repeat for each.
+    #[arg(long = "share", value_name = "FILE", requires = "holder_keys")]
+    shares: Vec<PathBuf>,
+    /// The PIN of a share file that has one, as SHARE=FILE; repeat for each.
+    #[arg(long = "share-pin", value_name = "SHARE=FILE", requires = "shares")]
+    share_pins: Vec<String>,
+    #[command(flatten)]
+    deal: DealArgs,
+    /// Print one JSON object at the end, and nothing else.
+    #[arg(long)]
+    json: bool,
+}
+
+pub(crate) fn run(args: RecoverArgs) -> Result {
+    let _owner = GiveBack::of(&args.state_dir, &STATE_ENTRIES);
+    if args.pins.is_empty() && !args.without_pins {
+        return Err(nothing_vouches());
+    }
+    let plan = PlanFile::approved(&args.plan, &args.deal.approvals)?.plan(args.json)?;
+    let approved = read_approvals(&args.deal.approvals, &plan)?;
+    let backup = read_backup(&args.backup)?;
+    let checkpoint = args.checkpoint.as_deref().map(read_note).transpose()?;
+    let pins = read_pins(&args.pins, backup.chain().authority_id())?;
+    plan.sets().try_for_each(|(_, set)| try_plugins(set))?;
+    let mut prompter = prompter(&args, &plan)?;
+    if !args.json {
+        print_notices(&plan.notices());
+        say_changes(&plan, backup.chain().current());
+    }
+    let child = spawn_hsm(&args.hsm_config)?;
+    let hsm = child.client();
+    let order = Recover {
+        plan: &plan,
+        approved: &approved,
+        backup: &backup,
+        checkpoint: checkpoint.as_deref(),
+        log: args.audit.as_deref(),
+        pins: &pins,
+        hsm: &hsm,
+        state_dir: &args.state_dir,
+        out_dir: &args.out,
+        tool: TOOL,
+    };
+    let recovered = recover::run(order, prompter.as_mut()).map_err(|failure| {
+        let refused = matches!(failure.error(), RecoverError::Step(InitError::Exists(_)));
+        again::say_aftermath(&failure, refused, [&args.state_dir, &args.out]);
+        Error::from(failure.into_error())
+    })?;
+    announce(&recovered, args.json)
+}
+
+/// Shows which holders join and leave, before any domain holder presents a share.
+fn say_changes(plan: &Plan, before: &Manifest) {
+    // A plan for another manifest is refused shortly after this, with its own error.
+    if plan.succeeds == Some(before.hash()) {
+        for change in SetChange::planned(plan, before) {
+            screens::print_wrapped("", &change.to_string());
+        }
+    }
+}
+
+/// The backup's signature is not enough: the HSM with the node key is missing, and somebody else may have it.
+fn nothing_vouches() -> Error {
+    let message = "without --pins, only the backup's own signature would vouch for it";
+    Error::new(Exit::Usage, message).with_remedy(Some(
+        "pass --pins with at least one customer's customer.toml, or --without-pins if none is available",
+    ))
+}
+
+fn read_note(path: &Path) -> Result<String> {
+    Ok(base::text::signed_note(&files::read_text(
+        path,
+        LONGEST_NOTE,
+    )?))
+}
+
+fn read_pins(paths: &[PathBuf], authority: AuthorityId) -> Result<Pins> {
+    let mut pins = Pins::default();
+    for path in paths {
+        let text = files::read_text(path, LONGEST_PINS)?;
+        pins.add(&base::text::tidy(&text), authority)
+            .map_err(|error| {
+                let remedy = error.remedy();
+                Error::new(Exit::Refused, format!("{}: {error}", path.display()))
+                    .with_remedy(remedy)
+            })?;
+    }
+    Ok(pins)
+}
+
+fn prompter(args: &RecoverArgs, plan: &Plan) -> Result<Box<dyn Prompter>> {
+    let Some(prompter) = args.deal.prompter(plan, args.json)? else {
+        return Ok(Box::new(Terminal::begin()?));
+    };
+    let judged: fn(&Judgement, &HolderName) = if args.json {
+        print_refusal
+    } else {
+        screens::print_judgement_of
+    };
+    let mut prompter = prompter.telling(judged);
+    let pins = share_pins(&args.shares, &args.share_pins)?;
+    for share in &args.shares {
+        let pin = pins.iter().find(|(of, _)| of == share);
+        prompter.add_share(share, pin.map(|(_, pin)| pin.as_path()))?;
+    }
+    prompter.suffices_for(&plan.unlock)?;
+    Ok(Box::new(prompter))
+}
+
+/// Prints a refusal when standard output is reserved for JSON.
+fn print_refusal(judgement: &Judgement, holder: &HolderName) {
+    if !judgement.is_accepted() {
+        screens::print_judgement_of(judgement, holder);
+    }
+}
+
+fn announce(recovered: &Recovered, json: bool) -> Result {
+    let Recovered {
+        authority_id,
+        transcript_hash,
+        before,
+        ..
+    } = recovered;
+    if json {
+        return print_json(&json!({
+            "authority_id": authority_id,
+            "authority_words": words::of_hash(authority_id.as_bytes()),
+            "manifest_hash": recovered.manifest_hash,
+            "set_id": recovered.set_id,
+            "epoch": recovered.epoch,
+            "m": recovered.threshold.m(),
+            "n": recovered.threshold.n(),
+            "node": recovered.node,
+            "master_keys": recovered.master_keys,
+            "authorised": recovered.authorised,
+            "revocations_lost": true,
+            "before": { "size": before.size, "root": before.root },
+            "transcript_hash": transcript_hash.to_string(),
+            "transcript_words": words::of_hash(transcript_hash.as_bytes()),
+            "shares": recovered.shares,
+            "manifest": recovered.manifest,
+            "verifier_key": recovered.verifier_key,
+            "transcript": recovered.transcript,
+        }));
+    }
+    println!(
+        "\nThe D-TA is recovered, and {} holders can open it. Master keys: {}.",
+        recovered.threshold, recovered.master_keys
+    );
+    println!("Files:");
+    let papers = [
+        &recovered.manifest,
+        &recovered.verifier_key,
+        &recovered.transcript,
+    ];
+    print_dealt(&recovered.dealt);
+    for path in papers {
+        println!("  {}", path.display());
+    }
+    screens::print_wrapped("Revoked identities: ", crate::command::REVOCATIONS_LOST);
+    screens::print_wrapped(
+        "Next: ",
+        "give every customer the new node key (authority.vkey); their own keys are unchanged. Give the authority a \
+         new anchor_dir: the old one belongs to the old log.",
+    );
+    screens::read_out([
+        ("authority id", authority_id.as_bytes()),
+        ("transcript  ", transcript_hash.as_bytes()),
+    ]);
+    Ok(())
+}
+
+/// The exit code for a recovery error.
+pub(crate) fn exit(error: &RecoverError) -> Exit {
+    match error {
+        RecoverError::Hsm(_) | RecoverError::KHsm(_) => Exit::Hsm,
+        RecoverError::Step(error) => crate::exits::init_exit(error),
+        RecoverError::Ask(error) => crate::exits::ask_exit(error),
+        RecoverError::Memory(_) | RecoverError::LastEpoch => Exit::Failed,
+        _ => Exit::Refused,
+    }
+}

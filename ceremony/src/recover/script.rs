@@ -1,0 +1,160 @@
+//! The script for a recovery. Its steps and lines come from [`found::recovery_sequence`], which the recovery itself
+//! follows.
+
+use control::plan::Plan;
+use quorum::{Manifest, SetDescription, SetKind};
+
+use super::{RecoverError, check_plan};
+use crate::found::{self, Step};
+use crate::script::Script;
+use crate::script::page::{Entry, Section, to_do};
+use crate::script::parts::{
+    self, TRANSCRIPT, approval_flags, approvers, people, screens, taken, whoever_comes,
+};
+
+impl Script {
+    /// The script for the recovery in `plan`. `in_backup` is the manifest in the D-TA's backup.
+    ///
+    /// # Errors
+    /// [`RecoverError`] when this plan cannot recover that D-TA.
+    pub fn of_recovery(plan: &Plan, in_backup: &Manifest) -> Result<Self, RecoverError> {
+        let domain = check_plan(plan, in_backup)?;
+        let sections = sections(plan, domain);
+        Ok(Self::new("Recovery script", plan, sections))
+    }
+}
+
+fn sections(plan: &Plan, domain: &SetDescription) -> Vec<Section> {
+    vec![
+        roles(plan, domain),
+        materials(plan),
+        before(plan),
+        steps(plan, domain),
+        after(plan),
+        exceptions(),
+    ]
+}
+
+fn roles(plan: &Plan, domain: &SetDescription) -> Section {
+    let (old, new) = (domain.threshold(), plan.unlock.threshold);
+    let told = format!(
+        "Any {} of these {} domain holders must attend, with share and key. All {} new unlock holders must attend, with their keys.",
+        old.m(),
+        old.n(),
+        new.n()
+    );
+    let mut around = whoever_comes("domain", domain);
+    around.extend(people("holder", &plan.unlock));
+    around.extend(approvers(plan.approval.as_ref()));
+    parts::roles(told, around)
+}
+
+fn materials(plan: &Plan) -> Section {
+    let own = vec![
+        to_do("a machine that nobody else uses today, with dta, and hsm.toml for the new token"),
+        to_do(format!(
+            "the new HSM with token {}, serial {}",
+            plan.token.label, plan.token.serial
+        )),
+        to_do(
+            "the latest backup; if the log survives, the backup's SHA-256 matches the log's backup-made entry",
+        ),
+        to_do(
+            "the customer.toml of at least one customer; if there is none, write --without-pins beside this line",
+        ),
+        to_do(
+            "the last checkpoint that a witness or a customer has, and a copy of the lost log if there is one",
+        ),
+        to_do("each domain holder: share file, key file, your passphrase"),
+        to_do("each new holder: your own key file, your passphrase, a medium for the share"),
+        to_do(
+            "the plan file, whose hash is on the first page; pens, envelopes, and a copy of this script for each witness",
+        ),
+    ];
+    parts::materials(own, plan.approval.as_ref())
+}
+
+fn before(plan: &Plan) -> Section {
+    let mut entries = vec![to_do(
+        "command: dta backup inspect FILE --json - its manifest_hash matches the value of succeeds in the plan",
+    )];
+    entries.extend(parts::before(plan.approval.as_ref(), plan.notices()));
+    entries.push(to_do(
+        "command: dta ceremony rehearse plan.toml --for recover --manifest FILE - the last line says: REHEARSAL passed",
+    ));
+    Section {
+        title: "Before the recovery",
+        entries,
+    }
+}
+
+fn steps(plan: &Plan, domain: &SetDescription) -> Section {
+    let sequence = found::recovery_sequence(plan);
+    let approvals = approval_flags(plan.approval.as_ref());
+    let mut entries = vec![to_do(format!(
+        "command: dta ceremony recover plan.toml --backup FILE --state-dir DIR --hsm-config hsm.toml --out DIR --pins FILE ... \
+         --checkpoint FILE --audit DIR{approvals}"
+    ))];
+    let collected = sequence
+        .iter()
+        .position(|step| matches!(step, Step::DomainKey { .. }));
+    let mut shown = screens(plan, &sequence).into_iter();
+    entries.extend(shown.by_ref().take(collected.unwrap_or(0)));
+    for number in 1..=domain.threshold().m() {
+        entries.push(to_do(format!(
+            "domain holder {number} of {} comes to the keyboard alone and enters their share file, key file and \
+             passphrase; the screen says: accepted; name ....................",
+            domain.threshold().m()
+        )));
+    }
+    entries.extend(shown);
+    Section {
+        title: "The recovery: each line as the screen shows it",
+        entries,
+    }
+}
+
+fn after(plan: &Plan) -> Section {
+    let mut entries = vec![Entry::Line("authority id, first 6 words")];
+    entries.extend(TRANSCRIPT);
+    entries.extend([
+        to_do("the authority id is the one that everybody wrote down when the D-TA was founded"),
+        to_do(
+            "command: dta ceremony verify --transcript transcript.json --manifest manifest.json --plan plan.toml --vkey authority.vkey",
+        ),
+        to_do("authority.toml names the new state_dir and a different anchor_dir"),
+        to_do(
+            "every customer receives the new authority.vkey, and checks it over a channel other than the network",
+        ),
+        to_do("if the old HSM turns up, its keys are destroyed"),
+    ]);
+    entries.extend(taken("", [(SetKind::Unlock, &plan.unlock)]));
+    Section {
+        title: "Afterwards",
+        entries,
+    }
+}
+
+fn exceptions() -> Section {
+    parts::exceptions([
+        (
+            "A domain share is refused",
+            "The screen shows why. Accepted shares are kept. Let the holder try another copy, or call another holder.".to_owned(),
+        ),
+        (
+            "The backup lacks what a customer has pinned, or the log does not match",
+            "Stop. The backup may be forged or too old. Nothing was created. Use another backup, and find out who \
+             had access to the node key.".to_owned(),
+        ),
+        (
+            "The command fails",
+            "Write down the error. The command removes what it created, lists anything left and where it is, and \
+             prints the command to run next. Start section 4 again with that command.".to_owned(),
+        ),
+        (
+            "The power fails, or the process is killed",
+            "If state.db exists, the D-TA is recovered: continue with section 5. Otherwise start section 4 again, \
+             with new directories in the command.".to_owned(),
+        ),
+    ])
+}

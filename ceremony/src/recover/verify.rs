@@ -1,0 +1,157 @@
+//! Checks that a recovery's transcript, manifest chain and plan belong together.
+
+use audit::VerifierKey;
+use control::logbook::verifier_key;
+use control::plan::Plan;
+use control::transcript::{CeremonyKind, RecoveryRecord, SignedTranscript, Transcript, clock_note};
+use quorum::{Manifest, ManifestChain, SetDescription, SetKind, SignedManifest};
+
+use crate::found;
+use crate::verify::checks::{
+    check_approvals, check_manifest, check_plan, check_roster, check_steps, confirmed, names,
+    of_this_plan, same, signed_by, signed_by_node,
+};
+use crate::verify::{Misfit, Proven};
+
+/// The documents to compare.
+#[derive(Clone, Copy, Debug)]
+pub struct RecoveryPapers<'a> {
+    /// `transcript.json`.
+    pub transcript: &'a SignedTranscript,
+    /// The manifests from genesis to the recovery, or beyond.
+    pub chain: &'a ManifestChain,
+    pub plan: &'a Plan,
+    /// `authority.vkey`, if supplied.
+    pub verifier: Option<&'a VerifierKey>,
+}
+
+/// Verifies the documents of a recovery.
+///
+/// # Errors
+/// [`Misfit`]: the first thing that does not fit.
+pub fn verify_recovery(papers: RecoveryPapers<'_>) -> Result<Proven, Misfit> {
+    let (transcript, plan) = (&papers.transcript.transcript, papers.plan);
+    let record = match (&transcript.ceremony, &transcript.recovery) {
+        (CeremonyKind::Recovery, Some(record)) => record,
+        _ => return Err(Misfit::NotARecovery),
+    };
+    let (before, signed) = find(papers.chain, transcript)?;
+    let manifest = &signed.manifest;
+    let node = signed_by_node(papers.transcript, manifest)?;
+    check_manifest(transcript, papers.chain, manifest)?;
+    check_plan(transcript, plan, manifest)?;
+    let planned = plan
+        .succeeds
+        .map_or("nothing".to_owned(), |hash| hash.to_string());
+    let the = "the plan";
+    same(
+        "recovery.predecessor",
+        &record.predecessor.to_string(),
+        the,
+        &planned,
+    )?;
+    check_roster(&manifest.unlock, &plan.unlock, &transcript.present)?;
+    let set = (SetKind::Unlock, &manifest.unlock);
+    if !confirmed(manifest.hash(), set, &record.confirmations) {
+        return Err(Misfit::Confirmation(SetKind::Unlock));
+    }
+    let domain = check_authority(record, before, signed)?;
+    let approvals = check_approvals(&transcript.approvals, plan)?;
+    check_steps(&transcript.steps, &found::recovery_recorded(plan))?;
+    if let Some(verifier) = papers.verifier {
+        let own = verifier_key(papers.chain.authority_id(), node);
+        if own.to_file() != verifier.to_file() {
+            return Err(Misfit::Verifier);
+        }
+    }
+    let authorised: Vec<_> = record
+        .authorised
+        .iter()
+        .map(|holder| holder.name.as_str())
+        .collect();
+    let mut proven = vec![
+        format!(
+            "the manifest follows manifest {} of {} and is signed for its domain set, {}, by {}",
+            record.predecessor,
+            transcript.authority,
+            domain.threshold(),
+            authorised.join(", ")
+        ),
+        format!(
+            "each holder of the new unlock set has confirmed that their share opens: {}",
+            names(&transcript.present)
+        ),
+        signed_by(node),
+        of_this_plan(transcript),
+        format!(
+            "it records that every master key in backup {} was opened and matches its commitment, {} in all",
+            record.backup, record.master_keys
+        ),
+        approvals,
+        format!(
+            "it records every step of a recovery for this plan, {} in all, run by {}",
+            transcript.steps.len(),
+            transcript.tool
+        ),
+    ];
+    if papers.verifier.is_some() {
+        proven.push("authority.vkey matches the manifest's node key".to_owned());
+    }
+    proven.extend(clock_note(&transcript.steps));
+    Ok(Proven(proven))
+}
+
+/// Finds the transcript's manifest and its predecessor.
+fn find<'c>(
+    chain: &'c ManifestChain,
+    transcript: &Transcript,
+) -> Result<(&'c Manifest, &'c SignedManifest), Misfit> {
+    let wanted = transcript.manifest_hash;
+    let mut pairs = chain.manifests().windows(2);
+    let pair = pairs.find(|pair| pair[1].manifest.hash() == wanted);
+    match pair {
+        Some([before, signed]) => Ok((&before.manifest, signed)),
+        _ => Err(Misfit::NoSuchManifest {
+            given: chain.manifests().len(),
+            wanted: wanted.to_string(),
+        }),
+    }
+}
+
+/// Checks that the authorising holders are the signers, and belong to the previous domain set.
+fn check_authority<'c>(
+    record: &RecoveryRecord,
+    before: &'c Manifest,
+    signed: &SignedManifest,
+) -> Result<&'c SetDescription, Misfit> {
+    let the = "the manifest";
+    let hash = before.hash();
+    same("recovery.predecessor", &record.predecessor, the, &hash)?;
+    let domain = before.set(SetKind::Domain);
+    let domain = match (domain, signed.manifest.authorised_by) {
+        (Some(domain), Some(SetKind::Domain)) => domain,
+        _ => return Err(Misfit::NotARecovery),
+    };
+    same(
+        "recovery.domain_set",
+        &record.domain_set,
+        the,
+        &domain.set_id(),
+    )?;
+    let listed = |people: Vec<String>| {
+        let mut people = people;
+        people.sort();
+        people.join(", ")
+    };
+    let recorded = record.authorised.iter();
+    let recorded = recorded.map(|holder| format!("{} {}", holder.index, holder.name));
+    let signatures = signed.signatures.iter();
+    let signatures = signatures.map(|signature| format!("{} {}", signature.index, signature.name));
+    same(
+        "recovery.authorised",
+        &listed(recorded.collect()),
+        the,
+        &listed(signatures.collect()),
+    )?;
+    Ok(domain)
+}

@@ -1,0 +1,264 @@
+//! `dta ceremony rehearse`: the plan on a throw-away SoftHSM2 token.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use base::{Error, Exit, Result};
+use control::plan::Plan;
+use control::reshare;
+use quorum::{Manifest, SetKind};
+use serde_json::json;
+
+use super::founding::Founding;
+use super::stage::Room;
+use super::succession::Succession;
+use super::throw_away::{self, ThrowAway};
+use crate::cli::copy_args::{self, Dealt, ForCopy, Medium};
+use crate::cli::plan_file::PlanFile;
+use crate::cli::share_args::open_keys;
+use crate::command::plan::print_notices;
+use crate::command::verify::read_manifest_in_force;
+use crate::keys::{HolderSecrets, try_key, try_plugins, try_plugins_of_quorum};
+use crate::recover;
+use crate::terminal::interrupt::Interrupt;
+use crate::terminal::practice::Practice;
+use crate::terminal::{console, print_json, screens};
+
+/// Rehearse a plan: every step of the ceremony on a throw-away SoftHSM2 token, then a drill. Nothing is kept.
+///
+/// At a terminal the holders practise: each gets the same prompts as in the ceremony, and M of them enter their shares
+/// again in the drill. A throw-away key replaces each holder's own. With --non-interactive or --json there are no
+/// prompts.
+///
+/// A plan with `succeeds` is rehearsed on a throw-away D-TA modelled on --manifest. The real D-TA is not touched and
+/// need not be running.
+///
+/// A signal ends the rehearsal and leaves nothing behind. If it is killed outright, the next rehearsal removes the
+/// leftovers.
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Examples:\n  dta ceremony rehearse plan.toml\n  dta ceremony rehearse reshare.toml \
+ --manifest manifest.json\n  dta ceremony rehearse recover.toml --for recover --manifest manifest.json\n\
+ \n\
+ Needs SoftHSM2 (libsofthsm2.so and softhsm2-util), but no other HSM, no holder's key and no approvals. Holders who \
+ pass --holder-key rehearse with their own key."
+)]
+pub struct RehearseArgs {
+    /// The plan.
+    plan: PathBuf,
+    /// For a plan with `succeeds`: the current manifest, or a chain of manifests that ends with it.
+    #[arg(long, value_name = "FILE")]
+    manifest: Option<PathBuf>,
+    /// What a plan with `succeeds` is for [default: reshare].
+    #[arg(
+        long = "for",
+        value_name = "CEREMONY",
+        value_enum,
+        requires = "manifest"
+    )]
+    ceremony: Option<Succeeding>,
+    /// The key file of a holder who rehearses with their own key; repeat for each. With --manifest, the key is only
+    /// tried at the start.
+    #[arg(long = "holder-key", value_name = "FILE")]
+    holder_keys: Vec<PathBuf>,
+    /// The passphrase file for each --holder-key, in the same order.
+    #[arg(long = "passphrase-file", value_name = "FILE")]
+    passphrase_files: Vec<PathBuf>,
+    /// For a founding: rehearse one copy of one holder's share on paper, such as alice:2=paper; repeat for each.
+    #[arg(
+        long = "onto",
+        value_name = "HOLDER:[SET:]COPY=MEDIUM",
+        conflicts_with = "manifest"
+    )]
+    onto: Vec<ForCopy<Medium>>,
+    /// Print one JSON object at the end, and nothing else.
+    #[arg(long)]
+    json: bool,
+}
+
+/// The ceremonies whose plan has `succeeds`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+enum Succeeding {
+    /// The D-TA gets new holders.
+    Reshare,
+    /// The D-TA is recovered on another HSM.
+    Recover,
+}
+
+pub(crate) fn run_rehearse(args: RehearseArgs) -> Result {
+    let plan = PlanFile::read(&args.plan)?.plan(args.json)?;
+    let in_force = args.in_force(&plan)?;
+    let papers = copy_args::on_paper(&args.onto, Dealt::Planned(&plan))?;
+    let keys = open_keys(&args.holder_keys, &args.passphrase_files)?;
+    let untried = args.try_keys(&plan, in_force.as_ref(), &keys)?;
+    say_removed(&throw_away::remove_forgotten());
+    let failed = |error| Error::new(Exit::Failed, error);
+    // Signals are handled between steps, and the work so far is undone.
+    let interrupt = Interrupt::listen().map_err(failed)?;
+    if !args.json {
+        println!("REHEARSAL. Nothing below is kept, and no D-TA is created.");
+        print_notices(&plan.notices());
+    }
+    let may_ask = !args.json && args.passphrase_files.is_empty() && console::can_ask();
+    let directory = ThrowAway::make().map_err(failed)?;
+    let rehearsed = match &in_force {
+        Some(in_force) => args.succeed((&plan, in_force), (directory.path(), &interrupt), may_ask),
+        None => Founding {
+            directory: directory.path(),
+            plan: &plan,
+            keys,
+            papers,
+            // The holders practise only if prompting is possible and no program is answering for them.
+            practice: may_ask.then(Practice::begin).transpose()?,
+            interrupt: &interrupt,
+            json: args.json,
+        }
+        .hold(),
+    };
+    let closed = directory.close();
+    // Check this before the step's error: Ctrl-C signals every process on the terminal, so it may have killed a child
+    // that the step was waiting for.
+    interrupt.check()?;
+    rehearsed?;
+    closed.map_err(failed)?;
+    if args.json {
+        let mut report =
+            json!({ "plan": plan.hash.to_string(), "rehearsed": true, "hsm_tried": false });
+        if !untried.is_empty() {
+            report["hardware_keys_not_tried"] = json!(untried);
+        }
+        return print_json(&report);
+    }
+    println!(
+        "\n\
+         REHEARSAL passed: the plan can be carried out. Token, keys, shares and\n\
+         state are gone. The real HSM was not tested: `dta hsm check` does that."
+    );
+    if !untried.is_empty() {
+        let text = format!(
+            "These holders' hardware keys were not tried: {}. To try one, plug it in and pass --holder-key.",
+            untried.join(", ")
+        );
+        screens::print_wrapped("", &text);
+    }
+    screens::print_hash("plan", plan.hash.as_bytes());
+    Ok(())
+}
+
+impl RehearseArgs {
+    /// The current manifest, checked against the plan. `None` for a founding.
+    fn in_force(&self, plan: &Plan) -> Result<Option<Manifest>> {
+        match (plan.succeeds, &self.manifest) {
+            (None, None) => Ok(None),
+            (None, Some(_)) => {
+                let message =
+                    "the plan has no `succeeds`: it founds a D-TA, so there is no current manifest";
+                let remedy = "omit --manifest";
+                Err(Error::new(Exit::Usage, message).with_remedy(Some(remedy)))
+            }
+            (Some(_), None) => {
+                let message = "the plan is for an existing D-TA, so --manifest is needed";
+                Err(Error::new(Exit::Usage, message).with_remedy(Some(
+                    "pass --manifest with the last manifest.json or manifest-NUMBER.json",
+                )))
+            }
+            (Some(_), Some(path)) => {
+                let in_force = read_manifest_in_force(path)?;
+                match self.succeeding() {
+                    Succeeding::Reshare => reshare::check_plan(plan, &in_force)?,
+                    Succeeding::Recover => recover::check_plan(plan, &in_force).map(drop)?,
+                }
+                Ok(Some(in_force))
+            }
+        }
+    }
+
+    /// Tries what a throw-away key would hide: the plugins that the ceremony needs on this machine, and the `keys` that
+    /// were brought. Returns the planned holders whose hardware key was not among them.
+    fn try_keys(
+        &self,
+        plan: &Plan,
+        in_force: Option<&Manifest>,
+        keys: &[HolderSecrets],
+    ) -> Result<Vec<String>> {
+        plan.sets().try_for_each(|(_, set)| try_plugins(set))?;
+        let old = match self.succeeding() {
+            Succeeding::Reshare => SetKind::Unlock,
+            Succeeding::Recover => SetKind::Domain,
+        };
+        if let Some(set) = in_force.and_then(|manifest| manifest.set(old)) {
+            try_plugins_of_quorum(set)?;
+        }
+        for key in keys {
+            let own = key.public();
+            let planned = plan
+                .holders()
+                .find(|holder| holder.sign_key == own.sign_key);
+            let recipient = planned.map_or(&own.recipient, |holder| &holder.recipient);
+            try_key(key, recipient)?;
+            // A one-time key is sealed to the key file's recipient, so the reshare insists that the plan has the same.
+            let is_reshare = in_force.is_some() && old == SetKind::Unlock;
+            if is_reshare
+                && recipient.plugin().is_some()
+                && recipient.to_recipient() != own.recipient.to_recipient()
+            {
+                let what = format!(
+                    "the plan has another recipient for {} than their key file",
+                    key.name()
+                );
+                let remedy = "write the plan again from their `.holder.pub`";
+                return Err(Error::new(Exit::Refused, what).with_remedy(Some(remedy)));
+            }
+        }
+        let untried = plan.holders().filter(|holder| {
+            holder.recipient.is_hardware()
+                && keys
+                    .iter()
+                    .all(|key| key.public().sign_key != holder.sign_key)
+        });
+        Ok(untried.map(|holder| holder.name.to_string()).collect())
+    }
+
+    fn succeeding(&self) -> Succeeding {
+        self.ceremony.unwrap_or(Succeeding::Reshare)
+    }
+
+    fn succeed(
+        &self,
+        (plan, in_force): (&Plan, &Manifest),
+        (directory, interrupt): (&Path, &Interrupt),
+        practise: bool,
+    ) -> Result {
+        let succession = Succession {
+            room: Room {
+                directory,
+                interrupt,
+                shows: !self.json,
+            },
+            plan,
+            text: &PlanFile::read(&self.plan)?.text,
+            in_force,
+            practise,
+        };
+        match self.succeeding() {
+            Succeeding::Reshare => succession.reshare(),
+            Succeeding::Recover => succession.recover(),
+        }
+    }
+}
+
+/// Reports on standard error, because `--json` reserves standard output.
+fn say_removed(forgotten: &[(PathBuf, io::Result<()>)]) {
+    for (path, outcome) in forgotten {
+        let path = path.display();
+        let text = match outcome {
+            Ok(()) => {
+                format!("removed {path}, left over from a killed rehearsal")
+            }
+            Err(error) => format!(
+                "cannot remove {path}, left over from a killed rehearsal ({error}); it opens nothing, so remove it by hand"
+            ),
+        };
+        console::print_complaint("note: ", &text);
+    }
+}

@@ -1,0 +1,365 @@
+//! A rehearsal: runs a plan's founding on a throw-away token, then a drill on the result.
+//!
+//! The caller supplies the token and a temporary directory. This module supplies throw-away keys for holders whose keys
+//! are not available. Holders who are present practise at the terminal ([`Practice`]). The transcript is marked as a
+//! rehearsal, so it proves nothing.
+
+pub(crate) mod command;
+mod founding;
+mod stage;
+mod stand_ins;
+mod succession;
+mod throw_away;
+mod token;
+
+use std::path::{Path, PathBuf};
+
+use control::approval::Approved;
+use control::plan::{Plan, PlannedHolder};
+use control::transcript::StepRecord;
+use hsm::HsmClient;
+use quorum::{Collector, ManifestChain, QuorumSecret, SetId, SetKind, ShareIndex, Timestamp};
+use state::{SealContext, SealingKey, StateDir, open_k_hsm};
+
+use crate::found::{self, DraftError, FirstOfficer, Init, InitError, Purpose, Step};
+use crate::keys::hand_over::{Medium, Printed};
+use crate::keys::paper::{self, PAGE_ENDINGS, Page, PageFiles};
+use crate::keys::pin::SharePin;
+use crate::keys::sharefile::{self, OpenedShare};
+use crate::keys::{HolderSecrets, HolderSecretsError};
+use crate::terminal::interrupt::Interrupt;
+use crate::terminal::practice::{KeyKind, Practice};
+use crate::terminal::{CopyName, Prompter, PrompterError, Seat};
+
+/// The inputs for a rehearsal.
+pub struct Rehearsal<'a> {
+    /// The real plan.
+    pub plan: &'a Plan,
+    /// A client of a `dta hsm` with a throw-away token that has the plan's label.
+    pub hsm: &'a HsmClient,
+    /// A directory that is removed afterwards.
+    pub directory: &'a Path,
+    /// That token's security officer.
+    pub officer: Option<FirstOfficer<'a>>,
+    /// The keys of holders who rehearse with their real key. The others get throw-away keys.
+    pub keys: Vec<HolderSecrets>,
+    /// Copies that are rehearsed on paper.
+    pub papers: Vec<CopyName>,
+    /// The terminal where the holders practise, if they are present.
+    pub practice: Option<Practice>,
+    pub tool: &'a str,
+    /// Lets a signal end the rehearsal early.
+    pub interrupt: &'a Interrupt,
+    pub screen: Screen,
+}
+
+/// The callbacks that display a rehearsal.
+#[derive(Clone, Copy)]
+pub struct Screen {
+    /// The machine's clock.
+    pub now: fn() -> Timestamp,
+    /// Called after each step.
+    pub report: fn(&StepRecord, u32),
+    /// Called when a holder's turn begins.
+    pub turn: fn(Seat<'_>),
+    /// Called for a page that the real ceremony would print and read back.
+    pub page: fn(&PageFiles),
+}
+
+/// Runs every step of the ceremony, then a drill in which M holders open the result.
+///
+/// # Errors
+/// The error that would have stopped the ceremony, or [`PrompterError::Signalled`] after a signal.
+pub fn rehearse(mut rehearsal: Rehearsal<'_>) -> Result<(), InitError> {
+    let Rehearsal {
+        plan,
+        hsm,
+        directory,
+        officer,
+        tool,
+        interrupt,
+        screen,
+        ..
+    } = rehearsal;
+    let own = rehearsal.keys.len();
+    let rehearsed = with_keys(plan, &mut rehearsal.keys)?;
+    let total = found::sequence(plan).len() + found::drill(plan).len();
+    let mut prompter = RehearsalDesk {
+        plan,
+        keys: &rehearsal.keys,
+        own,
+        papers: &rehearsal.papers,
+        practice: rehearsal.practice,
+        interrupt,
+        screen,
+        total: u32::try_from(total).unwrap_or(u32::MAX),
+        done: 0,
+    };
+    let (state_dir, out_dir) = (directory.join("state"), directory.join("ceremony"));
+    let order = Init {
+        plan: &rehearsed,
+        approved: &Approved::by_nobody(),
+        purpose: Purpose::Rehearse,
+        hsm,
+        state_dir: &state_dir,
+        out_dir: &out_dir,
+        tool,
+        officer,
+    };
+    let report = found::run(order, &mut prompter).map_err(found::InitFailure::into_error)?;
+    let made = Made {
+        hsm,
+        officer,
+        state_dir: &state_dir,
+        shares: &report.shares,
+    };
+    drill(&rehearsed, &mut prompter, &made)
+}
+
+/// What the ceremony left for the drill.
+struct Made<'a> {
+    hsm: &'a HsmClient,
+    officer: Option<FirstOfficer<'a>>,
+    state_dir: &'a Path,
+    shares: &'a [PathBuf],
+}
+
+/// Returns the plan with a usable key for each holder: the holder's own, or a throw-away key that is added to `keys`.
+fn with_keys(plan: &Plan, keys: &mut Vec<HolderSecrets>) -> Result<Plan, HolderSecretsError> {
+    let mut rehearsed = plan.clone();
+    let further = [&mut rehearsed.admin, &mut rehearsed.domain];
+    let sets = [&mut rehearsed.unlock]
+        .into_iter()
+        .chain(further.into_iter().flatten());
+    for holder in sets.flat_map(|set| &mut set.holders) {
+        if !keys.iter().any(|key| is_of(key, holder)) {
+            let stand_in = HolderSecrets::generate(&holder.name)?;
+            *holder = PlannedHolder::of(stand_in.public());
+            keys.push(stand_in);
+        }
+    }
+    Ok(rehearsed)
+}
+
+fn is_of(key: &HolderSecrets, holder: &PlannedHolder) -> bool {
+    key.public().sign_key == holder.sign_key
+}
+
+/// M holders unlock the state directory as after a restart. M holders of each other set open what that set protects:
+/// for example, the admin holders log in with the SO PIN.
+fn drill(plan: &Plan, prompter: &mut RehearsalDesk<'_>, made: &Made<'_>) -> Result<(), InitError> {
+    let (state_dir, shares) = (made.state_dir, made.shares);
+    let state = StateDir::open(state_dir)?;
+    let chain = state.chain();
+    let secret = open_set(plan, prompter, (chain, SetKind::Unlock, shares))?;
+    prompter.drilled(plan, &Step::DrillShares);
+    let context = SealContext::of(chain);
+    let wrap = state.wraps().first().ok_or(InitError::NoWrap)?;
+    let k_hsm = open_k_hsm(made.hsm, wrap, &context, &chain.current().check_value)?;
+    let set_id = chain.current().unlock.set_id();
+    let key = SealingKey::derive(&k_hsm, &secret.k_quorum(&set_id), context)?;
+    state.unlock(&key)?;
+    prompter.drilled(plan, &Step::DrillOpen);
+    for (set, _) in plan.further() {
+        let secret = open_set(plan, prompter, (chain, set, shares))?;
+        if let (SetKind::Domain, Some(domain)) = (set, state.domain()) {
+            let key = secret.domain_key(&domain.set.set_id());
+            if key.public() != domain.public_key {
+                return Err(DraftError::OtherDomainKey.into());
+            }
+            state.check_domain_key(&key)?;
+        }
+        if set == SetKind::Admin {
+            let officer = made.officer.ok_or(InitError::NoSoPin)?;
+            let description = chain.current().set(set).ok_or(InitError::NoSet(set))?;
+            officer
+                .hsm
+                .borrow_mut()
+                .check_set((&secret, description), officer.last_try)?;
+        }
+        prompter.drilled(plan, &Step::DrillSet { set });
+    }
+    Ok(())
+}
+
+/// M holders of a set open their share files, and the set.
+fn open_set(
+    plan: &Plan,
+    prompter: &mut RehearsalDesk<'_>,
+    (chain, kind, shares): (&ManifestChain, SetKind, &[PathBuf]),
+) -> Result<QuorumSecret, InitError> {
+    let (Some(planned), Some(mut collector)) = (plan.set(kind), Collector::of_kind(chain, kind))
+    else {
+        return Err(InitError::NoSet(kind));
+    };
+    let set_id = collector.set().set_id();
+    let threshold = planned.threshold;
+    // Use the last M holders: a drill that always used the first M would never test the others.
+    let seats: Vec<_> = threshold.indexes().zip(&planned.holders).collect();
+    for (index, holder) in seats.into_iter().rev() {
+        if collector.is_complete() {
+            break;
+        }
+        let seat = Seat {
+            set: kind,
+            index,
+            threshold,
+            holder,
+        };
+        let Some(opened) = prompter.open_again(seat, first_copy((set_id, index), shares)?)? else {
+            continue;
+        };
+        let index = opened.share().index();
+        let verdict = collector.offer(index, opened.encoded());
+        if !verdict.is_accepted() {
+            return Err(DraftError::Refused {
+                index,
+                verdict: verdict.to_string(),
+            }
+            .into());
+        }
+    }
+    Ok(collector.combine().map_err(DraftError::from)?)
+}
+
+/// Finds the first copy of a share among the written files, as a share file or a page.
+fn first_copy((set_id, index): (SetId, ShareIndex), files: &[PathBuf]) -> Result<&Path, InitError> {
+    let first = |path: &&PathBuf| {
+        let name = path.file_name().and_then(|name| name.to_str());
+        name.and_then(paper::copy_of)
+            .is_some_and(|name| name.set_id == set_id && name.index == index && name.copy == 1)
+    };
+    let path = files.iter().find(first);
+    path.map(PathBuf::as_path)
+        .ok_or(InitError::NoSuchShare(index))
+}
+
+/// Opens a copy that has no PIN.
+fn open_copy(
+    index: ShareIndex,
+    path: &Path,
+    key: &HolderSecrets,
+) -> Result<OpenedShare, InitError> {
+    let [page_ending, _] = PAGE_ENDINGS;
+    if path.to_string_lossy().ends_with(page_ending) {
+        let opened = paper::read(path).and_then(|page| Ok(page.unseal(key)?.without_pin()?));
+        return opened.map_err(|source| InitError::Paper {
+            index,
+            source: Box::new(source),
+        });
+    }
+    Ok(sharefile::open(path, key)?)
+}
+
+struct RehearsalDesk<'a> {
+    /// The real plan.
+    plan: &'a Plan,
+    /// The holders' own keys first, then the throw-away keys.
+    keys: &'a [HolderSecrets],
+    own: usize,
+    papers: &'a [CopyName],
+    practice: Option<Practice>,
+    interrupt: &'a Interrupt,
+    screen: Screen,
+    total: u32,
+    done: u32,
+}
+
+impl<'a> RehearsalDesk<'a> {
+    /// The key of the holder being called. Fails if the rehearsal was interrupted.
+    fn key_of(
+        &self,
+        holder: &PlannedHolder,
+    ) -> Result<(&'a HolderSecrets, KeyKind), PrompterError> {
+        self.interrupt.check()?;
+        let at = self.keys.iter().position(|key| is_of(key, holder));
+        let at = at.ok_or_else(|| PrompterError::Absent(holder.name.clone()))?;
+        let kind = match at < self.own {
+            true => KeyKind::Own,
+            false => KeyKind::ThrowAway,
+        };
+        Ok((&self.keys[at], kind))
+    }
+
+    /// Opens a dealt share for the drill. `None` when its holder does not take part.
+    fn open_again(
+        &mut self,
+        seat: Seat<'_>,
+        file: &Path,
+    ) -> Result<Option<OpenedShare>, InitError> {
+        let (key, kind) = self.key_of(seat.holder)?;
+        match &mut self.practice {
+            Some(practice) => Ok(practice.enter(seat, (key, kind), file)?),
+            None => open_copy(seat.index, file, key).map(Some),
+        }
+    }
+
+    fn drilled(&mut self, plan: &Plan, step: &Step<'_>) {
+        let record = StepRecord {
+            number: self.done + 1,
+            step: step.name().to_owned(),
+            detail: step.line(plan),
+            time: self.now(),
+        };
+        self.report(&record, self.total);
+    }
+}
+
+impl Prompter for RehearsalDesk<'_> {
+    fn now(&self) -> Timestamp {
+        (self.screen.now)()
+    }
+
+    fn report(&mut self, step: &StepRecord, _: u32) {
+        self.done = step.number;
+        (self.screen.report)(step, self.total);
+    }
+
+    fn call(&mut self, seat: Seat<'_>) -> Result<HolderSecrets, PrompterError> {
+        let (key, kind) = self.key_of(seat.holder)?;
+        match &mut self.practice {
+            Some(practice) => practice.call(seat, kind)?,
+            None => (self.screen.turn)(seat),
+        }
+        Ok(key.twin())
+    }
+
+    fn pin(&mut self, seat: Seat<'_>, copy: u8) -> Result<Option<SharePin>, PrompterError> {
+        match &mut self.practice {
+            Some(practice) => practice.pin(seat, copy),
+            None => Ok(None),
+        }
+    }
+
+    fn medium(&mut self, seat: Seat<'_>, copy: u8) -> Result<Medium, PrompterError> {
+        // The real ceremony offers no paper to such a holder, whatever key stands in today.
+        let set = self.plan.set(seat.set);
+        if set.is_some_and(|set| set.has_hardware_key(&seat.holder.name)) {
+            return Ok(Medium::File);
+        }
+        match &mut self.practice {
+            _ if self.papers.contains(&seat.copy(copy)) => Ok(Medium::Paper),
+            Some(practice) => practice.medium(seat, copy),
+            None => Ok(Medium::File),
+        }
+    }
+
+    /// If nobody is practising, nothing is printed and the page is read back from its file.
+    fn read_page(&mut self, seat: Seat<'_>, printed: Printed<'_>) -> Result<Page, PrompterError> {
+        if let Some(practice) = &mut self.practice {
+            return practice.read_page(seat, printed);
+        }
+        (self.screen.page)(printed.files);
+        paper::read(&printed.files.text).map_err(|source| PrompterError::Page {
+            holder: seat.holder.name.to_string(),
+            copy: printed.page.copy(),
+            source: Box::new(source.into()),
+        })
+    }
+
+    fn thank(&mut self, seat: Seat<'_>, files: &[PathBuf]) {
+        if let Some(practice) = &mut self.practice {
+            practice.thank(seat, files);
+        }
+    }
+}

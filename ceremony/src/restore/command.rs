@@ -1,0 +1,130 @@
+//! `dta ceremony restore`: restores a state directory from a backup, using its own `dta hsm` child.
+
+use std::path::PathBuf;
+
+use base::{Error, Result};
+use serde_json::json;
+use service::owner::GiveBack;
+
+use super::{LaterChanges, LogFate, Restore, RestoreStep, Restored};
+use crate::cli::STATE_ENTRIES;
+use crate::cli::backup::read_backup;
+use crate::cli::spawn::spawn_hsm;
+use crate::restore;
+use crate::terminal::{print_json, screens};
+
+/// Restore the state directory from a backup, when the disk is lost but the HSM and the unlock set remain.
+///
+/// Nothing that exists is changed. The D-TA comes up sealed, and M holders unlock it as usual. A backup from before a
+/// reshare is refused.
+#[derive(Debug, clap::Args)]
+#[command(
+    group = clap::ArgGroup::new("log").required(true),
+    override_usage = "dta ceremony restore [OPTIONS] --backup FILE --state-dir DIR \
+                      \n         --hsm-config FILE <--audit DIR|--log-is-lost>",
+    after_help = "Examples:\n  \
+        dta ceremony restore --backup east.backup --state-dir /var/lib/dta --hsm-config hsm.toml \
+        --audit /mnt/old/audit --anchor-dir /var/lib/dta-anchor\n  \
+        dta ceremony restore --backup east.backup --state-dir /var/lib/dta --hsm-config hsm.toml \
+        --log-is-lost --anchor-dir /var/lib/dta-anchor"
+)]
+pub struct RestoreArgs {
+    /// The backup that `dta backup` wrote.
+    #[arg(long, value_name = "FILE")]
+    backup: PathBuf,
+    /// The state directory to create; it must be new or empty.
+    #[arg(long, value_name = "DIR")]
+    state_dir: PathBuf,
+    /// The machine's hsm.toml.
+    #[arg(long, value_name = "FILE")]
+    hsm_config: PathBuf,
+    /// The surviving audit log, the directory with `journal` and `checkpoint`. It is copied.
+    #[arg(long, value_name = "DIR", group = "log")]
+    audit: Option<PathBuf>,
+    /// Start a new audit log, whose first entry records that the old one is lost.
+    #[arg(long, group = "log")]
+    log_is_lost: bool,
+    /// The `anchor_dir` of authority.toml, with the copy of the log's last checkpoint. Always pass it if it has
+    /// survived.
+    #[arg(long, value_name = "DIR")]
+    anchor_dir: Option<PathBuf>,
+    /// Discard the changes that were made after the backup.
+    #[arg(long, conflicts_with = "log_is_lost")]
+    accept_older: bool,
+    /// Print one JSON object at the end, and nothing else.
+    #[arg(long)]
+    json: bool,
+}
+
+pub(crate) fn run(args: RestoreArgs) -> Result {
+    let _owner = GiveBack::of(&args.state_dir, &STATE_ENTRIES);
+    let backup = read_backup(&args.backup)?;
+    let child = spawn_hsm(&args.hsm_config)?;
+    let hsm = child.client();
+    let order = Restore {
+        backup: &backup,
+        hsm: &hsm,
+        state_dir: &args.state_dir,
+        log: match &args.audit {
+            Some(audit) => LogFate::Survives(audit),
+            None => LogFate::Lost,
+        },
+        anchor_dir: args.anchor_dir.as_deref(),
+        later_changes: match args.accept_older {
+            true => LaterChanges::GiveUp,
+            false => LaterChanges::Keep,
+        },
+    };
+    let mut report = |number: u32, detail: &str| {
+        if !args.json {
+            screens::print_wrapped(&format!("[{number}/{}] ", RestoreStep::COUNT), detail);
+        }
+    };
+    let restored = restore::run(order, &mut report).map_err(|failure| {
+        for line in failure.aftermath() {
+            eprintln!("{line}");
+        }
+        Error::from(failure.into_error())
+    })?;
+    announce(&args, &restored)
+}
+
+fn announce(args: &RestoreArgs, restored: &Restored) -> Result {
+    if args.json {
+        return print_json(&json!({
+            "state_dir": args.state_dir,
+            "generation": restored.generation,
+            "lost": restored.lost,
+            "revocations_lost": revocations(restored).is_some(),
+            "before": restored.before.map(|head| json!({
+                "size": head.size,
+                "root": head.root,
+            })),
+        }));
+    }
+    println!();
+    if !restored.lost.is_empty() {
+        println!("These changes were lost; make them again:");
+        for change in &restored.lost {
+            println!("  {change}");
+        }
+    }
+    if let Some(warning) = revocations(restored) {
+        screens::print_wrapped("Revoked identities: ", warning);
+    }
+    println!("Start the authority; M holders unlock it with their shares.");
+    Ok(())
+}
+
+/// The notice about identities revoked after the backup, if there can be any.
+fn revocations(restored: &Restored) -> Option<&'static str> {
+    let revoked = |change: &String| change.contains(" identity-revoked ");
+    match restored.before {
+        Some(_) => Some(crate::command::REVOCATIONS_LOST),
+        None if restored.lost.iter().any(revoked) => Some(
+            "the revocations among the lost changes above still apply. The D-TA recovers them from the audit log \
+             when it is unlocked, so you need not repeat them.",
+        ),
+        None => None,
+    }
+}

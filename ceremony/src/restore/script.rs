@@ -1,0 +1,132 @@
+//! The script for a restore. Its lines come from [`RestoreStep`], as the command's output does.
+
+use quorum::Manifest;
+
+use super::RestoreStep;
+use crate::script::Script;
+use crate::script::page::{Section, to_do};
+use crate::script::parts::{self, numbered, whoever_comes};
+
+impl Script {
+    /// The script for restoring the D-TA whose backup has this manifest.
+    #[must_use]
+    pub fn of_restore(in_backup: &Manifest) -> Self {
+        Self::without_plan("Restore script", in_backup, sections(in_backup))
+    }
+}
+
+fn sections(in_backup: &Manifest) -> Vec<Section> {
+    vec![
+        roles(in_backup),
+        materials(in_backup),
+        before(),
+        steps(in_backup),
+        after(in_backup),
+        exceptions(),
+    ]
+}
+
+fn roles(in_backup: &Manifest) -> Section {
+    let threshold = in_backup.unlock.threshold();
+    let told = format!(
+        "The disk is lost, but the HSM and the holders are still available. The restore needs no shares. Afterwards, \
+         any {} of the {} holders unlock, with share and key.",
+        threshold.m(),
+        threshold.n()
+    );
+    parts::roles(told, whoever_comes("holder", &in_backup.unlock))
+}
+
+fn materials(in_backup: &Manifest) -> Section {
+    let tokens: Vec<String> = in_backup
+        .hsm_keys
+        .iter()
+        .map(|key| format!("token {}, serial {}", key.token_label, key.hsm))
+        .collect();
+    let own = vec![
+        to_do("the authority's machine with a new disk, dta, hsm.toml and authority.toml"),
+        to_do(format!(
+            "the HSM that the authority uses: {}",
+            tokens.join(", or ")
+        )),
+        to_do(
+            "the latest backup; if the log survives, the backup's SHA-256 matches the log's backup-made entry",
+        ),
+        to_do("the audit log, if it survives: the directory with journal and checkpoint"),
+        to_do("the anchor_dir, which is on another disk"),
+        to_do("each holder: share file, key file, your passphrase"),
+    ];
+    parts::materials(own, None)
+}
+
+fn before() -> Section {
+    Section {
+        title: "Before the restore",
+        entries: vec![
+            to_do("the authority is stopped, and so is every dta hsm on this token"),
+            to_do(
+                "command: dta backup inspect FILE --json - its manifest_hash matches the hash on the first page",
+            ),
+            to_do("the people who keep the backups confirm that there is no later one"),
+        ],
+    }
+}
+
+fn steps(in_backup: &Manifest) -> Section {
+    let sequence = RestoreStep::sequence(in_backup);
+    let mut entries = vec![to_do(
+        "command: dta ceremony restore --backup FILE --state-dir DIR --hsm-config hsm.toml --audit DIR --anchor-dir \
+         DIR (if the log is lost, pass --log-is-lost instead of --audit; step 5 then reports a new log)",
+    )];
+    entries.extend(numbered(sequence.iter().map(|step| (None, step.line()))));
+    Section {
+        title: "The restore: each line as the screen shows it",
+        entries,
+    }
+}
+
+fn after(in_backup: &Manifest) -> Section {
+    let m = in_backup.unlock.threshold().m();
+    Section {
+        title: "Afterwards",
+        entries: vec![
+            to_do(
+                "if the log is lost, two minutes have passed, because the record of spent nonces is lost with it",
+            ),
+            to_do("the authority is started"),
+            to_do(format!(
+                "{m} holders have each run, alone: dta unlock --share FILE --holder-key FILE"
+            )),
+            to_do("command: dta status - it says: unlocked"),
+            to_do("every change that the screen reported as lost is made again, revocations first"),
+            to_do("if the log is lost, the auditors are told"),
+            to_do("command: dta backup --out FILE"),
+        ],
+    }
+}
+
+fn exceptions() -> Section {
+    parts::exceptions([
+        (
+            "The log records changes that are not in the backup",
+            "The command refuses and lists each change. Find a later backup. If there is none, the people who decide \
+             to go ahead write their names beside this line. Then start section 4 again with --accept-older. \
+             Revocations made since the backup are undone until you repeat them."
+                .to_owned(),
+        ),
+        (
+            "The token records a later manifest",
+            "The backup predates a reshare and no longer opens. Find a later one.".to_owned(),
+        ),
+        (
+            "The log does not verify, or does not belong to the backup",
+            "Stop. Keep the log as it is: somebody may have tampered with it. Ask the auditors before you start a new log.".to_owned(),
+        ),
+        (
+            "The command fails, the power fails, or the process is killed",
+            "If state.db does not exist, nothing was restored: remove the directory and start section 4 again. If it \
+             exists, the restore is complete: continue with section 5."
+                .to_owned(),
+        ),
+    ])
+}

@@ -1,0 +1,132 @@
+//! The admin set at the terminal: holders take turns to bring their share and key.
+
+use std::path::PathBuf;
+
+use control::holder::HolderName;
+use control::transcript::StepRecord;
+use quorum::Timestamp;
+
+use super::bring::{Asked, Brought, Judgement};
+use super::console::{self, Quiet};
+use super::error::{AskError, PrompterError};
+use super::needed::Needed;
+use super::next_holder::NextHolder;
+use super::on_paper::OnPaper;
+use super::prompter::{CopyName, Prompter, Seat};
+use super::{prompts, screens};
+use crate::keys::HolderSecrets;
+use crate::keys::hand_over::{Medium, Printed};
+use crate::keys::paper::Page;
+use crate::keys::pin::SharePin;
+
+/// A prompter that prompts the admin holders at the terminal.
+#[derive(Debug)]
+pub struct AdminTerminal {
+    next: NextHolder,
+    /// The holder now at the keyboard.
+    there: Option<HolderName>,
+    papers: OnPaper,
+    _quiet: Quiet,
+}
+
+impl AdminTerminal {
+    /// Takes over the terminal for the ceremony.
+    ///
+    /// # Errors
+    /// When there is no terminal, or prompts are not allowed.
+    pub fn begin(papers: OnPaper) -> Result<Self, PrompterError> {
+        Needed::ADMIN_SHARE.check()?;
+        Ok(Self {
+            next: NextHolder::default(),
+            there: None,
+            papers,
+            _quiet: Quiet::begin(),
+        })
+    }
+
+    /// Calls this holder to the terminal. Anyone else there leaves first.
+    fn seat(&mut self, name: &HolderName) -> Result<(), PrompterError> {
+        if self.there.as_ref().is_some_and(|there| there != name) {
+            screens::leave_the_keyboard()?;
+        }
+        self.there = Some(name.clone());
+        Ok(())
+    }
+}
+
+impl Prompter for AdminTerminal {
+    fn now(&self) -> Timestamp {
+        screens::wall_clock()
+    }
+
+    fn report(&mut self, step: &StepRecord, total: u32) {
+        screens::print_step(step, total);
+    }
+
+    fn bring(&mut self, asked: Asked<'_>) -> Result<Option<Brought>, AskError> {
+        let (set_id, number) = (asked.set.set_id(), asked.set.epoch());
+        let set = format!("Admin set {set_id}, number {number}");
+        let brought = self.next.bring(&set, asked)?;
+        let key = brought.as_ref().map(|brought| &brought.key);
+        self.there = key.map(|key| key.name().clone());
+        Ok(brought)
+    }
+
+    fn judged(&mut self, judgement: &Judgement, _: &HolderName) {
+        screens::print_judgement(judgement);
+    }
+
+    fn call(&mut self, seat: Seat<'_>) -> Result<HolderSecrets, PrompterError> {
+        self.call_if_here(seat)?
+            .ok_or_else(|| PrompterError::Absent(seat.holder.name.clone()))
+    }
+
+    fn call_if_here(&mut self, seat: Seat<'_>) -> Result<Option<HolderSecrets>, PrompterError> {
+        self.seat(&seat.holder.name)?;
+        let key = ask_for_key(seat)?;
+        if key.is_none() {
+            self.there = None;
+        }
+        Ok(key)
+    }
+
+    fn pin(&mut self, seat: Seat<'_>, copy: u8) -> Result<Option<SharePin>, PrompterError> {
+        self.seat(&seat.holder.name)?;
+        let name = seat.holder.name.as_str();
+        if copy == 1 {
+            console::say("");
+            let text = format!("New admin share {} is for {name}.", seat.index);
+            screens::print_wrapped("", &text);
+        }
+        prompts::choose_pin(copy, name)
+    }
+
+    fn papers_ordered(&self) -> &[CopyName] {
+        &self.papers.copies
+    }
+
+    fn medium(&mut self, seat: Seat<'_>, copy: u8) -> Result<Medium, PrompterError> {
+        Ok(self.papers.medium(&seat.copy(copy)))
+    }
+
+    fn read_page(&mut self, seat: Seat<'_>, printed: Printed<'_>) -> Result<Page, PrompterError> {
+        let copy = seat.copy(printed.page.copy());
+        let page = self.papers.read_back(&copy, printed);
+        page.map_err(|error| error.of_page(&copy.holder, copy.number))
+    }
+
+    fn thank(&mut self, _: Seat<'_>, _: &[PathBuf]) {}
+}
+
+/// Asks for a new holder's key. `None` if the holder is absent.
+fn ask_for_key(seat: Seat<'_>) -> Result<Option<HolderSecrets>, PrompterError> {
+    console::say("");
+    let name = &seat.holder.name;
+    let text = format!(
+        "Is {name} here, holder {} of the new admin set? Press Enter if not.",
+        seat.index
+    );
+    screens::print_wrapped("", &text);
+    let opened = screens::ask_for_key("Key file: ", None, |key| seat.check(key))?;
+    Ok(opened.map(|(_, key)| key))
+}

@@ -1,0 +1,164 @@
+//! The prompter for a ceremony that takes all its input from the command line.
+
+use std::collections::VecDeque;
+use std::path::{Path, PathBuf};
+
+use control::holder::HolderName;
+use control::plan::{PlannedHolder, SetPlan};
+use control::transcript::StepRecord;
+use quorum::{SetKind, Timestamp};
+
+use super::bring::{Asked, Brought, Judgement};
+use super::error::{AskError, PrompterError};
+use super::on_paper::OnPaper;
+use super::prompter::{CopyName, Prompter, Seat};
+use super::prompts;
+use crate::keys::HolderSecrets;
+use crate::keys::hand_over::{Medium, Printed};
+use crate::keys::paper::Page;
+use crate::keys::pin::SharePin;
+
+/// A prompter that never prompts. All keys are opened in advance, and reports are collected.
+pub struct KeysAtHand<C> {
+    keys: Vec<HolderSecrets>,
+    pins: Vec<PinAtHand>,
+    papers: OnPaper,
+    shares: VecDeque<Brought>,
+    judged: fn(&Judgement, &HolderName),
+    clock: C,
+    report: fn(&StepRecord, u32),
+}
+
+/// The PIN for one copy of one holder's share.
+#[derive(Debug)]
+pub struct PinAtHand {
+    pub holder: HolderName,
+    pub set: SetKind,
+    /// Which copy, from 1.
+    pub copy: u8,
+    pub pin: SharePin,
+}
+
+impl<C: Fn() -> Timestamp> KeysAtHand<C> {
+    /// A prompter for these keys, in any order.
+    pub fn new(keys: Vec<HolderSecrets>, clock: C, report: fn(&StepRecord, u32)) -> Self {
+        Self {
+            keys,
+            pins: Vec::new(),
+            papers: OnPaper::default(),
+            shares: VecDeque::new(),
+            judged: |_, _| {},
+            clock,
+            report,
+        }
+    }
+
+    /// The same with PINs for some copies; the others have none.
+    #[must_use]
+    pub fn with_pins(self, pins: Vec<PinAtHand>) -> Self {
+        Self { pins, ..self }
+    }
+
+    /// The same with some copies on paper; the others are files.
+    #[must_use]
+    pub fn with_papers(self, papers: OnPaper) -> Self {
+        Self { papers, ..self }
+    }
+
+    /// The same with a callback for the verdict on each old share.
+    #[must_use]
+    pub fn telling(self, judged: fn(&Judgement, &HolderName)) -> Self {
+        Self { judged, ..self }
+    }
+
+    /// Adds an old share from a share file or a page, using whichever key opens it. `pin_file` holds its PIN, if any.
+    ///
+    /// # Errors
+    /// When no key opens the share, or the PIN is wrong.
+    pub fn add_share(&mut self, path: &Path, pin_file: Option<&Path>) -> Result<(), AskError> {
+        let brought = prompts::open_with_any(path, pin_file, &self.keys)?;
+        self.shares.push_back(brought);
+        Ok(())
+    }
+
+    /// Checks that the prompter has the key of every holder of `set`.
+    ///
+    /// # Errors
+    /// [`PrompterError::Absent`] names the first holder whose key is missing.
+    pub fn suffices_for(&self, set: &SetPlan) -> Result<(), PrompterError> {
+        let is_here = |holder: &&PlannedHolder| {
+            self.keys
+                .iter()
+                .any(|key| key.public().sign_key == holder.sign_key)
+        };
+        match set.holders.iter().find(|holder| !is_here(holder)) {
+            Some(absent) => Err(PrompterError::Absent(absent.name.clone())),
+            None => Ok(()),
+        }
+    }
+}
+
+impl<C: Fn() -> Timestamp> Prompter for KeysAtHand<C> {
+    fn now(&self) -> Timestamp {
+        (self.clock)()
+    }
+
+    fn report(&mut self, step: &StepRecord, total: u32) {
+        (self.report)(step, total);
+    }
+
+    fn call(&mut self, seat: Seat<'_>) -> Result<HolderSecrets, PrompterError> {
+        let wanted = &seat.holder.sign_key;
+        // Keep the key: its owner may hold shares of two sets.
+        let mut keys = self.keys.iter();
+        keys.find(|key| key.public().sign_key == *wanted)
+            .map(HolderSecrets::twin)
+            .ok_or_else(|| PrompterError::Absent(seat.holder.name.clone()))
+    }
+
+    fn pin(&mut self, seat: Seat<'_>, copy: u8) -> Result<Option<SharePin>, PrompterError> {
+        let wanted = |pin: &PinAtHand| {
+            pin.holder == seat.holder.name && pin.set == seat.set && pin.copy == copy
+        };
+        let at = self.pins.iter().position(wanted);
+        Ok(at.map(|at| self.pins.swap_remove(at).pin))
+    }
+
+    fn pins_given(&self) -> Vec<CopyName> {
+        let copy = |pin: &PinAtHand| CopyName {
+            holder: pin.holder.clone(),
+            set: pin.set,
+            number: pin.copy,
+        };
+        self.pins.iter().map(copy).collect()
+    }
+
+    fn papers_ordered(&self) -> &[CopyName] {
+        &self.papers.copies
+    }
+
+    fn medium(&mut self, seat: Seat<'_>, copy: u8) -> Result<Medium, PrompterError> {
+        Ok(self.papers.medium(&seat.copy(copy)))
+    }
+
+    fn read_page(&mut self, seat: Seat<'_>, printed: Printed<'_>) -> Result<Page, PrompterError> {
+        let copy = seat.copy(printed.page.copy());
+        let page = self.papers.read_back(&copy, printed);
+        page.map_err(|error| error.of_page(&copy.holder, copy.number))
+    }
+
+    fn thank(&mut self, _: Seat<'_>, _: &[PathBuf]) {}
+
+    fn bring(&mut self, asked: Asked<'_>) -> Result<Option<Brought>, AskError> {
+        // One ceremony may ask for several admin sets, so shares of another one wait for their turn.
+        let is_due = |brought: &Brought| {
+            asked.kind != SetKind::Admin || brought.share.share().set_id == asked.set.set_id()
+        };
+        let at = self.shares.iter().position(is_due).unwrap_or(0);
+        Ok(self.shares.remove(at))
+    }
+
+    fn judged(&mut self, judgement: &Judgement, holder: &HolderName) {
+        (self.judged)(judgement, holder);
+    }
+}

@@ -1,0 +1,387 @@
+//! Prompts, echo and screen clearing on a terminal window or a serial line.
+//!
+//! The kernel edits the line, so `stty` sets the erase key. During a prompt, and between a ceremony's prompts, only
+//! non-secret answers are echoed. The interrupt key then raises no signal: it ends the line, and the caller cleans up.
+//! A terminating signal from elsewhere does the same. The end-of-file key ends nothing. Input is never read before its
+//! prompt.
+
+mod signals;
+
+use std::io::{self, IsTerminal, Write};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::io::Errno;
+use rustix::termios::{
+    InputModes, LocalModes, OptionalActions, SpecialCodeIndex, Termios, Winsize, tcgetattr,
+    tcgetwinsize, tcsetattr,
+};
+use zeroize::Zeroizing;
+
+use super::error::PrompterError;
+use super::needed::Needed;
+
+pub(crate) use self::signals::Held;
+
+const COLUMNS: usize = 80;
+/// The maximum length of a typed line in bytes, which is the most that a Linux terminal delivers at once.
+const LONGEST_LINE: usize = 4096;
+/// The code that disables a special key on Linux.
+const DISABLED: u8 = 0;
+/// The byte that the end-of-file key sends while it is disabled.
+const CTRL_D: u8 = 4;
+/// How many lines to scroll when the screen height is unknown.
+const LINES_OF_A_SCREEN: u16 = 60;
+
+/// Whether questions are forbidden (`--non-interactive`).
+static FORBIDDEN: AtomicBool = AtomicBool::new(false);
+
+/// Turns off all prompts. Missing input becomes an error that names its flag.
+pub fn never_ask() {
+    FORBIDDEN.store(true, Ordering::Relaxed);
+}
+
+/// Whether prompting is possible.
+#[must_use]
+pub fn can_ask() -> bool {
+    !FORBIDDEN.load(Ordering::Relaxed) && io::stdin().is_terminal()
+}
+
+/// Whether screens go to standard error (`--json`).
+static ASIDE: AtomicBool = AtomicBool::new(false);
+
+/// Sends screens to standard error from now on, which leaves standard output for the machine-readable result.
+pub fn stand_aside() {
+    ASIDE.store(true, Ordering::Relaxed);
+}
+
+impl Needed {
+    /// Fails if prompting is not possible.
+    pub fn check(self) -> Result<(), PrompterError> {
+        if can_ask() {
+            Ok(())
+        } else if FORBIDDEN.load(Ordering::Relaxed) {
+            Err(PrompterError::MayNotAsk(self))
+        } else {
+            Err(PrompterError::NoTerminal(self))
+        }
+    }
+}
+
+/// Prompts and reads a line, with echo.
+///
+/// # Errors
+/// [`PrompterError`]: nobody is there, the person broke off, or the terminal is gone.
+pub fn ask(prompt: &str, needed: Needed) -> Result<String, PrompterError> {
+    needed.check()?;
+    let _modes = Modes::set(Echo::On);
+    let line = ask_until_text(prompt, "")?;
+    Ok(line.trim().to_owned())
+}
+
+/// Like [`ask()`], for an answer that may be a path. Quotes, `~/` and `*` work as in a shell.
+pub fn ask_path(prompt: &str, needed: Needed) -> Result<String, PrompterError> {
+    loop {
+        match super::paths::resolve(&ask(prompt, needed)?, std::env::home_dir().as_deref()) {
+            Ok(path) => return Ok(path),
+            Err(several) => complain(
+                &format!("several files match: {}", several.join(", ")),
+                Some("name one of them"),
+            ),
+        }
+    }
+}
+
+/// Asks until the answer is yes or no. An empty answer means no.
+pub fn ask_yes(question: &str) -> Result<bool, PrompterError> {
+    loop {
+        match ask(&format!("{question} [y/N] "), Needed::CONSENT)?
+            .to_lowercase()
+            .as_str()
+        {
+            "y" | "yes" => return Ok(true),
+            "" | "n" | "no" => return Ok(false),
+            _ => complain(&"that is neither yes nor no", Some("type y or n")),
+        }
+    }
+}
+
+/// Whether a holder has finished, so that aborting would undo somebody else's work.
+static OTHERS_HAVE_FINISHED: AtomicBool = AtomicBool::new(false);
+
+/// From now on the interrupt key needs confirmation before it ends the ceremony.
+pub(super) fn guard_finished_work() {
+    OTHERS_HAVE_FINISHED.store(true, Ordering::Relaxed);
+}
+
+/// Whether to end the ceremony. Once a holder has finished, the operator must type `end`.
+pub(super) fn is_ended_on_purpose() -> Result<bool, PrompterError> {
+    if !OTHERS_HAVE_FINISHED.load(Ordering::Relaxed) {
+        return Ok(true);
+    }
+    // No echo: a person who mistyped a passphrase may still be typing it.
+    let _modes = Modes::set(Echo::Off);
+    note("\nThat would end the ceremony for everybody and undo what others have done.\n");
+    note("Press Enter to continue. To stop, the operator types end: ");
+    let answer = read_line().map(Zeroizing::new);
+    note("\n");
+    match answer {
+        Ok(word) => Ok(word.trim().eq_ignore_ascii_case("end")),
+        Err(PrompterError::BrokenOff | PrompterError::NotText) => Ok(false),
+        Err(error) => Err(error),
+    }
+}
+
+/// Prompts and reads a line without echo. The caller must put the text in a type that wipes it.
+///
+/// # Errors
+/// As [`ask()`].
+pub fn ask_secret(prompt: &str, needed: Needed) -> Result<String, PrompterError> {
+    needed.check()?;
+    let _modes = Modes::set(Echo::Off);
+    // The line ending was not echoed either.
+    ask_until_text(prompt, "\n")
+}
+
+/// Repeats the question until the answer is valid text, so that a stray key does not abort a ceremony.
+fn ask_until_text(prompt: &str, after: &str) -> Result<String, PrompterError> {
+    let prompt = broken(prompt);
+    loop {
+        note(&prompt);
+        let line = read_line();
+        note(after);
+        match line {
+            Err(error @ PrompterError::NotText) => complain(&error, error.remedy()),
+            Err(PrompterError::BrokenOff) if !is_ended_on_purpose()? => {}
+            line => return line,
+        }
+    }
+}
+
+/// Keeps echo off until dropped. Trying a passphrase takes a second by design, and the person may already be typing the
+/// next one. Does nothing without a terminal.
+#[derive(Debug)]
+pub struct Quiet {
+    _modes: Option<Modes>,
+}
+
+impl Quiet {
+    #[must_use]
+    pub fn begin() -> Self {
+        Self {
+            _modes: Modes::set(Echo::Off),
+        }
+    }
+}
+
+/// Prints a line. If the terminal is gone, the next prompt detects it.
+pub fn say(line: &str) {
+    show(format!("{line}\n").as_bytes());
+}
+
+fn show(bytes: &[u8]) {
+    let _ = if ASIDE.load(Ordering::Relaxed) {
+        let mut out = io::stderr().lock();
+        out.write_all(bytes).and_then(|()| out.flush())
+    } else {
+        let mut out = io::stdout().lock();
+        out.write_all(bytes).and_then(|()| out.flush())
+    };
+}
+
+/// Prints what was wrong with an answer and how to fix it, wrapped to 80 columns on a terminal.
+pub fn complain(error: &dyn std::fmt::Display, remedy: Option<&str>) {
+    print_complaint("error: ", &error.to_string());
+    if let Some(remedy) = remedy {
+        print_complaint("try: ", remedy);
+    }
+}
+
+/// Prints one line of an error to standard error. It is wrapped to 80 columns on a terminal, but not in a file or pipe.
+pub fn print_complaint(label: &str, text: &str) {
+    if io::stderr().is_terminal() {
+        for line in wrapped(label, text) {
+            note(&format!("{line}\n"));
+        }
+    } else {
+        note(&format!("{label}{text}\n"));
+    }
+}
+
+/// Wraps a question to 80 columns. The answer is typed after its last line.
+fn broken(question: &str) -> String {
+    let text = question.trim_end();
+    format!(
+        "{}{}",
+        wrapped("", text).join("\n"),
+        &question[text.len()..]
+    )
+}
+
+/// Wraps `text` after `head` to 80 columns. Later lines are indented to align with the text.
+#[must_use]
+pub fn wrapped(head: &str, text: &str) -> Vec<String> {
+    let indent = " ".repeat(head.chars().count());
+    let mut lines = vec![head.to_owned()];
+    for word in text.split(' ') {
+        let last = lines.last_mut().expect("there is a first line");
+        let fits = last.chars().count() + word.chars().count() < COLUMNS;
+        if fits || last.trim().is_empty() {
+            last.push_str(word);
+            last.push(' ');
+        } else {
+            lines.push(format!("{indent}{word} "));
+        }
+    }
+    lines
+        .iter()
+        .map(|line| line.trim_end().to_owned())
+        .collect()
+}
+
+/// The number of rows if the screen is a terminal, or 0 if the terminal does not report it.
+fn rows() -> Option<u16> {
+    let rows = |terminal: bool, size: Result<Winsize, Errno>| {
+        terminal.then(|| size.map_or(0, |size| size.ws_row))
+    };
+    if ASIDE.load(Ordering::Relaxed) {
+        rows(io::stderr().is_terminal(), tcgetwinsize(io::stderr()))
+    } else {
+        rows(io::stdout().is_terminal(), tcgetwinsize(io::stdout()))
+    }
+}
+
+/// Prints to standard error, which keeps prompts and errors apart from a command's output.
+pub fn note(text: &str) {
+    let mut out = io::stderr().lock();
+    let _ = out.write_all(text.as_bytes()).and_then(|()| out.flush());
+}
+
+/// Whether the terminal supports only plain text: a serial console, a teletype or an unknown type.
+#[must_use]
+pub fn is_plain() -> bool {
+    let term = std::env::var("TERM").unwrap_or_default();
+    matches!(term.as_str(), "" | "dumb" | "unknown") || term.starts_with("vt")
+}
+
+/// Set for a command that runs as part of a rehearsal, so that its screens are marked as such.
+pub const REHEARSAL_VARIABLE: &str = "DTA_REHEARSAL";
+
+pub(crate) fn is_rehearsed() -> bool {
+    std::env::var_os(REHEARSAL_VARIABLE).is_some()
+}
+
+/// Clears the screen and the scrollback, if there is a terminal. A plain terminal is scrolled instead.
+pub fn clear() {
+    let Some(rows) = rows() else {
+        return;
+    };
+    if is_plain() {
+        let rows = if rows == 0 { LINES_OF_A_SCREEN } else { rows };
+        say(&"\n".repeat(usize::from(rows)));
+    } else {
+        show(b"\x1b[H\x1b[2J\x1b[3J");
+    }
+    if is_rehearsed() {
+        say("REHEARSAL: nothing here is kept.");
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Echo {
+    On,
+    Off,
+}
+
+/// The terminal's modes, changed until this is dropped.
+#[derive(Debug)]
+struct Modes {
+    before: Termios,
+    _held: Held,
+}
+
+impl Modes {
+    fn set(echo: Echo) -> Option<Self> {
+        let before = tcgetattr(io::stdin()).ok()?;
+        survive_hang_up();
+        let held = Held::begin();
+        let mut modes = before.clone();
+        let local = &mut modes.local_modes;
+        local.set(LocalModes::ECHO, echo == Echo::On);
+        local.insert(LocalModes::ICANON);
+        local.remove(LocalModes::ISIG);
+        modes.input_modes.insert(InputModes::ICRNL);
+        let interrupt = modes.special_codes[SpecialCodeIndex::VINTR];
+        modes.special_codes[SpecialCodeIndex::VEOL] = interrupt;
+        modes.special_codes[SpecialCodeIndex::VEOF] = DISABLED;
+        tcsetattr(io::stdin(), OptionalActions::Now, &modes).ok()?;
+        Some(Self {
+            before,
+            _held: held,
+        })
+    }
+}
+
+impl Drop for Modes {
+    fn drop(&mut self) {
+        // If the terminal is gone, there is nothing to restore.
+        let _ = tcsetattr(io::stdin(), OptionalActions::Now, &self.before);
+    }
+}
+
+/// Checks for the interrupt key while waiting for something other than an answer. Discards any line typed ahead. Does
+/// nothing if the key raises its signal as usual.
+pub(crate) fn heed_interrupt() -> Result<(), PrompterError> {
+    let stdin = io::stdin();
+    let raises = |modes: Termios| modes.local_modes.contains(LocalModes::ISIG);
+    if tcgetattr(&stdin).map_or(true, raises) {
+        return Ok(());
+    }
+    let mut typed = [PollFd::new(&stdin, PollFlags::IN)];
+    match poll(&mut typed, Some(&Timespec::default())) {
+        Ok(0) | Err(_) => Ok(()),
+        Ok(_) => match read_line() {
+            Ok(_) | Err(PrompterError::NotText) => Ok(()),
+            Err(PrompterError::BrokenOff) if !is_ended_on_purpose()? => Ok(()),
+            Err(error) => Err(error),
+        },
+    }
+}
+
+/// A hang-up already ends the line being read. Its signal must not kill the process before it has cleaned up.
+fn survive_hang_up() {
+    static NOTED: AtomicBool = AtomicBool::new(false);
+    if !NOTED.swap(true, Ordering::Relaxed) {
+        let heard = Arc::new(AtomicBool::new(false));
+        // If the handler cannot be installed, a hang-up ends the process as usual.
+        let _ = signal_hook::flag::register(signal_hook::consts::SIGHUP, heard);
+    }
+}
+
+/// Reads one line a byte at a time, so that no part of the next line ends up in a buffer.
+fn read_line() -> Result<String, PrompterError> {
+    let interrupt = tcgetattr(io::stdin())
+        .map(|modes| modes.special_codes[SpecialCodeIndex::VEOL])
+        .ok()
+        .filter(|code| *code != 0);
+    let mut line = Zeroizing::new(Vec::with_capacity(LONGEST_LINE));
+    loop {
+        signals::wait_for_input()?;
+        let mut byte = [0];
+        match rustix::io::read(io::stdin(), &mut byte) {
+            // The end-of-file key was pressed before we disabled it. The terminal is still open.
+            Ok(0) if tcgetattr(io::stdin()).is_ok() => {}
+            Ok(0) | Err(Errno::IO) => return Err(PrompterError::HungUp),
+            Ok(_) if byte[0] == CTRL_D => {}
+            Ok(_) if byte[0] == b'\n' => break,
+            Ok(_) if Some(byte[0]) == interrupt => return Err(PrompterError::BrokenOff),
+            Ok(_) if line.len() < LONGEST_LINE => line.push(byte[0]),
+            Ok(_) | Err(Errno::INTR) => {}
+            Err(error) => return Err(PrompterError::Terminal(error.into())),
+        }
+    }
+    let text = std::str::from_utf8(&line).map_err(|_| PrompterError::NotText)?;
+    // Allocate the exact length, so that converting it to a secret leaves no copy behind.
+    Ok(text.to_owned())
+}

@@ -1,0 +1,163 @@
+//! Why a prompt failed, or a person could not supply what was asked for.
+
+use std::path::PathBuf;
+
+use control::holder::HolderName;
+
+use super::needed::Needed;
+use crate::keys::HolderSecretsError;
+use crate::keys::paper::PaperError;
+use crate::keys::passphrase::PassphraseError;
+use crate::keys::pin::PinError;
+use crate::keys::sharefile::ShareFileError;
+
+/// Why a holder's key was not opened.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum PrompterError {
+    #[error("no key was passed for {0}")]
+    Absent(HolderName),
+    #[error("cannot open the key of {holder}")]
+    Key {
+        holder: String,
+        #[source]
+        source: HolderSecretsError,
+    },
+    #[error("cannot get the passphrase for the key of {holder}")]
+    Passphrase {
+        holder: String,
+        #[source]
+        source: PassphraseError,
+    },
+    #[error("paper copy {copy} of {holder} was not read back")]
+    Page {
+        holder: String,
+        copy: u8,
+        #[source]
+        source: Box<AskError>,
+    },
+    #[error("{} did not appear within {minutes} minutes", path.display())]
+    NoScan { path: PathBuf, minutes: u64 },
+    #[error("this key belongs to {have}; it is not the key that the plan lists for {want}")]
+    OtherKey { have: HolderName, want: HolderName },
+    /// A valid key, but the ceremony is not waiting for its holder.
+    #[error("the key of {have} was opened, but {why}")]
+    NotAwaited { have: HolderName, why: String },
+    #[error("{0:?} is not a valid medium for a copy")]
+    NoMedium(String),
+    #[error("cannot ask for {} without a terminal", .0.what)]
+    NoTerminal(Needed),
+    #[error("{} is missing, and --non-interactive turns prompts off", .0.what)]
+    MayNotAsk(Needed),
+    /// The holder lets the others go first, and is called again afterwards.
+    #[error("the holder is not ready")]
+    Later,
+    #[error("interrupted at the keyboard")]
+    BrokenOff,
+    #[error("the terminal was closed")]
+    HungUp,
+    #[error("stopped by a signal")]
+    Signalled,
+    #[error("the input is not UTF-8 text")]
+    NotText,
+    #[error("cannot read from the terminal")]
+    Terminal(#[from] std::io::Error),
+}
+
+impl PrompterError {
+    /// Whether prompting is now impossible for every holder, not just this one.
+    #[must_use]
+    pub fn leaves_nobody_to_ask(&self) -> bool {
+        matches!(
+            self,
+            Self::NoTerminal(_)
+                | Self::MayNotAsk(_)
+                | Self::BrokenOff
+                | Self::HungUp
+                | Self::Signalled
+                | Self::Terminal(_)
+        )
+    }
+
+    #[must_use]
+    pub fn remedy(&self) -> Option<&'static str> {
+        match self {
+            Self::Absent(_) => {
+                Some("pass --holder-key and --passphrase-file once for each holder in the plan")
+            }
+            Self::Key { source, .. } => source.remedy(),
+            Self::Passphrase { source, .. } => source.remedy(),
+            Self::Page { source, .. } => source.remedy(),
+            Self::NoScan { .. } => {
+                Some("print the page, scan it, and save the scanner's output at that path")
+            }
+            Self::NoTerminal(needed) | Self::MayNotAsk(needed) => Some(needed.instead),
+            Self::OtherKey { .. } => Some("use the key file that matches the plan"),
+            Self::NotAwaited { .. } => Some("use the key file of a holder who is being called"),
+            Self::NoMedium(_) => Some("type file or paper"),
+            Self::Later | Self::BrokenOff | Self::HungUp | Self::Signalled => {
+                Some("run this command again when everybody is ready")
+            }
+            Self::NotText => Some("set the terminal to UTF-8, or type ASCII"),
+            Self::Terminal(_) => None,
+        }
+    }
+}
+
+/// Why a share could not be opened, although the holder's key was.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum AskError {
+    #[error(transparent)]
+    Share(#[from] ShareFileError),
+    #[error(transparent)]
+    Page(#[from] PaperError),
+    /// The PIN file is unusable, or the new PIN is not allowed.
+    #[error("cannot use the PIN")]
+    Pin(#[source] PinError),
+    #[error("the two PIN entries differ")]
+    Differ,
+    #[error(transparent)]
+    Prompter(#[from] PrompterError),
+}
+
+impl AskError {
+    /// Converts this into the error for a page that `holder` failed to read back.
+    pub(crate) fn of_page(self, holder: &HolderName, copy: u8) -> PrompterError {
+        match self {
+            Self::Prompter(error) => error,
+            source => PrompterError::Page {
+                holder: holder.to_string(),
+                copy,
+                source: Box::new(source),
+            },
+        }
+    }
+
+    #[must_use]
+    pub fn remedy(&self) -> Option<&'static str> {
+        match self {
+            Self::Share(error) => error.remedy(),
+            Self::Page(error) => error.remedy(),
+            Self::Pin(error) => error.remedy(),
+            Self::Differ => Some("enter it again, twice"),
+            Self::Prompter(error) => error.remedy(),
+        }
+    }
+
+    /// Whether prompting is now impossible for every holder, not just this one.
+    #[must_use]
+    pub fn leaves_nobody_to_ask(&self) -> bool {
+        matches!(self, Self::Prompter(error) if error.leaves_nobody_to_ask())
+    }
+
+    /// The one-word verdict, if the share itself was refused.
+    #[must_use]
+    pub fn verdict(&self) -> Option<&'static str> {
+        match self {
+            Self::Share(error) => error.verdict(),
+            Self::Page(error) => error.verdict(),
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,38 @@
+//! The room where a ceremony is held: people at a terminal, or files passed on the command line.
+//!
+//! A ceremony sees only a [`Prompter`]. Nothing here depends on a particular ceremony.
+//!
+//! | module | what |
+//! |---|---|
+//! | [`console`] | the terminal: lines of 80 columns, questions with and without echo |
+//! | [`screens`], [`prompts`] | show steps and hashes; ask for passphrases, PINs and pages |
+//! | [`next_holder`] | the holders of a set, called one after another |
+//! | [`terminal`], [`AdminTerminal`], [`KeysAtHand`] | the prompters |
+//! | [`practice`] | holders who rehearse |
+//! | [`interrupt`] | a clean stop on a signal |
+
+mod admin_keyboard;
+mod at_hand;
+mod bring;
+pub mod console;
+mod error;
+pub mod interrupt;
+mod json;
+pub mod keyboard;
+mod needed;
+pub mod next_holder;
+mod on_paper;
+mod paths;
+pub mod practice;
+mod prompter;
+pub mod prompts;
+pub mod screens;
+
+pub use admin_keyboard::AdminTerminal;
+pub use at_hand::{KeysAtHand, PinAtHand};
+pub use bring::{Asked, Brought, Judgement};
+pub use error::{AskError, PrompterError};
+pub use json::print_json;
+pub use needed::Needed;
+pub use on_paper::{OnPaper, PaperAtHand, wait_for_scan};
+pub use prompter::{CopyName, Prompter, Seat, collect};

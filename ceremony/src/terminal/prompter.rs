@@ -1,0 +1,157 @@
+//! A ceremony's interface to the people present: a clock, progress reports, and holders who take turns.
+
+use std::path::PathBuf;
+
+use control::holder::HolderName;
+use control::plan::PlannedHolder;
+use control::transcript::StepRecord;
+use quorum::{Collector, SetKind, ShareIndex, Threshold, Timestamp};
+
+use super::bring::{Asked, Brought, Judgement};
+use super::error::{AskError, PrompterError};
+use crate::keys::HolderSecrets;
+use crate::keys::hand_over::{Medium, Printed};
+use crate::keys::paper::Page;
+use crate::keys::pin::SharePin;
+
+/// What a ceremony needs from the room where it is held.
+pub trait Prompter {
+    /// The machine's clock.
+    fn now(&self) -> Timestamp;
+
+    /// Reports a completed step. `total` is the number of steps in the ceremony.
+    fn report(&mut self, step: &StepRecord, total: u32);
+
+    /// Calls this holder to open their key.
+    ///
+    /// # Errors
+    /// When the holder does not open it, which stops the ceremony.
+    fn call(&mut self, seat: Seat<'_>) -> Result<HolderSecrets, PrompterError>;
+
+    /// The same, for a holder whom the ceremony can do without. `None` if the holder is absent.
+    fn call_if_here(&mut self, seat: Seat<'_>) -> Result<Option<HolderSecrets>, PrompterError> {
+        match self.call(seat) {
+            Err(PrompterError::Absent(_)) => Ok(None),
+            called => called.map(Some),
+        }
+    }
+
+    /// The copies that were given a PIN in advance, so that a ceremony can reject PINs for copies it will not make.
+    fn pins_given(&self) -> Vec<CopyName> {
+        Vec::new()
+    }
+
+    /// The same for copies requested on paper.
+    fn papers_ordered(&self) -> &[CopyName] {
+        &[]
+    }
+
+    /// The PIN that the holder chooses for copy number `copy`. `None` if this prompter cannot ask.
+    ///
+    /// # Errors
+    /// When the holder does not answer, which stops the ceremony.
+    fn pin(&mut self, _seat: Seat<'_>, _copy: u8) -> Result<Option<SharePin>, PrompterError> {
+        Ok(None)
+    }
+
+    /// The medium that the holder chooses for copy number `copy`. A file if this prompter cannot ask.
+    ///
+    /// # Errors
+    /// When the holder does not answer, which stops the ceremony.
+    fn medium(&mut self, _seat: Seat<'_>, _copy: u8) -> Result<Medium, PrompterError> {
+        Ok(Medium::File)
+    }
+
+    /// The page as the holder reads it back from the printout. Called only if the prompter chose [`Medium::Paper`].
+    ///
+    /// # Errors
+    /// When the holder does not read it back, which stops the ceremony.
+    fn read_page(&mut self, seat: Seat<'_>, _printed: Printed<'_>) -> Result<Page, PrompterError> {
+        Err(PrompterError::Absent(seat.holder.name.clone()))
+    }
+
+    /// Called once the holder's share has been written to these files, read back and confirmed.
+    fn thank(&mut self, seat: Seat<'_>, files: &[PathBuf]);
+
+    /// The next holder of an existing set, with key and share. `None` when no more holders come.
+    ///
+    /// # Errors
+    /// Only failures that end the ceremony. The prompter retries the others itself.
+    fn bring(&mut self, _asked: Asked<'_>) -> Result<Option<Brought>, AskError> {
+        Ok(None)
+    }
+
+    /// Reports the verdict on this holder's share.
+    fn judged(&mut self, _judgement: &Judgement, _holder: &HolderName) {}
+}
+
+/// Calls holders until `collector` is complete or no more come. A wrong share is reported and discarded; the others
+/// stay. Returns the keys of the holders whose shares were accepted.
+///
+/// # Errors
+/// When the prompter can no longer prompt.
+pub fn collect(
+    prompter: &mut dyn Prompter,
+    collector: &mut Collector,
+) -> Result<Vec<HolderSecrets>, AskError> {
+    let mut keys = Vec::new();
+    while !collector.is_complete() {
+        let asked = Asked {
+            kind: collector.kind(),
+            set: collector.set(),
+            have: collector.have(),
+        };
+        let Some(Brought { key, share }) = prompter.bring(asked)? else {
+            break;
+        };
+        let judgement = Judgement::of(collector, &key, &share);
+        prompter.judged(&judgement, key.name());
+        if judgement.is_accepted() {
+            keys.push(key);
+        }
+    }
+    Ok(keys)
+}
+
+/// One holder's place in the ceremony.
+#[derive(Clone, Copy, Debug)]
+pub struct Seat<'a> {
+    pub set: SetKind,
+    /// The share that this holder gets.
+    pub index: ShareIndex,
+    /// M of N.
+    pub threshold: Threshold,
+    pub holder: &'a PlannedHolder,
+}
+
+impl Seat<'_> {
+    /// Refuses any key except this holder's.
+    pub(super) fn check(&self, key: &HolderSecrets) -> Result<(), PrompterError> {
+        if key.public().sign_key == self.holder.sign_key {
+            return Ok(());
+        }
+        Err(PrompterError::OtherKey {
+            have: key.name().clone(),
+            want: self.holder.name.clone(),
+        })
+    }
+
+    /// Names one copy of this seat's share.
+    #[must_use]
+    pub fn copy(&self, number: u8) -> CopyName {
+        CopyName {
+            holder: self.holder.name.clone(),
+            set: self.set,
+            number,
+        }
+    }
+}
+
+/// One copy of one share.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CopyName {
+    pub holder: HolderName,
+    pub set: SetKind,
+    /// Which copy, from 1.
+    pub number: u8,
+}

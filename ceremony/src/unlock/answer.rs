@@ -1,0 +1,396 @@
+//! The holder's side of an unlock session: examine the request, then answer.
+//!
+//! [`examine`] refuses any session that the holder has no reason to trust. It is the only way to get an [`Answerable`],
+//! and only that can seal a share. The share itself names the genesis to trust. So another D-TA, or an older state of
+//! this one, is refused before anything leaves the holder's machine.
+
+use std::time::Duration;
+
+use control::session::{
+    ENVELOPE, Envelope, SessionDocument, SessionPurpose, SignedSession, sealing,
+};
+use quorum::{
+    Collector, Holder, Manifest, ManifestChain, ManifestHash, Name, SetDescription, SetKind,
+    Timestamp, Verdict, Version1,
+};
+
+use super::refusal::AnswerError;
+use super::seen::{Compared, Seen, SelfReport};
+use super::shown_log;
+use crate::keys::HolderSecrets;
+use crate::keys::sharefile::OpenedShare;
+
+/// How far a holder's clock may differ from the authority's before the tool refuses a session.
+pub const CLOCK_TOLERANCE: Duration = Duration::from_secs(120);
+
+/// A request, and what its recipient knows without opening a share.
+#[derive(Clone, Copy, Debug)]
+pub struct Asked<'a> {
+    /// The session that the authority sent.
+    pub session: &'a SignedSession,
+    /// The manifests that the authority sent, verified.
+    pub chain: &'a ManifestChain,
+    /// The purpose that this person expects.
+    pub purpose: SessionPurpose,
+    /// The current time, by this person's clock.
+    pub now: Timestamp,
+    /// What this person has seen before.
+    pub seen: &'a Seen,
+}
+
+/// A request, and what the holder knows.
+#[derive(Clone, Copy, Debug)]
+pub struct Question<'a> {
+    /// The session that the authority sent.
+    pub session: &'a SignedSession,
+    /// The manifests that the authority sent, verified.
+    pub chain: &'a ManifestChain,
+    /// The purpose that this holder expects.
+    pub purpose: SessionPurpose,
+    /// The current time, by the holder's clock.
+    pub now: Timestamp,
+    /// What this holder has seen before.
+    pub seen: &'a Seen,
+    /// The holder's key.
+    pub holder: &'a HolderSecrets,
+    /// The holder's share.
+    pub share: &'a OpenedShare,
+}
+
+/// A session whose authority matches its manifests and shows no older state than was seen before. The caller must still
+/// check the genesis, against a share or a plan that names the current manifest.
+#[derive(Clone, Copy, Debug)]
+pub struct Recognised<'a> {
+    asked: Asked<'a>,
+    compared: Compared,
+    before: Option<&'a SetDescription>,
+}
+
+/// A session that this holder may answer.
+#[derive(Debug)]
+pub struct Answerable<'a> {
+    recognised: Recognised<'a>,
+    holder: &'a HolderSecrets,
+    share: &'a OpenedShare,
+    slot: &'a Holder,
+}
+
+/// Who joined and who left since this holder last answered. A holder with the same name but a new key appears in both
+/// lists.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RosterChange {
+    /// Holders in the current roster who were not in the earlier one.
+    pub new: Vec<Name>,
+    /// Holders in the earlier roster who are not in the current one.
+    pub gone: Vec<Name>,
+}
+
+impl RosterChange {
+    pub(super) fn between(before: &[Holder], now: &[Holder]) -> Self {
+        let only_in = |these: &[Holder], those: &[Holder]| {
+            let same = |a: &Holder, b: &Holder| a.name == b.name && a.sign_key == b.sign_key;
+            let missing = |holder: &&Holder| !those.iter().any(|other| same(holder, other));
+            these
+                .iter()
+                .filter(missing)
+                .map(|h| h.name.clone())
+                .collect()
+        };
+        Self {
+            new: only_in(now, before),
+            gone: only_in(before, now),
+        }
+    }
+}
+
+/// Checks a session against everything that this holder knows.
+///
+/// # Errors
+/// The first reason not to answer.
+pub fn examine(question: Question<'_>) -> Result<Answerable<'_>, AnswerError> {
+    let Question { holder, share, .. } = question;
+    let asked = question.asked();
+    let id = asked.chain.authority_id();
+    if share.share().genesis != id {
+        return Err(AnswerError::OtherAuthority {
+            share: share.share().genesis,
+            asked: id,
+        });
+    }
+    let recognised = recognise(asked)?;
+    // Check this before the roster, because a domain holder need not be on it.
+    let (genesis, set_id) = (share.share().genesis, share.share().set_id);
+    if let Some((kind, _)) = asked.chain.find_set(&set_id)
+        && kind != SetKind::Unlock
+    {
+        return Err(AnswerError::Share(Verdict::OtherSet {
+            kind: Some(kind),
+            wanted: SetKind::Unlock,
+            genesis,
+            set_id,
+        }));
+    }
+    let set = &asked.chain.current().unlock;
+    let slot = set
+        .holder_by_key(&holder.public().sign_key)
+        .ok_or_else(|| AnswerError::NotOnRoster {
+            name: holder.name().to_string(),
+            epoch: set.epoch(),
+        })?;
+    match Collector::new(asked.chain).offer(slot.index, share.encoded()) {
+        Verdict::Accepted { .. } => Ok(Answerable {
+            recognised,
+            holder,
+            share,
+            slot,
+        }),
+        verdict => Err(AnswerError::Share(verdict)),
+    }
+}
+
+/// Runs the checks that need no share: signature, purpose and clock. Also refuses an older manifest or a shorter log
+/// than was seen before.
+///
+/// # Errors
+/// The first reason to stop.
+pub fn recognise(asked: Asked<'_>) -> Result<Recognised<'_>, AnswerError> {
+    let (chain, seen) = (asked.chain, asked.seen);
+    check_document(&asked)?;
+    check_clock(&asked.session.session, asked.now)?;
+    let (id, epoch) = (chain.authority_id(), chain.current().unlock.epoch());
+    let compared = match seen.compare(id, epoch, chain.current().hash()) {
+        Compared::Older(seen) => return Err(AnswerError::RolledBack { shown: epoch, seen }),
+        // An epoch can have several manifests, for example after an HSM was added. The manifest seen earlier must then
+        // be in the chain.
+        Compared::Forked => match seen
+            .manifest_of(id)
+            .and_then(|hash| manifest_in(chain, hash))
+        {
+            Some(_) => Compared::Newer,
+            None => return Err(AnswerError::Forked(epoch)),
+        },
+        good => good,
+    };
+    let before = match seen
+        .manifest_of(id)
+        .map(|hash| (hash, manifest_in(chain, hash)))
+    {
+        Some((_, Some(manifest))) => Some(&manifest.unlock),
+        Some((hash, None)) => return Err(AnswerError::Strayed(hash)),
+        None => None,
+    };
+    let expected = match seen.manifest_of(id) {
+        Some(hash) if !shown_log::recovered_since(chain, hash) => seen.log_of(id),
+        _ => None,
+    };
+    shown_log::compare(expected, asked.session.session.checkpoint)?;
+    Ok(Recognised {
+        asked,
+        compared,
+        before,
+    })
+}
+
+fn manifest_in(chain: &ManifestChain, hash: ManifestHash) -> Option<&Manifest> {
+    let manifests = chain.manifests().iter().map(|signed| &signed.manifest);
+    manifests
+        .into_iter()
+        .find(|manifest| manifest.hash() == hash)
+}
+
+fn check_document(asked: &Asked<'_>) -> Result<(), AnswerError> {
+    let (session, manifest) = (&asked.session.session, asked.chain.current());
+    let differs = if session.authority_id != asked.chain.authority_id() {
+        Some("authority")
+    } else if session.manifest_hash != manifest.hash() {
+        Some("manifest")
+    } else if session.set_id != manifest.unlock.set_id() || session.epoch != manifest.unlock.epoch()
+    {
+        Some("set")
+    } else {
+        None
+    };
+    if let Some(what) = differs {
+        return Err(AnswerError::NotOfThisManifest(what));
+    }
+    manifest
+        .node_keys
+        .iter()
+        .find(|key| key.node == session.node)
+        .and_then(|key| {
+            key.verify(&session.signed_bytes(), asked.session.signature.as_bytes())
+                .ok()
+        })
+        .ok_or(AnswerError::NotSigned)?;
+    if session.purpose != asked.purpose {
+        return Err(AnswerError::Purpose {
+            asked: session.purpose,
+            wanted: asked.purpose,
+        });
+    }
+    Ok(())
+}
+
+fn check_clock(session: &SessionDocument, now: Timestamp) -> Result<(), AnswerError> {
+    let tolerance = CLOCK_TOLERANCE.as_secs();
+    if now.unix_seconds() >= session.expires.unix_seconds().saturating_add(tolerance) {
+        return Err(AnswerError::Expired {
+            expires: session.expires,
+            now,
+        });
+    }
+    if session.created.unix_seconds() > now.unix_seconds().saturating_add(tolerance) {
+        return Err(AnswerError::FromTheFuture {
+            created: session.created,
+            now,
+        });
+    }
+    Ok(())
+}
+
+impl<'a> Question<'a> {
+    fn asked(&self) -> Asked<'a> {
+        Asked {
+            session: self.session,
+            chain: self.chain,
+            purpose: self.purpose,
+            now: self.now,
+            seen: self.seen,
+        }
+    }
+}
+
+impl<'a> Recognised<'a> {
+    /// The request, for display.
+    #[must_use]
+    pub fn session(&self) -> &'a SessionDocument {
+        &self.asked.session.session
+    }
+
+    /// The D-TA's name.
+    #[must_use]
+    pub fn authority(&self) -> &'a Name {
+        &self.asked.chain.current().authority
+    }
+
+    /// The current roster, for display.
+    #[must_use]
+    pub fn roster(&self) -> &'a [Holder] {
+        self.asked.chain.current().unlock.roster()
+    }
+
+    /// A notice for the holder if the authority is new to them, or its manifest is newer than the last one seen.
+    #[must_use]
+    pub fn notice(&self) -> Option<String> {
+        let (epoch, hash) = (self.session().epoch, self.session().manifest_hash);
+        match self.compared {
+            Compared::First => Some(format!(
+                "This key has not answered this authority before. Compare its id: {}",
+                self.session().authority_id
+            )),
+            Compared::Newer => Some(format!(
+                "The manifest has changed since you last answered: now epoch {epoch}. Compare its hash: {hash}"
+            )),
+            Compared::Same | Compared::Older(_) | Compared::Forked => None,
+        }
+    }
+
+    /// Whether this key has never answered this authority.
+    #[must_use]
+    pub fn is_first(&self) -> bool {
+        matches!(self.compared, Compared::First)
+    }
+
+    /// How the roster has changed since the holder last answered. `None` the first time.
+    #[must_use]
+    pub fn roster_change(&self) -> Option<RosterChange> {
+        self.before
+            .map(|before| RosterChange::between(before.roster(), self.roster()))
+    }
+
+    /// What the node reports about its program and configuration.
+    #[must_use]
+    pub fn self_report(&self) -> SelfReport {
+        let session = self.session();
+        SelfReport {
+            binary: session.binary,
+            config: session.config,
+        }
+    }
+
+    /// What the same node reported when this holder last answered it, if that was different.
+    #[must_use]
+    pub fn earlier_report(&self) -> Option<SelfReport> {
+        let session = self.session();
+        let before = self
+            .asked
+            .seen
+            .report_of(session.authority_id, &session.node);
+        before.filter(|before| *before != self.self_report())
+    }
+
+    /// How many seconds the local clock is outside the session's lifetime: negative before its start, positive after
+    /// its end. The tool still answers within [`CLOCK_TOLERANCE`].
+    #[must_use]
+    pub fn clock_skew(&self) -> Option<i64> {
+        let (session, now) = (self.session(), self.asked.now.unix_seconds());
+        let (created, expires) = (
+            session.created.unix_seconds(),
+            session.expires.unix_seconds(),
+        );
+        let skew = if now < created {
+            i64::try_from(created - now).map(|seconds| -seconds)
+        } else if now >= expires {
+            i64::try_from(now - expires)
+        } else {
+            return None;
+        };
+        skew.ok()
+    }
+
+    /// What the tool must store before it sends an answer: the manifest, the log shown, and the node's self-report.
+    #[must_use]
+    pub fn remember(&self) -> Seen {
+        let mut seen = self.asked.seen.clone();
+        let session = self.session();
+        seen.remember(session.authority_id, session.epoch, session.manifest_hash);
+        if let Some(log) = session.checkpoint {
+            let note = shown_log::signed_note(session, self.asked.chain);
+            seen.remember_log(session.authority_id, log, note);
+        }
+        seen.remember_report(session.authority_id, &session.node, self.self_report());
+        seen
+    }
+}
+
+impl<'a> Answerable<'a> {
+    /// What is known about the session without the share.
+    #[must_use]
+    pub fn recognised(&self) -> &Recognised<'a> {
+        &self.recognised
+    }
+
+    /// The holder's own entry in the roster.
+    #[must_use]
+    pub fn slot(&self) -> &Holder {
+        self.slot
+    }
+
+    /// Seals the share to the session and signs the envelope.
+    pub fn answer(self) -> Result<Envelope, AnswerError> {
+        let session = self.recognised.session();
+        let (hash, index) = (session.hash(), self.slot.index);
+        let sealed = sealing::seal(&session.hpke_key, &hash, index, self.share.encoded())
+            .map_err(|_| AnswerError::CannotSeal)?;
+        let message = Envelope::signed_message(&hash, index, &sealed.enc, &sealed.ciphertext);
+        Ok(Envelope {
+            v: Version1,
+            session: session.session,
+            index,
+            holder: self.slot.name.clone(),
+            enc: sealed.enc,
+            ciphertext: sealed.ciphertext,
+            signature: self.holder.sign(ENVELOPE, &message),
+        })
+    }
+}

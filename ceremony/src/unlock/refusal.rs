@@ -1,0 +1,98 @@
+//! Why a holder's tool refuses to answer a session, and what the holder can do about it.
+
+use control::session::SessionPurpose;
+use quorum::{AuthorityId, Epoch, ManifestHash, Timestamp, Verdict};
+
+use super::shown_log::LogCut;
+
+/// Why a holder's tool does not answer.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum AnswerError {
+    /// The share belongs to a different D-TA: either the share is the wrong one, or the D-TA is fake.
+    #[error("this share is for authority {share}, but the request comes from authority {asked}")]
+    OtherAuthority {
+        share: AuthorityId,
+        /// The genesis of the chain that was shown.
+        asked: AuthorityId,
+    },
+    #[error("the session's {0} does not match the manifest that came with it")]
+    NotOfThisManifest(&'static str),
+    /// Not signed by a node of the current manifest.
+    #[error("the session is not signed by a node of this authority")]
+    NotSigned,
+    /// The session's purpose is not the one that the holder expects.
+    #[error("the session asks for `{asked}`, not for `{wanted}`")]
+    Purpose {
+        asked: SessionPurpose,
+        wanted: SessionPurpose,
+    },
+    #[error(
+        "the session ended at {expires} by the authority's clock; this machine's clock shows {now}"
+    )]
+    Expired { expires: Timestamp, now: Timestamp },
+    #[error("the session was opened at {created} by the authority's clock; this machine's clock shows {now}, {} s earlier", created.unix_seconds() - now.unix_seconds())]
+    FromTheFuture { created: Timestamp, now: Timestamp },
+    /// The manifest is older than one that this holder has seen.
+    #[error(
+        "the authority shows epoch {shown}, but this holder has seen epoch {seen}: its state was rolled back"
+    )]
+    RolledBack {
+        shown: Epoch,
+        /// The epoch seen before.
+        seen: Epoch,
+    },
+    #[error("the authority's manifest for epoch {0} differs from the one this holder has seen")]
+    Forked(Epoch),
+    /// The manifest chain does not include the manifest that this holder has seen.
+    #[error("the authority's manifest chain does not include {0}, which this holder has seen")]
+    Strayed(ManifestHash),
+    /// The audit log is not the one that this holder was shown.
+    #[error(transparent)]
+    Log(#[from] LogCut),
+    #[error("the key of {name} is not in the roster of epoch {epoch}")]
+    NotOnRoster { name: String, epoch: Epoch },
+    #[error("{0}")]
+    Share(Verdict),
+    /// The random number generator failed, or the session's key is invalid.
+    #[error("cannot seal the share to the session's key")]
+    CannotSeal,
+}
+
+impl AnswerError {
+    /// What the holder can do about it.
+    #[must_use]
+    pub fn remedy(&self) -> Option<&'static str> {
+        match self {
+            Self::OtherAuthority { .. } => Some(
+                "use your share for this authority; if you did, do not answer, and call the other holders",
+            ),
+            Self::NotOfThisManifest(_) | Self::NotSigned | Self::Purpose { .. } => {
+                Some("do not answer; tell the operator and the other holders")
+            }
+            Self::RolledBack { .. } | Self::Forked(_) | Self::Strayed(_) => {
+                Some("do not answer; compare the manifest hash with the other holders")
+            }
+            Self::Log(_) => Some(LogCut::REMEDY),
+            Self::Expired { .. } => Some(
+                "ask the operator for a new request; if the session has not ended, correct this machine's clock",
+            ),
+            Self::FromTheFuture { .. } => {
+                Some("correct this machine's clock, then run `dta unlock` again")
+            }
+            Self::NotOnRoster { .. } => Some("use the holder key that belongs to this share"),
+            Self::Share(verdict) => verdict.remedy(),
+            Self::CannotSeal => Some("ask the operator to open another session"),
+        }
+    }
+
+    /// The one-word verdict, if the share itself was refused.
+    #[must_use]
+    pub fn verdict(&self) -> Option<&'static str> {
+        match self {
+            Self::Share(verdict) => Some(verdict.as_str()),
+            Self::OtherAuthority { .. } => Some("other-set"),
+            _ => None,
+        }
+    }
+}

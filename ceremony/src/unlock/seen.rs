@@ -1,0 +1,369 @@
+//! What a holder's tool remembers about the authorities it has answered: `NAME.holder.seen`.
+//!
+//! The format is canonical JSON: `{"v":1,"authorities":{"AUTHORITY
+//! ID":{"epoch":1,"manifest":"HASH","log":{"size":40,"root":"HASH"}, "note":"SIGNED
+//! NOTE","nodes":{"NODE":{"binary":"HASH","config":"HASH"}}}}}`. `log` and `note` appear once the authority has shown
+//! them.
+//!
+//! The file contains no secret. If it is lost, this holder cannot detect an older manifest, a shorter log or a changed
+//! program until they have seen the newer state again.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use base::files::{self, FileError, Privacy};
+use base::{Hex, json};
+use control::session::Checkpoint;
+use quorum::{AuthorityId, Epoch, ManifestHash, Name, Version1};
+use serde::{Deserialize, Serialize};
+
+const LONGEST_FILE: u64 = 1024 * 1024;
+
+/// The newest manifest seen from each authority.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Seen {
+    v: Version1,
+    authorities: BTreeMap<String, SeenManifest>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct SeenManifest {
+    epoch: Epoch,
+    manifest: ManifestHash,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    log: Option<Checkpoint>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    note: Option<String>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    nodes: BTreeMap<String, SelfReport>,
+}
+
+/// What a node reports about itself. This is unproven: an attacker who changes the program can make it report the old
+/// values.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct SelfReport {
+    /// SHA-256 of the running program.
+    pub binary: Hex<32>,
+    /// SHA-256 of its configuration.
+    pub config: Hex<32>,
+}
+
+/// Why the `.seen` file cannot be used.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum SeenError {
+    #[error("cannot use the file that records the epochs you have seen")]
+    File(#[from] FileError),
+    #[error("the file that records the epochs you have seen is damaged")]
+    Damaged(#[from] serde_json::Error),
+}
+
+impl SeenError {
+    #[must_use]
+    pub fn remedy(&self) -> Option<&'static str> {
+        match self {
+            Self::File(_) => Some(
+                "pass a writable file with --seen, or set XDG_STATE_HOME to a writable directory",
+            ),
+            Self::Damaged(_) => {
+                Some("compare the epoch on screen with a colleague's, then remove NAME.holder.seen")
+            }
+        }
+    }
+}
+
+/// The location of one holder's `.seen` file.
+#[derive(Clone, Debug)]
+pub struct SeenFile {
+    beside_key: PathBuf,
+    /// The location to use if the file cannot be written beside the key, or if the holder names one.
+    elsewhere: Option<PathBuf>,
+    is_named: bool,
+}
+
+impl SeenFile {
+    /// `named` is the file passed with `--seen`. Without it, a key on a write-protected medium keeps its record in the
+    /// user's state directory.
+    #[must_use]
+    pub fn of(key_file: &Path, named: Option<&Path>) -> Self {
+        let beside_key = key_file.with_added_extension("seen");
+        let usual = || Some(base::paths::user_state()?.join(beside_key.file_name()?));
+        Self {
+            elsewhere: named.map(PathBuf::from).or_else(usual),
+            is_named: named.is_some(),
+            beside_key,
+        }
+    }
+
+    /// Merges the records from both locations. For each authority the higher epoch wins, then the more recently written
+    /// file.
+    pub fn load(&self) -> Result<Seen, SeenError> {
+        let mut paths = vec![&self.beside_key];
+        paths.extend(
+            self.elsewhere
+                .iter()
+                .filter(|path| self.is_named || path.exists()),
+        );
+        paths.sort_by_cached_key(|path| path.metadata().and_then(|facts| facts.modified()).ok());
+        let mut seen = Seen::default();
+        for path in paths {
+            for (id, later) in Seen::load(path)?.authorities {
+                if seen
+                    .authorities
+                    .get(&id)
+                    .is_none_or(|earlier| earlier.epoch <= later.epoch)
+                {
+                    seen.authorities.insert(id, later);
+                }
+            }
+        }
+        Ok(seen)
+    }
+
+    pub fn save(&self, seen: &Seen) -> Result<(), SeenError> {
+        match &self.elsewhere {
+            Some(named) if self.is_named => seen.save(named),
+            Some(usual) => seen.save(&self.beside_key).or_else(|_| {
+                usual.parent().map(files::make_directories).transpose()?;
+                seen.save(usual)
+            }),
+            None => seen.save(&self.beside_key),
+        }
+    }
+}
+
+/// How a manifest compares with what was seen before.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Compared {
+    /// This holder has not seen the authority before.
+    First,
+    /// The same manifest as last time.
+    Same,
+    /// A later epoch.
+    Newer,
+    /// An earlier epoch than this one, which the holder has seen.
+    Older(Epoch),
+    /// A different manifest of the same epoch.
+    Forked,
+}
+
+impl Seen {
+    /// Reads the record at `path`. A missing file counts as empty.
+    pub fn load(path: &Path) -> Result<Self, SeenError> {
+        match files::read(path, LONGEST_FILE) {
+            Ok(bytes) => Ok(serde_json::from_slice(&bytes)?),
+            Err(FileError::Io { source, .. }) if source.kind() == std::io::ErrorKind::NotFound => {
+                Ok(Self::default())
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Writes the record to `path` atomically.
+    pub fn save(&self, path: &Path) -> Result<(), SeenError> {
+        files::replace(path, &json::canonical(self), Privacy::Secret)?;
+        Ok(())
+    }
+
+    /// The highest epoch seen from this authority.
+    #[must_use]
+    pub fn epoch_of(&self, authority: AuthorityId) -> Option<Epoch> {
+        self.authorities
+            .get(&authority.to_string())
+            .map(|seen| seen.epoch)
+    }
+
+    /// The newest manifest seen from this authority.
+    #[must_use]
+    pub fn manifest_of(&self, authority: AuthorityId) -> Option<ManifestHash> {
+        self.authorities
+            .get(&authority.to_string())
+            .map(|seen| seen.manifest)
+    }
+
+    pub(super) fn compare(
+        &self,
+        authority: AuthorityId,
+        epoch: Epoch,
+        manifest: ManifestHash,
+    ) -> Compared {
+        match self.authorities.get(&authority.to_string()) {
+            None => Compared::First,
+            Some(seen) if epoch < seen.epoch => Compared::Older(seen.epoch),
+            Some(seen) if epoch > seen.epoch => Compared::Newer,
+            Some(seen) if manifest == seen.manifest => Compared::Same,
+            Some(_) => Compared::Forked,
+        }
+    }
+
+    /// Records a manifest: the one that the holder answered, or the result of a reshare.
+    pub fn remember(&mut self, authority: AuthorityId, epoch: Epoch, manifest: ManifestHash) {
+        let entry = self.authorities.entry(authority.to_string());
+        let seen = entry.or_insert_with(|| SeenManifest {
+            epoch,
+            manifest,
+            log: None,
+            note: None,
+            nodes: BTreeMap::new(),
+        });
+        (seen.epoch, seen.manifest) = (epoch, manifest);
+    }
+
+    /// The latest self-report from one of this authority's nodes.
+    #[must_use]
+    pub fn report_of(&self, authority: AuthorityId, node: &Name) -> Option<SelfReport> {
+        let seen = self.authorities.get(&authority.to_string())?;
+        seen.nodes.get(node.as_str()).copied()
+    }
+
+    /// Records a node's self-report, if a manifest of its authority is already recorded.
+    pub(super) fn remember_report(
+        &mut self,
+        authority: AuthorityId,
+        node: &Name,
+        report: SelfReport,
+    ) {
+        if let Some(seen) = self.authorities.get_mut(&authority.to_string()) {
+            seen.nodes.insert(node.to_string(), report);
+        }
+    }
+
+    /// This authority's audit log as last shown.
+    #[must_use]
+    pub fn log_of(&self, authority: AuthorityId) -> Option<Checkpoint> {
+        self.authorities.get(&authority.to_string())?.log
+    }
+
+    /// That log's signed note. `None` if there was no note, or if no node of the authority signed it.
+    #[must_use]
+    pub fn note_of(&self, authority: AuthorityId) -> Option<&str> {
+        self.authorities
+            .get(&authority.to_string())?
+            .note
+            .as_deref()
+    }
+
+    /// Records an authority's audit log and its signed note, if a manifest of that authority is already recorded.
+    pub(super) fn remember_log(
+        &mut self,
+        authority: AuthorityId,
+        log: Checkpoint,
+        note: Option<String>,
+    ) {
+        if let Some(seen) = self.authorities.get_mut(&authority.to_string()) {
+            (seen.log, seen.note) = (Some(log), note);
+        }
+    }
+
+    /// Forgets an authority's audit log and keeps the rest of its record. Returns the forgotten checkpoint.
+    pub fn forget_log(&mut self, authority: AuthorityId) -> Option<Checkpoint> {
+        let seen = self.authorities.get_mut(&authority.to_string())?;
+        seen.note = None;
+        seen.log.take()
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_older_epoch_and_a_second_manifest_of_one_epoch_are_noticed() {
+        let authority = AuthorityId::from_bytes([1; 32]);
+        let (one, two) = (
+            ManifestHash::from_bytes([1; 32]),
+            ManifestHash::from_bytes([2; 32]),
+        );
+        let mut seen = Seen::default();
+        assert_eq!(seen.compare(authority, Epoch::new(2), two), Compared::First);
+        seen.remember(authority, Epoch::new(2), two);
+        assert_eq!(seen.compare(authority, Epoch::new(2), two), Compared::Same);
+        assert_eq!(
+            seen.compare(authority, Epoch::new(2), one),
+            Compared::Forked
+        );
+        assert_eq!(
+            seen.compare(authority, Epoch::new(1), one),
+            Compared::Older(Epoch::new(2))
+        );
+        assert_eq!(seen.compare(authority, Epoch::new(3), one), Compared::Newer);
+        assert_eq!(
+            seen.compare(AuthorityId::from_bytes([2; 32]), Epoch::new(1), one),
+            Compared::First
+        );
+    }
+
+    #[test]
+    fn the_memory_survives_and_damage_is_said() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("alice.holder.seen");
+        let mut seen = Seen::load(&path).unwrap();
+        seen.remember(
+            AuthorityId::from_bytes([1; 32]),
+            Epoch::new(7),
+            ManifestHash::from_bytes([1; 32]),
+        );
+        let log = Checkpoint {
+            size: 40,
+            root: base::Hex([4; 32]),
+        };
+        seen.remember_log(AuthorityId::from_bytes([1; 32]), log, Some("note".into()));
+        let (node, report) = (
+            "node-1".parse().unwrap(),
+            SelfReport {
+                binary: base::Hex([5; 32]),
+                config: base::Hex([6; 32]),
+            },
+        );
+        seen.remember_report(AuthorityId::from_bytes([1; 32]), &node, report);
+        // Recording a later manifest keeps what was already known.
+        seen.remember(
+            AuthorityId::from_bytes([1; 32]),
+            Epoch::new(7),
+            ManifestHash::from_bytes([1; 32]),
+        );
+        seen.save(&path).unwrap();
+        seen.save(&path).unwrap();
+        let mut again = Seen::load(&path).unwrap();
+        let reported = again.report_of(AuthorityId::from_bytes([1; 32]), &node);
+        assert_eq!(reported, Some(report));
+        assert_eq!(again.log_of(AuthorityId::from_bytes([1; 32])), Some(log));
+        assert_eq!(
+            again.note_of(AuthorityId::from_bytes([1; 32])),
+            Some("note")
+        );
+        assert_eq!(
+            again.forget_log(AuthorityId::from_bytes([1; 32])),
+            Some(log)
+        );
+        assert_eq!(again.log_of(AuthorityId::from_bytes([1; 32])), None);
+        assert_eq!(again.note_of(AuthorityId::from_bytes([1; 32])), None);
+        assert_eq!(
+            again.epoch_of(AuthorityId::from_bytes([1; 32])),
+            Some(Epoch::new(7))
+        );
+        // As an earlier version wrote it, without a log and without nodes.
+        let authority = format!(r#"{{"epoch":7,"manifest":"{}"}}"#, "01".repeat(32));
+        let old = format!(
+            r#"{{"authorities":{{"{}":{authority}}},"v":1}}"#,
+            "01".repeat(32)
+        );
+        std::fs::write(&path, old).unwrap();
+        let old = Seen::load(&path).unwrap();
+        assert_eq!(
+            old.manifest_of(AuthorityId::from_bytes([1; 32])),
+            again.manifest_of(AuthorityId::from_bytes([1; 32]))
+        );
+        assert_eq!(old.report_of(AuthorityId::from_bytes([1; 32]), &node), None);
+        std::fs::write(&path, "{").unwrap();
+        let error = Seen::load(&path).unwrap_err();
+        assert_eq!(
+            error.to_string(),
+            "the file that records the epochs you have seen is damaged"
+        );
+    }
+}

@@ -1,0 +1,415 @@
+//! The admin set on SoftHSM2: who holds the SO PIN, how it is used and renewed, and what a crash leaves.
+
+use ceremony::admin::{AdminError, AdminUse};
+use ceremony::found::InitError;
+use ceremony::terminal::KeysAtHand;
+use ceremony::terminal::screens::wall_clock;
+use control::apart::{keep_from_admin, keep_from_approvers};
+use control::plan::{ApprovalPlan, Approver, PlannedHolder, SetPlan};
+use hsm::harness::SoftHsm;
+use hsm::{HsmError, LastTry, Pin};
+use quorum::Threshold;
+use zeroize::Zeroizing;
+
+use crate::admin_room::{self, Room};
+use crate::machine;
+
+#[test]
+fn after_a_founding_only_the_admin_set_has_the_so_pin() {
+    let room = Room::new();
+    let mut officer = room.machine.hsm.officer();
+    let first = room.machine.hsm.so_pin();
+    let refused = officer.log_in(&first, LastTry::Spare).unwrap_err();
+    assert!(matches!(refused, HsmError::WrongSoPin { .. }), "{refused}");
+    drop(officer.log_in(&room.so_pin(), LastTry::Spare).unwrap());
+    assert_eq!(room.in_force(), 1);
+    let log = room.log_text();
+    assert!(log.contains(r#""event":"admin-renewed""#), "{log}");
+}
+
+#[test]
+fn a_rehearsal_gives_the_so_pin_of_its_token_to_the_rehearsed_admin_set() {
+    let room = Room::unfounded();
+    let first = room.machine.hsm.so_pin();
+    room.rehearse().unwrap();
+    let mut officer = room.machine.hsm.officer();
+    let refused = officer.log_in(&first, LastTry::Spare).unwrap_err();
+    assert!(matches!(refused, HsmError::WrongSoPin { .. }), "{refused}");
+    drop(officer.log_in(&room.so_pin(), LastTry::Spare).unwrap());
+}
+
+#[test]
+fn a_wrong_so_pin_stops_a_founding_before_anything_is_dealt() {
+    let room = Room::unfounded();
+    let hsm = &room.machine.hsm;
+    std::fs::write(hsm.so_pin_path(), "00000000").unwrap();
+    let mut prompter = KeysAtHand::new(room.machine.keys(), wall_clock, |_, _| {});
+    let failure = room.machine.run_at(&mut prompter, "dta").unwrap_err();
+    assert!(
+        failure
+            .error()
+            .to_string()
+            .contains("refused the security officer's PIN"),
+        "{failure}"
+    );
+    assert!(matches!(
+        failure.error(),
+        InitError::Admin(_) | InitError::Hsm(_)
+    ));
+    room.machine.assert_clean(&failure, "dta");
+}
+
+#[test]
+fn a_plan_with_an_admin_set_is_not_carried_out_without_the_so_pin() {
+    let room = Room::unfounded();
+    let failure = room.found_without_officer().unwrap_err();
+    assert_eq!(
+        failure.error().to_string(),
+        "the plan has an admin set, but the token's current SO PIN was not given"
+    );
+    assert!(failure.error().remedy().unwrap().contains("--so-pin-file"));
+    room.machine.assert_clean(&failure, "dta");
+}
+
+#[test]
+fn a_renewal_replaces_the_set_and_old_shares_are_refused_before_the_hsm_sees_a_pin() {
+    let mut room = Room::new();
+    let before = room.so_pin();
+    let report = room.renew(&["ann", "bea"], "two").unwrap();
+    assert_eq!((report.number, report.waived.len()), (2, 1));
+    assert_eq!(report.shares.len(), 3);
+    assert_eq!(room.in_force(), 2);
+    let mut officer = room.machine.hsm.officer();
+    let refused = officer.log_in(&before, LastTry::Spare).unwrap_err();
+    assert!(matches!(refused, HsmError::WrongSoPin { .. }), "{refused}");
+    drop(officer.log_in(&room.so_pin(), LastTry::Spare).unwrap());
+    drop(officer);
+
+    let entries = room.log_text().matches("admin-pin-used").count();
+    let error = room.use_with(&["ann", "bea"], "dta", "three").unwrap_err();
+    assert_eq!(
+        error.to_string(),
+        "only 0 of the 2 shares needed for admin set 2 were entered; no PIN was sent to any HSM"
+    );
+    assert_eq!(
+        room.judged(),
+        ["this share is from epoch 1, which epoch 2 has replaced"; 2]
+    );
+    assert_eq!(room.log_text().matches("admin-pin-used").count(), entries);
+    assert_eq!(
+        room.machine.hsm.officer().look().unwrap().so_pin,
+        hsm::PinState::Normal
+    );
+    assert_eq!(room.in_force(), 2);
+}
+
+#[test]
+fn a_wrong_share_is_named_and_the_others_are_kept() {
+    let mut room = Room::new();
+    let own = room.share_of("ann", "dta");
+    let copy = room.path("copy.share");
+    std::fs::copy(&own, &copy).unwrap();
+    let other = room.share_of("bea", "dta");
+    let report = room
+        .use_files(&["ann", "bea"], &[own, copy, other], "two")
+        .unwrap();
+    assert_eq!(report.number, 2);
+    let judged = room.judged();
+    assert_eq!(judged.len(), 3, "{judged:?}");
+    assert_eq!(judged[0], "share 1 of ann is accepted");
+    assert_eq!(
+        judged[1],
+        "share 1 of ann was already entered and counts only once"
+    );
+    assert_eq!(judged[2], "share 2 of bea is accepted");
+}
+
+#[test]
+fn a_holder_of_another_set_is_told_that_the_key_is_not_of_this_one() {
+    let mut room = Room::new();
+    let unlock = room.share_of("uma", "dta");
+    let error = room.use_files(&["uma"], &[unlock], "two").unwrap_err();
+    assert!(matches!(error, AdminError::TooFewShares { have: 0, .. }));
+    assert_eq!(
+        room.judged(),
+        ["the key of uma does not belong to any holder of this admin set"]
+    );
+}
+
+#[test]
+fn the_user_pin_is_reset_without_knowing_the_old_one_and_the_set_is_renewed() {
+    let mut room = Room::new();
+    let pin = Pin::from(Zeroizing::new("another user PIN".to_owned()));
+    let report = room
+        .use_pin(AdminUse::ResetPin(pin), &["ann", "cleo"], "dta", "two")
+        .unwrap();
+    assert_eq!(report.number, 2);
+    let log = room.log_text();
+    for event in ["admin-pin-used", "user-pin-reset", "admin-renewed"] {
+        assert!(log.contains(event), "{event}: {log}");
+    }
+    room.machine.hsm.restart();
+    let client = room.machine.hsm.client();
+    let refused = client.token_info().unwrap_err();
+    assert!(matches!(refused, HsmError::WrongPin { .. }), "{refused}");
+    std::fs::write(
+        room.machine.hsm.directory().join("pin"),
+        "another user PIN\n",
+    )
+    .unwrap();
+    client.token_info().unwrap();
+}
+
+#[test]
+fn a_new_set_whose_holders_are_not_here_is_not_put_in_force() {
+    let mut room = Room::new();
+    let error = room.renew_to_strangers("two").unwrap_err();
+    let AdminError::NotRenewed {
+        number: 1, source, ..
+    } = &error
+    else {
+        panic!("{error}");
+    };
+    assert_eq!(
+        source.to_string(),
+        "only 0 holders of the new admin set opened their shares; 2 are needed"
+    );
+    let left = std::fs::read_dir(room.path("two")).unwrap().count();
+    assert_eq!(left, 0, "the shares that were written are removed");
+    assert_eq!(room.in_force(), 1);
+    drop(
+        room.machine
+            .hsm
+            .officer()
+            .log_in(&room.so_pin(), LastTry::Spare)
+            .unwrap(),
+    );
+}
+
+#[test]
+fn a_so_pin_changed_by_other_means_is_found_out_with_one_try_and_nothing_is_dealt() {
+    let mut room = Room::new();
+    let mut officer = room.machine.hsm.officer();
+    let mut session = officer.log_in(&room.so_pin(), LastTry::Spare).unwrap();
+    let other = Pin::from(Zeroizing::new("set by the vendor's tool".to_owned()));
+    session.set_so_pin(&other).unwrap();
+    drop(session);
+    let error = room.renew(&["ann", "bea"], "two").unwrap_err();
+    assert!(
+        matches!(error, AdminError::Hsm(HsmError::WrongSoPin { .. })),
+        "{error}"
+    );
+    assert_eq!(std::fs::read_dir(room.path("two")).unwrap().count(), 0);
+}
+
+#[test]
+fn what_was_interrupted_is_refused_for_use_and_finished_with_the_shares_of_both_sets() {
+    let mut room = Room::new();
+    room.renew(&["ann", "bea"], "two").unwrap();
+    // Simulate a disk that missed the change.
+    room.forget_on_disk(1);
+    let error = room.renew(&["ann", "bea"], "three").unwrap_err();
+    assert!(matches!(error, AdminError::Unsettled { .. }), "{error}");
+    assert!(
+        error
+            .remedy()
+            .unwrap()
+            .contains("dta ceremony admin finish")
+    );
+    assert_eq!(room.finish(&["ann", "bea"], &["two"]).unwrap().len(), 1);
+    assert_eq!(room.in_force(), 2);
+    assert!(room.finish(&["ann", "bea"], &["two"]).unwrap().is_empty());
+
+    // Simulate a PIN change that never happened: both sets' shares are needed.
+    room.renew(&["ann", "bea"], "three").unwrap();
+    room.put_back(2, "two");
+    let error = room.finish(&["ann", "bea"], &["three"]).unwrap_err();
+    assert_eq!(
+        error.to_string(),
+        "only 0 of the 2 shares needed for admin set 2 were entered, so its SO PIN cannot be replaced; nothing was changed"
+    );
+    room.finish(&["ann", "bea"], &["three", "two"]).unwrap();
+    assert_eq!(room.in_force(), 3);
+}
+
+#[test]
+fn an_interrupted_founding_is_finished_with_the_first_so_pin() {
+    let room = Room::new();
+    room.put_back_first();
+    let error = room.finish(&["ann", "bea"], &["dta"]).unwrap_err();
+    assert!(matches!(error, AdminError::NoFirstPin), "{error}");
+    room.finish_with_first(&["ann", "bea"], &["dta"]).unwrap();
+    assert_eq!(room.in_force(), 1);
+}
+
+#[test]
+fn records_that_an_older_disk_lacks_come_back_from_the_token() {
+    let mut room = Room::new();
+    let copy = room.copy_of_state();
+    room.renew(&["ann", "bea"], "two").unwrap();
+    room.restore_state(copy);
+    assert!(room.renew(&["ann", "bea"], "three").is_err());
+    room.finish(&["ann", "bea"], &["two"]).unwrap();
+    assert_eq!(room.in_force(), 2);
+    room.renew_from(&["ann", "bea"], "two", "three").unwrap();
+    assert_eq!(room.in_force(), 3);
+}
+
+#[test]
+fn one_set_serves_two_hsms_each_with_a_pin_of_its_own() {
+    let mut room = Room::new();
+    let second = SoftHsm::start();
+    room.renew(&["ann", "bea"], "two").unwrap();
+    // An HSM that is new to the D-TA still has its initial SO PIN.
+    let taken_in = room.take_in(&second, &["ann", "bea"], "two").unwrap();
+    assert_eq!(taken_in.len(), 1);
+    let mut officer = second.officer();
+    let refused = officer.log_in(&room.so_pin(), LastTry::Spare).unwrap_err();
+    assert!(matches!(refused, HsmError::WrongSoPin { .. }), "{refused}");
+    drop(
+        officer
+            .log_in(&room.so_pin_at(&second), LastTry::Spare)
+            .unwrap(),
+    );
+
+    let report = room.renew_both(&second, &["ann", "cleo"], "three").unwrap();
+    assert_eq!(report.number, 3);
+    assert_eq!(room.in_force(), 3);
+    // SoftHSM2 reads the PINs of a token once in each process.
+    let mut officer = second.officer();
+    drop(
+        officer
+            .log_in(&room.so_pin_at(&second), LastTry::Spare)
+            .unwrap(),
+    );
+
+    let error = room
+        .renew_without_first(&second, &["ann", "bea"], "four")
+        .unwrap_err();
+    assert!(matches!(error, AdminError::Forgotten { .. }), "{error}");
+    assert!(error.remedy().unwrap().contains("--leave-behind"));
+}
+
+#[test]
+fn notes_that_somebody_destroyed_on_the_token_do_not_ask_for_shares_that_are_gone() {
+    let mut room = Room::new();
+    room.spoil_notes();
+    room.finish(&["ann", "bea"], &["dta"]).unwrap();
+    assert_eq!(room.in_force(), 1);
+
+    // The disk records which set is current.
+    room.renew(&["ann", "bea"], "two").unwrap();
+    room.spoil_notes();
+    room.finish(&["ann", "bea"], &["two"]).unwrap();
+    assert_eq!(room.in_force(), 2);
+
+    // Nothing records the current set.
+    room.spoil_notes();
+    room.forget_hsms_on_disk();
+    room.finish(&["ann", "bea"], &["two"]).unwrap();
+    assert_eq!(room.in_force(), 2);
+}
+
+#[test]
+fn a_disk_that_fails_while_the_record_is_kept_leaves_the_shares_that_finish_it() {
+    let room = Room::new();
+    let error = room.renew_on_a_failing_disk("two").unwrap_err();
+    assert_eq!(
+        error.to_string(),
+        "the new admin set was dealt, but its record may not have been stored; no HSM was changed"
+    );
+    assert!(
+        error
+            .remedy()
+            .unwrap()
+            .contains("keep the shares of both the new and the previous set")
+    );
+    let left = admin_room::share_files(&room.path("two")).len();
+    assert_eq!(left, 3, "they would be needed if it was kept");
+}
+
+#[test]
+fn who_the_next_set_is_for_is_said_before_anybody_gives_a_share_for_it() {
+    let mut room = Room::new();
+    let key = |name| room.machine.key(name);
+    let other = machine::holder("bea");
+    room.renew_to(1, &[key("ann"), &other], "two").unwrap();
+    let told = "holds the SO PIN; the next one is for ann, bea (new), without bea, cleo, 1 of 2";
+    assert!(room.reported()[0].ends_with(told), "{:?}", room.reported());
+    room.newest_is("two");
+    room.use_files(&["ann"], &[room.share_of("ann", "two")], "three")
+        .unwrap();
+}
+
+#[test]
+fn an_admin_set_of_people_who_unlock_as_well_is_refused() {
+    let room = Room::new();
+    let error = room.renew_to(1, &[room.machine.key("uma")], "two");
+    let error = error.unwrap_err();
+    assert_eq!(
+        error.to_string(),
+        "1 of the planned admin holders are in the unlock set: with unlock M = 1 and admin M = 1 they could open \
+         both sets alone, which is never allowed"
+    );
+    assert!(error.remedy().unwrap().contains("higher M"));
+    assert_eq!(room.judged().len(), 0, "nobody was asked for a share");
+}
+
+#[test]
+fn an_unlock_set_of_people_who_have_the_so_pin_is_refused_and_of_an_hsm_that_was_left_behind_too() {
+    let room = Room::new();
+    let refused = |names: [&str; 2]| {
+        let unlock = SetPlan {
+            threshold: Threshold::new(2, 2).unwrap(),
+            holders: names
+                .map(|name| PlannedHolder::of(room.machine.key(name).public()))
+                .to_vec(),
+            copies: 1,
+        };
+        let checked = keep_from_admin(&unlock, &room.state());
+        checked.map_err(|error| error.to_string())
+    };
+    let of_set_one = "2 of the planned unlock holders are in admin set 1, which holds the SO PIN: with unlock M \
+                      = 2 and admin M = 2 they could open both sets alone, which is never allowed";
+    assert_eq!(refused(["bea", "cleo"]).unwrap_err(), of_set_one);
+    refused(["uma", "cleo"]).unwrap();
+
+    let (ann, bea) = (room.machine.key("ann"), room.machine.key("bea"));
+    room.renew_to(2, &[ann, bea], "two").unwrap();
+    assert!(refused(["ann", "bea"]).unwrap_err().contains("admin set 2"));
+    refused(["bea", "cleo"]).unwrap();
+    // An HSM that was unreachable still has the SO PIN of set 1.
+    room.forget_on_disk(1);
+    assert_eq!(refused(["bea", "cleo"]).unwrap_err(), of_set_one);
+    // The SO PIN is also unknown for an HSM with no record, as after a restore.
+    room.forget_hsms_on_disk();
+    assert_eq!(refused(["bea", "cleo"]).unwrap_err(), of_set_one);
+}
+
+#[test]
+fn who_holds_the_so_pin_now_approves_only_if_the_plan_says_so() {
+    let room = Room::new();
+    let approved_by = |names: [&str; 2], holders_approve| {
+        let approvers = names.map(|name| {
+            let key = room.machine.key(name).public();
+            Approver {
+                name: key.name.clone(),
+                sign_key: key.sign_key,
+            }
+        });
+        let approval = ApprovalPlan {
+            m: 2,
+            approvers: approvers.to_vec(),
+            holders_approve,
+        };
+        let checked = keep_from_approvers(Some(&approval), &room.state());
+        checked.map_err(|error| error.to_string())
+    };
+    let cleo = "cleo is both an approver of this plan and a holder of the current admin set";
+    assert_eq!(approved_by(["uma", "cleo"], false).unwrap_err(), cleo);
+    approved_by(["uma", "cleo"], true).unwrap();
+    // The SO PIN now belongs to another set, which no manifest lists.
+    let (ann, bea) = (room.machine.key("ann"), room.machine.key("bea"));
+    room.renew_to(2, &[ann, bea], "two").unwrap();
+    approved_by(["uma", "cleo"], false).unwrap();
+}

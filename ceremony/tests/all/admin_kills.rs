@@ -1,0 +1,207 @@
+//! Kills a renewal at random moments. The SO PIN must belong to the old set or the new one, and the tool must be able
+//! to finish.
+//!
+//! This test binary starts itself again with only the test [`renewal`], and sends it SIGKILL after a random delay. The
+//! officer's process is not killed: by design it exits after its current call. SoftHSM2 rewrites its PIN file in place,
+//! so a kill during `C_SetPIN` would destroy the token, unlike on a real HSM. 50 rounds, or 1,000 with `DTA_TEST_LONG`
+//! set.
+
+use std::io::{BufRead, BufReader, Lines, Write};
+use std::path::{Path, PathBuf};
+use std::process::{Child, ChildStdout, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use audit::{Log, Options, VerifierKey};
+use ceremony::admin::{AdminHsm, AdminUse, Order, perform, standing};
+use ceremony::keys::{HolderSecrets, Passphrase};
+use ceremony::terminal::KeysAtHand;
+use ceremony::terminal::screens::wall_clock;
+use control::logbook::AUDIT_DIR;
+use hsm::LastTry;
+use rustix::process::{Pid, test_kill_process};
+use state::StateDir;
+
+use crate::admin_room::{Room, share_files};
+
+const DIRECTORY: &str = "DTA_ADMIN_TEST_DIRECTORY";
+const PASSPHRASE: &str = "a passphrase for tests";
+
+#[test]
+fn a_renewal_killed_at_any_moment_is_not_done_or_can_be_finished() {
+    let rounds: u32 = match std::env::var_os("DTA_TEST_LONG") {
+        Some(_) => 1_000,
+        None => 50,
+    };
+    let mut room = Room::new();
+    write_keys(&room);
+    let mut newest = "dta".to_owned();
+    let (mut unhurt, mut finished, mut nothing) = (0, 0, 0);
+    // The first run is not killed, to measure how long a renewal takes.
+    let mut longest = Duration::from_secs(60);
+    for round in 0..=rounds {
+        let before = room.in_force();
+        let out = format!("round-{round}");
+        std::fs::create_dir_all(room.path(&out)).unwrap();
+        let begun = Instant::now();
+        let renewal = Renewal::start(&room, &newest, &out);
+        let delay = if round == 0 { longest } else { random(longest) };
+        renewal.kill_after(delay);
+        if round == 0 {
+            longest = begun.elapsed().mul_f64(1.1);
+        }
+        let seen = format!("round {round}, killed after {delay:?}");
+        let (chain, standings) = standing(&room.state(), &mut [room.admin_hsm()]).unwrap();
+        if standings[0].is_settled() {
+            match chain.number() - before {
+                0 => nothing += 1,
+                1 => unhurt += 1,
+                more => panic!("{seen}: {more} new sets"),
+            }
+        } else {
+            assert_eq!(chain.number(), before + 1, "{seen}");
+            let shares = [out.as_str(), &newest];
+            let settled = room.finish(&["ann", "bea"], &shares);
+            settled.unwrap_or_else(|e| panic!("{seen}: {e} ({:?})", standings[0]));
+            finished += 1;
+        }
+        if room.in_force() == before + 1 {
+            newest = out;
+            room.newest_is(&newest);
+        }
+        let mut officer = room.machine.hsm.officer();
+        drop(officer.log_in(&room.so_pin(), LastTry::Spare).unwrap());
+    }
+    say(&format!(
+        "killed before {nothing}, finished {finished}, done {unhurt}, within {longest:?}"
+    ));
+    assert_eq!(nothing + finished + unhurt, rounds + 1);
+    // The first round completes. The test proves nothing if all kills land on the same side of the change.
+    assert!(
+        nothing > 0 && finished + unhurt > 1,
+        "seen both before and after the change"
+    );
+}
+
+/// Not a real test: the child process that the parent kills.
+#[test]
+fn renewal() {
+    let Some(directory) = std::env::var_os(DIRECTORY).map(PathBuf::from) else {
+        return;
+    };
+    let read = |name: &str| std::fs::read_to_string(directory.join(name)).unwrap();
+    let (from, out) = (read("from"), read("out"));
+    let passphrase = Passphrase::entered(PASSPHRASE.into()).unwrap();
+    let keys: Vec<_> = ["ann", "bea"]
+        .map(|name| directory.join(format!("keys/{name}.holder")))
+        .iter()
+        .map(|path| HolderSecrets::open(path, &passphrase).unwrap())
+        .collect();
+    let mut state = StateDir::open(&directory.join("dta-state")).unwrap();
+    let serial = state.chain().current().hsm_keys[0].hsm.to_string();
+    let config = PathBuf::from(read("config"));
+    let label = state.chain().current().hsm_keys[0].token_label.to_string();
+    let token = hsm::TokenId { label, serial };
+    let officer = hsm::harness::officer(&config, &token, &[]).unwrap();
+    say(&format!("officer {}", officer.id()));
+    let key: VerifierKey = read("dta/authority.vkey").trim().parse().unwrap();
+    let log = directory.join("dta-state").join(AUDIT_DIR);
+    let mut prompter = KeysAtHand::new(keys, wall_clock, |_, _| {});
+    for share in share_files(&directory.join(from)) {
+        // No key opens an absent holder's share.
+        let _ = prompter.add_share(&share, None);
+    }
+    let order = Order {
+        state: &mut state,
+        log: &Log::open(&log, &key, Options::default()).unwrap().0,
+        hsms: &mut [AdminHsm::new(officer)],
+        left_behind: &[],
+        action: AdminUse::Renew,
+        planned: None,
+        copies: 1,
+        out_dir: &directory.join(out),
+        last_try: LastTry::Spare,
+    };
+    perform(order, &mut prompter).unwrap();
+}
+
+struct Renewal {
+    child: Child,
+    officer: Pid,
+    /// Kept open so that the child's writes do not fail.
+    _said: Lines<BufReader<ChildStdout>>,
+}
+
+impl Renewal {
+    fn start(room: &Room, from: &str, out: &str) -> Self {
+        let hsm = &room.machine.hsm;
+        let write = |name: &str, text: &str| std::fs::write(room.path(name), text).unwrap();
+        write("from", from);
+        write("out", out);
+        write("config", hsm.config_path().to_str().unwrap());
+        let mut child = Command::new(std::env::current_exe().unwrap())
+            .args(["admin_kills::renewal", "--exact", "--nocapture"])
+            .arg("--test-threads=1")
+            .envs([hsm.environment()])
+            .env(DIRECTORY, room.path(""))
+            .stdout(Stdio::piped())
+            .spawn()
+            .unwrap();
+        let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
+        let id = lines.find_map(|line| {
+            let line = line.unwrap();
+            line.split_once("officer ")?.1.trim().parse().ok()
+        });
+        Self {
+            child,
+            officer: Pid::from_raw(id.expect("it names its officer")).unwrap(),
+            _said: lines,
+        }
+    }
+
+    /// Kills the child unless it finishes first, then waits for the officer's process to exit too.
+    fn kill_after(mut self, delay: Duration) {
+        let until = Instant::now() + delay;
+        while Instant::now() < until && self.child.try_wait().unwrap().is_none() {
+            std::thread::sleep(Duration::from_micros(200));
+        }
+        // Killing fails if the child has already exited.
+        let _ = self.child.kill();
+        self.child.wait().unwrap();
+        while test_kill_process(self.officer).is_ok() && !is_zombie(self.officer) {
+            std::thread::sleep(Duration::from_millis(1));
+        }
+    }
+}
+
+/// Nothing here reaps an orphan, so it may remain a zombie.
+fn is_zombie(process: Pid) -> bool {
+    let path = format!("/proc/{}/stat", process.as_raw_nonzero());
+    let facts = std::fs::read_to_string(Path::new(&path)).unwrap_or_default();
+    facts
+        .rsplit_once(") ")
+        .is_none_or(|(_, state)| state.starts_with('Z'))
+}
+
+fn write_keys(room: &Room) {
+    let directory = room.path("keys");
+    std::fs::create_dir(&directory).unwrap();
+    let passphrase = Passphrase::entered(PASSPHRASE.into()).unwrap();
+    for name in ["ann", "bea"] {
+        room.machine
+            .key(name)
+            .write_weakly(&directory, &passphrase)
+            .unwrap();
+    }
+}
+
+fn random(longest: Duration) -> Duration {
+    let mut bytes = [0; 4];
+    getrandom::fill(&mut bytes).unwrap();
+    longest.mul_f64(f64::from(u32::from_le_bytes(bytes)) / f64::from(u32::MAX))
+}
+
+fn say(line: &str) {
+    let mut out = std::io::stdout().lock();
+    writeln!(out, "\n{line}").unwrap();
+    out.flush().unwrap();
+}

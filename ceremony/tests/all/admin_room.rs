@@ -1,0 +1,536 @@
+//! A D-TA with an admin set, 2 of ann, bea and cleo, on a machine of its own.
+
+use std::cell::RefCell;
+use std::path::{Path, PathBuf};
+
+use audit::{Log, Options, VerifierKey};
+use ceremony::admin::{
+    AdminError, AdminHsm, AdminReport, AdminUse, Finish, Order, PlannedSet, finish, perform,
+    standing,
+};
+use ceremony::found::{self, FirstOfficer, Init, InitError, InitFailure, Purpose, Report};
+use ceremony::keys::HolderSecrets;
+use ceremony::keys::sharefile::{self, ShareFileName};
+use ceremony::rehearse::{Rehearsal, Screen, rehearse};
+use ceremony::terminal::interrupt::Interrupt;
+use ceremony::terminal::screens::wall_clock;
+use ceremony::terminal::{Judgement, KeysAtHand};
+use control::approval::Approved;
+use control::logbook::AUDIT_DIR;
+use control::plan::{Plan, PlannedHolder, SetPlan};
+use hsm::harness::SoftHsm;
+use hsm::{LastTry, Pin};
+use quorum::{SetDescription, Threshold};
+use state::{AdminNote, StateDir};
+use zeroize::Zeroizing;
+
+use crate::machine::{Machine, holder, same_key};
+
+thread_local! {
+    static JUDGED: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) };
+    static REFUSING: RefCell<Option<PathBuf>> = const { RefCell::new(None) };
+    static REPORTED: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) };
+}
+
+pub struct Room {
+    pub machine: Machine,
+    /// The directory with the current set's shares.
+    newest: String,
+}
+
+impl Room {
+    pub fn unfounded() -> Self {
+        let machine =
+            Machine::with_sets((1, &["uma"]), (2, &["ann", "bea", "cleo"]), (1, &["dora"]));
+        Self {
+            machine,
+            newest: "dta".to_owned(),
+        }
+    }
+
+    pub fn new() -> Self {
+        let room = Self::unfounded();
+        room.machine.run("dta").unwrap();
+        std::fs::rename(room.path("dta-out"), room.path("dta")).unwrap();
+        room
+    }
+
+    pub fn found_without_officer(&self) -> Result<Report, InitFailure> {
+        let init = Init {
+            plan: &self.machine.plan,
+            approved: &Approved::by_nobody(),
+            purpose: Purpose::Found,
+            hsm: &self.machine.hsm.client(),
+            state_dir: &self.path("dta-state"),
+            out_dir: &self.path("dta-out"),
+            tool: "dta test",
+            officer: None,
+        };
+        let mut prompter = KeysAtHand::new(self.machine.keys(), wall_clock, |_, _| {});
+        found::run(init, &mut prompter)
+    }
+
+    /// Rehearses on this token with the holders' own keys. Keeps the state and shares, as a founding would.
+    pub fn rehearse(&self) -> Result<(), InitError> {
+        let (hsm, pin) = (RefCell::new(self.admin_hsm()), self.machine.hsm.so_pin());
+        let rehearsal = Rehearsal {
+            plan: &self.machine.plan,
+            hsm: &self.machine.hsm.client(),
+            directory: &self.path("trial"),
+            officer: Some(FirstOfficer {
+                hsm: &hsm,
+                pin: &pin,
+                last_try: LastTry::Spare,
+            }),
+            keys: self.machine.keys(),
+            papers: Vec::new(),
+            practice: None,
+            tool: "dta test",
+            interrupt: &Interrupt::default(),
+            screen: Screen {
+                now: wall_clock,
+                report: |_, _| {},
+                turn: |_| {},
+                page: |_| {},
+            },
+        };
+        std::fs::create_dir(self.path("trial")).unwrap();
+        rehearse(rehearsal)?;
+        std::fs::rename(self.path("trial/state"), self.path("dta-state")).unwrap();
+        std::fs::rename(self.path("trial/ceremony"), self.path("dta")).unwrap();
+        Ok(())
+    }
+
+    pub fn path(&self, name: &str) -> PathBuf {
+        self.machine.path(name)
+    }
+
+    pub fn state(&self) -> StateDir {
+        StateDir::open(&self.path("dta-state")).unwrap()
+    }
+
+    fn log(&self) -> Log {
+        let key = std::fs::read_to_string(self.path("dta/authority.vkey")).unwrap();
+        let key: VerifierKey = key.trim().parse().unwrap();
+        let directory = self.path("dta-state").join(AUDIT_DIR);
+        Log::open(&directory, &key, Options::default()).unwrap().0
+    }
+
+    pub fn log_text(&self) -> String {
+        let journal = self.path("dta-state").join(AUDIT_DIR).join("journal");
+        String::from_utf8_lossy(&std::fs::read(journal).unwrap()).into_owned()
+    }
+
+    pub fn admin_hsm(&self) -> AdminHsm {
+        AdminHsm::new(self.machine.hsm.officer())
+    }
+
+    /// The number of the set that disk and token agree on.
+    pub fn in_force(&self) -> u32 {
+        let (chain, standings) = standing(&self.state(), &mut [self.admin_hsm()]).unwrap();
+        assert!(standings[0].is_settled(), "{:?}", standings[0]);
+        chain.number()
+    }
+
+    /// The path of this holder's share file in this directory.
+    pub fn share_of(&self, name: &str, dir: &str) -> PathBuf {
+        let key = self.machine.key(name);
+        let mut files = share_files(&self.path(dir));
+        files.retain(|path| sharefile::unseal(path, key).is_ok());
+        files.pop().unwrap()
+    }
+
+    /// The current set's SO PIN, combined from its holders' shares.
+    pub fn so_pin(&self) -> Pin {
+        self.so_pin_of(None, &self.newest)
+    }
+
+    /// The same for another HSM.
+    pub fn so_pin_at(&self, hsm: &SoftHsm) -> Pin {
+        self.so_pin_of_hsm(None, &self.newest, hsm)
+    }
+
+    fn so_pin_of(&self, number: Option<u32>, dir: &str) -> Pin {
+        self.so_pin_of_hsm(number, dir, &self.machine.hsm)
+    }
+
+    fn so_pin_of_hsm(&self, number: Option<u32>, dir: &str, hsm: &SoftHsm) -> Pin {
+        let state = self.state();
+        let chain = state.admin_chain().unwrap().unwrap();
+        let number = number.unwrap_or(chain.number());
+        let mut collector = chain.collector(number).unwrap();
+        let set: SetDescription = chain.set(number).unwrap().clone();
+        for name in ["ann", "bea"] {
+            let key = self.machine.key(name);
+            let share = sharefile::open(&self.share_of(name, dir), key).unwrap();
+            let holder = set.holder_by_key(&key.public().sign_key).unwrap();
+            assert!(collector.offer(holder.index, share.encoded()).is_accepted());
+        }
+        let serial = hsm.client().token_info().unwrap().serial;
+        let pin = collector.combine().unwrap().so_pin(&set.set_id(), &serial);
+        Pin::from(Zeroizing::new(pin.as_str().to_owned()))
+    }
+
+    /// Sets the directory of the newest shares.
+    pub fn newest_is(&mut self, dir: &str) {
+        dir.clone_into(&mut self.newest);
+    }
+
+    /// The verdicts on the shares in this thread's last operation.
+    pub fn judged(&self) -> Vec<String> {
+        JUDGED.with_borrow(Clone::clone)
+    }
+
+    /// The steps of this thread's last operation.
+    pub fn reported(&self) -> Vec<String> {
+        REPORTED.with_borrow(Clone::clone)
+    }
+
+    pub fn renew(&mut self, people: &[&str], out: &str) -> Result<AdminReport, AdminError> {
+        let from = self.newest.clone();
+        self.renew_from(people, &from, out)
+    }
+
+    pub fn renew_from(
+        &mut self,
+        people: &[&str],
+        from: &str,
+        out: &str,
+    ) -> Result<AdminReport, AdminError> {
+        let report = self.use_pin(AdminUse::Renew, people, from, out)?;
+        self.newest = out.to_owned();
+        Ok(report)
+    }
+
+    pub fn use_with(
+        &mut self,
+        people: &[&str],
+        from: &str,
+        out: &str,
+    ) -> Result<AdminReport, AdminError> {
+        self.use_pin(AdminUse::Renew, people, from, out)
+    }
+
+    pub fn use_pin(
+        &mut self,
+        action: AdminUse,
+        people: &[&str],
+        from: &str,
+        out: &str,
+    ) -> Result<AdminReport, AdminError> {
+        let shares: Vec<_> = people
+            .iter()
+            .map(|name| self.share_of(name, from))
+            .collect();
+        self.perform((action, None), people, &shares, out)
+    }
+
+    pub fn use_files(
+        &mut self,
+        people: &[&str],
+        shares: &[PathBuf],
+        out: &str,
+    ) -> Result<AdminReport, AdminError> {
+        self.perform((AdminUse::Renew, None), people, shares, out)
+    }
+
+    pub fn renew_to_strangers(&mut self, out: &str) -> Result<AdminReport, AdminError> {
+        let strangers = ["xena", "yves"].map(holder);
+        self.renew_to(2, &[&strangers[0], &strangers[1]], out)
+    }
+
+    /// A renewal by ann and bea, to other holders.
+    pub fn renew_to(
+        &self,
+        m: u8,
+        holders: &[&HolderSecrets],
+        out: &str,
+    ) -> Result<AdminReport, AdminError> {
+        let next = SetPlan {
+            threshold: Threshold::new(m, u8::try_from(holders.len()).unwrap()).unwrap(),
+            holders: holders
+                .iter()
+                .map(|key| PlannedHolder::of(key.public()))
+                .collect(),
+            copies: 1,
+        };
+        let set = self
+            .state()
+            .chain()
+            .current()
+            .admin
+            .as_ref()
+            .unwrap()
+            .set_id();
+        let plan = Plan {
+            admin: Some(next),
+            domain: None,
+            approval: None,
+            succeeds: None,
+            follows: Some(set),
+            ..self.machine.plan.clone()
+        };
+        let people = ["ann", "bea"];
+        let shares = people.map(|name| self.share_of(name, &self.newest));
+        self.perform((AdminUse::Renew, Some(&plan)), &people, &shares, out)
+    }
+
+    /// Brings an HSM that is new to the D-TA under the newest set.
+    pub fn take_in(
+        &self,
+        hsm: &SoftHsm,
+        people: &[&str],
+        dir: &str,
+    ) -> Result<Vec<String>, AdminError> {
+        let shares: Vec<_> = people.iter().map(|name| self.share_of(name, dir)).collect();
+        let mut state = self.state();
+        let order = Finish {
+            state: &mut state,
+            log: &self.log(),
+            hsms: &mut [AdminHsm::new(hsm.officer())],
+            first_pin: Some(hsm.so_pin()),
+            last_try: LastTry::Spare,
+        };
+        finish(order, &mut self.prompter(people, &shares))
+    }
+
+    pub fn renew_both(
+        &mut self,
+        second: &SoftHsm,
+        people: &[&str],
+        out: &str,
+    ) -> Result<AdminReport, AdminError> {
+        let hsms = vec![self.admin_hsm(), AdminHsm::new(second.officer())];
+        let from = self.newest.clone();
+        let shares: Vec<_> = people
+            .iter()
+            .map(|name| self.share_of(name, &from))
+            .collect();
+        let report = self.perform_on(hsms, (AdminUse::Renew, None), (people, &shares), out)?;
+        self.newest = out.to_owned();
+        Ok(report)
+    }
+
+    pub fn renew_without_first(
+        &self,
+        second: &SoftHsm,
+        people: &[&str],
+        out: &str,
+    ) -> Result<AdminReport, AdminError> {
+        let hsms = vec![AdminHsm::new(second.officer())];
+        let shares: Vec<_> = people
+            .iter()
+            .map(|name| self.share_of(name, &self.newest))
+            .collect();
+        self.perform_on(hsms, (AdminUse::Renew, None), (people, &shares), out)
+    }
+
+    fn perform(
+        &self,
+        order: (AdminUse, Option<&Plan>),
+        people: &[&str],
+        shares: &[PathBuf],
+        out: &str,
+    ) -> Result<AdminReport, AdminError> {
+        self.perform_on(vec![self.admin_hsm()], order, (people, shares), out)
+    }
+
+    fn perform_on(
+        &self,
+        mut hsms: Vec<AdminHsm>,
+        (action, plan): (AdminUse, Option<&Plan>),
+        (people, shares): (&[&str], &[PathBuf]),
+        out: &str,
+    ) -> Result<AdminReport, AdminError> {
+        let out_dir = self.path(out);
+        std::fs::create_dir_all(&out_dir).unwrap();
+        let mut state = self.state();
+        let approved = Approved::by_nobody();
+        let order = Order {
+            state: &mut state,
+            log: &self.log(),
+            hsms: &mut hsms,
+            left_behind: &[],
+            action,
+            planned: plan.map(|plan| PlannedSet {
+                plan,
+                approved: &approved,
+            }),
+            copies: 1,
+            out_dir: &out_dir,
+            last_try: LastTry::Spare,
+        };
+        perform(order, &mut self.prompter(people, shares))
+    }
+
+    pub fn finish(&self, people: &[&str], dirs: &[&str]) -> Result<Vec<String>, AdminError> {
+        self.finish_with(people, dirs, None)
+    }
+
+    pub fn finish_with_first(
+        &self,
+        people: &[&str],
+        dirs: &[&str],
+    ) -> Result<Vec<String>, AdminError> {
+        self.finish_with(people, dirs, Some(self.machine.hsm.so_pin()))
+    }
+
+    fn finish_with(
+        &self,
+        people: &[&str],
+        dirs: &[&str],
+        first_pin: Option<Pin>,
+    ) -> Result<Vec<String>, AdminError> {
+        let mut shares = Vec::new();
+        for dir in dirs {
+            shares.extend(people.iter().map(|name| self.share_of(name, dir)));
+        }
+        let mut state = self.state();
+        let order = Finish {
+            state: &mut state,
+            log: &self.log(),
+            hsms: &mut [self.admin_hsm()],
+            first_pin,
+            last_try: LastTry::Spare,
+        };
+        finish(order, &mut self.prompter(people, &shares))
+    }
+
+    fn prompter(
+        &self,
+        people: &[&str],
+        shares: &[PathBuf],
+    ) -> KeysAtHand<fn() -> quorum::Timestamp> {
+        JUDGED.with_borrow_mut(Vec::clear);
+        REPORTED.with_borrow_mut(Vec::clear);
+        let keys: Vec<HolderSecrets> = people
+            .iter()
+            .map(|name| same_key(self.machine.key(name)))
+            .collect();
+        let report: fn(&control::transcript::StepRecord, u32) = |step, _| {
+            REPORTED.with_borrow_mut(|steps| steps.push(step.detail.clone()));
+            if let Some(path) = REFUSING.take() {
+                refuse_records(&path);
+            }
+        };
+        let judged = |judgement: &Judgement, _: &_| {
+            JUDGED.with_borrow_mut(|judged| judged.push(judgement.to_string()));
+        };
+        let mut prompter = KeysAtHand::new(keys, wall_clock as fn() -> _, report).telling(judged);
+        for share in shares {
+            prompter.add_share(share, None).unwrap();
+        }
+        prompter
+    }
+
+    /// Makes the disk record that the HSM follows this set.
+    pub fn forget_on_disk(&self, number: u32) {
+        let serial = self.machine.hsm.client().token_info().unwrap().serial;
+        self.state().note_admin_number(&serial, number).unwrap();
+    }
+
+    /// Simulates a crash before `C_SetPIN`: the newest record is stored everywhere, but the PIN and the note belong to
+    /// set `number`.
+    pub fn put_back(&self, number: u32, dir: &str) {
+        let from = self.so_pin();
+        let to = self.so_pin_of(Some(number), dir);
+        self.set_so_pin(&from, &to, number);
+    }
+
+    /// The same before the first set.
+    pub fn put_back_first(&self) {
+        let from = self.so_pin();
+        self.set_so_pin(&from, &self.machine.hsm.so_pin(), 0);
+    }
+
+    fn set_so_pin(&self, from: &Pin, to: &Pin, number: u32) {
+        let authority = self.state().chain().authority_id();
+        let mut officer = self.machine.hsm.officer();
+        let mut session = officer.log_in(from, LastTry::Spare).unwrap();
+        session.set_so_pin(to).unwrap();
+        let note = AdminNote::new(authority, number).encode();
+        session
+            .put_note(&AdminNote::label(&authority), &note)
+            .unwrap();
+        drop(session);
+        self.forget_on_disk(number);
+    }
+
+    /// A renewal on a disk that refuses the record from the first step onwards.
+    pub fn renew_on_a_failing_disk(&self, out: &str) -> Result<AdminReport, AdminError> {
+        REFUSING.set(Some(self.path("dta-state/state.db")));
+        let people = ["ann", "bea"];
+        let shares = people.map(|name| self.share_of(name, &self.newest));
+        self.perform((AdminUse::Renew, None), &people, &shares, out)
+    }
+
+    /// Simulates a disk with no record of this HSM, by storing a number that no set has.
+    pub fn forget_hsms_on_disk(&self) {
+        self.forget_on_disk(99);
+    }
+
+    /// Simulates an attacker who overwrites every note and record on the token.
+    pub fn spoil_notes(&self) {
+        let authority = self.state().chain().authority_id();
+        let newest = self.state().admin_chain().unwrap().unwrap().number();
+        let mut officer = self.machine.hsm.officer();
+        let mut session = officer.log_in(&self.so_pin(), LastTry::Spare).unwrap();
+        let records = (2..=newest).map(|number| state::admin_record_label(&authority, number));
+        for label in records.chain([AdminNote::label(&authority)]) {
+            session.put_note(&label, b"spoilt").unwrap();
+        }
+    }
+
+    pub fn copy_of_state(&self) -> PathBuf {
+        let copy = self.path("state-copy");
+        copy_tree(&self.path("dta-state"), &copy);
+        copy
+    }
+
+    /// Puts back `state.db`, not the log.
+    pub fn restore_state(&self, copy: PathBuf) {
+        for name in ["state.db", "state.db-wal"] {
+            let _ = std::fs::remove_file(self.path("dta-state").join(name));
+            if copy.join(name).exists() {
+                std::fs::copy(copy.join(name), self.path("dta-state").join(name)).unwrap();
+            }
+        }
+    }
+}
+
+/// Makes `state.db` refuse admin records from now on.
+fn refuse_records(database: &Path) {
+    let db = rusqlite::Connection::open(database).unwrap();
+    let refuse =
+        "CREATE TRIGGER refuse BEFORE INSERT ON admin BEGIN SELECT RAISE(FAIL, 'disk'); END";
+    db.execute_batch(refuse).unwrap();
+}
+
+/// The share files in a directory.
+pub fn share_files(dir: &Path) -> Vec<PathBuf> {
+    let Ok(entries) = std::fs::read_dir(dir) else {
+        return Vec::new();
+    };
+    let mut files: Vec<PathBuf> = entries
+        .map(|entry| entry.unwrap().path())
+        .filter(|path| {
+            let name = path.file_name().unwrap().to_str().unwrap();
+            name.parse::<ShareFileName>().is_ok()
+        })
+        .collect();
+    files.sort();
+    files
+}
+
+fn copy_tree(from: &Path, to: &Path) {
+    std::fs::create_dir(to).unwrap();
+    for entry in std::fs::read_dir(from).unwrap() {
+        let entry = entry.unwrap();
+        let target = to.join(entry.file_name());
+        if entry.file_type().unwrap().is_dir() {
+            copy_tree(&entry.path(), &target);
+        } else {
+            std::fs::copy(entry.path(), target).unwrap();
+        }
+    }
+}

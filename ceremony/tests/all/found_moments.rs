@@ -1,0 +1,314 @@
+//! Breaks the founding at any moment: by a kill, a full disk or a lost HSM. The result must be no D-TA, or a complete
+//! one that its holders can open.
+//!
+//! There are 50 kills, some before the D-TA is founded and some after. The disk fills up at about 25 of the writes.
+//! With `DTA_TEST_LONG` set, there are 1,000 kills and every write is tried.
+#![allow(clippy::print_stdout)]
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::sync::OnceLock;
+use std::time::Instant;
+
+use ceremony::found::{self, Init, InitError, Purpose};
+use ceremony::keys::{HolderSecrets, Passphrase, key_path, sharefile};
+use ceremony::terminal::screens::wall_clock;
+use ceremony::terminal::{KeysAtHand, Prompter, PrompterError, Seat};
+use control::approval::Approved;
+use control::plan;
+use control::transcript::StepRecord;
+use hsm::HsmClient;
+use quorum::{Collector, Timestamp};
+use state::{SealContext, SealingKey, StateDir, StateError, open_k_hsm};
+
+use crate::kills::{Kills, kill_after};
+use crate::machine::{Machine, plan_text, token_of};
+
+const DIRECTORY: &str = "DTA_CEREMONY_TEST_DIRECTORY";
+const SOCKET: &str = "DTA_CEREMONY_TEST_SOCKET";
+
+fn is_long() -> bool {
+    std::env::var_os("DTA_TEST_LONG").is_some()
+}
+
+fn passphrase() -> Passphrase {
+    Passphrase::entered("a passphrase for tests".into()).unwrap()
+}
+
+/// Not a real test: the process that the tests below break. The directory contains the plan and the holders' keys.
+#[test]
+fn a_ceremony_in_a_process_of_its_own() {
+    let Some(directory) = std::env::var_os(DIRECTORY).map(PathBuf::from) else {
+        return;
+    };
+    let hsm = HsmClient::connect(Path::new(&std::env::var_os(SOCKET).unwrap())).unwrap();
+    let plan = plan::check(&fs::read_to_string(directory.join("plan.toml")).unwrap()).unwrap();
+    let open = |holder: &plan::PlannedHolder| {
+        HolderSecrets::open(&key_path(&directory, &holder.name), &passphrase()).unwrap()
+    };
+    let keys = plan.unlock.holders.iter().map(open).collect();
+    let mut prompter = KeysAtHand::new(keys, wall_clock, |_, _| {});
+    let init = Init {
+        plan: &plan,
+        approved: &Approved::by_nobody(),
+        purpose: Purpose::Found,
+        hsm: &hsm,
+        state_dir: &directory.join("state"),
+        out_dir: &directory.join("out"),
+        tool: "dta test",
+        officer: None,
+    };
+    if let Err(failure) = found::run(init, &mut prompter) {
+        println!(
+            "> {failure}; try: {:?}; {:#?}",
+            failure.error().remedy(),
+            failure.aftermath()
+        );
+        std::process::exit(1);
+    }
+}
+
+/// A machine, and a directory for each attempt with the plan and the keys.
+struct Place {
+    machine: Machine,
+}
+
+impl Place {
+    fn new() -> Self {
+        Self {
+            machine: Machine::new(2, 2),
+        }
+    }
+
+    fn attempt(&self) -> tempfile::TempDir {
+        let directory = tempfile::tempdir().unwrap();
+        let token = token_of(&self.machine.hsm.client());
+        let text = plan_text(2, &self.machine.holders, &token);
+        fs::write(directory.path().join("plan.toml"), text).unwrap();
+        for holder in &self.machine.holders {
+            holder
+                .write_weakly(directory.path(), &passphrase())
+                .unwrap();
+        }
+        directory
+    }
+
+    fn command(&self, directory: &Path) -> Command {
+        let mut command = Command::new(std::env::current_exe().unwrap());
+        command
+            .args([
+                "found_moments::a_ceremony_in_a_process_of_its_own",
+                "--exact",
+                "--nocapture",
+                "--test-threads=1",
+            ])
+            .env(DIRECTORY, directory)
+            .env(SOCKET, self.machine.hsm.socket())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::null());
+        command
+    }
+
+    /// The outcome of an attempt: `true` if its two holders and the HSM open the D-TA, `false` if there is no D-TA at
+    /// all.
+    #[track_caller]
+    fn is_founded(&self, directory: &Path) -> bool {
+        let state = match StateDir::open(&directory.join("state")) {
+            Ok(state) => state,
+            Err(StateError::Missing { .. }) => return false,
+            Err(error) => panic!("half a D-TA: {error}"),
+        };
+        let chain = state.chain();
+        let mut collector = Collector::new(chain);
+        for file in fs::read_dir(directory.join("out")).unwrap() {
+            let path = file.unwrap().path();
+            if path.extension().is_some_and(|ending| ending == "share") {
+                let mut keys = self.machine.holders.iter();
+                let share = keys
+                    .find_map(|key| sharefile::open(&path, key).ok())
+                    .unwrap();
+                assert!(
+                    collector
+                        .offer(share.share().index(), share.encoded())
+                        .is_accepted()
+                );
+            }
+        }
+        let context = SealContext::of(chain);
+        let client = self.machine.hsm.client();
+        let k_hsm = open_k_hsm(
+            &client,
+            &state.wraps()[0],
+            &context,
+            &chain.current().check_value,
+        )
+        .unwrap();
+        let k_quorum = collector.combine().unwrap().k_quorum(&context.set_id);
+        let key = SealingKey::derive(&k_hsm, &k_quorum, context).unwrap();
+        state.unlock(&key).unwrap();
+        true
+    }
+}
+
+#[test]
+fn killed_at_any_moment_there_is_no_d_ta_or_one_that_its_holders_open() {
+    let place = Place::new();
+    let whole = Instant::now();
+    let first = place.attempt();
+    let ran = place.command(first.path()).output().unwrap();
+    assert!(ran.status.success());
+    assert!(place.is_founded(first.path()));
+    let mut kills = Kills::within(whole.elapsed());
+    while let Some(delay) = kills.next() {
+        let directory = place.attempt();
+        let mut child = place.command(directory.path()).spawn().unwrap();
+        kill_after(&mut child, delay);
+        kills.fell(place.is_founded(directory.path()));
+    }
+}
+
+#[test]
+fn a_disk_that_is_full_at_any_write_leaves_no_d_ta_and_says_so() {
+    let place = Place::new();
+    let full = |at: usize| {
+        let directory = place.attempt();
+        let count = directory.path().with_extension("count");
+        let ran = place
+            .command(directory.path())
+            .env("LD_PRELOAD", shim())
+            .env("DTA_FULL_IN", directory.path())
+            .env("DTA_FULL_AT", at.to_string())
+            .env("DTA_FULL_COUNT", &count)
+            .output()
+            .unwrap();
+        let writes: usize = fs::read_to_string(&count).unwrap().parse().unwrap();
+        fs::remove_file(&count).unwrap();
+        (directory, ran, writes)
+    };
+    let (directory, ran, writes) = full(0);
+    assert!(ran.status.success());
+    assert!(place.is_founded(directory.path()));
+    assert!(writes > 20, "{writes} writes were seen");
+    let step = if is_long() { 1 } else { writes.div_ceil(25) };
+    println!("{writes} writes, every {step}. fails");
+    for at in (1..=writes).rev().step_by(step) {
+        let (directory, ran, _) = full(at);
+        let said = String::from_utf8_lossy(&ran.stdout).into_owned();
+        if ran.status.success() {
+            // A write that no longer matters may fail: SQLite checkpoints its journal when it closes.
+            assert!(place.is_founded(directory.path()), "write {at}: {said}");
+            continue;
+        }
+        assert!(
+            said.contains("> "),
+            "write {at}: it ended without a word: {said}"
+        );
+        assert!(!place.is_founded(directory.path()), "write {at}: {said}");
+        for left in ["state", "out"] {
+            let path = directory.path().join(left);
+            let files: Vec<_> = fs::read_dir(&path).into_iter().flatten().collect();
+            assert!(!path.exists(), "write {at}: {files:#?} is left; {said}");
+        }
+    }
+}
+
+fn shim() -> &'static Path {
+    static SHIM: OnceLock<PathBuf> = OnceLock::new();
+    SHIM.get_or_init(|| {
+        let library = Path::new(env!("CARGO_TARGET_TMPDIR")).join("full-disk.so");
+        let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/faults/full_disk.c");
+        let built = Command::new("cc")
+            .args(["-shared", "-fPIC", "-O2", "-o"])
+            .arg(&library)
+            .arg(&source)
+            .arg("-ldl")
+            .status()
+            .expect("packaging/scripts/prerequisites.sh tests installs a C compiler");
+        assert!(built.success());
+        library
+    })
+}
+
+/// A prompter that disconnects the HSM after a given step.
+struct Unplugging<F> {
+    keys: KeysAtHand<fn() -> Timestamp>,
+    at: u32,
+    unplug: F,
+}
+
+impl<F: FnMut()> Prompter for Unplugging<F> {
+    fn now(&self) -> Timestamp {
+        self.keys.now()
+    }
+
+    fn report(&mut self, step: &StepRecord, _: u32) {
+        if step.number == self.at {
+            (self.unplug)();
+        }
+    }
+
+    fn call(&mut self, seat: Seat<'_>) -> Result<HolderSecrets, PrompterError> {
+        self.keys.call(seat)
+    }
+
+    fn thank(&mut self, _: Seat<'_>, _: &[std::path::PathBuf]) {}
+}
+
+#[test]
+fn the_hsm_lost_after_any_step_leaves_no_d_ta_and_the_next_run_works() {
+    let mut place = Place::new();
+    let plan = place.machine.plan.clone();
+    let steps = u32::try_from(found::sequence(&plan).len()).unwrap();
+    for at in 1..=steps {
+        let directory = place.attempt();
+        let (hsm, keys) = (place.machine.hsm.client(), place.machine.keys());
+        let softhsm = &mut place.machine.hsm;
+        let mut prompter = Unplugging {
+            keys: KeysAtHand::new(keys, wall_clock as fn() -> Timestamp, |_, _| {}),
+            at,
+            unplug: || softhsm.kill(),
+        };
+        let init = Init {
+            plan: &plan,
+            approved: &Approved::by_nobody(),
+            purpose: Purpose::Found,
+            hsm: &hsm,
+            state_dir: &directory.path().join("state"),
+            out_dir: &directory.path().join("out"),
+            tool: "dta test",
+            officer: None,
+        };
+        let outcome = found::run(init, &mut prompter);
+        place.machine.hsm.restart();
+        match outcome {
+            Ok(_) => {
+                assert_eq!(at, steps, "after step {at} the HSM is still needed");
+                assert!(place.is_founded(directory.path()));
+            }
+            Err(failure) => {
+                let error = match failure.error() {
+                    InitError::DryPass(error) => error,
+                    error => error,
+                };
+                let named = matches!(
+                    error,
+                    InitError::Hsm(_)
+                        | InitError::KHsm(_)
+                        | InitError::AuditOpen(_)
+                        | InitError::AuditCheckpoint(_)
+                );
+                assert!(named, "step {at}: {failure}");
+                assert!(!place.is_founded(directory.path()), "step {at}");
+                assert!(!directory.path().join("state").exists(), "step {at}");
+                // The failure lists what could not be removed from the token.
+                let left = failure
+                    .aftermath()
+                    .iter()
+                    .filter(|line| line.starts_with("left: key "));
+                assert!(left.count() <= 2, "step {at}: {:#?}", failure.aftermath());
+            }
+        }
+    }
+    place.machine.run("fresh").unwrap();
+}

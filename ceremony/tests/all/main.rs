@@ -1,0 +1,21 @@
+//! The procedures, on a real token.
+#![allow(clippy::unwrap_used, unreachable_pub)]
+
+mod admin;
+mod admin_kills;
+mod admin_room;
+mod drill;
+mod found;
+mod found_faults;
+mod found_moments;
+#[path = "../../../tests/system/common/kills.rs"]
+mod kills;
+mod lost;
+mod machine;
+mod recover;
+mod recover_kills;
+mod recover_log;
+mod sets;
+mod verify;
+
+hsm::enable_test_server!();

@@ -1,0 +1,156 @@
+//! What a recovery can learn about the lost log: from the backup's checkpoint, a witness's checkpoint, or a copy of the
+//! log.
+
+use std::fs;
+use std::path::Path;
+
+use audit::{Checkpoint, Event, Log, Options, VerifierKey};
+use ceremony::recover::{RecoverFailure, Recovered};
+use ceremony::script::Script;
+
+use crate::lost::Lost;
+
+fn verifier(lost: &Lost) -> VerifierKey {
+    let text = fs::read_to_string(&lost.report.verifier_key).unwrap();
+    text.trim().parse().unwrap()
+}
+
+/// Appends this many entries to the log in `directory`, signed by the D-TA's own node. Returns the checkpoint over
+/// them.
+fn grow(lost: &Lost, log: &Log, entries: u64, name: &str) -> String {
+    for _ in 0..entries {
+        let event = Event::SessionClosed {
+            session: name.to_owned(),
+            reason: "expired".to_owned(),
+        };
+        log.append_blocking(event).unwrap();
+    }
+    let hsm = lost.machine.hsm.client();
+    log.checkpoint(|bytes| hsm.sign(lost.report.node.as_str(), bytes))
+        .unwrap();
+    log.last_checkpoint().note().to_owned()
+}
+
+fn recover(
+    lost: &Lost,
+    name: &str,
+    note: Option<&str>,
+    copy: Option<&Path>,
+) -> Result<Recovered, RecoverFailure> {
+    lost.recover_with(name, &mut lost.prompter(&[0, 1]), |order| {
+        // Leak the inputs, so that they outlive the order in every test.
+        order.checkpoint = note.map(|note| &*Box::leak(note.to_owned().into_boxed_str()));
+        order.log = copy.map(|copy| &*Box::leak(copy.to_owned().into_boxed_path()));
+    })
+}
+
+/// The transcript's line for the comparison step.
+fn compared(recovered: &Recovered) -> String {
+    let bytes = fs::read(&recovered.transcript).unwrap();
+    let signed = control::transcript::SignedTranscript::parse(&bytes).unwrap();
+    let mut steps = signed.transcript.steps.into_iter();
+    let step = steps.find(|step| step.step == "compare").unwrap();
+    step.detail
+}
+
+/// A lost D-TA whose log grew after the backup, with a witness's checkpoint and the last one.
+fn gone_on() -> (Lost, String, String) {
+    let lost = Lost::new();
+    let directory = lost.path("a-state/audit");
+    let (log, _) = Log::open(&directory, &verifier(&lost), Options::default()).unwrap();
+    let witnessed = grow(&lost, &log, 2, "bank");
+    let last = grow(&lost, &log, 3, "bank");
+    (lost, witnessed, last)
+}
+
+#[test]
+fn a_later_checkpoint_counts_but_nothing_shows_that_it_is_of_the_same_log() {
+    let (lost, witnessed, _) = gone_on();
+    let recovered = recover(&lost, "b", Some(&witnessed), None).unwrap();
+    // Two entries from the founding and two after the backup.
+    assert_eq!(recovered.before.size, 4);
+    assert_eq!(
+        compared(&recovered),
+        "compared with no pins of customers; the last known checkpoint shows 4 entries in the lost log; only a \
+         copy of the log could prove that it extends the backup's checkpoint"
+    );
+}
+
+#[test]
+fn a_copy_of_the_log_shows_that_every_checkpoint_is_of_it_and_its_own_may_be_the_last() {
+    let (lost, witnessed, last) = gone_on();
+    let copy = lost.path("a-state/audit");
+    let recovered = recover(&lost, "b", Some(&witnessed), Some(&copy)).unwrap();
+    let head = Checkpoint::open(&last, &verifier(&lost)).unwrap().head();
+    assert_eq!(recovered.before, head);
+    assert_eq!(
+        compared(&recovered),
+        "compared with no pins of customers; a copy of the lost log, which matches every checkpoint; the last \
+         known one shows 7 entries"
+    );
+}
+
+#[test]
+fn a_checkpoint_that_the_node_key_signed_over_another_history_is_found_by_a_copy_of_the_log() {
+    let lost = Lost::new();
+    let directory = lost.path("a-state/audit");
+    let hsm = lost.machine.hsm.client();
+    let sign = |bytes: &[u8]| hsm.sign(lost.report.node.as_str(), bytes);
+    let forked = Log::create(
+        &lost.path("fork"),
+        &verifier(&lost),
+        Options::default(),
+        sign,
+    )
+    .unwrap();
+    let made_up = grow(&lost, &forked, 3, "nobody");
+    let failure = recover(&lost, "b", Some(&made_up), Some(&directory)).unwrap_err();
+    let said = format!(
+        "{failure}: {}",
+        std::error::Error::source(&failure).unwrap()
+    );
+    assert!(
+        said.ends_with(
+            "is damaged or does not match the known checkpoints: the log ends after 2 entries, but the checkpoint that you passed covers 3: entry 2 is the first one missing"
+        ),
+        "{said}"
+    );
+    crate::recover::assert_taken_back(&lost, &failure);
+
+    let (log, _) = Log::open(&directory, &verifier(&lost), Options::default()).unwrap();
+    grow(&lost, &log, 4, "bank");
+    drop(log);
+    let failure = recover(&lost, "b", Some(&made_up), Some(&directory)).unwrap_err();
+    let why = std::error::Error::source(&failure).unwrap().to_string();
+    assert!(
+        why.starts_with("entries 0 to 2 are well formed but do not match"),
+        "{why}"
+    );
+    crate::recover::assert_taken_back(&lost, &failure);
+}
+
+#[test]
+fn the_script_of_a_recovery_numbers_its_steps_as_the_screen_does_and_names_the_domain_holders() {
+    let lost = Lost::new();
+    let script = Script::of_recovery(&lost.plan, lost.backup.chain().current()).unwrap();
+    let text = script.to_text();
+    let recovered = lost.recover("b").unwrap();
+    let bytes = fs::read(&recovered.transcript).unwrap();
+    let signed = control::transcript::SignedTranscript::parse(&bytes).unwrap();
+    // Three steps follow the recorded ones: closing the transcript, writing the files, and the commit.
+    let total = signed.transcript.steps.len() + 3;
+    for step in &signed.transcript.steps {
+        assert!(
+            text.contains(&format!(" {}/{total}  > ", step.number)),
+            "{text}"
+        );
+    }
+    for name in ["fred", "anna", "gina"] {
+        assert!(text.contains(name), "{text}");
+    }
+    assert!(text.contains("domain holder 2 of 2 comes"), "{text}");
+    assert!(
+        text.lines().all(|line| line.chars().count() <= 80),
+        "{text}"
+    );
+}

@@ -1,0 +1,228 @@
+//! Verifying and rehearsing ceremonies on SoftHSM2: documents that match, and the first mismatch in those that do not.
+
+use std::fs;
+
+use base::Hex;
+use ceremony::found::{self, FoundingPapers, Report, verify};
+use ceremony::keys::HolderSecrets;
+use ceremony::rehearse::{self, Rehearsal, Screen};
+use ceremony::terminal::CopyName;
+use ceremony::terminal::interrupt::Interrupt;
+use ceremony::terminal::screens::wall_clock;
+use ceremony::verify::{Misfit, Proven};
+use control::plan::{self, Plan};
+use control::transcript::{Account, CeremonyKind, SignedTranscript, Transcript};
+use quorum::{HolderSignature, SetKind, SignedManifest};
+
+use crate::machine::{Machine, plan_text, token_of};
+
+struct Held {
+    machine: Machine,
+    transcript: SignedTranscript,
+    manifest: SignedManifest,
+    verifier: audit::VerifierKey,
+    report: Report,
+}
+
+fn held() -> Held {
+    let machine = Machine::new(2, 3);
+    let report = machine.run("a").unwrap();
+    Held {
+        transcript: SignedTranscript::parse(&fs::read(&report.transcript).unwrap()).unwrap(),
+        manifest: SignedManifest::from_json(&fs::read(&report.manifest).unwrap()).unwrap(),
+        verifier: audit::VerifierKey::from_file(&fs::read_to_string(&report.verifier_key).unwrap())
+            .unwrap(),
+        machine,
+        report,
+    }
+}
+
+impl Held {
+    fn verify(&self, transcript: &SignedTranscript, plan: &Plan) -> Result<Proven, Misfit> {
+        verify(FoundingPapers {
+            transcript,
+            manifest: &self.manifest,
+            plan,
+            verifier: Some(&self.verifier),
+        })
+    }
+
+    /// The error for a transcript that was changed and then re-signed with the right node key.
+    fn misfit(&self, change: impl FnOnce(&mut Transcript)) -> String {
+        let mut changed = self.transcript.clone();
+        change(&mut changed.transcript);
+        let bytes = changed.transcript.signed_bytes();
+        let client = self.machine.hsm.client();
+        let signature = client.sign(self.report.node.as_str(), &bytes).unwrap();
+        changed.signature = Hex(signature.try_into().unwrap());
+        let misfit = self.verify(&changed, &self.machine.plan).unwrap_err();
+        assert!(misfit.remedy().is_some());
+        misfit.to_string()
+    }
+}
+
+#[test]
+fn the_papers_of_a_ceremony_fit_and_the_first_thing_that_does_not_is_named() {
+    let held = held();
+    let proven = held.verify(&held.transcript, &held.machine.plan).unwrap().0;
+    assert_eq!(
+        proven[0],
+        "the manifest is the genesis of Test D-TA and is signed by holder-1, holder-2, holder-3"
+    );
+    assert!(proven[4].starts_with("it records every step of a ceremony for this plan, 15 in all"));
+
+    let mut unsigned = held.transcript.clone();
+    unsigned.transcript.steps[0].detail.push('x');
+    let misfit = held.verify(&unsigned, &held.machine.plan).unwrap_err();
+    assert!(matches!(misfit, Misfit::Signature), "{misfit}");
+
+    assert!(
+        held.misfit(|t| t.n = 4)
+            .starts_with("n: the transcript says 4, the manifest says 3")
+    );
+    assert!(
+        held.misfit(|t| t.token.serial = "00".into())
+            .starts_with("token.serial: the transcript says 00")
+    );
+    assert!(
+        held.misfit(|t| t.plan = Hex([0; 32]))
+            .starts_with("plan: the transcript says 0000")
+    );
+    assert_eq!(
+        held.misfit(|t| drop(t.steps.remove(4))),
+        "step 5: the transcript has 6 dry-open, a ceremony for this plan has 5 dry-shares"
+    );
+    assert!(
+        held.misfit(|t| t.present.truncate(2))
+            .starts_with("present: the transcript says 1 holder-1")
+    );
+    assert_eq!(
+        held.misfit(|t| t.ceremony = CeremonyKind::Rehearsal),
+        "the transcript records a rehearsal, which created no D-TA"
+    );
+    assert!(
+        held.misfit(|t| t.node = "other".parse().unwrap())
+            .contains("node other, which is not listed in the manifest")
+    );
+}
+
+#[test]
+fn another_plan_manifest_or_verifier_key_does_not_fit() {
+    let (one, other) = (held(), held());
+    let misfit = one
+        .verify(&one.transcript, &other.machine.plan)
+        .unwrap_err();
+    assert!(
+        misfit.to_string().starts_with("plan: the transcript says"),
+        "{misfit}"
+    );
+    let papers = FoundingPapers {
+        transcript: &one.transcript,
+        manifest: &other.manifest,
+        plan: &one.machine.plan,
+        verifier: None,
+    };
+    let misfit = verify(papers).unwrap_err();
+    assert!(matches!(misfit, Misfit::Node(_)), "{misfit}");
+    let papers = FoundingPapers {
+        manifest: &one.manifest,
+        verifier: Some(&other.verifier),
+        ..papers
+    };
+    assert!(matches!(verify(papers).unwrap_err(), Misfit::Verifier));
+}
+
+#[test]
+fn a_clock_that_was_set_back_is_said_and_the_transcript_still_makes_sense() {
+    let held = held();
+    let mut changed = held.transcript.clone();
+    changed.transcript.steps[5].time = "2020-01-01T00:00:00Z".parse().unwrap();
+    let bytes = changed.transcript.signed_bytes();
+    let client = held.machine.hsm.client();
+    let signature = client.sign(held.report.node.as_str(), &bytes).unwrap();
+    changed.signature = Hex(signature.try_into().unwrap());
+    let proven = held.verify(&changed, &held.machine.plan).unwrap().0;
+    assert!(
+        proven
+            .last()
+            .unwrap()
+            .starts_with("note: the machine's clock was set back")
+    );
+}
+
+#[test]
+fn a_rehearsal_needs_neither_the_plans_token_nor_its_holders() {
+    let machine = Machine::new(2, 3);
+    let client = machine.hsm.client();
+    let mut token = token_of(&client);
+    token.serial = "of the real token".into();
+    let plan = plan::check(&plan_text(2, &machine.holders, &token)).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    rehearse::rehearse(Rehearsal {
+        plan: &plan,
+        hsm: &client,
+        directory: directory.path(),
+        keys: machine.keys().into_iter().take(1).collect(),
+        // The drill uses the last holders, and one of their copies is on paper.
+        practice: None,
+        papers: vec![CopyName {
+            holder: "holder-3".parse().unwrap(),
+            set: SetKind::Unlock,
+            number: 1,
+        }],
+        tool: "dta test",
+        officer: None,
+        interrupt: &Interrupt::default(),
+        screen: Screen {
+            now: wall_clock,
+            report: |_, _| {},
+            turn: |_| {},
+            page: |_| {},
+        },
+    })
+    .unwrap();
+    let written = fs::read(
+        directory
+            .path()
+            .join("ceremony")
+            .join(found::TRANSCRIPT_FILE),
+    )
+    .unwrap();
+    let transcript = SignedTranscript::parse(&written).unwrap().transcript;
+    assert_eq!(transcript.ceremony, CeremonyKind::Rehearsal);
+    assert_eq!(transcript.plan.to_string(), plan.hash.to_string());
+    assert_eq!(
+        transcript.present[0].sign_key,
+        machine.holders[0].public().sign_key
+    );
+    assert_ne!(
+        transcript.present[1].sign_key,
+        machine.holders[1].public().sign_key
+    );
+}
+
+#[test]
+fn a_genesis_with_one_token_more_than_the_ceremony_had_does_not_fit() {
+    let mut held = held();
+    let client = held.machine.hsm.client();
+    let node = held.report.node.as_str();
+    let manifest = &mut held.manifest.manifest;
+    let mut another = manifest.hsm_keys[0].clone();
+    another.hsm = "ffff".parse().unwrap();
+    manifest.hsm_keys.push(another);
+    let holders = held.machine.holders.iter();
+    let sign = |holder: &HolderSecrets| manifest.sign(&manifest.unlock, holder.signing_key());
+    held.manifest.signatures = holders.map(|holder| sign(holder).unwrap()).collect();
+    let signed = client.sign(node, &manifest.signed_bytes()).unwrap();
+    let signature = HolderSignature::from_bytes(signed.try_into().unwrap());
+    held.manifest.node_signature.as_mut().unwrap().signature = signature;
+    let hash = held.manifest.manifest.hash();
+    let misfit = held.misfit(|transcript| {
+        transcript.manifest_hash = hash;
+        transcript.authority_id = hash.into();
+    });
+    assert_eq!(
+        misfit,
+        "number of tokens: the transcript says 1, the manifest says 2"
+    );
+}

@@ -1,0 +1,372 @@
+//! Shared test helpers: a signing key, a log in a temporary directory, and an adjustable clock.
+
+use std::convert::Infallible;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use audit::{
+    Checkpoint, Clock, CustomerChange, Event, Hex, Log, OpenError, Options, Origin, Reading,
+    Recovered, Request, Roots, RotateError, Timestamp, VerifierKey,
+};
+use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
+use tempfile::TempDir;
+
+/// 2026-11-20T18:48:00.123Z.
+pub const NOON: u64 = 1_795_200_480_123;
+
+/// Returns `long` if `DTA_TEST_LONG` is set, otherwise `short`.
+pub fn count(short: usize, long: usize) -> usize {
+    if std::env::var_os("DTA_TEST_LONG").is_some() {
+        long
+    } else {
+        short
+    }
+}
+
+/// A node key in software.
+pub struct Node {
+    pair: Ed25519KeyPair,
+    pub key: VerifierKey,
+}
+
+impl Node {
+    pub fn new(authority: u8) -> Self {
+        Self::of_log(authority, authority)
+    }
+
+    /// One of several HSMs of an authority.
+    pub fn of_log(authority: u8, seed: u8) -> Self {
+        let pair = Ed25519KeyPair::from_seed_unchecked(&[seed; 32]).unwrap();
+        let public_key = pair.public_key().as_ref().try_into().unwrap();
+        let key = VerifierKey::ed25519(Origin::of_authority(&[authority; 32]), public_key);
+        Self { pair, key }
+    }
+
+    pub fn sign(&self, text: &[u8]) -> Result<Vec<u8>, Infallible> {
+        Ok(self.pair.sign(text).as_ref().to_vec())
+    }
+}
+
+/// A checkpoint that somebody kept in a file.
+pub fn kept(path: &Path, key: &VerifierKey) -> (PathBuf, Checkpoint) {
+    (path.to_owned(), Checkpoint::read(path, key).unwrap())
+}
+
+/// A log's location on disk, and the options for opening it.
+pub struct Place {
+    pub root: TempDir,
+    pub node: Node,
+    pub options: Options,
+}
+
+impl Place {
+    pub fn new() -> Self {
+        let root = tempfile::tempdir().unwrap();
+        fs::create_dir(root.path().join("anchor")).unwrap();
+        // Allow for a disk that other tests keep busy. Tests that need a short timeout set their own.
+        let options = Options {
+            reserve_bytes: 4096,
+            max_wait: Duration::from_secs(60),
+            ..Options::default()
+        };
+        Self {
+            root,
+            node: Node::new(7),
+            options,
+        }
+    }
+
+    pub fn with_anchor() -> Self {
+        let mut place = Self::new();
+        place.options.anchor_dir = Some(place.root.path().join("anchor"));
+        place
+    }
+
+    pub fn dir(&self) -> PathBuf {
+        self.root.path().join("audit")
+    }
+
+    pub fn path(&self, name: &str) -> PathBuf {
+        self.dir().join(name)
+    }
+
+    /// The copy of the checkpoint in the anchor directory.
+    pub fn anchored(&self) -> PathBuf {
+        let mut files = fs::read_dir(self.root.path().join("anchor")).unwrap();
+        files.next().unwrap().unwrap().path()
+    }
+
+    pub fn create(&self) -> Log {
+        let sign = |text: &[u8]| self.node.sign(text);
+        Log::create(&self.dir(), &self.node.key, self.options.clone(), sign).unwrap()
+    }
+
+    pub fn open(&self) -> Result<(Log, Recovered), OpenError> {
+        Log::open(&self.dir(), &self.node.key, self.options.clone())
+    }
+
+    pub fn checkpoint(&self, log: &Log) {
+        log.checkpoint(|text| self.node.sign(text)).unwrap();
+    }
+
+    /// Closes the shard and starts the next. Retries if a busy disk makes that too slow, as the authority does.
+    pub fn rotate(&self, log: &Log) -> Checkpoint {
+        loop {
+            match log.rotate(|text| self.node.sign(text)) {
+                Err(RotateError::TooSlow) => {}
+                outcome => return outcome.unwrap(),
+            }
+        }
+    }
+
+    /// A log of 300 entries in a closed shard and 100 in the next, with a checkpoint over all.
+    pub fn of_two_shards() -> Self {
+        let place = Self::new();
+        let log = place.create();
+        append_up_to(&log, 300);
+        place.rotate(&log);
+        append_up_to(&log, 400);
+        place.checkpoint(&log);
+        drop(log);
+        place
+    }
+
+    /// A copy of the log's directory, to be tampered with.
+    pub fn copy(&self) -> Self {
+        let copy = Self {
+            options: self.options.clone(),
+            ..Self::new()
+        };
+        copy_dir(&self.dir(), &copy.dir());
+        copy
+    }
+
+    /// A log of some entries, each in its own batch, with a checkpoint over all but the last `tail`.
+    pub fn filled(entries: u64, tail: u64) -> Self {
+        let place = Self::new();
+        let log = place.create();
+        for number in 0..entries {
+            if number == entries - tail {
+                place.checkpoint(&log);
+            }
+            log.append_blocking(client_share(number)).unwrap();
+        }
+        if tail == 0 {
+            place.checkpoint(&log);
+        }
+        drop(log);
+        place
+    }
+}
+
+pub fn copy_dir(from: &Path, to: &Path) {
+    fs::create_dir_all(to).unwrap();
+    for file in fs::read_dir(from).unwrap() {
+        let file = file.unwrap();
+        let copy = to.join(file.file_name());
+        match file.file_type().unwrap().is_dir() {
+            true => copy_dir(&file.path(), &copy),
+            false => drop(fs::copy(file.path(), copy).unwrap()),
+        }
+    }
+}
+
+/// An issuing event whose nonce contains `number`.
+pub fn client_share(number: u64) -> Event {
+    Event::ClientShare {
+        request: request(number),
+        identity: Hex([0x1d; 32]),
+    }
+}
+
+pub fn request(number: u64) -> Request {
+    Request {
+        customer: "acme".to_owned(),
+        key: "k1".to_owned(),
+        keyid: "BhJw2PE3zR6qJZvIb0oMcA".to_owned(),
+        nonce: format!("nonce-{number:010}"),
+        expires: NOON / 1000 + 60,
+        ticket: None,
+    }
+}
+
+pub fn customer_change(customer: &str, generation: u64) -> CustomerChange {
+    CustomerChange {
+        customer: customer.to_owned(),
+        generation,
+        roots: Roots::default(),
+        operator: Some(1000),
+    }
+}
+
+pub fn locked() -> Event {
+    Event::Locked {
+        reason: "operator".to_owned(),
+        operator: Some(1000),
+    }
+}
+
+/// A clock that the test controls.
+#[derive(Default)]
+pub struct HandClock {
+    wall: AtomicU64,
+    monotonic: AtomicU64,
+}
+
+impl HandClock {
+    pub fn at(wall: u64) -> Arc<Self> {
+        let clock = Self::default();
+        clock.wall.store(wall, Ordering::SeqCst);
+        Arc::new(clock)
+    }
+
+    /// Advances both clocks.
+    pub fn pass(&self, millis: u64) {
+        self.wall.fetch_add(millis, Ordering::SeqCst);
+        self.monotonic.fetch_add(millis, Ordering::SeqCst);
+    }
+
+    /// Sets only the wall clock.
+    pub fn set(&self, wall: u64) {
+        self.wall.store(wall, Ordering::SeqCst);
+    }
+}
+
+impl Clock for HandClock {
+    fn now(&self) -> Reading {
+        Reading {
+            wall: Timestamp::from_unix_millis(self.wall.load(Ordering::SeqCst)),
+            monotonic_millis: self.monotonic.load(Ordering::SeqCst),
+        }
+    }
+}
+
+/// An entry in the form that tests compare.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Shown {
+    pub index: u64,
+    pub offset: u64,
+    pub time: String,
+    pub event: Event,
+    pub bytes: Vec<u8>,
+}
+
+/// All entries of a log on the disk.
+pub fn entries(directory: &Path) -> Vec<Shown> {
+    let mut all = Vec::new();
+    audit::show(directory, &audit::Filter::default(), |entry| {
+        all.push(Shown {
+            index: entry.index,
+            offset: entry.offset,
+            time: entry.time.to_string(),
+            event: entry.event().unwrap(),
+            bytes: entry.bytes.to_vec(),
+        });
+        std::ops::ControlFlow::Continue(())
+    })
+    .unwrap();
+    all
+}
+
+/// The names of the events of a log on the disk.
+pub fn names(directory: &Path) -> Vec<&'static str> {
+    entries(directory)
+        .iter()
+        .map(|entry| entry.event.name())
+        .collect()
+}
+
+/// An error and its causes in one line.
+pub fn chain(error: &dyn std::error::Error) -> String {
+    let mut text = error.to_string();
+    let mut cause = error.source();
+    while let Some(source) = cause {
+        text = format!("{text}: {source}");
+        cause = source.source();
+    }
+    text
+}
+
+/// Appends in large batches until the log has `size` entries.
+pub fn append_up_to(log: &Log, size: u64) {
+    let from = log.tree_head().size;
+    std::thread::scope(|scope| {
+        for part in 0..8 {
+            scope.spawn(move || {
+                for number in (from..size).filter(|number| number % 8 == part) {
+                    log.append_blocking(client_share(number)).unwrap();
+                }
+            });
+        }
+    });
+}
+
+/// Writes these entries after the journal's existing header, with valid lengths and checksums.
+pub fn forge(path: &Path, entries: &[Vec<u8>]) {
+    let mut journal = fs::read(path).unwrap();
+    let header = journal.windows(4).position(|four| four == b"DTAE").unwrap();
+    journal.truncate(header);
+    for entry in entries {
+        let mut head = b"DTAE".to_vec();
+        head.extend_from_slice(&(entry.len() as u32).to_be_bytes());
+        head.extend_from_slice(&(journal.len() as u64).to_be_bytes());
+        let checksum = crc32c::crc32c_append(crc32c::crc32c(&head), entry);
+        journal.extend_from_slice(&head);
+        journal.extend_from_slice(&checksum.to_be_bytes());
+        journal.extend_from_slice(entry);
+    }
+    fs::write(path, journal).unwrap();
+}
+
+/// The entries in one journal, as bytes.
+pub fn journal_entries(path: &Path) -> Vec<Vec<u8>> {
+    let journal = fs::read(path).unwrap();
+    let mut at = journal.windows(4).position(|four| four == b"DTAE").unwrap();
+    let mut entries = Vec::new();
+    while at < journal.len() {
+        let length = u32::from_be_bytes(journal[at + 4..at + 8].try_into().unwrap());
+        let end = at + 20 + length as usize;
+        entries.push(journal[at + 20..end].to_vec());
+        at = end;
+    }
+    entries
+}
+
+/// Rewrites the entry at this position in a journal, and fixes its checksum.
+pub fn rewrite(path: &Path, at: usize) {
+    let mut entries = journal_entries(path);
+    let text = String::from_utf8(entries[at].clone()).unwrap();
+    assert!(text.contains("acme"), "{text}");
+    entries[at] = text.replace("acme", "evil").into_bytes();
+    forge(path, &entries);
+}
+
+/// Renumbers a journal's entries, starting at `first`.
+pub fn renumber(entries: &mut [Vec<u8>], first: u64) {
+    for (index, entry) in (first..).zip(entries) {
+        let mut fields: serde_json::Map<_, _> = serde_json::from_slice(entry).unwrap();
+        fields.insert("index".to_owned(), index.into());
+        *entry = serde_json::to_vec(&fields).unwrap();
+    }
+}
+
+/// A log of 20 entries. The first 10 are in a shard closed by an HSM that is no longer in the verifier key.
+pub fn closed_by_a_removed_hsm() -> Place {
+    let mut place = Place::new();
+    let (removed, left) = (Node::of_log(7, 9), Node::new(7));
+    place.node = removed;
+    let log = place.create();
+    append_up_to(&log, 10);
+    place.rotate(&log);
+    drop(log);
+    let both = left.key.clone().or([place.node.key.clone()]).unwrap();
+    place.node = left;
+    let (log, _) = Log::open(&place.dir(), &both, place.options.clone()).unwrap();
+    append_up_to(&log, 20);
+    place.checkpoint(&log);
+    drop(log);
+    place
+}

@@ -1,0 +1,56 @@
+//! A copy made by following the auditors' guide verifies, even if the log grows during the copy.
+
+use std::fs;
+use std::process::Command;
+
+use audit::{VerifyOptions, verify};
+
+use crate::common::*;
+
+/// The commands of the guide that copy a log.
+fn commands() -> String {
+    let guide = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/audit.md");
+    let guide = fs::read_to_string(guide).unwrap();
+    let from = guide.find("mkdir copy\n").unwrap();
+    let (block, _) = guide[from..].split_once("```").unwrap();
+    let lines = block.lines().filter(|line| !line.starts_with("dta "));
+    lines.collect::<Vec<_>>().join("\n")
+}
+
+#[test]
+fn a_copy_that_is_taken_under_load_in_the_guides_order_verifies() {
+    let place = Place::new();
+    let log = place.create();
+    append_up_to(&log, 5);
+    place.checkpoint(&log);
+    let script = commands().replace("AUDIT", &place.dir().display().to_string());
+    let (mut size, copies) = (5, count(50, 1_000));
+    let finished = std::sync::atomic::AtomicBool::new(false);
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            while !finished.load(std::sync::atomic::Ordering::Relaxed) {
+                size += 7;
+                append_up_to(&log, size);
+                place.checkpoint(&log);
+            }
+        });
+        for number in 0..copies {
+            let desk = place.root.path().join(format!("desk-{number}"));
+            fs::create_dir(&desk).unwrap();
+            let mut shell = Command::new("sh");
+            let ran = shell.args(["-ec", &script]).current_dir(&desk).output();
+            let ran = ran.unwrap();
+            let outcome = verify(
+                &desk.join("copy"),
+                &place.node.key,
+                VerifyOptions::default(),
+            );
+            if !ran.status.success() || outcome.is_err() {
+                finished.store(true, std::sync::atomic::Ordering::Relaxed);
+                panic!("copy {number}: {ran:?} {outcome:?}");
+            }
+            fs::remove_dir_all(&desk).unwrap();
+        }
+        finished.store(true, std::sync::atomic::Ordering::Relaxed);
+    });
+}

@@ -1,0 +1,167 @@
+//! Real disk failures: a small disk that fills up, and one that is remounted read-only.
+//!
+//! Both are in-memory file systems, and mounting them needs root. Without it the tests print a notice, or fail if `CI`
+//! is set.
+#![allow(clippy::print_stdout)]
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use audit::{AppendError, Log, LogState, OpenError, VerifyOptions, verify};
+
+use crate::common::*;
+
+/// A file system that stays mounted until this is dropped.
+struct Disk(PathBuf);
+
+impl Disk {
+    /// Returns `None` if this user may not mount.
+    fn mount(at: &Path, size: &str) -> Option<Self> {
+        fs::create_dir_all(at).unwrap();
+        let mounted = mount(&["-t", "tmpfs", "-o", &format!("size={size}"), "tmpfs"], at);
+        if !mounted {
+            println!("not run: mounting a file system needs root");
+            let in_gate = std::env::var_os("CI").is_some();
+            assert!(!in_gate, "the gate runs as root, and leaves no test out");
+        }
+        mounted.then(|| Self(at.to_owned()))
+    }
+
+    fn again(&self, options: &str) {
+        assert!(mount(&["-o", &format!("remount,{options}")], &self.0));
+    }
+}
+
+fn mount(arguments: &[&str], at: &Path) -> bool {
+    let mut command = Command::new("mount");
+    command.args(arguments).arg(at).stderr(Stdio::null());
+    command.status().is_ok_and(|status| status.success())
+}
+
+impl Drop for Disk {
+    fn drop(&mut self) {
+        let _ = Command::new("umount").arg("-l").arg(&self.0).status();
+    }
+}
+
+#[test]
+fn a_full_disk_stops_issuing_takes_the_lock_event_and_goes_on_when_there_is_space() {
+    let mut place = Place::with_anchor();
+    let Some(disk) = Disk::mount(&place.dir(), "512k") else {
+        return;
+    };
+    place.options.reserve_bytes = 64 << 10;
+    let log = place.create();
+    place.checkpoint(&log);
+    let mut issued = 0;
+    let refused = loop {
+        match log.append_blocking(client_share(issued)) {
+            Ok(_) => issued += 1,
+            Err(error) => break error,
+        }
+    };
+    assert!(matches!(refused, AppendError::Blocked { .. }), "{refused}");
+    assert!(
+        refused
+            .remedy()
+            .unwrap()
+            .starts_with("free up space on the audit log's disk")
+    );
+    assert_eq!(log.state(), LogState::DiskFull);
+    log.append_blocking(locked()).unwrap();
+    // There is room for a checkpoint, and the tiles must not take it.
+    disk.again("size=560k");
+    place.checkpoint(&log);
+    drop(log);
+    let report = verify(&place.dir(), &place.node.key, VerifyOptions::default()).unwrap();
+    assert_eq!(report.signed, issued + 2);
+    assert!(report.underived_tile.is_some(), "{report:?}");
+    let size = entries(&place.dir()).len() as u64;
+    assert_eq!(
+        size,
+        issued + 2,
+        "every share that was let out, the anchor and the lock"
+    );
+
+    disk.again("size=4m");
+    let (log, recovered) = place.open().unwrap();
+    assert_eq!(recovered.size, size);
+    log.append_blocking(client_share(issued)).unwrap();
+    place.checkpoint(&log);
+    drop(log);
+    let report = verify(&place.dir(), &place.node.key, VerifyOptions::default()).unwrap();
+    assert_eq!(report.unsigned_tail, 0);
+}
+
+#[test]
+fn a_disk_that_is_mounted_for_reading_only_opens_no_log_and_loses_nothing() {
+    let place = Place::with_anchor();
+    let Some(disk) = Disk::mount(&place.dir(), "4m") else {
+        return;
+    };
+    let log = place.create();
+    append_up_to(&log, 10);
+    place.checkpoint(&log);
+    // The kernel refuses to remount read-only while a file is open for writing. A real disk failure has no such limit.
+    drop(log);
+    disk.again("ro");
+    let error = place.open().unwrap_err();
+    assert!(matches!(error, OpenError::Io { .. }), "{error}");
+    assert_eq!(
+        error.remedy(),
+        Some("check the owner, the permissions and the disk")
+    );
+    disk.again("rw");
+    let report = verify(&place.dir(), &place.node.key, VerifyOptions::default()).unwrap();
+    assert_eq!((report.size, report.unsigned_tail), (10, 0));
+    let (log, _) = place.open().unwrap();
+    log.append_blocking(locked()).unwrap();
+}
+
+#[test]
+fn the_latch_in_the_anchor_directory_counts_when_the_logs_own_disk_takes_none() {
+    let place = Place::with_anchor();
+    drop(place.create());
+    let anchored = place.anchored().with_extension("blocked");
+    fs::write(
+        &anchored,
+        r#"{"operation":"syncing","entry":3,"error":"EIO","failed":"2026-11-20T18:48:00.123Z"}"#,
+    )
+    .unwrap();
+    let said = place.open().unwrap_err().to_string();
+    assert!(
+        said.ends_with("syncing entry 3 failed at 2026-11-20T18:48:00.123Z: EIO"),
+        "{said}"
+    );
+    let cleared = Log::unblock(&place.dir(), &place.node.key, place.options.clone(), 0).unwrap();
+    assert_eq!(cleared.unwrap().entry, 3);
+    assert!(!anchored.exists());
+    drop(place.open().unwrap());
+}
+
+#[test]
+fn a_log_goes_on_by_itself_once_its_disk_has_room_and_tells_of_the_outage() {
+    let (mut place, clock) = (Place::new(), HandClock::at(NOON));
+    let Some(disk) = Disk::mount(&place.dir(), "512k") else {
+        return;
+    };
+    place.options.clock = clock.clone();
+    let log = place.create();
+    let issued = (0..)
+        .take_while(|number| log.append_blocking(client_share(*number)).is_ok())
+        .count();
+    log.inspect();
+    assert!(log.append_blocking(client_share(0)).is_err());
+    clock.pass(754_000);
+    disk.again("size=8m");
+    log.inspect();
+    log.append_blocking(client_share(issued as u64)).unwrap();
+    assert!(place.path("reserve").exists());
+    let outage = audit::Event::Outage {
+        reason: "disk-full".to_owned(),
+        since: audit::Timestamp::from_unix_millis(NOON),
+        seconds: 754,
+    };
+    assert_eq!(entries(&place.dir())[issued].event, outage);
+}

@@ -1,0 +1,450 @@
+//! A failing disk. A preloaded shim, compiled with `cc`, makes the journal's writes and syncs fail in a child process.
+//! The child is this same test program, running only [`child`].
+#![allow(clippy::print_stdout)]
+
+use std::fs;
+use std::io::{BufRead, BufReader, Write};
+use std::path::{Path, PathBuf};
+use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use audit::{Clock, Log, Options, Reading, SystemClock, Timestamp, VerifyOptions, verify};
+
+use crate::common::*;
+
+/// The environment variable that makes [`child`] run. It holds the log's directory.
+const CHILD: &str = "DTA_TEST_AUDIT_FAULTS";
+
+/// The environment variable with the child's anchor directory, if any.
+const ANCHOR: &str = "DTA_TEST_AUDIT_ANCHOR";
+
+/// The environment variable that makes [`child`] only clear the latch.
+const UNBLOCK: &str = "DTA_TEST_AUDIT_UNBLOCK";
+
+/// Runs only in a child process. Appends events on command and prints each result.
+#[test]
+fn child() {
+    let Some(directory) = std::env::var_os(CHILD) else {
+        return;
+    };
+    // Long enough for a busy disk. One test waits for the whole timeout.
+    let max_wait = Duration::from_secs(3);
+    let clock = Arc::new(Jumping::default());
+    let options = Options {
+        reserve_bytes: 4096,
+        max_wait,
+        clock: Arc::clone(&clock) as Arc<dyn Clock>,
+        anchor_dir: std::env::var_os(ANCHOR).map(PathBuf::from),
+        ..Options::default()
+    };
+    let (directory, key) = (Path::new(&directory), Node::new(7).key);
+    if std::env::var_os(UNBLOCK).is_some() {
+        let cleared = Log::unblock(directory, &key, options, 0).unwrap();
+        return println!("> cleared: {}", cleared.is_some());
+    }
+    let log = match Log::open(directory, &key, options) {
+        Ok((log, _)) => log,
+        Err(error) => return println!("> cannot open: {}", chain(&error)),
+    };
+    println!("> open");
+    for (number, line) in std::io::stdin().lines().enumerate() {
+        let event = match line.unwrap().as_str() {
+            "issue" => client_share(number as u64),
+            "lock" => locked(),
+            "patient" => {
+                let handed = log.hand_over(&locked()).unwrap();
+                let late = handed.wait().unwrap_err();
+                assert!(
+                    matches!(late, audit::AppendError::TimedOut { .. }),
+                    "{late}"
+                );
+                println!("> {}", log.state().as_str());
+                let receipt = handed.wait().unwrap();
+                println!("> {} {}", receipt.index, log.state().as_str());
+                continue;
+            }
+            "jump" => {
+                clock.0.store(true, Ordering::SeqCst);
+                locked()
+            }
+            "add" => audit::Event::CustomerAdded(customer_change("acme", 1)),
+            other => panic!("unknown command {other}"),
+        };
+        match log.append_blocking(event) {
+            Ok(receipt) => println!("> {} {}", receipt.index, log.state().as_str()),
+            Err(error) => println!(
+                "> {}; {}; try: {}",
+                log.state().as_str(),
+                chain(&error),
+                error.remedy().unwrap_or("nothing")
+            ),
+        }
+    }
+}
+
+/// The system clock, except that the wall clock is an hour behind after the jump.
+#[derive(Default)]
+struct Jumping(AtomicBool);
+
+impl Clock for Jumping {
+    fn now(&self) -> Reading {
+        let Reading {
+            wall,
+            monotonic_millis,
+        } = SystemClock.now();
+        let late = 3_600_000 * u64::from(self.0.load(Ordering::SeqCst));
+        Reading {
+            wall: Timestamp::from_unix_millis(wall.unix_millis() - late),
+            monotonic_millis,
+        }
+    }
+}
+
+/// A child process whose disk can be made to fail.
+struct Faulty {
+    child: Child,
+    input: ChildStdin,
+    output: BufReader<ChildStdout>,
+    control: PathBuf,
+}
+
+impl Faulty {
+    fn start(place: &Place) -> Self {
+        let mut faulty = Self::start_on(place, "-");
+        assert_eq!(faulty.answer(), "open");
+        faulty
+    }
+
+    /// Starts the child on a disk that is already failing.
+    fn start_on(place: &Place, fault: &str) -> Self {
+        Self::start_with(place, fault, &[])
+    }
+
+    fn start_with(place: &Place, fault: &str, environment: &[(&str, &str)]) -> Self {
+        let control = place.root.path().join("fault");
+        fs::write(&control, fault).unwrap();
+        let mut child = Command::new(std::env::current_exe().unwrap())
+            .args(["--exact", "faults::child", "--nocapture"])
+            .env(CHILD, place.dir())
+            .env("DTA_FAULT", &control)
+            .env("LD_PRELOAD", shim())
+            .envs(environment.iter().copied())
+            .envs(
+                place
+                    .options
+                    .anchor_dir
+                    .iter()
+                    .map(|anchor| (ANCHOR, anchor)),
+            )
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::null())
+            .spawn()
+            .unwrap();
+        let input = child.stdin.take().unwrap();
+        let output = BufReader::new(child.stdout.take().unwrap());
+        Self {
+            child,
+            input,
+            output,
+            control,
+        }
+    }
+
+    /// Sets which operations fail from now on. See shim.c.
+    fn fail(&self, fault: &str) {
+        fs::write(&self.control, fault).unwrap();
+    }
+
+    fn ask(&mut self, command: &str) -> String {
+        writeln!(self.input, "{command}").unwrap();
+        self.answer()
+    }
+
+    fn answer(&mut self) -> String {
+        loop {
+            let mut line = String::new();
+            assert_ne!(
+                self.output.read_line(&mut line).unwrap(),
+                0,
+                "the child ended"
+            );
+            if let Some((_, answer)) = line.split_once("> ") {
+                return answer.trim_end().to_owned();
+            }
+        }
+    }
+
+    fn stop(mut self) {
+        self.fail("-");
+        drop(self.input);
+        assert!(self.child.wait().unwrap().success());
+    }
+}
+
+fn shim() -> &'static Path {
+    static SHIM: OnceLock<PathBuf> = OnceLock::new();
+    SHIM.get_or_init(|| {
+        let library = Path::new(env!("CARGO_TARGET_TMPDIR")).join("audit-fault-shim.so");
+        let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/faults/shim.c");
+        let built = Command::new("cc")
+            .args(["-shared", "-fPIC", "-O1", "-Wall", "-Werror", "-o"])
+            .args([&library, &source])
+            .arg("-ldl")
+            .status()
+            .expect("these tests need a C compiler named cc");
+        assert!(built.success());
+        library
+    })
+}
+
+fn created() -> Place {
+    let place = Place::new();
+    drop(place.create());
+    place
+}
+
+const RESTART: &str = "try: fix the audit log's disk, run `dta audit verify`, then `dta audit unblock`, and restart the authority";
+
+#[test]
+fn the_first_failed_sync_blocks_the_log_until_a_person_clears_it() {
+    let place = created();
+    let mut faulty = Faulty::start(&place);
+    assert_eq!(faulty.ask("issue"), "0 good");
+    faulty.fail("s");
+    let said = format!(
+        "failed; the audit log is blocked: syncing entry 1 failed: Input/output error (os error 5); \
+         {RESTART}"
+    );
+    assert_eq!(faulty.ask("issue"), said);
+    faulty.fail("-");
+    for command in ["issue", "add", "lock", "jump"] {
+        assert_eq!(
+            faulty.ask(command),
+            said,
+            "latched, although the disk is well again"
+        );
+    }
+    faulty.stop();
+
+    assert_eq!(
+        names(&place.dir()),
+        ["client-share"],
+        "what was not durable is not there"
+    );
+    let error = place.open().unwrap_err();
+    assert!(
+        error
+            .to_string()
+            .contains("/blocked reports: syncing entry 1 failed at 20"),
+        "{error}"
+    );
+    assert!(
+        error
+            .to_string()
+            .ends_with("Input/output error (os error 5)"),
+        "{error}"
+    );
+    let unblock = || Log::unblock(&place.dir(), &place.node.key, place.options.clone(), 1000);
+    assert_eq!(unblock().unwrap().unwrap().entry, 1);
+    assert_eq!(unblock().unwrap(), None, "it is done once");
+    let (log, recovered) = place.open().unwrap();
+    assert_eq!((recovered.size, recovered.repaired), (2, None));
+    assert_eq!(log.append_blocking(client_share(1)).unwrap().index, 2);
+    drop(log);
+    assert_eq!(
+        names(&place.dir()),
+        ["client-share", "log-unblocked", "client-share"]
+    );
+}
+
+#[test]
+fn a_sync_that_fails_at_a_start_blocks_the_log_too_as_the_kernel_tells_it_once() {
+    let place = created();
+    let mut faulty = Faulty::start_on(&place, "s");
+    let said = faulty.answer();
+    assert!(said.starts_with("cannot open: "), "{said}");
+    assert!(said.ends_with("Input/output error (os error 5)"), "{said}");
+    faulty.stop();
+    let error = place.open().unwrap_err();
+    assert!(matches!(error, audit::OpenError::Latched { .. }), "{error}");
+    Log::unblock(&place.dir(), &place.node.key, place.options.clone(), 0).unwrap();
+    assert!(place.open().is_ok());
+}
+
+#[test]
+fn clearing_the_latch_writes_the_last_batch_once_more_as_the_disk_may_lack_it() {
+    let place = created();
+    let length = || fs::metadata(place.path("journal")).unwrap().len();
+    let (log, _) = place.open().unwrap();
+    log.append_blocking(client_share(0)).unwrap();
+    let last = length();
+    log.append_blocking(client_share(1)).unwrap();
+    let end = length();
+    drop(log);
+    let mut faulty = Faulty::start_on(&place, "s");
+    assert!(faulty.answer().starts_with("cannot open: "));
+    faulty.stop();
+
+    let mut faulty = Faulty::start_with(&place, "o", &[(UNBLOCK, "1")]);
+    assert_eq!(faulty.answer(), "cleared: true");
+    faulty.stop();
+    let written = fs::read_to_string(place.root.path().join("fault.written")).unwrap();
+    assert_eq!(written, format!("{last}\n{end}\n"));
+    let expected = ["client-share", "client-share", "log-unblocked"];
+    assert_eq!(names(&place.dir()), expected);
+}
+
+#[test]
+fn an_event_that_was_handed_over_is_waited_for_again_and_written_once() {
+    let place = created();
+    let mut faulty = Faulty::start(&place);
+    faulty.fail("h");
+    assert_eq!(faulty.ask("patient"), "stalled");
+    faulty.fail("-");
+    assert_eq!(faulty.answer(), "0 good");
+    faulty.stop();
+    assert_eq!(names(&place.dir()), ["locked"]);
+}
+
+#[test]
+fn a_sync_that_finds_the_disk_full_blocks_the_log_until_a_person_clears_it() {
+    let place = created();
+    let mut faulty = Faulty::start(&place);
+    faulty.fail("S");
+    let said = faulty.ask("issue");
+    assert!(
+        said.starts_with("failed; the audit log is blocked: syncing entry 0 failed: No space left"),
+        "{said}"
+    );
+    assert!(said.ends_with(RESTART), "{said}");
+    faulty.stop();
+    let error = place.open().unwrap_err();
+    assert!(matches!(error, audit::OpenError::Latched { .. }), "{error}");
+}
+
+#[test]
+fn a_disk_that_is_read_only_from_now_on_blocks_the_log_by_the_latch_in_the_anchor_directory() {
+    let place = Place::with_anchor();
+    drop(place.create());
+    let mut faulty = Faulty::start(&place);
+    assert_eq!(faulty.ask("issue"), "1 good");
+    faulty.fail("r");
+    let said = faulty.ask("issue");
+    assert!(
+        said.starts_with(
+            "failed; the audit log is blocked: writing entry 2 failed: Read-only file system"
+        ),
+        "{said}"
+    );
+    faulty.stop();
+    assert!(!place.path("blocked").exists(), "its own disk took nothing");
+    let error = place.open().unwrap_err();
+    let audit::OpenError::Latched { path, .. } = &error else {
+        panic!("{error}");
+    };
+    assert!(
+        path.starts_with(place.root.path().join("anchor")),
+        "{error}"
+    );
+    let cleared = Log::unblock(&place.dir(), &place.node.key, place.options.clone(), 0).unwrap();
+    assert_eq!(cleared.unwrap().entry, 2);
+    drop(place.open().unwrap());
+    let last = names(&place.dir()).pop().unwrap();
+    assert_eq!(last, "log-unblocked");
+}
+
+#[test]
+fn a_failed_write_blocks_the_log_too() {
+    let place = created();
+    let mut faulty = Faulty::start(&place);
+    faulty.fail("w");
+    let said = faulty.ask("issue");
+    assert!(
+        said.starts_with("failed; the audit log is blocked: writing entry 0 failed: "),
+        "{said}"
+    );
+    faulty.fail("-");
+    assert_eq!(faulty.ask("lock"), said);
+    faulty.stop();
+    fs::write(place.path("blocked"), "not what was written").unwrap();
+    let error = place.open().unwrap_err();
+    assert!(matches!(error, audit::OpenError::Latched { .. }), "{error}");
+    assert!(
+        error
+            .remedy()
+            .unwrap()
+            .ends_with("then `dta audit unblock`")
+    );
+    Log::unblock(&place.dir(), &place.node.key, place.options.clone(), 0).unwrap();
+    assert!(place.open().is_ok());
+}
+
+#[test]
+fn a_full_disk_stops_issuing_and_still_takes_the_lock_event() {
+    let place = created();
+    let mut faulty = Faulty::start(&place);
+    assert_eq!(faulty.ask("issue"), "0 good");
+    faulty.fail("n");
+    let said = "disk-full; the audit log is blocked: writing entry 1 failed: No space left on \
+                device (os error 28); try: free up space on the audit log's disk; the log then \
+                resumes automatically";
+    assert_eq!(faulty.ask("issue"), said);
+    assert!(!place.path("reserve").exists(), "its space was given back");
+    assert_eq!(faulty.ask("lock"), "1 disk-full");
+    assert_eq!(faulty.ask("add"), said);
+    assert_eq!(faulty.ask("lock"), "2 disk-full");
+    faulty.fail("N");
+    let said = faulty.ask("lock");
+    assert!(
+        said.starts_with("disk-full; the audit log is blocked: writing entry 3 failed: No"),
+        "{said}"
+    );
+    faulty.stop();
+
+    assert_eq!(names(&place.dir()), ["client-share", "locked", "locked"]);
+    let report = verify(&place.dir(), &place.node.key, VerifyOptions::default()).unwrap();
+    assert_eq!(
+        (report.size, report.torn_bytes),
+        (3, 0),
+        "the half-written entry was cut off"
+    );
+    let (log, _) = place.open().unwrap();
+    assert!(place.path("reserve").exists(), "there is a reserve again");
+    assert_eq!(log.append_blocking(client_share(1)).unwrap().index, 3);
+}
+
+#[test]
+fn a_lock_event_on_a_disk_that_is_full_already_opens_the_reserve_itself() {
+    let place = created();
+    let mut faulty = Faulty::start(&place);
+    faulty.fail("n");
+    assert_eq!(faulty.ask("lock"), "0 disk-full");
+    assert!(
+        faulty
+            .ask("issue")
+            .starts_with("disk-full; the audit log is blocked")
+    );
+    faulty.stop();
+    assert_eq!(names(&place.dir()), ["locked"]);
+}
+
+#[test]
+fn a_disk_that_hangs_is_waited_for_in_bounded_time() {
+    let place = created();
+    let mut faulty = Faulty::start(&place);
+    faulty.fail("h");
+    let began = std::time::Instant::now();
+    assert_eq!(
+        faulty.ask("issue"),
+        "stalled; the audit entry did not reach the disk within 3000 ms; try: check the load and \
+         health of the audit log's disk"
+    );
+    assert!(began.elapsed() < Duration::from_secs(60));
+    faulty.fail("-");
+    assert!(faulty.ask("issue").ends_with(" good"));
+    faulty.stop();
+    assert_eq!(names(&place.dir()), ["client-share", "client-share"]);
+}

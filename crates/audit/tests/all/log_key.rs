@@ -1,0 +1,117 @@
+//! What later shards carry forward, and the log's commitment to its key. The files in `vectors` are never edited.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use audit::{Event, Hash, Hex, LogKey, Participant, Set};
+
+use crate::common::*;
+
+fn check_value() -> Hash {
+    LogKey::from_bytes(&[9; 32]).check_value()
+}
+
+fn set() -> Set {
+    Set {
+        set: Hex([0x5e; 16]),
+        epoch: 1,
+        m: 1,
+        n: 1,
+    }
+}
+
+fn unlocked(log_key_check: Option<Hash>) -> Event {
+    Event::Unlocked {
+        session: "2f1c".to_owned(),
+        set: set(),
+        holders: vec![Participant {
+            index: 1,
+            holder: "alice".to_owned(),
+        }],
+        generation: 3,
+        registry: None,
+        log_key_check,
+    }
+}
+
+fn shard_opened(log_key_check: Option<Hash>, transcript: Option<Hash>) -> Event {
+    Event::ShardOpened {
+        checkpoint: "a note\n".to_owned(),
+        anchors: Vec::new(),
+        generation: None,
+        begun: None,
+        registry: None,
+        session: None,
+        manifest: None,
+        begun_anew: None,
+        drills: BTreeMap::new(),
+        destroyed: Vec::new(),
+        gone: Vec::new(),
+        log_key_check,
+        transcript,
+    }
+}
+
+#[test]
+fn the_events_are_the_pinned_ones_and_read_back() {
+    let named = shard_opened(Some(check_value()), None);
+    compare("log-key.ndjson", &[unlocked(Some(check_value())), named]);
+    let named = shard_opened(None, Some(Hex([0x7a; 32])));
+    compare("shard-transcript.ndjson", &[named]);
+}
+
+fn compare(name: &str, events: &[Event]) {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/vectors");
+    let path = path.join(name);
+    let pinned = std::fs::read_to_string(path).unwrap();
+    assert_eq!(pinned.lines().count(), events.len());
+    for (line, event) in pinned.lines().zip(events) {
+        assert_eq!(line, serde_json::to_value(event).unwrap().to_string());
+        assert_eq!(&serde_json::from_str::<Event>(line).unwrap(), event);
+    }
+}
+
+#[test]
+fn every_later_shard_names_the_transcript_in_force() {
+    let place = Place::new();
+    let log = place.create();
+    let founded = Event::CeremonyInit {
+        authority: Hex([7; 32]),
+        name: "one".to_owned(),
+        set: set(),
+        holders: Vec::new(),
+        transcript: Some(Hex([2; 32])),
+    };
+    log.append_blocking(founded).unwrap();
+    for _ in 0..2 {
+        log.rotate(|text| place.node.sign(text)).unwrap();
+    }
+    drop(log);
+    let said = entries(&place.dir()).into_iter().filter_map(|entry| {
+        let Event::ShardOpened { transcript, .. } = entry.event else {
+            return None;
+        };
+        Some(transcript)
+    });
+    assert_eq!(said.collect::<Vec<_>>(), [Some(Hex([2; 32])); 2]);
+}
+
+#[test]
+fn every_later_shard_says_which_key_the_last_unlock_had() {
+    let place = Place::new();
+    let log = place.create();
+    log.append_blocking(unlocked(Some(check_value()))).unwrap();
+    // An unlock by an older version, which uses the same key but logs no check value.
+    log.append_blocking(unlocked(None)).unwrap();
+    for _ in 0..2 {
+        log.rotate(|text| place.node.sign(text)).unwrap();
+    }
+    drop(log);
+    let said = entries(&place.dir()).into_iter().filter_map(|entry| {
+        let Event::ShardOpened { log_key_check, .. } = entry.event else {
+            return None;
+        };
+        Some(log_key_check)
+    });
+    assert_eq!(said.collect::<Vec<_>>(), [Some(check_value()); 2]);
+}

@@ -1,0 +1,511 @@
+//! A sharded log is still one log. It verifies as a whole, shard by shard, and without its old shards.
+#![allow(clippy::print_stdout)]
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use audit::{
+    Checkpoint, ConsistencyProof, Event, Hex, InclusionProof, Log, OpenError, Options, Period, Set,
+    ShardPolicy, VerifyOptions, VerifyReport, verify,
+};
+
+use crate::common::*;
+
+fn check(directory: &Path, place: &Place) -> VerifyReport {
+    verify(directory, &place.node.key, VerifyOptions::default()).unwrap()
+}
+
+fn shard(place: &Place, first: u64) -> PathBuf {
+    place.path(&format!("shards/{first:012}"))
+}
+
+/// A log with closed shards of 300 and 10 entries. The current shard has 5 signed entries and one unsigned.
+fn three_shards() -> (Place, Vec<Checkpoint>) {
+    let place = Place::with_anchor();
+    let log = place.create();
+    let mut checkpoints = Vec::new();
+    append_up_to(&log, 7);
+    place.checkpoint(&log);
+    checkpoints.push(log.last_checkpoint());
+    append_up_to(&log, 300);
+    checkpoints.push(place.rotate(&log));
+    append_up_to(&log, 310);
+    checkpoints.push(place.rotate(&log));
+    append_up_to(&log, 315);
+    place.checkpoint(&log);
+    checkpoints.push(log.last_checkpoint());
+    log.append_blocking(locked()).unwrap();
+    drop(log);
+    (place, checkpoints)
+}
+
+#[test]
+fn a_chain_of_shards_verifies_as_one_log_and_each_shard_by_itself() {
+    let (place, checkpoints) = three_shards();
+    let report = check(&place.dir(), &place);
+    assert_eq!((report.size, report.signed, report.shards), (316, 315, 3));
+    assert_eq!((report.begin, report.unsigned_tail), (0, 1));
+    let all = entries(&place.dir());
+    assert_eq!(all.len(), 316);
+    let Event::ShardOpened { checkpoint, .. } = &all[300].event else {
+        panic!("{:?}", all[300]);
+    };
+    assert_eq!(checkpoint, checkpoints[1].note());
+
+    let away = place.root.path().join("away");
+    copy_dir(&shard(&place, 300), &away);
+    let report = check(&away, &place);
+    assert_eq!((report.begin, report.size, report.signed), (300, 310, 310));
+    assert_eq!(check(&shard(&place, 0), &place).size, 300);
+}
+
+#[test]
+fn every_checkpoint_is_found_again_with_the_old_shards_and_without_them() {
+    let (place, checkpoints) = three_shards();
+    let seen: Vec<PathBuf> = (0..checkpoints.len())
+        .map(|number| {
+            let path = place.root.path().join(format!("seen-{number}"));
+            fs::write(&path, checkpoints[number].note()).unwrap();
+            path
+        })
+        .collect();
+    let with_seen = |shards: Vec<PathBuf>| {
+        let options = VerifyOptions {
+            known: seen
+                .iter()
+                .map(|path| kept(path, &place.node.key))
+                .collect(),
+            shards,
+            ..VerifyOptions::default()
+        };
+        verify(&place.dir(), &place.node.key, options)
+    };
+    assert_eq!(with_seen(Vec::new()).unwrap().seen, 4);
+    let away = place.root.path().join("away");
+    fs::rename(shard(&place, 0), &away).unwrap();
+    let report = with_seen(Vec::new()).unwrap();
+    assert_eq!(
+        (report.begin, report.seen),
+        (300, 4),
+        "by the hashes in the tiles"
+    );
+    assert_eq!(with_seen(vec![away.clone()]).unwrap().begin, 0);
+    for old in &checkpoints {
+        for new in checkpoints
+            .iter()
+            .filter(|new| new.head().size >= old.head().size)
+        {
+            let proof = ConsistencyProof::make(&place.dir(), old, new).unwrap();
+            assert_eq!(proof.check(old.head(), &place.node.key).unwrap(), *new);
+        }
+    }
+    let last = checkpoints.last().unwrap();
+    let proof = InclusionProof::make(&place.dir(), last, 299).unwrap();
+    assert_eq!(proof.check(&place.node.key).unwrap(), *last);
+
+    fs::remove_dir_all(place.path("tile")).unwrap();
+    let said = with_seen(Vec::new()).unwrap_err().to_string();
+    assert!(
+        said.ends_with("neither they nor their tiles are available: the log begins with entry 300"),
+        "{said}"
+    );
+    let said = verify(&place.dir(), &place.node.key, VerifyOptions::default());
+    let said = said.unwrap_err().to_string();
+    assert!(
+        said.ends_with("/tile is missing"),
+        "nothing else knows of the entries before: {said}"
+    );
+
+    fs::rename(&away, shard(&place, 0)).unwrap();
+    fs::rename(shard(&place, 300), &away).unwrap();
+    let said = chain(&with_seen(Vec::new()).unwrap_err());
+    assert!(
+        said.contains(
+            "it begins with entry 310, but the previous shard ends just before entry 300"
+        ),
+        "{said}"
+    );
+}
+
+#[test]
+fn any_changed_byte_of_a_closed_shard_is_noticed_and_named() {
+    let (place, _) = three_shards();
+    let copy = place.copy();
+    for (first, name) in [(0, "journal"), (300, "journal")] {
+        let path = copy.dir().join(format!("shards/{first:012}/{name}"));
+        let good = fs::read(&path).unwrap();
+        for _ in 0..count(60, 2000) {
+            let mut random = [0; 5];
+            getrandom::fill(&mut random).unwrap();
+            let at = u32::from_le_bytes(random[..4].try_into().unwrap()) as usize % good.len();
+            let mut changed = good.clone();
+            changed[at] ^= random[4] | 1;
+            fs::write(&path, &changed).unwrap();
+            let said = verify(&copy.dir(), &place.node.key, VerifyOptions::default()).unwrap_err();
+            let said = chain(&said);
+            let entry = said.contains("entry ") && said.contains(" at byte ");
+            assert!(entry || said.contains("journal"), "byte {at}: {said}");
+        }
+        for cut in [1, 100, good.len() / 2] {
+            fs::write(&path, &good[..good.len() - cut]).unwrap();
+            assert!(verify(&copy.dir(), &place.node.key, VerifyOptions::default()).is_err());
+        }
+        fs::write(&path, &good).unwrap();
+    }
+    check(&copy.dir(), &copy);
+}
+
+#[test]
+fn anchors_nonces_generation_and_drills_are_known_after_a_rotation() {
+    let place = Place::with_anchor();
+    let log = place.create();
+    log.append_blocking(Event::CustomerAdded(customer_change("acme", 4)))
+        .unwrap();
+    log.append_blocking(Event::CustomerSuspended(customer_change("acme", 5)))
+        .unwrap();
+    log.append_blocking(Event::CustomerAdded(customer_change("bank", 6)))
+        .unwrap();
+    let set = Set {
+        set: Hex([0x5e; 16]),
+        epoch: 1,
+        m: 2,
+        n: 3,
+    };
+    let drill = Event::Drill {
+        kind: "unlock".to_owned(),
+        set,
+        backup: Hex([1; 32]),
+        holders: Vec::new(),
+        keys: 1,
+        outcome: "good".to_owned(),
+        reason: None,
+        held: Some(1_700_000_000),
+    };
+    log.append_blocking(drill).unwrap();
+    let mut share = request(1);
+    share.expires = u64::MAX >> 12;
+    log.append_blocking(Event::ServerShare {
+        request: share.clone(),
+    })
+    .unwrap();
+    log.append_blocking(Event::SealKeyDestroyed {
+        hsm: "1a2b".to_owned(),
+        key: "dta-seal-1".to_owned(),
+        reason: "superseded".to_owned(),
+    })
+    .unwrap();
+    log.append_blocking(Event::HsmDeclaredGone {
+        hsm: "3c4d".to_owned(),
+        keys: vec!["dta-seal-1".to_owned()],
+        tried: Vec::new(),
+        operator: 0,
+    })
+    .unwrap();
+    place.rotate(&log);
+    place.rotate(&log);
+    drop(log);
+
+    let first = &entries(&place.dir())
+        .into_iter()
+        .rev()
+        .find(|entry| entry.event.name() == "shard-opened")
+        .unwrap();
+    let Event::ShardOpened {
+        drills,
+        begun,
+        generation,
+        anchors,
+        destroyed,
+        gone,
+        ..
+    } = &first.event
+    else {
+        panic!("{first:?}");
+    };
+    assert_eq!(
+        drills.values().copied().collect::<Vec<_>>(),
+        [1_700_000_000]
+    );
+    assert_eq!((*generation, *begun), (Some(5), Some(6)));
+    assert_eq!(anchors.len(), 1);
+    assert_eq!(
+        (&*destroyed[0].key, &*destroyed[0].reason),
+        ("dta-seal-1", "superseded")
+    );
+    assert_eq!(destroyed.len(), 1);
+    assert_eq!((gone.len(), &*gone[0].hsm), (1, "3c4d"));
+    let (log, recovered) = place.open().unwrap();
+    assert_eq!(
+        recovered.registry.latest,
+        Some(5),
+        "the new customer's entries are not all there"
+    );
+    assert!(
+        recovered
+            .recent_nonces(0)
+            .any(|nonce| nonce.nonce == share.nonce)
+    );
+    drop(log);
+
+    fs::remove_file(place.anchored()).unwrap();
+    assert!(matches!(
+        place.open().unwrap_err(),
+        OpenError::AnchorMissing { .. }
+    ));
+}
+
+#[test]
+fn the_shard_with_the_last_nonces_is_not_done_without() {
+    let (place, _) = three_shards();
+    fs::remove_dir_all(place.path("shards")).unwrap();
+    let error = place.open().unwrap_err();
+    assert!(
+        error
+            .to_string()
+            .ends_with("which begins with entry 310, is missing"),
+        "{error}"
+    );
+    assert!(
+        error
+            .remedy()
+            .unwrap()
+            .starts_with("put the missing shards back")
+    );
+}
+
+#[test]
+fn an_entry_too_many_in_a_closed_shard_is_named_there() {
+    let (place, _) = three_shards();
+    let path = shard(&place, 0).join("journal");
+    let good = journal_entries(&path);
+    let next = journal_entries(&shard(&place, 300).join("journal"));
+    for more in [&good[299], &next[0]] {
+        let mut entries = good.clone();
+        entries.push(more.clone());
+        renumber(&mut entries, 0);
+        forge(&path, &entries);
+        let said = verify(&place.dir(), &place.node.key, VerifyOptions::default()).unwrap_err();
+        let expected = format!(
+            "{} has an extra entry 300: its closing checkpoint ",
+            path.display()
+        );
+        assert!(said.to_string().starts_with(&expected), "{said}");
+        assert!(
+            said.to_string().ends_with("covers only 300 entries"),
+            "{said}"
+        );
+        let mut signed = audit::SignedEntries::open(&place.dir(), &place.node.key, &[]).unwrap();
+        let read = loop {
+            match signed.next_entry() {
+                Ok(Some(_)) => {}
+                other => break other.map(|_| ()),
+            }
+        };
+        let read = read.unwrap_err().to_string();
+        let named = read.contains("entry 300") && read.contains(&path.display().to_string());
+        assert!(named, "{read}");
+    }
+}
+
+#[test]
+fn a_start_does_not_believe_a_closed_shard_that_was_written_anew() {
+    let (place, _) = three_shards();
+    rewrite(&shard(&place, 300).join("journal"), 5);
+    let error = place.open().unwrap_err();
+    assert!(matches!(error, OpenError::NotContinued { .. }), "{error}");
+    assert!(error.remedy().unwrap().contains("dta audit verify"));
+}
+
+#[test]
+fn all_entries_are_read_back_through_the_shards_that_are_left() {
+    let (place, _) = three_shards();
+    let read = |place: &Place| {
+        let mut indexes = Vec::new();
+        let (log, _) = place.open().unwrap();
+        log.read_back(|entry, _| indexes.push(entry.index)).unwrap();
+        indexes
+    };
+    assert!(read(&place).into_iter().eq(0..316));
+    let mut later = place.copy();
+    later.options.look_back = Duration::ZERO;
+    fs::remove_dir_all(shard(&later, 0)).unwrap();
+    assert!(read(&later).into_iter().eq(300..316));
+}
+
+#[test]
+fn a_shard_in_a_folder_of_another_name_is_told_at_the_start() {
+    let (place, _) = three_shards();
+    fs::rename(shard(&place, 300), shard(&place, 301)).unwrap();
+    let error = place.open().unwrap_err();
+    let said = error.to_string();
+    assert!(
+        said.ends_with("begins with entry 300, so its folder should be named 000000000300"),
+        "{said}"
+    );
+    assert!(error.remedy().unwrap().contains("12 digits"));
+}
+
+#[test]
+fn an_older_copy_in_the_anchor_directory_is_compared_by_the_tiles() {
+    let (place, checkpoints) = three_shards();
+    fs::write(place.anchored(), checkpoints[0].note()).unwrap();
+    drop(place.open().unwrap());
+    fs::write(place.anchored(), checkpoints[0].note()).unwrap();
+    fs::remove_dir_all(place.path("tile")).unwrap();
+    let error = place.open().unwrap_err();
+    assert!(matches!(error, OpenError::Tiles(_)), "{error}");
+}
+
+#[test]
+fn a_shard_is_due_by_the_calendar_and_by_its_size() {
+    let clock = HandClock::at(NOON);
+    let policy = |period, bytes| ShardPolicy { period, bytes };
+    let due = |policy, later: u64| {
+        let mut place = Place::new();
+        place.options.clock = clock.clone();
+        place.options.shards = policy;
+        clock.set(NOON);
+        let log = place.create();
+        assert!(!log.rotation_due(), "an empty one is never closed");
+        log.append_blocking(locked()).unwrap();
+        clock.set(NOON + later);
+        log.rotation_due()
+    };
+    const DAY: u64 = 86_400_000;
+    assert!(!due(policy(Period::Month, u64::MAX), 9 * DAY));
+    assert!(due(policy(Period::Month, u64::MAX), 11 * DAY));
+    assert!(due(policy(Period::Day, u64::MAX), DAY));
+    assert!(!due(policy(Period::Year, u64::MAX), 11 * DAY));
+    assert!(due(policy(Period::Year, u64::MAX), 45 * DAY));
+    assert!(!due(policy(Period::Never, u64::MAX), 400 * DAY));
+    assert!(due(policy(Period::Never, 100), 0));
+}
+
+#[test]
+fn a_rotation_whose_checkpoint_is_not_signed_changes_nothing() {
+    let place = Place::with_anchor();
+    let log = place.create();
+    append_up_to(&log, 5);
+    let error = log
+        .rotate(|_| Err::<Vec<u8>, _>("the HSM is away"))
+        .unwrap_err();
+    assert_eq!(
+        chain(&error),
+        "cannot create the shard's closing checkpoint: the audit checkpoint could not be signed: \
+         the HSM is away"
+    );
+    log.append_blocking(locked()).unwrap();
+    let slow = |text: &[u8]| {
+        std::thread::sleep(Duration::from_millis(1300));
+        place.node.sign(text)
+    };
+    std::thread::scope(|scope| {
+        let rotation = scope.spawn(|| log.rotate(slow));
+        std::thread::sleep(Duration::from_millis(300));
+        log.append_blocking(locked()).unwrap();
+        let error = rotation.join().unwrap().unwrap_err();
+        assert_eq!(
+            error.to_string(),
+            "closing the shard took longer than 1000 ms"
+        );
+    });
+    assert!(!log.unsigned_for().is_zero(), "an entry came meanwhile");
+    place.rotate(&log);
+    drop(log);
+    assert_eq!(check(&place.dir(), &place).shards, 2);
+}
+
+#[test]
+fn another_journal_where_the_shard_goes_is_not_overwritten() {
+    let place = Place::new();
+    let log = place.create();
+    append_up_to(&log, 5);
+    fs::create_dir_all(shard(&place, 0)).unwrap();
+    fs::write(shard(&place, 0).join("journal"), "somebody else's").unwrap();
+    let error = log.rotate(|text| place.node.sign(text)).unwrap_err();
+    assert!(
+        error
+            .to_string()
+            .ends_with("already holds a different journal from the one being closed"),
+        "{error}"
+    );
+    fs::remove_dir_all(shard(&place, 0)).unwrap();
+    place.rotate(&log);
+}
+
+#[test]
+fn a_second_authority_is_refused_before_and_after_a_rotation() {
+    let place = Place::new();
+    let log = place.create();
+    append_up_to(&log, 5);
+    assert!(matches!(place.open().unwrap_err(), OpenError::InUse { .. }));
+    place.rotate(&log);
+    assert!(matches!(place.open().unwrap_err(), OpenError::InUse { .. }));
+    drop(log);
+    place.open().unwrap();
+}
+
+/// The environment variable that makes [`child`] run. It holds the log's directory.
+const CHILD: &str = "DTA_TEST_AUDIT_ROTATE";
+
+/// Runs only in a child process: appends and rotates until it is killed.
+#[test]
+fn child() {
+    let Some(directory) = std::env::var_os(CHILD) else {
+        return;
+    };
+    let node = Node::new(7);
+    let options = Options {
+        reserve_bytes: 4096,
+        ..Options::default()
+    };
+    let (log, _) = Log::open(Path::new(&directory), &node.key, options).unwrap();
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            for number in 0.. {
+                log.append_blocking(client_share(number)).unwrap();
+            }
+        });
+        loop {
+            let _ = log.rotate(|text| node.sign(text));
+            log.checkpoint(|text| node.sign(text)).unwrap();
+            println!("> rotated");
+        }
+    });
+}
+
+#[test]
+fn killed_at_any_moment_of_a_rotation_the_log_goes_on_and_is_whole() {
+    let mut place = Place::new();
+    drop(place.create());
+    let mut shards = 0;
+    for round in 0..count(40, 1000) {
+        if round % 20 == 19 {
+            place = Place::new();
+            drop(place.create());
+        }
+        let mut child = Command::new(std::env::current_exe().unwrap())
+            .args(["--exact", "shards::child", "--nocapture"])
+            .env(CHILD, place.dir())
+            .stdout(Stdio::null())
+            .spawn()
+            .unwrap();
+        let mut random = [0; 1];
+        getrandom::fill(&mut random).unwrap();
+        std::thread::sleep(Duration::from_millis(15 + u64::from(random[0] / 3)));
+        child.kill().unwrap();
+        child.wait().unwrap();
+        let (log, _) = place
+            .open()
+            .unwrap_or_else(|error| panic!("round {round}: {}", chain(&error)));
+        assert!(log.wait_for_tiles(Duration::from_secs(20)), "round {round}");
+        drop(log);
+        let report = verify(&place.dir(), &place.node.key, VerifyOptions::default())
+            .unwrap_or_else(|error| panic!("round {round}: {}", chain(&error)));
+        assert_eq!(report.begin, 0);
+        shards = shards.max(report.shards);
+    }
+    assert!(shards > 5, "only {shards} shards were made");
+}

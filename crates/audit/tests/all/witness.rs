@@ -1,0 +1,214 @@
+//! A witness cosigns a log only if it extends the last one.
+
+use audit::{
+    Checkpoint, ConsistencyProof, CosignatureError, Timestamp, VerifierKeyError, WitnessError,
+    WitnessKey, WitnessSecret,
+};
+
+use crate::common::*;
+
+/// The private key line for the seed 42 42 ... 42, and its public key. Generated in Python from the specification.
+const SECRET: &str =
+    "PRIVATE+KEY+witness.example/one+dff8c666+BEJCQkJCQkJCQkJCQkJCQkJCQkJCQkJCQkJCQkJCQkJC";
+const PUBLIC: &str = "witness.example/one+dff8c666+BCFS+NGbeR0kRTJC4V8uq2y3z/p7al7TAJeWDgaYgdsS";
+/// The cosignature at 1795200480 of the pinned log's checkpoint.
+const LINE: &str = "\u{2014} witness.example/one 3/jGZgAAAABrAJXg3T6btVBTkl/gNmWm9Dd1cWrepWypzyH58UCPbkW66SlyCmWO2vcaCiXLZEhLcwHDfElRQRIhV9G1/hivshClCA==\n";
+
+fn witness() -> WitnessSecret {
+    WitnessSecret::parse(SECRET).unwrap()
+}
+
+fn noon(seconds: u64) -> Timestamp {
+    Timestamp::from_unix_millis((1_795_200_480 + seconds) * 1_000)
+}
+
+/// A log with checkpoints over 3, 5 and 300 entries.
+fn grown() -> (Place, [Checkpoint; 3]) {
+    let place = Place::new();
+    let log = place.create();
+    let checkpoints = [3, 5, 300].map(|size| {
+        append_up_to(&log, size);
+        place.checkpoint(&log);
+        log.last_checkpoint()
+    });
+    drop(log);
+    (place, checkpoints)
+}
+
+#[test]
+fn keys_and_cosignatures_are_those_of_the_specification() {
+    let secret = witness();
+    assert_eq!(*secret.to_line(), *SECRET);
+    assert_eq!(secret.public().to_string(), PUBLIC);
+    assert_eq!(PUBLIC.parse::<WitnessKey>().unwrap(), secret.public());
+    let vectors = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/vectors/log");
+    let key = std::fs::read_to_string(vectors.join("authority.vkey")).unwrap();
+    let key = audit::VerifierKey::from_file(&key).unwrap();
+    let note = std::fs::read_to_string(vectors.join("checkpoint")).unwrap();
+    let checkpoint = Checkpoint::open(&note, &key).unwrap();
+    let cosigned = secret.cosign(&checkpoint, None, None, noon(0)).unwrap();
+    assert_eq!(cosigned.note(), format!("{note}{LINE}"));
+    assert_eq!(secret.public().cosigned(&cosigned), Ok(noon(0)));
+    // A verifier that knows no witnesses sees the same checkpoint as before.
+    assert_eq!(
+        Checkpoint::open(cosigned.note(), &key).unwrap().head(),
+        checkpoint.head()
+    );
+}
+
+#[test]
+fn a_witness_follows_a_log_that_grows() {
+    let (place, [first, second, third]) = grown();
+    let (secret, key) = (witness(), &place.node.key);
+    let mut last = secret.cosign(&first, None, None, noon(0)).unwrap();
+    for (number, new) in [&second, &third].into_iter().enumerate() {
+        let proof = ConsistencyProof::make(&place.dir(), &last, new).unwrap();
+        let now = noon(1 + number as u64);
+        last = secret
+            .cosign(new, Some(&last), Some((&proof, key)), now)
+            .unwrap();
+        assert_eq!(secret.public().cosigned(&last), Ok(now));
+    }
+    // Cosigning the same checkpoint again needs no proof, and records the later time.
+    let again = secret.cosign(&third, Some(&last), None, noon(9)).unwrap();
+    assert_eq!(secret.public().cosigned(&again), Ok(noon(9)));
+}
+
+#[test]
+fn a_cut_a_forked_and_an_unproven_log_are_not_cosigned() {
+    let (place, [first, second, third]) = grown();
+    let (secret, key) = (witness(), &place.node.key);
+    let last = secret.cosign(&second, None, None, noon(5)).unwrap();
+    let refused = |new: &Checkpoint, proof: Option<&ConsistencyProof>, now| {
+        let proof = proof.map(|proof| (proof, key));
+        secret.cosign(new, Some(&last), proof, now).unwrap_err()
+    };
+    let said = refused(&first, None, noon(6));
+    assert_eq!(said, WitnessError::Smaller { last: 5, new: 3 });
+    assert!(
+        said.remedy()
+            .unwrap()
+            .contains("keep both checkpoints as evidence")
+    );
+    let said = refused(&third, None, noon(6)).to_string();
+    assert_eq!(
+        said,
+        "there is no proof that the log of 300 entries begins with the 5 already cosigned"
+    );
+    let from_first = ConsistencyProof::make(&place.dir(), &first, &third).unwrap();
+    let said = chain(&refused(&third, Some(&from_first), noon(6)));
+    assert!(
+        said.contains("it starts from 3 entries, but the earlier checkpoint covers 5"),
+        "{said}"
+    );
+    let good = ConsistencyProof::make(&place.dir(), &second, &third).unwrap();
+    let said = refused(&third, Some(&good), noon(4));
+    assert!(matches!(said, WitnessError::ClockBack { .. }), "{said}");
+    let unsigned = secret.cosign(&third, Some(&second), Some((&good, key)), noon(6));
+    assert!(
+        matches!(unsigned, Err(WitnessError::Last(_))),
+        "{unsigned:?}"
+    );
+
+    // The same key signs another log.
+    let fork = Place::new();
+    let log = fork.create();
+    let mut forked = Vec::new();
+    for size in [5, 300] {
+        while log.statistics().entries < size {
+            log.append_blocking(locked()).unwrap();
+        }
+        fork.checkpoint(&log);
+        forked.push(log.last_checkpoint());
+    }
+    drop(log);
+    let said = refused(&forked[0], None, noon(6));
+    assert_eq!(said, WitnessError::Fork { size: 5 });
+    let own = ConsistencyProof::make(&fork.dir(), &forked[0], &forked[1]).unwrap();
+    let said = chain(&refused(&forked[1], Some(&own), noon(6)));
+    assert!(
+        said.contains("it does not prove that the log of 300 entries begins with the 5"),
+        "{said}"
+    );
+    let said = refused(&forked[1], Some(&good), noon(6));
+    assert_eq!(
+        said,
+        WitnessError::OtherProof {
+            shown: 300,
+            new: 300
+        }
+    );
+}
+
+#[test]
+fn a_cosignature_that_was_changed_or_is_anothers_does_not_count() {
+    let (_place, [first, ..]) = grown();
+    let secret = witness();
+    let cosigned = secret.cosign(&first, None, None, noon(0)).unwrap();
+    let stranger = WitnessSecret::random("witness.example/one".parse().unwrap()).unwrap();
+    let said = stranger.public().cosigned(&cosigned).unwrap_err();
+    assert_eq!(
+        said.to_string(),
+        "it has no cosignature from the witness witness.example/one"
+    );
+    assert_eq!(
+        secret.public().cosigned(&first),
+        Err(CosignatureError::None {
+            witness: "witness.example/one".into()
+        })
+    );
+    // Every bit of the cosignature counts: key id, time, signature.
+    let key = Node::new(7).key;
+    let line = cosigned.note().strip_prefix(first.note()).unwrap();
+    let mut wrong = 0;
+    for at in line.find("one ").unwrap() + 4..line.len() - 1 {
+        for other in ['A', 'B'] {
+            let mut changed = line.to_owned();
+            changed.replace_range(at..=at, &other.to_string());
+            if changed == line {
+                continue;
+            }
+            let Ok(note) = Checkpoint::open(&format!("{}{changed}", first.note()), &key) else {
+                wrong += 1;
+                continue;
+            };
+            assert!(secret.public().cosigned(&note).is_err(), "{changed}");
+            wrong += 1;
+        }
+    }
+    assert!(wrong > 100, "{wrong}");
+}
+
+#[test]
+fn a_witness_key_of_another_form_is_refused() {
+    let vkey = |text: &str| text.parse::<WitnessKey>().unwrap_err();
+    assert_eq!(vkey("nothing"), VerifierKeyError::Form);
+    assert_eq!(
+        vkey(&PUBLIC.replace("one+", "two+")),
+        VerifierKeyError::KeyId
+    );
+    let log = Node::new(7).key.to_string();
+    assert_eq!(
+        vkey(&log),
+        VerifierKeyError::KeyType,
+        "a log's key is no witness's"
+    );
+    assert!(
+        PUBLIC.parse::<audit::VerifierKey>().is_err(),
+        "nor the other way round"
+    );
+    let secret = |text: &str| WitnessSecret::parse(text).unwrap_err();
+    assert_eq!(secret(PUBLIC), VerifierKeyError::Form);
+    assert_eq!(
+        secret(&SECRET.replace("one+", "two+")),
+        VerifierKeyError::KeyId
+    );
+    assert_eq!(
+        secret(&SECRET[..SECRET.len() - 4]),
+        VerifierKeyError::KeyBytes
+    );
+    assert_eq!(
+        format!("{:?}", witness()),
+        "WitnessSecret(witness.example/one)"
+    );
+}

@@ -1,0 +1,94 @@
+//! `dta hsm gone`: gives up an HSM that was unreachable when it was removed and will never return.
+//!
+//! Its seal keys stay owed (due for destruction), and the authority cannot confirm destruction on a burnt or crushed
+//! HSM. An operator declares it instead. A declaration is not a destruction, so it has its own log event, which records
+//! who made it and where the HSM was looked for.
+//!
+//! The authority first tries the HSM once more. If it answers, now or later, its keys are destroyed. If it is unclear
+//! whether the HSM is there, the declaration is refused.
+
+use std::path::Path;
+
+use audit::Event;
+use control::operator::HsmGoneReply;
+use wire::{Problem, ProblemType};
+
+use super::prepare::nothing_else_is_open;
+use crate::change::retire::Retired;
+use crate::controller::{Controller, ControllerState};
+use crate::hsm::other_hsms::Member;
+use crate::hsm::token::with_remedy;
+
+impl Controller {
+    /// Gives up the seal keys owed on the removed HSM with this serial number, or destroys them if it answers. `socket`
+    /// is one more place to look for it.
+    ///
+    /// # Errors
+    /// If the HSM still belongs to the D-TA, has no owed keys, or may still be there. Also if the HSM in use or the log
+    /// fails.
+    pub(super) fn give_up_hsm(
+        &self,
+        controller: &mut ControllerState,
+        (serial, socket): (&str, Option<&Path>),
+        operator: u32,
+    ) -> Result<HsmGoneReply, Problem> {
+        let mut in_force = controller.state.chain().current().hsm_keys.iter();
+        if in_force.any(|key| key.hsm.as_str() == serial) {
+            let detail = format!("HSM {serial} belongs to this D-TA");
+            let remedy =
+                "remove it with `dta hsm remove` first; the HSM need not be reachable for that";
+            let problem = Problem::new(ProblemType::Conflict, detail);
+            return Err(with_remedy(problem, Some(remedy)));
+        }
+        // An HSM added back within the same epoch gets a seal key with the owed key's label.
+        nothing_else_is_open(controller)?;
+        controller.state.settle().map_err(|doubt| {
+            let problem = Problem::new(ProblemType::Conflict, doubt.to_string());
+            with_remedy(problem, doubt.remedy())
+        })?;
+        let chain = controller.state.chain();
+        if self.owed_on(serial).is_empty() {
+            let detail = format!("no seal key on HSM {serial} is waiting to be destroyed");
+            let remedy =
+                "`dta status` lists the seal keys that are still to be destroyed, with their HSMs";
+            let problem = Problem::new(ProblemType::NotFound, detail);
+            return Err(with_remedy(problem, Some(remedy)));
+        }
+        // The HSM in use must agree with the disk, so that a rolled-back disk can neither destroy nor give up keys.
+        let compared = self.shared.token.compare(chain);
+        compared.map_err(|error| error.problem())?;
+        let hsms = self.shared.other_hsms.with(socket);
+        let mut retired = Retired::default();
+        self.retire_removed(&hsms, chain, &mut retired);
+        let left = self.owed_on(serial);
+        let mut tried = Vec::new();
+        for member in &left {
+            tried = hsms.absent(member).map_err(|found| found.problem())?;
+        }
+        let keys: Vec<_> = left
+            .iter()
+            .map(|member| member.key.key_label.to_string())
+            .collect();
+        if !keys.is_empty() {
+            self.log(Event::HsmDeclaredGone {
+                hsm: serial.to_owned(),
+                keys: keys.clone(),
+                tried: tried.clone(),
+                operator,
+            })?;
+            tracing::warn!(hsm = serial, operator, "declared a removed HSM gone");
+        }
+        Ok(HsmGoneReply {
+            hsm: serial.to_owned(),
+            given_up: keys,
+            tried,
+            destroyed: retired.destroyed,
+        })
+    }
+
+    fn owed_on(&self, serial: &str) -> Vec<Member> {
+        let mut owed = self.shared.status.owed_keys();
+        owed.retain(|member| member.key.hsm.as_str() == serial);
+        owed
+    }
+}

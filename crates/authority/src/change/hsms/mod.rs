@@ -1,0 +1,368 @@
+//! Adds or removes an HSM while the authority runs: `dta hsm list | add | remove | gone`.
+//!
+//! The steps for adding one, and what a crash after each leaves:
+//!
+//! | step | a crash after it |
+//! |---|---|
+//! | seal key, node key and anchor object are made on the new token | the same HSMs; the next attempt destroys any leftovers on the new token |
+//! | M holders sign the manifest, which has the public half of the new node key | the same |
+//! | the new HSM signs with that key; `k_hsm` is opened through the HSM in use and wrapped by the new seal key | the same |
+//! | the transcript is closed | the same |
+//! | the transaction in `state.db` | **both HSMs**; the D-TA starts with either |
+//! | the entry `hsm-added` | done; a stale anchor is updated when its HSM is next used |
+//!
+//! Any process on the socket that the operator names gets to see `k_hsm`, so nothing is wrapped until M holders have
+//! signed.
+//!
+//! Removal commits the transaction first, then destroys the token's keys if it is reachable. Any remaining keys are
+//! owed. To remove the HSM in use, restart with another one first. The removed HSM's wrap still opens what it did
+//! before, so a reshare should follow if anybody has that HSM.
+
+mod commit;
+mod gone;
+mod prepare;
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::time::Instant;
+
+use audit::{Event, HsmEvent, Participant, Roots};
+use base::Hex;
+use control::approval::Approved;
+use control::hsms::{HsmChangeError, HsmStep, HsmTranscript, SignedHsmTranscript, node_on};
+use control::operator::{
+    AcceptedShare, Answer, HsmChangeReply, HsmListReply, HsmProgress, HsmReport, Op, SessionReport,
+};
+use control::plan::{HsmPlan, PlannedChange};
+use control::reshare::{Consenting, SignedProposal, Steps};
+use control::session::QuorumSession;
+use control::transcript::{CeremonyKind, TranscriptToken};
+use hsm::{HsmClient, HsmError};
+use quorum::{
+    HsmKey, Manifest, ManifestChain, ManifestSignature, Name, NodeKey, NodeSignature, Purpose,
+    ShareIndex, SignedManifest,
+};
+use wire::{Problem, ProblemType};
+
+use crate::controller::{Controller, ControllerState, now};
+use crate::hsm::token::{TokenError, with_remedy};
+
+/// A change of HSMs that is waiting for its holders.
+pub(crate) struct Changing {
+    session: QuorumSession,
+    proposal: SignedProposal,
+    node_signature: NodeSignature,
+    plan: HsmPlan,
+    /// The text of the plan, for holders who answer remotely.
+    text: String,
+    approved: Approved,
+    signatures: BTreeMap<ShareIndex, ManifestSignature>,
+    /// The HSM being added or removed, and its node.
+    hsm: HsmKey,
+    node: NodeKey,
+    /// A client for the HSM and its token's description, if it is reachable.
+    reached: Option<(HsmClient, TranscriptToken)>,
+    socket: Option<PathBuf>,
+    minutes: Steps,
+    operator: u32,
+}
+
+impl Changing {
+    /// Whether the change has expired.
+    pub(crate) fn expire(&mut self) -> bool {
+        self.session.expire(Instant::now())
+    }
+
+    /// The event to log before any holder is asked.
+    fn opened(&self) -> Event {
+        Event::HsmChangeOpened {
+            session: self.id(),
+            change: self.plan.change.to_string(),
+            hsm: self.hsm.hsm.to_string(),
+            plan: Hex(*self.plan.hash.as_bytes()),
+            manifest: Hex(*self.manifest().hash().as_bytes()),
+            operator: self.operator,
+        }
+    }
+
+    fn id(&self) -> String {
+        self.session.document().session.session.to_string()
+    }
+
+    fn manifest(&self) -> &Manifest {
+        &self.proposal.proposal.manifest
+    }
+
+    fn comes(&self) -> bool {
+        self.plan.change == PlannedChange::Add
+    }
+
+    fn signed(&self) -> SignedManifest {
+        SignedManifest {
+            manifest: self.manifest().clone(),
+            signatures: self.signatures.values().cloned().collect(),
+            node_signature: Some(self.node_signature.clone()),
+        }
+    }
+
+    fn progress(&self) -> HsmProgress {
+        let m = self.manifest().unlock.threshold().m();
+        let have = u8::try_from(self.signatures.len()).unwrap_or(u8::MAX);
+        let signed = self
+            .signatures
+            .values()
+            .map(|signature| AcceptedShare::new(signature.index, &signature.name));
+        let left = self.session.deadline();
+        HsmProgress {
+            missing: m.saturating_sub(have),
+            signed: signed.collect(),
+            session: SessionReport {
+                id: self.id(),
+                expires: self.session.document().session.expires.unix_seconds(),
+                left: left.saturating_duration_since(Instant::now()).as_secs(),
+            },
+        }
+    }
+
+    fn describe(&self) -> HsmChangeReply {
+        HsmChangeReply {
+            session: self.session.document().clone(),
+            proposal: self.proposal.clone(),
+            plan: self.text.clone(),
+            approvals: self.approved.approvals().to_vec(),
+            progress: self.progress(),
+        }
+    }
+
+    /// Verifies a holder's signature over the proposed manifest. Returns `None` if that holder has already signed.
+    fn examine(
+        &self,
+        session: &str,
+        signature: &ManifestSignature,
+    ) -> Result<Option<ManifestSignature>, Problem> {
+        if session != self.id() {
+            let detail = "this answer is for a different change of HSMs, not the open one";
+            let problem = Problem::new(ProblemType::ShareRefused, detail);
+            let remedy = "send the holder the request for the open change";
+            return Err(with_remedy(problem, Some(remedy)));
+        }
+        let hash = self.manifest().hash();
+        // A change of HSMs keeps the set, so these are the current holders.
+        let holder = self.manifest().unlock.holder(signature.index);
+        let good = holder.is_some_and(|holder| {
+            let signed = &signature.signature;
+            holder.name == signature.name
+                && holder
+                    .sign_key
+                    .verify(Purpose::MANIFEST, hash.as_bytes(), signed)
+                    .is_ok()
+        });
+        if !good {
+            let detail = "this is not a holder's signature over the proposed manifest";
+            return Err(Problem::new(ProblemType::ShareRefused, detail));
+        }
+        let known = self.signatures.contains_key(&signature.index);
+        Ok((!known).then(|| signature.clone()))
+    }
+
+    /// Accepts a signature that has been verified and logged.
+    fn take(&mut self, signature: ManifestSignature) -> Result<(), Problem> {
+        let step = HsmStep::Signature {
+            name: &signature.name,
+        };
+        step.note(&mut self.minutes, &self.plan, now()?);
+        tracing::info!(holder = %signature.name, "hsm: a holder has signed");
+        self.signatures.insert(signature.index, signature);
+        Ok(())
+    }
+
+    /// Destroys the keys made on an HSM that is not added after all.
+    fn take_back(self) {
+        let Some((client, _)) = self.reached.as_ref().filter(|_| self.comes()) else {
+            return;
+        };
+        destroy_new_keys(client, &self.hsm.key_label, &self.node.node);
+    }
+}
+
+/// Destroys the keys of an abandoned attempt. The next attempt destroys any that remain.
+fn destroy_new_keys(client: &HsmClient, seal_key: &Name, node: &Name) {
+    for label in [seal_key, node] {
+        if let Err(error) = client.destroy_key(label.as_str()) {
+            tracing::warn!(%error, key = %label, "could not destroy a key on an HSM that was not added");
+        }
+    }
+}
+
+impl Controller {
+    /// Performs an HSM operation for the user `uid`.
+    pub(crate) fn manage_hsms(
+        &self,
+        controller: &mut ControllerState,
+        op: Op,
+        uid: u32,
+    ) -> Result<Answer, Problem> {
+        match op {
+            Op::HsmList {} => return self.list_hsms(controller).map(Answer::from),
+            Op::HsmPapers {} => return self.hsm_papers(controller).map(Answer::from),
+            Op::HsmFinish { socket } => {
+                let finished = self.finish_removal(controller, socket.as_deref().map(Path::new));
+                return finished.map(Answer::from);
+            }
+            Op::HsmGone { serial, socket } => {
+                let sought = (serial.as_str(), socket.as_deref().map(Path::new));
+                let reply = self.give_up_hsm(controller, sought, uid);
+                return reply.map(Answer::from);
+            }
+            _ => {}
+        }
+        controller.phase.unlocked()?;
+        match op {
+            Op::HsmOpen {
+                plan,
+                approvals,
+                socket,
+                minutes,
+            } => {
+                let order = prepare::Order {
+                    text: &plan,
+                    approvals: &approvals,
+                    socket: socket.as_deref(),
+                    lifetime: self.lifetime(minutes)?,
+                    operator: uid,
+                };
+                let changing = self.prepare_change(controller, order)?;
+                let reply = changing.describe();
+                if let Err(problem) = self.log(changing.opened()) {
+                    changing.take_back();
+                    return Err(problem);
+                }
+                controller.changing = Some(Box::new(changing));
+                tracing::info!("hsm: opened");
+                Ok(reply.into())
+            }
+            Op::HsmGet {} => open(controller).map(|changing| changing.describe().into()),
+            Op::HsmSign { session, signature } => {
+                let changing = open(controller)?;
+                // Submitting a signature twice changes nothing.
+                if let Some(signature) = changing.examine(&session, &signature)? {
+                    self.log(Event::HsmChangeSigned {
+                        session: changing.id(),
+                        slot: signature.index.get(),
+                        holder: signature.name.to_string(),
+                    })?;
+                    changing.take(signature)?;
+                }
+                Ok(changing.progress().into())
+            }
+            Op::HsmCommit {} => self.commit_hsms(controller).map(Answer::from),
+            _ => {
+                open(controller)?;
+                self.undo_change(controller, "operator");
+                Ok(self.shared.status.report().into())
+            }
+        }
+    }
+
+    /// Aborts the open change, if there is one.
+    pub(crate) fn undo_change(&self, controller: &mut ControllerState, reason: &str) {
+        let Some(changing) = controller.changing.take() else {
+            return;
+        };
+        let event = Event::HsmChangeClosed {
+            session: changing.id(),
+            reason: reason.to_owned(),
+        };
+        if let Err(error) = self.shared.log.append_blocking(event) {
+            tracing::error!(%error, "could not write the end of the change of HSMs to the audit log");
+        }
+        // Never destroy a key that the next start may find in the manifest.
+        match controller.state.settle() {
+            Ok(()) => changing.take_back(),
+            Err(doubt) => {
+                tracing::warn!(%doubt, "left the new keys on an HSM that may have been added");
+            }
+        }
+    }
+
+    fn list_hsms(&self, controller: &ControllerState) -> Result<HsmListReply, Problem> {
+        let manifest = controller.state.chain().current();
+        let own = &self.shared.node.node;
+        let report = |key: &HsmKey| {
+            let node = node_on(manifest, &key.hsm).map(|node| &node.node);
+            HsmReport {
+                serial: key.hsm.to_string(),
+                label: key.token_label.to_string(),
+                key: key.key_label.to_string(),
+                node: node.map(Name::to_string),
+                in_use: node == Some(own),
+            }
+        };
+        Ok(HsmListReply {
+            hsms: manifest.hsm_keys.iter().map(report).collect(),
+        })
+    }
+}
+
+fn open(controller: &mut ControllerState) -> Result<&mut Changing, Problem> {
+    controller.changing.as_deref_mut().ok_or_else(|| {
+        let problem = Problem::new(ProblemType::NotFound, "no change of HSMs is open");
+        with_remedy(problem, Some("open one with `dta hsm add` or `remove`"))
+    })
+}
+
+fn hsm(error: HsmError) -> Problem {
+    TokenError::Hsm(error).problem()
+}
+
+fn refusal(error: &HsmChangeError) -> Problem {
+    let kind = match error {
+        HsmChangeError::NotApproved(_) | HsmChangeError::HolderApproves(_) => {
+            ProblemType::NotPermitted
+        }
+        _ => ProblemType::Conflict,
+    };
+    with_remedy(Problem::new(kind, error.to_string()), error.remedy())
+}
+
+/// The event for a finished change, built from its transcript.
+fn changed(signed: &SignedHsmTranscript, generation: u64, roots: Roots) -> Event {
+    let told: &HsmTranscript = &signed.transcript;
+    let participant = |holder: &Consenting| Participant {
+        index: holder.index.get(),
+        holder: holder.name.to_string(),
+    };
+    let event = HsmEvent {
+        hsm: told.hsm.hsm.to_string(),
+        key: told.hsm.key_label.to_string(),
+        node: told.hsm_node.node.to_string(),
+        manifest: Hex(*told.manifest_hash.as_bytes()),
+        signed: told.signed.iter().map(participant).collect(),
+        transcript: Some(signed.hash()),
+        generation,
+        roots,
+        operator: told.operator,
+    };
+    match told.ceremony {
+        CeremonyKind::HsmRemove => Event::HsmRemoved(event),
+        _ => Event::HsmAdded(event),
+    }
+}
+
+/// Rebuilds the result of a change after a crash. `kept` is the transcript of the change that made this generation.
+/// `None` unless it matches this manifest and a node of the previous manifest signed it.
+pub(crate) fn hsm_changed_before(
+    kept: &str,
+    chain: &ManifestChain,
+    generation: u64,
+    roots: Roots,
+) -> Option<Event> {
+    let signed = SignedHsmTranscript::parse(kept.as_bytes()).ok()?;
+    let [.., before, last] = chain.manifests() else {
+        return None;
+    };
+    let mut nodes = before.manifest.node_keys.iter();
+    let true_to_it = signed.transcript.manifest_hash == last.manifest.hash()
+        && nodes.any(|node| signed.is_signed_by(node));
+    true_to_it.then(|| changed(&signed, generation, roots))
+}

@@ -1,0 +1,7 @@
+//! The authority's HSMs, each behind the socket of a `dta hsm`.
+
+pub(crate) mod checkpointer;
+pub(crate) mod node;
+pub(crate) mod other_hsms;
+pub(crate) mod probe;
+pub(crate) mod token;

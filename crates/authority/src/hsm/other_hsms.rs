@@ -1,0 +1,266 @@
+//! Finds this D-TA's other HSMs behind `other_hsm_sockets`, and identifies them by the manifests.
+//!
+//! An HSM must have the serial number **and** the node key named in a manifest, and signs a fresh challenge to prove
+//! it. Labels prove nothing, and serial numbers can be copied. Anything else on a socket is reported as a stranger. All
+//! calls wait for the HSM, so run them on a blocking thread.
+
+use std::path::{Path, PathBuf};
+
+use hsm::{HsmClient, HsmError, Timeouts};
+use quorum::{HsmKey, ManifestChain, NodeKey, Purpose};
+use state::AnchorError;
+use thiserror::Error;
+use wire::{Problem, ProblemType};
+
+use super::node::ThisNode;
+use super::token::{PATIENCE, Token, TokenError, with_remedy};
+
+/// The purpose under which an HSM's node key signs to prove its presence. The message is 32 fresh random bytes.
+const CHALLENGE: Purpose = Purpose::new("dta hsm challenge v1");
+
+/// An HSM as a manifest describes it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Member {
+    /// Serial number, token label, and the label of its seal key.
+    pub(crate) key: HsmKey,
+    pub(crate) node: NodeKey,
+}
+
+impl Member {
+    /// The current manifest's HSMs, in order.
+    pub(crate) fn all(chain: &ManifestChain) -> Vec<Self> {
+        let manifest = chain.current();
+        let member = |key: &HsmKey| {
+            let node = control::hsms::node_on(manifest, &key.hsm)?;
+            Some(Self {
+                key: key.clone(),
+                node: node.clone(),
+            })
+        };
+        manifest.hsm_keys.iter().filter_map(member).collect()
+    }
+}
+
+/// Access to this D-TA's other HSMs.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct OtherHsms {
+    sockets: Vec<PathBuf>,
+}
+
+impl OtherHsms {
+    /// The sockets may be in any order.
+    pub(crate) fn new(sockets: &[PathBuf]) -> Self {
+        Self {
+            sockets: sockets.to_vec(),
+        }
+    }
+
+    /// Adds one more socket, which is tried first.
+    pub(crate) fn with(&self, socket: Option<&Path>) -> Self {
+        let more = socket.map(Path::to_owned).into_iter();
+        Self {
+            sockets: more.chain(self.sockets.iter().cloned()).collect(),
+        }
+    }
+
+    /// Returns a client for `member`, once the HSM has proved its identity.
+    ///
+    /// # Errors
+    /// [`OtherHsmError`] names the HSM by token label and serial number, and reports what answered instead.
+    pub(crate) fn find(&self, member: &Member) -> Result<HsmClient, OtherHsmError> {
+        let (mut answers, mut stranger) = (Vec::new(), None);
+        for socket in &self.sockets {
+            // Try a short timeout first, so that a dead process does not hold up the caller.
+            let found = match HsmClient::new(socket, PATIENCE).token_info() {
+                Ok(info) if info.serial == member.key.hsm.as_str() => {
+                    let client = HsmClient::new(socket, Timeouts::default());
+                    match prove(&client, member) {
+                        Ok(true) => return Ok(client),
+                        Ok(false) => {
+                            stranger.get_or_insert(socket);
+                            continue;
+                        }
+                        Err(error) => error.to_string(),
+                    }
+                }
+                Ok(info) => format!("found token {}", info.id()),
+                Err(error) => error.to_string(),
+            };
+            answers.push(format!("{}: {found}", socket.display()));
+        }
+        Err(match stranger {
+            Some(socket) => member.stranger(socket),
+            None => member.away(answers),
+        })
+    }
+}
+
+impl OtherHsms {
+    /// Refuses a disk that is older than the anchor on any HSM of the manifest other than `in_use`. Skips unreachable
+    /// and faulty HSMs.
+    ///
+    /// # Errors
+    /// [`TokenError::Anchor`] if an anchor names a manifest that the disk lacks.
+    pub(crate) fn refuse_older(
+        &self,
+        chain: &ManifestChain,
+        in_use: &Token,
+    ) -> Result<(), TokenError> {
+        if self.sockets.is_empty() {
+            return Ok(());
+        }
+        let members = Member::all(chain).into_iter();
+        for member in members.filter(|member| member.node != *in_use.node()) {
+            let Ok(client) = self.find(&member) else {
+                continue;
+            };
+            let token = Token::behind(client, &ThisNode::known(member.node));
+            if let Err(error @ TokenError::Anchor(AnchorError::RolledBack { .. })) =
+                token.refuse_older(chain, &member.key)
+            {
+                return Err(error);
+            }
+        }
+        Ok(())
+    }
+
+    /// Confirms that no socket leads to the HSM `member`, and returns what was found on each.
+    ///
+    /// # Errors
+    /// [`MayBeThere`] if a socket does or might lead to it. A wrong PIN or a process that denies access does not prove
+    /// absence.
+    pub(crate) fn absent(&self, member: &Member) -> Result<Vec<String>, MayBeThere> {
+        let found = |socket: &PathBuf| {
+            let client = HsmClient::new(socket, PATIENCE);
+            let found = what_is_there(&client, member).map_err(|found| MayBeThere {
+                hsm: member.key.hsm.to_string(),
+                socket: socket.clone(),
+                found,
+            })?;
+            Ok(format!("{}: {found}", socket.display()))
+        };
+        self.sockets.iter().map(found).collect()
+    }
+}
+
+/// Describes what is behind `client`. Fails if it is, or may be, `member`.
+fn what_is_there(client: &HsmClient, member: &Member) -> Result<String, String> {
+    match client.token_info() {
+        Ok(info) if info.serial != member.key.hsm.as_str() => {
+            Ok(format!("token {} answers", info.id()))
+        }
+        // The token may have been reinitialised, or be another with the same serial number. Only the key matters.
+        Ok(_) => match client.seal_key_exists(member.key.key_label.as_str()) {
+            Ok(false) => Ok("it answers, and has no such seal key any more".to_owned()),
+            Ok(true) => Err("it answers, and still has the seal key".to_owned()),
+            Err(error) => Err(error.to_string()),
+        },
+        Err(
+            error @ (HsmError::NotRunning { .. }
+            | HsmError::NoSuchToken { .. }
+            | HsmError::TokenRemoved { .. }),
+        ) => Ok(error.to_string()),
+        Err(error) => Err(error.to_string()),
+    }
+}
+
+/// An HSM being declared gone still answers, or might.
+#[derive(Debug, Error)]
+#[error("HSM {hsm} may still be behind {}: {found}", socket.display())]
+pub(crate) struct MayBeThere {
+    hsm: String,
+    socket: PathBuf,
+    found: String,
+}
+
+impl MayBeThere {
+    /// The error as a problem for the operator socket.
+    pub(crate) fn problem(&self) -> Problem {
+        let problem = Problem::new(ProblemType::Conflict, self.to_string());
+        let remedy = "fix the `dta hsm` on that socket; once the HSM answers, run `dta hsm remove --finish` to \
+         destroy its remaining keys";
+        with_remedy(problem, Some(remedy))
+    }
+}
+
+impl Member {
+    fn away(&self, answers: Vec<String>) -> OtherHsmError {
+        let (label, hsm) = (self.key.token_label.to_string(), self.key.hsm.to_string());
+        match answers.is_empty() {
+            true => OtherHsmError::NoSocket { label, hsm },
+            false => OtherHsmError::Away {
+                label,
+                hsm,
+                answers: answers.join("; "),
+            },
+        }
+    }
+
+    fn stranger(&self, socket: &Path) -> OtherHsmError {
+        OtherHsmError::Stranger {
+            label: self.key.token_label.to_string(),
+            hsm: self.key.hsm.to_string(),
+            socket: socket.to_owned(),
+        }
+    }
+}
+
+/// Whether the token signs a fresh challenge with the node key of `member`.
+fn prove(client: &HsmClient, member: &Member) -> Result<bool, HsmError> {
+    let mut challenge = [0; 32];
+    getrandom::fill(&mut challenge).map_err(|error| HsmError::Io {
+        path: "/dev/urandom".into(),
+        problem: error.to_string(),
+    })?;
+    let message = CHALLENGE.frame(&challenge);
+    match client.sign(member.node.node.as_str(), &message) {
+        Ok(signature) => Ok(member.node.verify(&message, &signature).is_ok()),
+        Err(HsmError::KeyMissing { .. }) => Ok(false),
+        Err(error) => Err(error),
+    }
+}
+
+/// One of the other HSMs cannot be used.
+#[derive(Debug, Error)]
+pub(crate) enum OtherHsmError {
+    #[error("cannot reach HSM {label}, serial {hsm}: authority.toml has no `other_hsm_sockets`")]
+    NoSocket { label: String, hsm: String },
+    #[error("cannot reach HSM {label}, serial {hsm} ({answers})")]
+    Away {
+        label: String,
+        hsm: String,
+        answers: String,
+    },
+    /// The token has the right serial number, but not the node key.
+    #[error(
+        "the token on {} claims to be HSM {label}, serial {hsm}, but lacks its node key: it is a different HSM", socket.display()
+    )]
+    Stranger {
+        label: String,
+        hsm: String,
+        socket: PathBuf,
+    },
+}
+
+impl OtherHsmError {
+    pub(crate) fn remedy(&self) -> &'static str {
+        match self {
+            Self::NoSocket { .. } => {
+                "add the socket of its `dta hsm` to `other_hsm_sockets` and restart the authority, or remove the HSM \
+                 with `dta hsm remove`"
+            }
+            Self::Away { .. } => {
+                "start its `dta hsm` and check its token, or remove the HSM with `dta hsm remove`"
+            }
+            Self::Stranger { .. } => {
+                "find out whose token that is; replace it with the right one, or remove the HSM with `dta hsm remove`"
+            }
+        }
+    }
+
+    /// The error as a problem for the operator socket.
+    pub(crate) fn problem(&self) -> Problem {
+        let problem = Problem::new(ProblemType::HsmUnavailable, self.to_string());
+        with_remedy(problem, Some(self.remedy()))
+    }
+}

@@ -1,0 +1,583 @@
+//! Answers customers' requests: admission, decision, audit entry, reply, in that order.
+//!
+//! No reply is sent before its entry is durable. A request borrows the secrets only until its entry is queued, and
+//! holds none while it waits for the disk. Concurrent requests, concurrent bulk work and the wait for the log are all
+//! limited. Customers share the capacity, so a customer that floods the service delays only itself.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use audit::{AppendError, BurntNonce, Event, Log, LogState, Receipt, Timestamp};
+use base::Hex;
+use base::sync::lock;
+use base::time::unix_seconds;
+use bytes::Bytes;
+use control::operator::Hindrance;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use http_body_util::Either;
+use hyper::body::Body;
+use hyper::http::request::Parts;
+use hyper::{Method, Request, Response};
+use prometheus::IntCounterVec;
+use quorum::NodeKey;
+use service::fair::{Fair, Limits, Place};
+use service::http::{
+    REQUEST_ID, Reply, ReplyBody, is_signed, problem_reply, read_body, request_parts, request_span,
+    without_body,
+};
+use service::link::RefusalReport;
+use service::monitor::{RequestMeters, counter};
+use service::process::cores;
+use service::refusals::RefusalCounter;
+use service::routes::{Call, Claim};
+use state::CustomerId;
+use tracing::{Instrument, Span};
+use wire::api::{AuthorityInfo, CustomerInfo, NodeKeyInfo};
+use wire::keys::VerifyingKey;
+use wire::signature::{SKEW_SECONDS, claimed_keyid};
+use wire::ticket::claimed_ticket_keyid;
+use wire::{Problem, ProblemType};
+
+use super::decide::{Arrived, Decided, Decision, Memory, Names, decide};
+use super::late_refusal;
+use super::ledger::Ledger;
+use super::replay::{Once, ReplayCache};
+use super::reply::Draft;
+use crate::controller::Controller;
+use crate::hsm::node::ThisNode;
+use crate::problems::{audit_unavailable, hindered, overloaded};
+use crate::registry::revoke::{Order, What, controller_is_busy};
+use crate::status::StatusSource;
+use crate::unlock::keyring::Keyring;
+use crate::unlock::vault::Vault;
+
+/// Limit on concurrent requests: one batch of the log.
+const MAX_REQUESTS: u32 = 512;
+/// Time limit for a request body to arrive. A proxy reads the whole body before forwarding it.
+const BODY_TIMEOUT: Duration = Duration::from_secs(10);
+/// Limit on running and queued bulk requests, streams included. Each chunk takes a core for tens of milliseconds.
+const MAX_BULK: u32 = 32;
+/// Limit on changes to the state directory that are queued or running at the controller. They run one at a time.
+const MAX_CHANGES: u32 = 32;
+/// How long a change waits for the controller. This is shorter than the proxy's timeout, so that the sender gets an answer.
+const CHANGE_PATIENCE: Duration = Duration::from_secs(10);
+/// A permit request with a longer body counts as bulk work.
+const BULK_BODY: usize = 1_024;
+
+/// This authority's public details.
+#[derive(Clone, Debug)]
+pub(crate) struct Identification {
+    pub(crate) name: String,
+    pub(crate) node: ThisNode,
+}
+
+/// The components that an issuer needs.
+pub(crate) struct Setup {
+    pub(crate) names: Names,
+    pub(crate) identification: Identification,
+    /// Makes the changes that customers ask for. It shares the vault, log and ledger with the issuer.
+    pub(crate) controller: Arc<Controller>,
+}
+
+/// The parties that share the authority's capacity. A request is charged to the customer whose key it names, before its
+/// signature is checked. An honest proxy forwards only valid signatures, and a compromised proxy can deny service
+/// anyway.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Party {
+    Customer(CustomerId),
+    /// All devices that use this customer's tickets. They share one queue, so they cannot delay the customer's servers.
+    Tickets(CustomerId),
+    /// Any sender that names no known key.
+    Stranger,
+}
+
+/// Everything needed to answer requests.
+pub(crate) struct Issuer {
+    setup: Setup,
+    memory: Memory,
+    pub(crate) refusals: RefusalCounter,
+    pub(crate) meters: RequestMeters,
+    pub(crate) issued: IntCounterVec,
+    /// Each turn grants one core.
+    requests: Arc<Fair<Party>>,
+    /// Each turn grants one of the few cores allowed for work that takes many milliseconds.
+    bulk: Arc<Fair<Party>>,
+    /// Each turn grants the controller.
+    changes: Arc<Fair<Party>>,
+}
+
+impl Issuer {
+    /// An issuer that refuses nonces burnt before this process started.
+    pub(crate) fn new<'a>(setup: Setup, burnt: impl Iterator<Item = &'a BurntNonce>) -> Self {
+        let mut memory = Memory::default();
+        let replay = memory.replay.get_mut().expect("nobody else has it yet");
+        for one in burnt {
+            recall(replay, one);
+        }
+        let issued = counter(
+            "dta_issued_total",
+            "Shares and single permits that were issued.",
+            &["operation"],
+        );
+        for call in [Call::ClientShare, Call::ServerShare, Call::TimePermits] {
+            issued.with_label_values(&[call.operation()]);
+        }
+        Self {
+            setup,
+            memory,
+            refusals: RefusalCounter::default(),
+            meters: RequestMeters::default(),
+            issued,
+            requests: Fair::of_cores(limits(MAX_REQUESTS, cores())),
+            bulk: Fair::new(limits(MAX_BULK, (cores() / 2).max(1))),
+            changes: Fair::new(limits(MAX_CHANGES, 1)),
+        }
+    }
+
+    /// Routes a forwarded request to its call, and answers it.
+    pub(crate) async fn answer_request<B>(
+        self: &Arc<Self>,
+        request: Request<B>,
+    ) -> Response<ReplyBody>
+    where
+        B: Body<Data = Bytes> + Unpin,
+        B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
+    {
+        let call = match Call::find(request.method(), request.uri().path()) {
+            Ok(call) => call,
+            Err(problem) => return self.refuse_unsigned(&problem).map(Either::Left),
+        };
+        let (mut head, body) = request.into_parts();
+        let id = head.headers.remove(REQUEST_ID);
+        let span = id.map_or_else(Span::none, |id| request_span(&id));
+        let is_head = head.method == Method::HEAD;
+        let reply = self.answer(call, head, body).instrument(span).await;
+        if is_head {
+            without_body(reply).map(Either::Left)
+        } else {
+            reply
+        }
+    }
+
+    /// Answers one request. Always returns a reply, even on failure.
+    pub(crate) async fn answer<B>(
+        self: &Arc<Self>,
+        call: Call,
+        head: Parts,
+        body: B,
+    ) -> Response<ReplyBody>
+    where
+        B: Body<Data = Bytes> + Unpin,
+        B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
+    {
+        let arrived = Instant::now();
+        let reply = self
+            .try_answer(call, head, body)
+            .await
+            .unwrap_or_else(|problem| {
+                self.meters.refused(Some(call), &problem);
+                self.refuse_unsigned(&problem).map(Either::Left)
+            });
+        self.meters.answered(call, arrived);
+        reply
+    }
+
+    /// Reloads forgotten nonces from the log after the clock was set back, since fresh requests now look just as old.
+    /// Blocks.
+    pub(crate) fn follow_clock(&self) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+        let (now, horizon) = (unix_seconds(), lock(&self.memory.replay).horizon());
+        if horizon <= now + SKEW_SECONDS || self.log().state() == LogState::ClockFault {
+            return Ok(());
+        }
+        let mut all_fit = true;
+        self.log()
+            .visit_nonces(now.saturating_sub(SKEW_SECONDS), |one| {
+                if one.expires.saturating_add(SKEW_SECONDS) < horizon {
+                    all_fit &= recall(&mut lock(&self.memory.replay), one);
+                }
+            })?;
+        if !all_fit {
+            return Err("they do not all fit in the nonce cache".into());
+        }
+        let mut replay = lock(&self.memory.replay);
+        if replay.horizon() == horizon {
+            replay.rewind(now);
+        }
+        Ok(())
+    }
+
+    /// Builds an unsigned refusal, and counts it.
+    pub(crate) fn refuse_unsigned(&self, problem: &Problem) -> Reply {
+        self.refusals.count(problem.kind());
+        tracing::debug!(problem = problem.kind().name(), "refused");
+        problem_reply(problem)
+    }
+
+    /// Adds a proxy's refusal counts for one minute to this process's own. They are logged together, so a proxy cannot
+    /// control the number of entries.
+    ///
+    /// # Errors
+    /// `malformed` for unknown problem types.
+    pub(crate) fn take_refusals(&self, report: RefusalReport) -> Result<(), Problem> {
+        let unknown = |name: &&String| ProblemType::from_name(name).is_none();
+        if let Some(name) = report.counts.keys().find(unknown) {
+            let detail = format!("{name:?} is not a problem type");
+            return Err(Problem::new(ProblemType::Malformed, detail));
+        }
+        self.refusals.add(report);
+        Ok(())
+    }
+
+    /// Logs the refusal counts of completed minutes.
+    pub(crate) async fn log_refusals(&self) {
+        for report in self.refusals.take_finished() {
+            let event = refusal_event(report.clone());
+            match self.log().append(event).await {
+                // An entry that timed out is still queued, and is written when the disk recovers.
+                Ok(_) | Err(AppendError::TimedOut { .. }) => {}
+                Err(error) => {
+                    tracing::warn!(%error, "could not log a minute's refusal counts yet");
+                    self.refusals.put_back(report);
+                }
+            }
+        }
+    }
+
+    /// The remaining refusal counts, to log at shutdown.
+    pub(crate) fn last_refusals(&self) -> impl Iterator<Item = Event> {
+        self.refusals.take_all().into_iter().map(refusal_event)
+    }
+
+    /// Takes a slot before reading the body. A compromised proxy can always deny service, but it must not exhaust the
+    /// memory of the process that holds the secrets.
+    async fn try_answer<B>(
+        self: &Arc<Self>,
+        call: Call,
+        head: Parts,
+        body: B,
+    ) -> Result<Response<ReplyBody>, Problem>
+    where
+        B: Body<Data = Bytes> + Unpin,
+        B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
+    {
+        let party = self.party(call, &head);
+        let place = self.requests.enter(party.clone(), 1).map_err(overloaded)?;
+        let body = tokio::time::timeout(BODY_TIMEOUT, read_body(body, call.body_limit()))
+            .await
+            .map_err(|_| {
+                Problem::new(ProblemType::Malformed, "the body did not arrive in time")
+            })??;
+        self.admit(call, &head)?;
+        let arrived = arrived(call, &head, &body);
+        // Before anything is charged.
+        let further = match call {
+            Call::Revoke | Call::Lift => Some(self.enter_changes(&party)?),
+            Call::TimePermits if body.len() > BULK_BODY => Some(self.enter_bulk(&party)?),
+            _ => None,
+        };
+        let turn = place.turn().await;
+        let rest = self.begin(
+            &arrived,
+            Places {
+                party,
+                place,
+                further,
+            },
+        );
+        drop(turn);
+        rest?.await
+    }
+
+    /// Has the controller make a change, and signs the result.
+    async fn change(
+        self: &Arc<Self>,
+        arrived: &Arrived<'_>,
+        order: Box<Order>,
+        place: Place<Party>,
+    ) -> Result<Reply, Problem> {
+        let controller = Arc::clone(&self.setup.controller);
+        let request = late_refusal::of_change(&order.request);
+        let held = controller.hold_back(&order)?;
+        let deadline = Instant::now() + CHANGE_PATIENCE;
+        if matches!(order.what, What::Lift) {
+            // Check before taking a turn, so that a hanging HSM does not delay revocations queued behind this.
+            let controller = Arc::clone(&controller);
+            let ready =
+                tokio::task::spawn_blocking(move || controller.shared.checkpointer.check_ready());
+            let ready = tokio::time::timeout_at(deadline.into(), ready).await;
+            if !matches!(ready, Ok(Ok(Ok(())))) {
+                let detail = "the revocation was not lifted, because the audit log cannot be signed at the moment";
+                let problem = Problem::new(ProblemType::AuditUnavailable, detail);
+                return self.refuse_late(arrived, request, problem).await;
+            }
+        }
+        let turn = tokio::time::timeout_at(deadline.into(), place.turn());
+        let turn = turn.await.map_err(|_| controller_is_busy())?;
+        // This work cannot be cancelled, so it keeps its turn and place until it is done.
+        let work = tokio::task::spawn_blocking(move || {
+            let outcome = controller.carry_out(&order, deadline);
+            drop((held, turn));
+            outcome.and_then(|info| controller.cover_order(&order).map(|()| info))
+        });
+        let outcome = work.await.map_err(|panic| {
+            tracing::error!(%panic, "a change failed with an internal error");
+            Problem::new(
+                ProblemType::Internal,
+                "the change failed with an internal error in the authority",
+            )
+        })?;
+        match outcome {
+            Ok(info) => self.sign_now(arrived, Draft::answer(info.to_json())),
+            Err(problem) => self.refuse_late(arrived, request, problem).await,
+        }
+    }
+
+    /// Whether this customer's next refusal gets its own log entry.
+    pub(crate) fn logs_refusal(&self, customer: &CustomerId) -> bool {
+        self.memory.rates.logs_refusal(customer, Instant::now())
+    }
+
+    fn enter_changes(&self, party: &Party) -> Result<Place<Party>, Problem> {
+        self.changes.enter(party.clone(), 1).map_err(overloaded)
+    }
+
+    /// Takes a place in the queue for bulk work.
+    fn enter_bulk(&self, party: &Party) -> Result<Place<Party>, Problem> {
+        self.bulk.enter(party.clone(), 1).map_err(overloaded)
+    }
+
+    /// The party in whose queue a request waits.
+    fn party(&self, call: Call, head: &Parts) -> Party {
+        let customer = |keyid: String| {
+            let find = |keyring: &Keyring| {
+                keyring
+                    .caller(&keyid)
+                    .map(|caller| caller.customer.id.clone())
+            };
+            self.vault().with(find).ok()?
+        };
+        let parts = request_parts(head);
+        let party = match call.claim(&parts) {
+            Claim::Ticket(_) | Claim::StrayTicket => claimed_ticket_keyid(&parts)
+                .and_then(customer)
+                .map(Party::Tickets),
+            Claim::Signature => claimed_keyid(&parts)
+                .and_then(customer)
+                .map(Party::Customer),
+        };
+        party.unwrap_or(Party::Stranger)
+    }
+
+    pub(crate) fn vault(&self) -> &Vault {
+        &self.setup.controller.shared.vault
+    }
+
+    pub(crate) fn log(&self) -> &Log {
+        &self.setup.controller.shared.log
+    }
+
+    pub(crate) fn ledger(&self) -> &Ledger {
+        &self.setup.controller.shared.ledger
+    }
+
+    pub(crate) fn status(&self) -> &StatusSource {
+        &self.setup.controller.shared.status
+    }
+
+    fn admit(&self, call: Call, head: &Parts) -> Result<(), Problem> {
+        match call {
+            // Revoking a device must not wait for the HSM or the clock.
+            Call::Revoke | Call::Revocations => Ok(()),
+            Call::Authority => match self.status().hindrance() {
+                // Nor must fetching the response key, which a client needs in order to revoke. The `client` crate
+                // fetches it without any headers.
+                Some(Hindrance::Unsigned | Hindrance::ClockFault | Hindrance::Stalled)
+                    if head.headers.is_empty() || is_signed(head) =>
+                {
+                    Ok(())
+                }
+                None | Some(Hindrance::Sealed) => Ok(()),
+                Some(blocked) => Err(hindered(blocked)),
+            },
+            _ => self.check_issuing(),
+        }
+    }
+
+    pub(crate) fn check_issuing(&self) -> Result<(), Problem> {
+        match self.status().hindrance() {
+            // A sealed vault refuses requests itself, and a slow disk gets two seconds to respond.
+            None | Some(Hindrance::Sealed | Hindrance::Stalled) => Ok(()),
+            Some(blocked) => Err(hindered(blocked)),
+        }
+    }
+
+    /// Queues an entry at once. Its issuance is counted once it is durable.
+    pub(crate) fn record(&self, event: Event) -> impl Future<Output = Appended> + Send + use<> {
+        let count = match &event {
+            Event::TimePermits {
+                identities, days, ..
+            } => Some(identities.len() as u64 * u64::from(*days)),
+            Event::ClientShare { .. } | Event::ServerShare { .. } => Some(1),
+            _ => None,
+        };
+        let issued = count.map(|count| (self.issued.with_label_values(&[event.name()]), count));
+        let more_follow = self.requests.has_others();
+        self.log()
+            .append_among(event, more_follow)
+            .inspect(|outcome| {
+                if let (Ok(_), Some((counter, count))) = (outcome, issued) {
+                    counter.inc_by(count);
+                }
+            })
+    }
+
+    /// Decides a request, and returns what is left to wait for. It holds the vault while it signs the reply and queues
+    /// the entry. A lock or a suspension waits for this, so the log shows nothing issued after either.
+    fn begin<'a>(
+        self: &'a Arc<Self>,
+        arrived: &'a Arrived<'a>,
+        places: Places,
+    ) -> Result<Rest<'a>, Problem> {
+        let checkpoint = self.log().last_checkpoint();
+        let Places {
+            party,
+            place,
+            further,
+        } = places;
+        self.vault().with(|keyring| {
+            let Decided { decision, standing } =
+                decide(arrived, &self.setup.names, keyring, &self.memory);
+            if let Decision::Refused(problem, _) | Decision::Limited(problem) = &decision {
+                self.meters.refused(Some(arrived.call), problem);
+            }
+            let draft = match decision {
+                Decision::Unproven(problem) | Decision::Failed(problem) => return Err(problem),
+                Decision::Refused(problem, event) => Draft::refusal(&problem, Some(event)),
+                Decision::Limited(problem) => {
+                    self.refusals.count(problem.kind());
+                    Draft::refusal(&problem, None)
+                }
+                Decision::Issue(issued) => Draft::share(issued),
+                Decision::Answer(body) => Draft::answer(body),
+                Decision::Greet => Draft::introduction(self.describe(arrived, keyring, None)),
+                Decision::Introduce(caller) => {
+                    Draft::introduction(self.describe(arrived, keyring, Some(*caller)))
+                }
+                Decision::Change(order) => {
+                    let line = further.map_or_else(|| self.enter_changes(&party), Ok)?;
+                    return Ok(holding(place, self.change(arrived, order, line).map(whole)));
+                }
+                Decision::Permits(order) if further.is_none() && order.are_few() => {
+                    return Ok(self.give(*order, place, arrived, standing).boxed());
+                }
+                Decision::Permits(order) => {
+                    let line = further.map_or_else(|| self.enter_bulk(&party), Ok)?;
+                    return Ok(holding(place, self.give(*order, line, arrived, standing)));
+                }
+            };
+            let draft = draft.with_standing(standing);
+            let (reply, event) = draft.sign(arrived, &checkpoint, &keyring.response.key)?;
+            let durable = event.map(|event| {
+                self.ledger().count(&event, arrived.now);
+                self.record(event)
+            });
+            Ok(holding(place, async move {
+                if let Some(durable) = durable {
+                    durable.await.map_err(audit_unavailable)?;
+                }
+                whole(Ok(reply))
+            }))
+        })?
+    }
+
+    fn describe(
+        &self,
+        arrived: &Arrived<'_>,
+        keyring: &Keyring,
+        customer: Option<CustomerInfo>,
+    ) -> AuthorityInfo {
+        AuthorityInfo {
+            name: self.setup.identification.name.clone(),
+            authority: self.setup.names.authority_id,
+            node_key: node_key_info(&self.setup.identification.node),
+            response_key: Some(keyring.response.certificate.clone()),
+            time: arrived.now,
+            customer,
+        }
+    }
+}
+
+/// Burns a nonce from the log. Returns whether there was room.
+fn recall(replay: &mut ReplayCache, one: &BurntNonce) -> bool {
+    let once = Once {
+        keyid: &one.keyid,
+        nonce: &one.nonce,
+        ticket: one.ticket.as_ref().map(|Hex(tag)| tag),
+        customer: None,
+    };
+    replay.recall(once, one.expires.saturating_add(SKEW_SECONDS))
+}
+
+fn node_key_info(node: &NodeKey) -> NodeKeyInfo {
+    let key = VerifyingKey::from_raw(node.public_key())
+        .expect("the node key is in a verified manifest, so it is a point");
+    NodeKeyInfo::new(node.node.as_str(), &key)
+}
+
+fn arrived<'a>(call: Call, head: &'a Parts, body: &'a [u8]) -> Arrived<'a> {
+    Arrived {
+        call,
+        head,
+        body,
+        now: unix_seconds(),
+        moment: Instant::now(),
+    }
+}
+
+/// The result of appending an entry.
+pub(crate) type Appended = Result<Receipt, AppendError>;
+
+/// A request's places in the queues.
+struct Places {
+    party: Party,
+    place: Place<Party>,
+    /// A place in the queue for changes or bulk work, if the call is known in advance to need one.
+    further: Option<Place<Party>>,
+}
+
+/// The work that remains once a request is decided.
+type Rest<'a> = BoxFuture<'a, Result<Response<ReplyBody>, Problem>>;
+
+/// Keeps `place` taken until `work` is done.
+fn holding<'a, T>(
+    place: Place<Party>,
+    work: impl Future<Output = T> + Send + 'a,
+) -> BoxFuture<'a, T> {
+    work.inspect(move |_| drop(place)).boxed()
+}
+
+/// Converts a complete reply to the body type that streams also use.
+fn whole(reply: Result<Reply, Problem>) -> Result<Response<ReplyBody>, Problem> {
+    reply.map(|reply| reply.map(Either::Left))
+}
+
+fn refusal_event(report: RefusalReport) -> Event {
+    let minute = Timestamp::from_unix_millis(report.minute.saturating_mul(1_000));
+    Event::RefusalCounts {
+        minute,
+        counts: report.counts,
+    }
+}
+
+fn limits(places: u32, turns: usize) -> Limits {
+    Limits {
+        places,
+        places_each: u32::MAX,
+        turns,
+    }
+}
+
+#[cfg(test)]
+#[path = "issuer_tests.rs"]
+mod tests;

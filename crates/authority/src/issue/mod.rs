@@ -1,0 +1,17 @@
+//! One customer's request. `issuer` admits it, `decide` checks it, `points` and `permits` compute, and `reply` signs.
+
+mod bulk;
+#[cfg(test)]
+mod cost_tests;
+pub(crate) mod decide;
+pub(crate) mod holds;
+pub(crate) mod issuer;
+mod late_refusal;
+pub(crate) mod ledger;
+mod permits;
+mod points;
+pub(crate) mod rates;
+mod replay;
+mod reply;
+mod revocations;
+mod window;

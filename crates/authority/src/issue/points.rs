@@ -1,0 +1,195 @@
+//! Computes the points, reply bodies and audit events for the three things a D-TA issues.
+//!
+//! This module neither decides nor sends. The caller logs the event, and sends the body only once the entry is durable.
+
+use audit::{Event, IdentityTag, Request as LoggedRequest};
+use mpin::{Day, IdentityPoint, PermitPoint, Statement};
+use wire::api::{
+    AuthorityIdHex, Blind, ClientShareReply, ClientShareRequest, Encoding, IdentityHex,
+    IssuedPermit, PermitChunk, ProofHex, RecipientHex, RevokedIdentity, ServerShareReply,
+    ServerShareRequest, ShareHex, TimePermitRequest, share_proof_context,
+};
+use wire::sealed::{ReplyContext, SealedReply};
+use wire::{Problem, ProblemType};
+use zeroize::Zeroizing;
+
+use crate::unlock::keyring::{Master, identity};
+
+/// A reply to send once its event is durable.
+pub(crate) struct Issued {
+    /// The reply's body, sealed if a recipient was named.
+    pub(crate) body: Zeroizing<Vec<u8>>,
+    pub(crate) event: Event,
+}
+
+/// The key and the request that an issuance is for.
+pub(crate) struct Issuance<'a> {
+    pub(crate) authority_id: &'a AuthorityIdHex,
+    pub(crate) master: &'a Master,
+
+    pub(crate) logged: LoggedRequest,
+    /// What a sealed reply is bound to.
+    pub(crate) context: ReplyContext,
+}
+
+impl Issuance<'_> {
+    /// `s * A`. The caller passes `A`, having already computed it for the log.
+    pub(crate) fn client_share(
+        self,
+        request: &ClientShareRequest,
+        point: &IdentityPoint,
+        tag: IdentityTag,
+    ) -> Result<Issued, Problem> {
+        let share = self.master.secret.client_share(point);
+        let proof = match request.proof {
+            true => Some(self.prove(&[Statement::client_share(point, &share)])?),
+            false => None,
+        };
+        let reply = ClientShareReply {
+            share: ShareHex::from_bytes(share.encode(encoding(request.encoding)).as_slice()),
+            key: self.master.info.key,
+            commitment: self.master.info.commitment,
+            proof,
+            blind: blind()?,
+        };
+        let body = self.sealed(request.recipient.as_ref(), reply.to_json())?;
+        let event = Event::ClientShare {
+            request: self.logged,
+            identity: tag,
+        };
+        Ok(Issued { body, event })
+    }
+
+    /// `s * Q`.
+    pub(crate) fn server_share(self, request: &ServerShareRequest) -> Result<Issued, Problem> {
+        let share = self.master.secret.server_share();
+        let reply = ServerShareReply {
+            share: ShareHex::from_bytes(share.encode(encoding(request.encoding)).as_slice()),
+            key: self.master.info.key,
+            commitment: self.master.info.commitment,
+            blind: blind()?,
+        };
+        let body = self.sealed(request.recipient.as_ref(), reply.to_json())?;
+        let event = Event::ServerShare {
+            request: self.logged,
+        };
+        Ok(Issued { body, event })
+    }
+
+    /// `s * A_T` for each identity and day of one chunk, except for revoked identities. `tags` has one for each identity.
+    pub(crate) fn time_permits(
+        self,
+        request: &TimePermitRequest,
+        chunk: u32,
+        tags: &[IdentityTag],
+        revoked: Vec<RevokedIdentity>,
+    ) -> Result<Issued, Problem> {
+        let suite = self.master.suite;
+        let given = |id: &IdentityHex| !revoked.iter().any(|one| one.identity == *id);
+        let asked: Vec<_> = request
+            .permits_of(chunk)
+            .filter(|(id, _)| given(id))
+            .collect();
+        let points: Vec<_> = asked
+            .iter()
+            .map(|(id, day)| PermitPoint::hash(suite, Day::new(day.day_number()), &identity(*id)))
+            .collect();
+        let shares: Vec<_> = points
+            .iter()
+            .map(|point| self.master.secret.time_permit(point))
+            .collect();
+        let proof = match request.proof && !asked.is_empty() {
+            true => {
+                let pairs = points.iter().zip(&shares);
+                let statements: Vec<_> = pairs
+                    .map(|(point, share)| Statement::time_permit(point, share))
+                    .collect();
+                Some(self.prove(&statements)?)
+            }
+            false => None,
+        };
+        let encoding = encoding(request.encoding);
+        let permits = asked
+            .iter()
+            .zip(&shares)
+            .map(|((identity, day), share)| IssuedPermit {
+                identity: *identity,
+                day: *day,
+                share: ShareHex::from_bytes(share.encode(encoding).as_slice()),
+            });
+        let content = PermitChunk {
+            permits: permits.collect(),
+            revoked: revoked.clone(),
+            key: self.master.info.key,
+            commitment: self.master.info.commitment,
+            proof,
+            blind: blind()?,
+        };
+        let body = self.sealed(request.recipient.as_ref(), content.to_json())?;
+
+        let (identities, left_out): (Vec<_>, Vec<_>) = request
+            .identities_of(chunk)
+            .iter()
+            .zip(tags)
+            .partition(|(id, _)| given(id));
+        let event = Event::TimePermits {
+            identities: identities.into_iter().map(|(_, tag)| *tag).collect(),
+            revoked: left_out.into_iter().map(|(_, tag)| *tag).collect(),
+            request: self.logged,
+            from: request.from.to_string(),
+            days: request.days.into(),
+            chunk,
+        };
+        Ok(Issued { body, event })
+    }
+
+    /// The body to send, sealed for this request if it names a recipient.
+    fn sealed(
+        &self,
+        recipient: Option<&RecipientHex>,
+        body: Zeroizing<Vec<u8>>,
+    ) -> Result<Zeroizing<Vec<u8>>, Problem> {
+        let Some(recipient) = recipient else {
+            return Ok(body);
+        };
+        let sealed = SealedReply::seal(recipient, &self.context, &body)?;
+        Ok(Zeroizing::new(sealed.to_json()))
+    }
+
+    fn prove(&self, statements: &[Statement<'_>]) -> Result<ProofHex, Problem> {
+        let info = &self.master.info;
+        let context = share_proof_context(self.authority_id, info.key, info.suite);
+        let proof = self.master.secret.prove(statements, &context);
+        Ok(ProofHex::from_bytes(
+            proof.map_err(|error| internal(&error))?.to_bytes(),
+        ))
+    }
+}
+
+fn encoding(wanted: Option<Encoding>) -> mpin::Encoding {
+    match wanted {
+        None | Some(Encoding::Compressed) => mpin::Encoding::Compressed,
+        Some(Encoding::Uncompressed) => mpin::Encoding::Uncompressed,
+        Some(Encoding::Milagro) => mpin::Encoding::Milagro,
+        Some(Encoding::Miracl) => mpin::Encoding::Miracl,
+    }
+}
+
+/// Random bytes, so that nobody can use the digest of an unsealed reply to guess its content.
+fn blind() -> Result<Blind, Problem> {
+    let mut bytes = [0; 32];
+    getrandom::fill(&mut bytes).map_err(|error| internal(&error))?;
+    Ok(Blind::from_bytes(bytes))
+}
+
+pub(crate) fn internal(error: &dyn std::error::Error) -> Problem {
+    tracing::error!(%error, "could not build a reply");
+    Problem::new(
+        ProblemType::Internal,
+        "the reply could not be built; see the authority's log for the cause",
+    )
+}
+
+#[cfg(test)]
+#[path = "points_tests.rs"]
+mod tests;

@@ -1,0 +1,73 @@
+//! `dta backup`: returns the whole state as one file over the operator socket.
+//!
+//! The authority logs the backup before returning it, and never writes the file itself.
+
+use audit::Event;
+use base::Hex;
+use base::time::unix_seconds;
+use control::operator::BackupReply;
+use state::backup::{Backup, BackupFacts, MakeBackupError};
+use wire::{Problem, ProblemType};
+
+use crate::controller::{Controller, ControllerState, now};
+use crate::hsm::token::{TokenError, with_remedy};
+
+const TOOL: &str = concat!("dta ", env!("CARGO_PKG_VERSION"));
+
+impl Controller {
+    /// Makes a backup for the user `uid`. Only while unlocked, so that unverified state is never backed up.
+    pub(crate) fn backup(
+        &self,
+        controller: &mut ControllerState,
+        uid: u32,
+    ) -> Result<BackupReply, Problem> {
+        controller.phase.unlocked()?;
+        self.settle(controller)?;
+        let key = &controller.phase.unlocked()?.key;
+        let checkpoint = self.shared.log.last_checkpoint();
+        let facts = BackupFacts {
+            node: &self.shared.node.node,
+            tool: TOOL,
+            checkpoint: checkpoint.note(),
+            now: now()?,
+        };
+        let token = &self.shared.token;
+        let backup = controller
+            .state
+            .backup(key, facts, |bytes| token.sign(bytes))
+            .map_err(not_made)?;
+        self.log(Event::BackupMade {
+            backup: Hex(backup.sha256()),
+            size: backup.to_bytes().len() as u64,
+            generation: backup.generation(),
+            operator: uid,
+        })?;
+        self.shared.status.note_backup(Some(unix_seconds()));
+        reply(&backup)
+    }
+}
+
+fn reply(backup: &Backup) -> Result<BackupReply, Problem> {
+    let unreadable =
+        |error: serde_json::Error| Problem::new(ProblemType::Internal, error.to_string());
+    let (document, trailer) = backup.lines();
+    Ok(BackupReply {
+        document: serde_json::from_slice(document).map_err(unreadable)?,
+        trailer: serde_json::from_slice(trailer).map_err(unreadable)?,
+        sha256: hex::encode(backup.sha256()),
+    })
+}
+
+fn not_made(error: MakeBackupError<hsm::HsmError>) -> Problem {
+    match error {
+        MakeBackupError::Sign(error) => TokenError::Hsm(error).problem(),
+        MakeBackupError::State(error) => {
+            let problem = Problem::new(ProblemType::Conflict, error.to_string());
+            with_remedy(problem, error.remedy())
+        }
+        MakeBackupError::Refused(error) => {
+            let detail = format!("no backup was made: {error}");
+            Problem::new(ProblemType::Internal, detail)
+        }
+    }
+}

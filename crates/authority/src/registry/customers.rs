@@ -1,0 +1,473 @@
+//! Changes to customers and their signing keys.
+//!
+//! A change is first made durable in the state directory, then logged, then answered. A grant takes effect after it is
+//! logged. A restriction takes effect before, so the log shows nothing issued after a suspension or a revocation. If
+//! logging fails, no further change is made until it succeeds. After a restart in between, the authority finds the
+//! unlogged change and logs it as recovered.
+
+use audit::{CustomerChange, Event, Roots};
+use base::Hex;
+use control::operator::{
+    Answer, CustomerListReply, CustomerReport, DayReport, Op, SigningKeyReport, malformed,
+};
+use quorum::{Manifest, ManifestChain, Name, Timestamp};
+use state::{
+    Change, ChangeError, Customer, CustomerId, CustomerStatus, KeyId, MasterKey, NewCustomer,
+    NewMasterKey, NewSigningKey, Policy, Registry, SigningKey,
+};
+use wire::api::{PermitDate, Role, Suite};
+use wire::keys::VerifyingKey;
+use wire::{Problem, ProblemType};
+
+use super::pins;
+use crate::controller::{Controller, ControllerState, now};
+use crate::hsm::token::with_remedy;
+use crate::issue::ledger::Counts;
+use crate::problems::{problem, state_problem};
+use crate::unlock::keyring::{describe_roles, describe_status, report_master};
+
+/// Who changed what, for the log.
+pub(crate) struct Author {
+    pub(crate) customer: CustomerId,
+    operator: u32,
+}
+
+impl Author {
+    pub(crate) fn change<T>(&self, change: &Change<T>) -> CustomerChange {
+        CustomerChange {
+            customer: self.customer.to_string(),
+            generation: change.generation,
+            roots: roots(change.roots),
+            operator: Some(self.operator),
+        }
+    }
+}
+
+/// The registry's roots in the form that log entries use.
+pub(crate) fn roots(roots: state::Roots) -> Roots {
+    Roots {
+        registry: Some(Hex(roots.after)),
+        registry_before: Some(Hex(roots.before)),
+    }
+}
+
+impl Controller {
+    /// Performs a customer operation for the user `uid`.
+    pub(crate) fn manage_customers(
+        &self,
+        controller: &mut ControllerState,
+        op: Op,
+        uid: u32,
+    ) -> Result<Answer, Problem> {
+        controller.phase.unlocked()?;
+        self.settle(controller)?;
+        let author = |name: &str| -> Result<Author, Problem> {
+            Ok(Author {
+                customer: customer_id(name)?,
+                operator: uid,
+            })
+        };
+        let done = match op {
+            Op::CustomerList {} => self.list(controller),
+            Op::CustomerShow { name } => self.show(controller, &customer_id(&name)?),
+            Op::CustomerAdd {
+                name,
+                key_pem,
+                suite,
+                roles,
+                lift_key_pem,
+            } => {
+                let mut keys = vec![new_signing_key(&key_pem, &roles)?];
+                if let Some(pem) = lift_key_pem {
+                    keys.push(new_signing_key(&pem, &[Role::Lift])?);
+                }
+                self.add(controller, &author(&name)?, suite, keys)
+            }
+            Op::CustomerSuspend { name } => {
+                self.set_status(controller, &author(&name)?, CustomerStatus::Suspended)
+            }
+            Op::CustomerResume { name } => {
+                self.set_status(controller, &author(&name)?, CustomerStatus::Active)
+            }
+            Op::Revocations { name, after } => self.list_revocations(&customer_id(&name)?, after),
+            Op::PolicySet { name, policy } => self.set_policy(controller, &author(&name)?, policy),
+            Op::CustomerRotate { name, suite } => self.rotate(controller, &author(&name)?, suite),
+            Op::CustomerRetire { name, key } => self.retire(controller, &author(&name)?, key),
+            Op::KeyAdd {
+                name,
+                order,
+                approved,
+            } => self.add_key(controller, &author(&name)?, &order, approved.as_ref()),
+            Op::KeyRevoke { name, keyid } => self.revoke_key(controller, &author(&name)?, &keyid),
+            _ => Err(Problem::new(ProblemType::NotFound, "unknown operation")),
+        };
+        done.map_err(|problem| match controller.unlogged.is_empty() {
+            true => problem,
+            false => made_and_not_logged(&problem),
+        })
+    }
+
+    fn list(&self, controller: &ControllerState) -> Result<Answer, Problem> {
+        let customers = self.shared.vault.with(|keyring| {
+            let registry = keyring.registry();
+            let reports = registry
+                .customers()
+                .map(|customer| self.report(controller, registry, customer));
+            reports.collect()
+        })?;
+        Ok(CustomerListReply { customers }.into())
+    }
+
+    pub(crate) fn show(
+        &self,
+        controller: &ControllerState,
+        id: &CustomerId,
+    ) -> Result<Answer, Problem> {
+        self.shared.vault.with(|keyring| {
+            let registry = keyring.registry();
+            let unknown = || ChangeError::UnknownCustomer { id: id.clone() };
+            let customer = registry.customer(id).ok_or_else(|| problem(unknown()))?;
+            let policy = Some(customer.policy.clone());
+            let day = |(day, counts): (PermitDate, Counts)| DayReport {
+                day,
+                client_shares: counts.client_shares,
+                server_shares: counts.server_shares,
+                time_permits: counts.time_permits,
+                refused: counts.refused,
+            };
+            let issued = self.shared.ledger.counts_of(id.as_str());
+            let report = CustomerReport {
+                policy,
+                revocations: keyring.revocations.count_of(id) as u64,
+                issued: issued.into_iter().map(day).collect(),
+                ..self.report(controller, registry, customer)
+            };
+            Ok(report.into())
+        })?
+    }
+
+    fn add(
+        &self,
+        controller: &mut ControllerState,
+        author: &Author,
+        suite: Suite,
+        keys: Vec<NewSigningKey>,
+    ) -> Result<Answer, Problem> {
+        allowed(controller.state.chain().current(), suite)?;
+        let suite = mpin_suite(suite);
+        let new = NewCustomer {
+            id: author.customer.clone(),
+            policy: Policy {
+                suites: vec![suite],
+                ..Policy::default()
+            },
+            suite,
+            signing_keys: keys.clone(),
+            now: now()?,
+        };
+        let sealing_key = &controller.phase.unlocked()?.key;
+        let change = controller
+            .state
+            .add_customer(sealing_key, new)
+            .map_err(problem)?;
+        let said = author.change(&change);
+        let NewMasterKey {
+            secret,
+            key: master,
+        } = change.made;
+        let mut events = vec![Event::CustomerAdded(said.clone())];
+        events.extend(keys.iter().map(|key| key_added(said.clone(), key)));
+        events.push(master_created(
+            controller.state.chain(),
+            said,
+            &master,
+            None,
+        ));
+        self.log_change(controller, events)?;
+        self.serve(change.registry, Some((master, secret)))?;
+        self.show(controller, &author.customer)
+    }
+
+    fn set_status(
+        &self,
+        controller: &mut ControllerState,
+        author: &Author,
+        status: CustomerStatus,
+    ) -> Result<Answer, Problem> {
+        let sealing_key = &controller.phase.unlocked()?.key;
+        let change = controller
+            .state
+            .set_status(sealing_key, &author.customer, status)
+            .map_err(problem)?;
+        let said = author.change(&change);
+        match status {
+            CustomerStatus::Active => {
+                self.log_change(controller, vec![Event::CustomerResumed(said)])?;
+                self.serve(change.registry, None)?;
+            }
+            CustomerStatus::Suspended => {
+                self.restrict(controller, change.registry, Event::CustomerSuspended(said))?;
+            }
+        }
+        self.show(controller, &author.customer)
+    }
+
+    fn revoke_key(
+        &self,
+        controller: &mut ControllerState,
+        author: &Author,
+        keyid: &str,
+    ) -> Result<Answer, Problem> {
+        let keyid: KeyId = keyid.parse().map_err(|error| {
+            with_remedy(
+                malformed(error),
+                Some("`dta customer show` lists the key ids"),
+            )
+        })?;
+        let owner = self.shared.vault.with(|keyring| {
+            keyring
+                .registry()
+                .signing_key(&keyid)
+                .map(|key| key.customer.clone())
+        })?;
+        if owner.as_ref() != Some(&author.customer) {
+            let detail = format!("customer {} has no signing key {keyid}", author.customer);
+            return Err(Problem::new(ProblemType::NotFound, detail));
+        }
+        let sealing_key = &controller.phase.unlocked()?.key;
+        let change = controller
+            .state
+            .revoke_signing_key(sealing_key, &keyid, now()?)
+            .map_err(problem)?;
+        let change_said = author.change(&change);
+        let event = Event::KeyRevoked {
+            change: change_said,
+            keyid: keyid.to_string(),
+        };
+        self.restrict(controller, change.registry, event)?;
+        self.show(controller, &author.customer)
+    }
+
+    /// Logs a change that is durable in the state directory. If logging fails, the events are kept and block further
+    /// changes until they are logged.
+    pub(crate) fn log_change(
+        &self,
+        controller: &mut ControllerState,
+        events: Vec<Event>,
+    ) -> Result<(), Problem> {
+        controller.unlogged = events.into();
+        self.log_rest(controller)
+    }
+
+    pub(crate) fn log_rest(&self, controller: &mut ControllerState) -> Result<(), Problem> {
+        self.log_all(&mut controller.unlogged)
+    }
+
+    /// Logs any earlier change that is still unlogged, then applies it.
+    pub(crate) fn settle(&self, controller: &mut ControllerState) -> Result<(), Problem> {
+        if controller.unlogged.is_empty() {
+            return Ok(());
+        }
+        self.log_rest(controller)?;
+        let key = &controller.phase.unlocked()?.key;
+        let registry = controller.state.unlock(key).map_err(state_problem)?;
+        let revocations = controller.state.revocations(key).map_err(state_problem)?;
+        self.shared
+            .vault
+            .change(|keyring| keyring.revocations = revocations)?;
+        let missing = self.shared.vault.with(|keyring| {
+            registry
+                .master_keys()
+                .find(|master| master.is_served() && !keyring.has_master(master))
+                .cloned()
+        })?;
+        let master = match missing {
+            Some(master) => {
+                let secret = key
+                    .open_master(&master)
+                    .map_err(|e| state_problem(e.into()))?;
+                Some((master, secret))
+            }
+            None => None,
+        };
+        self.serve(registry, master)
+    }
+
+    /// Applies a restriction and logs it. It is logged even if a lock came first and left nothing to restrict.
+    pub(crate) fn restrict(
+        &self,
+        controller: &mut ControllerState,
+        registry: Registry,
+        event: Event,
+    ) -> Result<(), Problem> {
+        let served = self.serve(registry, None);
+        self.log_change(controller, vec![event])?;
+        served
+    }
+
+    /// Applies a change, here and at the proxies.
+    pub(crate) fn serve(
+        &self,
+        registry: Registry,
+        master: Option<(MasterKey, mpin::MasterSecret)>,
+    ) -> Result<(), Problem> {
+        let served = self.shared.vault.change(|keyring| {
+            keyring.replace_registry(registry)?;
+            if let Some((key, secret)) = master {
+                keyring.add_master(&key, secret);
+            }
+            Ok(())
+        })?;
+        served.map_err(|error: wire::keys::KeyError| {
+            Problem::new(
+                ProblemType::Internal,
+                format!("a registered key is invalid: {error}"),
+            )
+        })?;
+        self.publish();
+        Ok(())
+    }
+
+    fn report(
+        &self,
+        controller: &ControllerState,
+        registry: &Registry,
+        customer: &Customer,
+    ) -> CustomerReport {
+        let masters = || registry.master_keys_of(&customer.id);
+        let here = pins::ThisDta {
+            chain: controller.state.chain(),
+            node: &self.shared.node,
+            public_authority: &self.shared.public_authority,
+            customer: customer.id.as_str(),
+        };
+        CustomerReport {
+            name: customer.id.to_string(),
+            status: describe_status(customer.status),
+            keys: masters().map(report_master).collect(),
+            signing_keys: registry
+                .signing_keys_of(&customer.id)
+                .map(report_key)
+                .collect(),
+            policy: None,
+            revocations: 0,
+            issued: Vec::new(),
+            customer_toml: here.customer_toml(masters().filter(|key| key.is_served())),
+        }
+    }
+}
+
+/// Tells the operator that the change was made, because repeating the command would make it twice.
+fn made_and_not_logged(problem: &Problem) -> Problem {
+    let detail = "the change was made, but could not be written to the audit log";
+    with_remedy(
+        Problem::new(problem.kind(), detail),
+        Some(
+            "follow the advice of `dta status`; the change is logged once the audit log works again. Do not repeat \
+             the command: check the change with `dta customer show`",
+        ),
+    )
+}
+
+fn report_key(key: &SigningKey) -> SigningKeyReport {
+    SigningKeyReport {
+        keyid: key.keyid.to_string(),
+        alg: key.algorithm.to_string(),
+        roles: describe_roles(key),
+        revoked: key.revoked_at.is_some(),
+        not_before: key.not_before.map(Timestamp::unix_seconds),
+        not_after: key.not_after.map(Timestamp::unix_seconds),
+    }
+}
+
+/// The event for one of a new customer's initial keys.
+fn key_added(change: CustomerChange, key: &NewSigningKey) -> Event {
+    Event::KeyAdded {
+        change,
+        keyid: key.keyid.to_string(),
+        alg: key.algorithm.to_string(),
+        roles: key.roles.iter().map(|role| role.to_string()).collect(),
+        order: None,
+        signed_by: None,
+        approved_by: Vec::new(),
+        not_before: None,
+        not_after: None,
+    }
+}
+
+pub(crate) fn mpin_suite(suite: Suite) -> mpin::Suite {
+    match suite {
+        Suite::Ro => mpin::Suite::Ro,
+        Suite::Nu => mpin::Suite::Nu,
+        Suite::Milagro => mpin::Suite::Milagro,
+    }
+}
+
+pub(crate) fn master_created(
+    chain: &ManifestChain,
+    change: CustomerChange,
+    key: &MasterKey,
+    reason: Option<&str>,
+) -> Event {
+    Event::MasterKeyCreated {
+        change,
+        key: key.version.to_string(),
+        suite: key.suite.to_string(),
+        commitment: Hex(key.commitment),
+        escrow: key.escrow_header_hash(chain.authority_id()).map(Hex),
+        reason: reason.map(str::to_owned),
+    }
+}
+
+/// A key's default roles. They exclude lifting revocations and signing tickets.
+const USUAL_ROLES: [Role; 4] = [Role::Enrol, Role::Permit, Role::ServerShare, Role::Revoke];
+
+/// Parses a signing key that an operator supplies. Without roles, it gets the default ones.
+fn new_signing_key(pem: &str, roles: &[Role]) -> Result<NewSigningKey, Problem> {
+    let key = VerifyingKey::from_pem(pem).map_err(|error| {
+        let detail = format!("invalid public key: {error}");
+        with_remedy(Problem::new(ProblemType::Malformed, detail), error.remedy())
+    })?;
+    let roles = if roles.is_empty() {
+        &USUAL_ROLES
+    } else {
+        roles
+    };
+    new_key(&key, roles)
+}
+
+/// A signing key in the registry's form, with no expiry.
+pub(crate) fn new_key(key: &VerifyingKey, roles: &[Role]) -> Result<NewSigningKey, Problem> {
+    Ok(NewSigningKey {
+        keyid: key.keyid().parse().map_err(malformed)?,
+        algorithm: key.algorithm().as_str().parse().map_err(malformed)?,
+        public_key: key.as_bytes().to_vec(),
+        roles: roles
+            .iter()
+            .map(|role| role.as_str().parse().map_err(malformed))
+            .collect::<Result<_, _>>()?,
+        not_before: None,
+        not_after: None,
+    })
+}
+
+/// The signed manifest decides which suites are allowed.
+pub(crate) fn allowed(manifest: &Manifest, suite: Suite) -> Result<(), Problem> {
+    if manifest.allows_suite(suite.as_str()) {
+        return Ok(());
+    }
+    let names: Vec<_> = manifest.suites.iter().flatten().map(Name::as_str).collect();
+    let detail = format!(
+        "this D-TA's manifest does not allow suite {suite}; it allows: {}",
+        names.join(", ")
+    );
+    let remedy = "choose one of these suites, or reshare with a plan that lists other `suites`";
+    Err(with_remedy(
+        Problem::new(ProblemType::NotPermitted, detail),
+        Some(remedy),
+    ))
+}
+
+fn customer_id(name: &str) -> Result<CustomerId, Problem> {
+    name.parse().map_err(malformed)
+}

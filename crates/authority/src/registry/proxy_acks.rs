@@ -1,0 +1,109 @@
+//! Tracks which changes the connected proxies have acknowledged.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use base::sync::lock;
+
+/// The number of the snapshot that each connected proxy uses.
+#[derive(Debug, Default)]
+pub(crate) struct Seen {
+    book: Mutex<Book>,
+    changed: Condvar,
+}
+
+#[derive(Debug, Default)]
+struct Book {
+    next: u64,
+    by_proxy: HashMap<u64, u64>,
+}
+
+impl Seen {
+    /// Registers a proxy that has not seen any snapshot yet.
+    pub(crate) fn follow(self: &Arc<Self>) -> Follower {
+        let mut book = lock(&self.book);
+        book.next += 1;
+        let id = book.next;
+        book.by_proxy.insert(id, 0);
+        Follower {
+            seen: Arc::clone(self),
+            id,
+        }
+    }
+
+    /// Waits until every connected proxy uses this snapshot or a later one. Returns false on timeout.
+    pub(crate) fn wait(&self, number: u64, at_most: Duration) -> bool {
+        let end = Instant::now() + at_most;
+        let mut book = lock(&self.book);
+        loop {
+            if book.by_proxy.values().all(|seen| *seen >= number) {
+                return true;
+            }
+            let left = end.saturating_duration_since(Instant::now());
+            if left.is_zero() {
+                return false;
+            }
+            let waited = self.changed.wait_timeout(book, left);
+            book = waited.unwrap_or_else(PoisonError::into_inner).0;
+        }
+    }
+}
+
+/// A proxy's subscription to snapshots. Dropping it unsubscribes.
+#[derive(Debug)]
+pub(crate) struct Follower {
+    seen: Arc<Seen>,
+    id: u64,
+}
+
+impl Follower {
+    /// Records that the proxy now uses this snapshot.
+    pub(crate) fn note(&self, number: u64) {
+        let mut book = lock(&self.seen.book);
+        if let Some(seen) = book.by_proxy.get_mut(&self.id) {
+            *seen = number.max(*seen);
+        }
+        self.seen.changed.notify_all();
+    }
+}
+
+impl Drop for Follower {
+    fn drop(&mut self) {
+        lock(&self.seen.book).by_proxy.remove(&self.id);
+        self.seen.changed.notify_all();
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    const SHORT: Duration = Duration::from_millis(20);
+    const LONG: Duration = Duration::from_secs(60);
+
+    #[test]
+    fn a_change_is_waited_for_until_every_proxy_that_is_there_knows_of_it() {
+        let seen = Arc::new(Seen::default());
+        assert!(seen.wait(7, SHORT), "nobody is there");
+        let (first, second) = (seen.follow(), seen.follow());
+        assert!(!seen.wait(1, SHORT));
+        first.note(2);
+        assert!(!seen.wait(1, SHORT), "one of two");
+        std::thread::scope(|scope| {
+            let waiting = scope.spawn(|| seen.wait(2, LONG));
+            second.note(1);
+            second.note(2);
+            assert!(waiting.join().unwrap());
+        });
+        assert!(!seen.wait(3, SHORT));
+        // Nothing waits for a proxy that has disconnected.
+        first.note(3);
+        std::thread::scope(|scope| {
+            let waiting = scope.spawn(|| seen.wait(3, LONG));
+            drop(second);
+            assert!(waiting.join().unwrap());
+        });
+    }
+}

@@ -1,0 +1,78 @@
+//! The authority's end of the [lane](service::lane). It trusts a lane no more than any other proxy connection.
+
+use std::convert::Infallible;
+use std::io;
+use std::pin::pin;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::future::{Either, select};
+use http_body_util::{BodyExt, Full};
+use hyper::Request;
+use rustix::net::{RecvFlags, recv};
+use service::lane::{End, GREETING, Message, Reader, is_short};
+use service::process::Shutdown;
+use tokio::io::{AsyncRead, Interest};
+use tokio::net::UnixStream;
+use tokio::sync::mpsc::Sender;
+
+use crate::issue::issuer::Issuer;
+
+/// Peeks at a connection's first byte to see whether the proxy wants a lane.
+pub(crate) async fn is_asked_for(stream: &UnixStream) -> bool {
+    let mut first = [0];
+    let peek = || Ok(recv(stream, &mut first[..], RecvFlags::PEEK)?.0);
+    let peeked = stream.async_io(Interest::READABLE, peek).await;
+    peeked.is_ok() && GREETING.starts_with(&first)
+}
+
+/// Serves until the proxy leaves or the authority stops. Requests in progress still get their replies.
+pub(crate) async fn serve(
+    issuer: &Arc<Issuer>,
+    stream: UnixStream,
+    shutdown: &Shutdown,
+) -> io::Result<()> {
+    let mut stop = pin!(shutdown.requested());
+    let Either::Left((end, _)) = select(pin!(End::open(stream)), &mut stop).await else {
+        return Ok(());
+    };
+    let end = end?;
+    let read = async {
+        select(stop, pin!(answer_all(issuer, end.incoming, end.outgoing))).await;
+        Ok(())
+    };
+    tokio::try_join!(read, end.writer.run()).map(drop)
+}
+
+/// Answers requests concurrently. Reads more only while there is room for a reply, and stops at a request that does not
+/// belong on a lane.
+async fn answer_all(
+    issuer: &Arc<Issuer>,
+    mut requests: Reader<impl AsyncRead + Unpin>,
+    replies: Sender<Message>,
+) -> Option<Infallible> {
+    loop {
+        let room = replies.clone().reserve_owned().await.ok()?;
+        let message = requests.next().await?;
+        if !is_short(&message.fields, &message.body) {
+            return None;
+        }
+        let mut request = Request::post(&message.start[..])
+            .body(Full::new(message.body))
+            .ok()?;
+        *request.headers_mut() = message.fields;
+        let issuer = Arc::clone(issuer);
+        tokio::spawn(async move {
+            let (head, body) = issuer.answer_request(request).await.into_parts();
+            let Ok(body) = body.collect().await else {
+                return;
+            };
+            room.send(Message {
+                id: message.id,
+                start: Bytes::copy_from_slice(head.status.as_str().as_bytes()),
+                fields: head.headers,
+                body: body.to_bytes(),
+            });
+        });
+    }
+}

@@ -1,0 +1,227 @@
+//! The authority's Prometheus metrics. No metric names a customer, a holder or an identity.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use base::time::unix_seconds;
+use control::logbook::AUDIT_DIR;
+use control::operator::StatusReport;
+use service::certificates::Renewed;
+use service::link::Health;
+use service::monitor::{Monitored, Scrape};
+use service::process::free_bytes;
+use tokio::sync::Semaphore;
+use tokio_rustls::TlsAcceptor;
+
+use crate::config::Config;
+use crate::hsm::node::ThisNode;
+use crate::hsm::probe::Probe;
+use crate::hsm::token::Token;
+use crate::issue::issuer::Issuer;
+
+/// File descriptors for handshakes, proxies, operators and the log, with room to spare.
+pub const NEEDED_FILES: u64 = 1_024;
+/// Sealing keys in locked memory: the current one, the next one, and a backup's key during a drill.
+const NEEDED_KEYS: usize = 3;
+/// If the disk takes longer to report its usage, the metric is omitted.
+const DISK_PATIENCE: Duration = Duration::from_secs(1);
+
+pub(crate) struct Metrics {
+    issuer: Arc<Issuer>,
+    other_hsms: Vec<Probe>,
+    /// Each disk has one permit, so that a hanging disk blocks one thread and not one per scrape.
+    disks: [(&'static str, PathBuf, Arc<Semaphore>); 3],
+    link: Option<Arc<Renewed<TlsAcceptor>>>,
+    lacks_memory: bool,
+}
+
+impl Metrics {
+    pub(crate) fn new(
+        config: &Config,
+        issuer: Arc<Issuer>,
+        node: &ThisNode,
+        link: Option<Arc<Renewed<TlsAcceptor>>>,
+    ) -> Self {
+        let memory = state::try_locking(NEEDED_KEYS).inspect_err(|error| {
+            tracing::warn!(
+                remedy = error.remedy(),
+                "cannot lock enough memory for a reshare or a drill"
+            )
+        });
+        let disks = [
+            ("state", config.state_dir.clone()),
+            ("log", config.state_dir.join(AUDIT_DIR)),
+            ("anchor", config.anchor_dir.clone()),
+        ];
+        Self {
+            issuer,
+            other_hsms: config
+                .other_hsm_sockets
+                .iter()
+                .map(|socket| Probe::new(Token::impatient(socket, node)))
+                .collect(),
+            disks: disks.map(|(name, path)| (name, path, Arc::new(Semaphore::new(1)))),
+            link,
+            lacks_memory: memory.is_err(),
+        }
+    }
+
+    async fn measure_hsms(&self, scrape: &mut Scrape) {
+        let status = self.issuer.status();
+        let all = std::iter::once(("active", &status.hsm))
+            .chain(self.other_hsms.iter().map(|hsm| ("spare", hsm)));
+        let asked: Vec<_> = all
+            .map(|(duty, hsm)| (duty, hsm.socket(), hsm.ask(status.manifests())))
+            .collect();
+        for (duty, socket, question) in asked {
+            let took = tokio::task::spawn_blocking(move || question.wait().ok())
+                .await
+                .ok()
+                .flatten();
+            let labels = [("duty", duty), ("socket", &socket)];
+            scrape.labelled(
+                "dta_hsm_up",
+                "Whether the HSM answers with its seal key.",
+                &labels,
+                took.is_some(),
+            );
+            if let Some(took) = took {
+                scrape.labelled(
+                    "dta_hsm_latency_seconds",
+                    "How long the HSM took to answer.",
+                    &labels,
+                    took.as_secs_f64(),
+                );
+            }
+        }
+    }
+
+    async fn measure_disks(&self, scrape: &mut Scrape) {
+        for (disk, path, turn) in self.disks.clone() {
+            let ask = async {
+                let turn = turn.acquire_owned().await;
+                tokio::task::spawn_blocking(move || {
+                    let _turn = turn;
+                    free_bytes(&path).unwrap_or(0)
+                })
+                .await
+            };
+            if let Ok(Ok(free)) = tokio::time::timeout(DISK_PATIENCE, ask).await {
+                scrape.labelled(
+                    "dta_disk_free_bytes",
+                    "Space that the authority can still use.",
+                    &[("disk", disk)],
+                    free as f64,
+                );
+            }
+        }
+    }
+}
+
+impl Monitored for Metrics {
+    const ROLE: &str = "authority";
+
+    async fn health(self: &Arc<Self>) -> Health {
+        self.issuer.status().health()
+    }
+
+    async fn measure(self: &Arc<Self>, scrape: &mut Scrape) {
+        let (status, log) = (self.issuer.status(), self.issuer.log().statistics());
+        scrape.add(&self.issuer.issued);
+        self.issuer.meters.measure(scrape);
+        scrape.gauge(
+            "dta_audit_entries",
+            "Entries in the audit log.",
+            log.entries as f64,
+        );
+        scrape.gauge(
+            "dta_audit_unsigned_entries",
+            "Entries that no checkpoint covers yet.",
+            log.unsigned as f64,
+        );
+        scrape.gauge(
+            "dta_audit_unsigned_seconds",
+            "Age of the oldest entry that no checkpoint covers.",
+            self.issuer.log().unsigned_for().as_secs_f64(),
+        );
+        scrape.gauge(
+            "dta_checkpoint_age_seconds",
+            "Time since the last checkpoint.",
+            log.checkpoint_age.as_secs_f64(),
+        );
+        measure_duties(scrape, &status.with_hsm(None));
+        scrape.clock_difference(status.clock_difference());
+        scrape.file_limit(NEEDED_FILES);
+        scrape.limit("locked-memory", self.lacks_memory);
+        if let Some(link) = &self.link {
+            link.measure(scrape);
+        }
+        self.measure_hsms(scrape).await;
+        self.measure_disks(scrape).await;
+    }
+}
+
+/// Metrics for open sessions and for tasks that people must carry out.
+fn measure_duties(scrape: &mut Scrape, report: &StatusReport) {
+    let age = |time: Option<u64>| {
+        time.map_or(f64::INFINITY, |time| {
+            unix_seconds().saturating_sub(time) as f64
+        })
+    };
+    let sessions = [
+        (
+            "unlock",
+            report.session.as_ref().map(|_| report.accepted.len()),
+        ),
+        (
+            "drill",
+            report.drilling.as_ref().map(|drill| drill.accepted.len()),
+        ),
+    ];
+    for (purpose, shares) in sessions {
+        let labels = [("purpose", purpose)];
+        scrape.labelled(
+            "dta_session_open",
+            "Whether a session is waiting for shares.",
+            &labels,
+            shares.is_some(),
+        );
+        scrape.labelled(
+            "dta_session_shares",
+            "Shares that the open session has accepted.",
+            &labels,
+            shares.unwrap_or(0) as f64,
+        );
+    }
+    scrape.gauge(
+        "dta_session_shares_needed",
+        "Shares needed to unlock (M).",
+        report.set.m,
+    );
+    scrape.gauge(
+        "dta_backup_age_seconds",
+        "Time since the last backup.",
+        age(report.last_backup),
+    );
+    for drill in &report.drills {
+        let labels = [("set", drill.kind.as_str())];
+        scrape.labelled(
+            "dta_drill_age_seconds",
+            "Time since the last successful drill.",
+            &labels,
+            age(drill.last),
+        );
+        scrape.labelled(
+            "dta_drill_overdue",
+            "Whether a drill is overdue.",
+            &labels,
+            drill.overdue,
+        );
+    }
+    scrape.gauge(
+        "dta_seal_keys_owed",
+        "Old seal keys that are not destroyed yet.",
+        report.owed.len() as f64,
+    );
+}

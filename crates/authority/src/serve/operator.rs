@@ -1,0 +1,179 @@
+//! The operator socket: one JSON object per line from a permitted user, one reply line each.
+//!
+//! This module only transports lines. The [`Controller`] runs the operations one at a time on a blocking thread. Status
+//! requests bypass it, so they never wait for a slow HSM.
+
+use std::collections::HashMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use control::operator::{Answer, MAX_LINE, Op, Reply, Request};
+use service::process::Shutdown;
+use service::unix::{AllowedUsers, BoundSocket};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::net::UnixStream;
+use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::sync::Notify;
+use wire::{Problem, ProblemType};
+
+use crate::controller::Controller;
+use crate::hsm::token::with_remedy;
+use crate::issue::issuer::Issuer;
+
+/// Limit on concurrent connections per user. A further one closes that user's oldest idle connection.
+const MAX_CONNECTIONS: usize = 64;
+/// An idle connection is closed after this time.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(15 * 60);
+
+/// How long the caller has to read a reply.
+const SEND_TIMEOUT: Duration = Duration::from_secs(90);
+
+/// One connection's slot.
+#[derive(Default)]
+struct Seat {
+    is_working: AtomicBool,
+    leave: Notify,
+}
+
+/// What every connection needs.
+#[derive(Clone)]
+pub(crate) struct OperatorSocket {
+    pub(crate) controller: Arc<Controller>,
+    pub(crate) issuer: Arc<Issuer>,
+    /// Who may connect.
+    pub(crate) users: AllowedUsers,
+    /// The users who may do more than read the status.
+    pub(crate) operators: AllowedUsers,
+}
+
+impl OperatorSocket {
+    /// Serves until shutdown is requested.
+    pub(crate) async fn serve(self, mut socket: BoundSocket, shutdown: Shutdown) {
+        let mut seats = HashMap::<u32, Vec<Weak<Seat>>>::new();
+        loop {
+            let mut stream = tokio::select! {
+                stream = socket.accept() => stream,
+                () = shutdown.requested() => return,
+            };
+            let uid = match self.users.admit(&stream) {
+                Ok(uid) => uid,
+                Err(error) => {
+                    tracing::warn!(%error, "refused an operator connection");
+                    continue;
+                }
+            };
+            if let Some(seat) = take_seat(seats.entry(uid).or_default()) {
+                tokio::spawn(self.clone().converse(stream, uid, seat));
+                continue;
+            }
+            let detail = format!("user {uid} already has {MAX_CONNECTIONS} operations in progress");
+            tracing::warn!("{detail}");
+            let refusal = Reply::<Answer> {
+                id: 0,
+                result: Err(Problem::new(ProblemType::Overloaded, detail)),
+            };
+            // One line fits into the buffer of a new socket.
+            let _ = stream.write_all(&refusal.to_line()).await;
+        }
+    }
+
+    async fn converse(self, stream: UnixStream, uid: u32, seat: Arc<Seat>) {
+        let (read, mut write) = stream.into_split();
+        let mut lines = BufReader::new(read);
+        loop {
+            let line = tokio::select! {
+                line = next_line(&mut lines) => line,
+                () = seat.leave.notified() => None,
+            };
+            seat.is_working.store(true, Ordering::Relaxed);
+            let reply = match line {
+                Some(Ok(line)) => self.answer(&line, uid).await,
+                Some(Err(problem)) => Reply {
+                    id: 0,
+                    result: Err(problem),
+                },
+                None => return,
+            };
+            if send(&mut write, &reply).await.is_err() {
+                return;
+            }
+            seat.is_working.store(false, Ordering::Relaxed);
+        }
+    }
+
+    async fn answer(&self, line: &[u8], uid: u32) -> Reply<Answer> {
+        let Request { id, op } = match Request::parse(line) {
+            Ok(request) => request,
+            Err(problem) => {
+                return Reply {
+                    id: Request::id_of(line),
+                    result: Err(problem),
+                };
+            }
+        };
+        let (controller, issuer) = (Arc::clone(&self.controller), Arc::clone(&self.issuer));
+        let may_act = self.operators.has(uid);
+        let work = tokio::task::spawn_blocking(move || match op {
+            Op::Status {} => Ok(issuer.status().report().into()),
+            // Reload the nonces now, so that the very next request is served. If this fails, tasks retries and logs
+            // the cause.
+            Op::ClockConfirm {} if may_act => controller
+                .perform(op, uid)
+                .inspect(|_| drop(issuer.follow_clock())),
+            op if may_act => controller.perform(op, uid),
+            _ => Err(with_remedy(
+                Problem::new(
+                    ProblemType::NotPermitted,
+                    format!("user {uid} may only ask for the status"),
+                ),
+                Some("run it as root or as one of `operator_users`"),
+            )),
+        });
+        let result = work.await.unwrap_or_else(|panic| {
+            tracing::error!(%panic, "an operation failed with an internal error");
+            Err(Problem::new(
+                ProblemType::Internal,
+                "the operation failed with an internal error; see the authority's log for details",
+            ))
+        });
+        Reply { id, result }
+    }
+}
+
+/// Takes one of a user's seats. `None` while all are busy.
+fn take_seat(seats: &mut Vec<Weak<Seat>>) -> Option<Arc<Seat>> {
+    seats.retain(|seat| seat.strong_count() > 0);
+    if seats.len() >= MAX_CONNECTIONS {
+        let idle = seats.iter().position(|seat| {
+            seat.upgrade()
+                .is_none_or(|seat| !seat.is_working.load(Ordering::Relaxed))
+        })?;
+        if let Some(seat) = seats.remove(idle).upgrade() {
+            seat.leave.notify_one();
+        }
+    }
+    let seat = Arc::default();
+    seats.push(Arc::downgrade(&seat));
+    Some(seat)
+}
+
+/// Reads the next line, or `None` at the end. An overlong line is refused, and ends the connection.
+async fn next_line(lines: &mut BufReader<OwnedReadHalf>) -> Option<Result<Vec<u8>, Problem>> {
+    let mut line = Vec::new();
+    let mut limited = lines.take(MAX_LINE as u64 + 1);
+    let read = tokio::time::timeout(IDLE_TIMEOUT, limited.read_until(b'\n', &mut line)).await;
+    match read {
+        Ok(Ok(1..)) if line.ends_with(b"\n") => Some(Ok(line)),
+        Ok(Ok(1..)) if line.len() > MAX_LINE => {
+            let detail = format!("the line is longer than {MAX_LINE} bytes");
+            Some(Err(Problem::new(ProblemType::TooLarge, detail)))
+        }
+        // The connection was closed, possibly in mid-line, or was idle for too long.
+        _ => None,
+    }
+}
+
+async fn send(write: &mut OwnedWriteHalf, reply: &Reply<Answer>) -> std::io::Result<()> {
+    tokio::time::timeout(SEND_TIMEOUT, write.write_all(&reply.to_line())).await?
+}

@@ -1,0 +1,253 @@
+//! Proxies on other hosts: TCP and mutual TLS 1.3, with certificates from the link's own CA.
+//!
+//! A certificate gives a peer only a proxy's rights. The authority checks every request again, so a compromised proxy
+//! can deny service but cannot get anything issued. A connection ends when its certificate expires, and after a day at
+//! most, so the proxy must authenticate again.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use base::time::unix_seconds;
+use base::{Error, Exit};
+use hyper_util::server::graceful::GracefulShutdown;
+use service::certificates::Renewed;
+use service::fair::{Fair, Limits};
+use service::listen::not_accepted;
+use service::seldom::Seldom;
+use service::tls::{self, Identity, PeerError, Pem, TlsError};
+use sha2::{Digest, Sha256};
+use thiserror::Error;
+use tokio::net::{TcpListener, TcpStream};
+use tokio_rustls::TlsAcceptor;
+use tokio_rustls::server::TlsStream;
+use x509_parser::prelude::{FromDer, X509Certificate};
+
+use super::link::{Places, Proxies};
+use crate::config::Config;
+
+/// Time for the TLS handshake.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Limits on concurrent handshakes, in total and per address. Unauthenticated peers do not take a proxy's slot.
+const HANDSHAKES: Limits = Limits {
+    places: 256,
+    places_each: 32,
+    turns: 1,
+};
+/// A connection lasts at most a day.
+const LONGEST: Duration = Duration::from_secs(86_400);
+
+/// The settings for proxies on other hosts.
+pub(crate) struct Setup {
+    listen: SocketAddr,
+    pub(crate) tls: Arc<Renewed<TlsAcceptor>>,
+}
+
+impl Setup {
+    /// Reads the files that the configuration names. Returns `None` if it names none.
+    ///
+    /// # Errors
+    /// If only some of the files are configured, or one cannot be used.
+    pub(crate) fn configured(config: &Config) -> Result<Option<Self>, SetupError> {
+        let files: [(&'static str, &Option<PathBuf>); 3] = [
+            ("proxy_tls_cert", &config.proxy_tls_cert),
+            ("proxy_tls_key", &config.proxy_tls_key),
+            ("proxy_ca", &config.proxy_ca),
+        ];
+        let Some(listen) = config.proxy_listen else {
+            return match files.iter().find(|(_, path)| path.is_some()) {
+                Some((key, _)) => Err(SetupError::NotListening(key)),
+                None => Ok(None),
+            };
+        };
+        if let Some((key, _)) = files.iter().find(|(_, path)| path.is_none()) {
+            return Err(SetupError::Missing(key));
+        }
+        let files = files.map(|(key, path)| Pem {
+            key,
+            path: path.as_deref().unwrap_or("".as_ref()),
+        });
+        let tls = Renewed::read(&files, None, |files| {
+            Ok(tls::link_server(Identity::read(files[0], files[1])?, files[2])?.into())
+        })?;
+        Ok(Some(Self { listen, tls }))
+    }
+
+    /// Binds the address.
+    pub(crate) async fn bind(self) -> Result<RemoteProxies, SetupError> {
+        let listen = |source| SetupError::Listen {
+            address: self.listen,
+            source,
+        };
+        let listener = TcpListener::bind(self.listen).await.map_err(listen)?;
+        let address = listener.local_addr().map_err(listen)?;
+        tracing::info!(%address, "listening for proxies on other hosts");
+        Ok(RemoteProxies {
+            listener,
+            tls: self.tls,
+            refused: Arc::default(),
+        })
+    }
+}
+
+/// Where proxies on other hosts connect.
+pub(crate) struct RemoteProxies {
+    listener: TcpListener,
+    tls: Arc<Renewed<TlsAcceptor>>,
+    refused: Arc<Seldom>,
+}
+
+impl RemoteProxies {
+    /// Serves until shutdown is requested.
+    pub(crate) async fn serve(self, proxies: &Proxies, graceful: &GracefulShutdown) {
+        let places = Arc::new(Places::new());
+        let handshakes = Fair::new(HANDSHAKES);
+        loop {
+            let accepted = tokio::select! {
+                accepted = self.listener.accept() => accepted,
+                () = proxies.shutdown.requested() => return,
+            };
+            let (stream, peer) = match accepted {
+                Ok(accepted) => accepted,
+                Err(error) => {
+                    not_accepted(&error).await;
+                    continue;
+                }
+            };
+            let (tls, refused) = (self.tls.get(), Arc::clone(&self.refused));
+            let Ok(shaking) = handshakes.enter(peer.ip(), 1) else {
+                if let Some(count) = refused.count() {
+                    tracing::warn!(%peer, count, "refused a proxy connection: too many handshakes are in progress");
+                }
+                continue;
+            };
+            let (places, proxies) = (Arc::clone(&places), proxies.clone());
+            let watcher = graceful.watcher();
+            tokio::spawn(async move {
+                let shaken = handshake(tls, stream).await;
+                drop(shaking);
+                match shaken {
+                    Ok((stream, Shown { fingerprint, valid })) => {
+                        let Some(place) = places.take() else { return };
+                        let certificate = fingerprint;
+                        tracing::info!(%peer, certificate, "a proxy has connected");
+                        let connection = proxies.connection(place, Some(Instant::now() + valid));
+                        connection.run(stream, watcher).await;
+                    }
+                    Err(error) => match refused.count() {
+                        Some(count) => {
+                            tracing::warn!(%peer, count, "refused a proxy connection: {error}");
+                        }
+                        None => tracing::debug!(%peer, "refused a proxy connection: {error}"),
+                    },
+                }
+            });
+        }
+    }
+}
+
+/// The certificate that the peer presented.
+struct Shown {
+    /// SHA-256 of the certificate in hex, as `openssl x509 -fingerprint -sha256` prints it but without colons.
+    fingerprint: String,
+    /// How long the connection may stay open.
+    valid: Duration,
+}
+
+async fn handshake(
+    tls: TlsAcceptor,
+    stream: TcpStream,
+) -> Result<(TlsStream<TcpStream>, Shown), PeerError> {
+    let _ = stream.set_nodelay(true);
+    match tokio::time::timeout(HANDSHAKE_TIMEOUT, tls.accept(stream)).await {
+        Ok(Ok(stream)) => {
+            let shown = Shown::by(&stream)?;
+            Ok((stream, shown))
+        }
+        Ok(Err(error)) => Err(PeerError::of(&error)),
+        Err(_) => Err(PeerError::Other("the handshake timed out".to_owned())),
+    }
+}
+
+impl Shown {
+    fn by(stream: &TlsStream<TcpStream>) -> Result<Self, PeerError> {
+        let shown = stream.get_ref().1.peer_certificates();
+        let leaf = shown.and_then(|chain| chain.first());
+        let leaf = leaf.ok_or(PeerError::NoCertificate)?;
+        Ok(Self {
+            fingerprint: hex::encode(Sha256::digest(leaf)),
+            valid: remaining(leaf, unix_seconds())?.min(LONGEST),
+        })
+    }
+}
+
+/// The time until a certificate (DER) expires.
+fn remaining(certificate: &[u8], now: u64) -> Result<Duration, PeerError> {
+    let (_, certificate) = X509Certificate::from_der(certificate)
+        .map_err(|error| PeerError::Other(format!("its certificate cannot be read: {error}")))?;
+    // `notAfter` is inclusive.
+    let end = certificate
+        .validity()
+        .not_after
+        .timestamp()
+        .saturating_add(1);
+    let end = u64::try_from(end).unwrap_or(0);
+    match end.checked_sub(now) {
+        Some(0) | None => Err(PeerError::Expired),
+        Some(left) => Ok(Duration::from_secs(left)),
+    }
+}
+
+/// Why proxies on other hosts cannot be served.
+#[derive(Debug, Error)]
+pub(crate) enum SetupError {
+    #[error("`proxy_listen` is set, but `{0}` is not")]
+    Missing(&'static str),
+    #[error("`{0}` is set, but `proxy_listen` is not")]
+    NotListening(&'static str),
+    #[error("cannot listen for proxies on {address}")]
+    Listen {
+        address: SocketAddr,
+        source: std::io::Error,
+    },
+    #[error(transparent)]
+    Tls(#[from] TlsError),
+}
+
+impl From<SetupError> for Error {
+    fn from(error: SetupError) -> Self {
+        let (exit, remedy) = match error {
+            SetupError::Tls(error) => return error.into(),
+            SetupError::Missing(_) | SetupError::NotListening(_) => (
+                Exit::Usage,
+                "proxies on other hosts need `proxy_listen`, `proxy_tls_cert`, `proxy_tls_key` and `proxy_ca`",
+            ),
+            SetupError::Listen { .. } => (
+                Exit::Failed,
+                "check that `proxy_listen` is an address of this host and is not in use",
+            ),
+        };
+        Self::new(exit, error).with_remedy(Some(remedy))
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_certificate_is_good_until_the_last_second_that_it_names() {
+        let key = rcgen::KeyPair::generate().unwrap();
+        let mut leaf = rcgen::CertificateParams::new(vec!["proxy".to_owned()]).unwrap();
+        leaf.not_after = rcgen::date_time_ymd(2027, 1, 1);
+        let leaf = leaf.self_signed(&key).unwrap();
+        let left = |now| remaining(leaf.der(), now);
+        let end = 1_798_761_600;
+        assert_eq!(left(end - 60), Ok(Duration::from_secs(61)));
+        assert_eq!(left(end), Ok(Duration::from_secs(1)));
+        assert_eq!(left(end + 1), Err(PeerError::Expired));
+        assert!(remaining(b"no certificate", end).is_err());
+    }
+}

@@ -1,0 +1,234 @@
+//! Periodic work: checkpoints, expiring sessions and logging refusal counts. Each runs once more at shutdown.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use audit::{Clock, Event, Log, Reading, SystemClock};
+use base::error::causes;
+use control::operator::Hindrance;
+use service::process::Shutdown;
+use tokio::time::{MissedTickBehavior, interval};
+
+use crate::controller::Controller;
+use crate::hsm::checkpointer::Checkpointer;
+use crate::issue::issuer::Issuer;
+
+/// How often to ask the log whether a checkpoint is due.
+const CHECKPOINT_TICK: Duration = Duration::from_millis(250);
+/// The pause after each attempt to close a shard of the log, because every attempt reads the whole shard.
+const ROTATION_PAUSE: Duration = Duration::from_secs(60);
+/// How often to check whether a session has expired.
+const DESK_TICK: Duration = Duration::from_secs(1);
+/// How often the refusal counts of completed minutes are logged, even during a flood.
+const REFUSALS_TICK: Duration = Duration::from_secs(60);
+
+/// A disk stall shorter than this gets no `outage` entry.
+const LONG_STALL: Duration = Duration::from_secs(10);
+/// The pause after failing to reload nonces, because every attempt reads whole shards.
+const RECALL_PAUSE: Duration = Duration::from_secs(60);
+
+/// The components that need periodic work.
+#[derive(Clone)]
+pub(crate) struct Tasks {
+    pub(crate) log: Arc<Log>,
+    pub(crate) checkpointer: Arc<Checkpointer>,
+    pub(crate) controller: Arc<Controller>,
+    pub(crate) issuer: Arc<Issuer>,
+}
+
+impl Tasks {
+    /// Runs until shutdown is requested.
+    pub(crate) async fn run(self, shutdown: Shutdown) {
+        tokio::select! {
+            () = self.checkpoints() => {}
+            () = self.look_at_controller() => {}
+            () = self.refusals() => {}
+            () = self.look_out() => {}
+            () = self.follow_clock() => {}
+            () = shutdown.requested() => {}
+        }
+    }
+
+    /// Shuts down: wipes the secrets, writes the last entries, and signs them if the HSM answers. Blocks.
+    pub(crate) fn finish(&self) {
+        self.controller.close();
+        let refusals = self.issuer.last_refusals();
+        let mut outcomes: Vec<_> = refusals
+            .map(|event| self.log.append_blocking(event))
+            .collect();
+        let reason = "signal".to_owned();
+        outcomes.push(self.log.append_last(&Event::Stop { reason }));
+        for error in outcomes.into_iter().filter_map(Result::err) {
+            tracing::error!(%error, "could not write one of the final entries to the audit log");
+        }
+        if let Err(error) = self.checkpointer.after_stop() {
+            tracing::warn!(
+                error = causes(&error),
+                "no checkpoint covers the final entries"
+            );
+        }
+    }
+
+    async fn checkpoints(&self) {
+        let mut ticks = interval(CHECKPOINT_TICK);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let (mut failing, mut rotate_from) = (false, Instant::now());
+        loop {
+            ticks.tick().await;
+            if !failing && self.checkpointer.is_keeping_due() {
+                in_background(self.clone(), |this| this.checkpointer.keep()).await;
+            }
+            if self.log.checkpoint_due().is_none() {
+                continue;
+            }
+            match in_background(self.clone(), |this| this.checkpointer.checkpoint()).await {
+                Some(Err(error)) if !failing => {
+                    failing = true;
+                    let remedy = error.remedy();
+                    let error = causes(&error);
+                    tracing::warn!(error, remedy, "could not make a checkpoint");
+                }
+                Some(Ok(_)) if failing => {
+                    failing = false;
+                    tracing::info!("checkpoints have resumed");
+                }
+                Some(_) | None => {}
+            }
+            if !failing && rotate_from <= Instant::now() && self.log.rotation_due() {
+                in_background(self.clone(), Self::rotate).await;
+                rotate_from = Instant::now() + ROTATION_PAUSE;
+            }
+        }
+    }
+
+    fn rotate(&self) {
+        match self.checkpointer.rotate() {
+            Ok(checkpoint) => {
+                let entries = checkpoint.head().size;
+                tracing::info!(entries, "started a new shard of the audit log");
+            }
+            Err(error) => {
+                let remedy = error.remedy();
+                let error = causes(&error);
+                tracing::warn!(
+                    error,
+                    remedy,
+                    "could not start a new shard of the audit log; continuing in the current one"
+                );
+            }
+        }
+    }
+
+    /// Detects trouble even without requests. Reports once when issuing stops and once when it resumes.
+    async fn look_out(&self) {
+        let mut last: Option<(Hindrance, Reading)> = None;
+        loop {
+            self.log.inspect();
+            in_background(self.clone(), |this| {
+                this.controller
+                    .occupy_by(std::time::Instant::now())
+                    .map(|mut controller| this.controller.check_files(&mut controller))
+            })
+            .await;
+            let now = self
+                .issuer
+                .status()
+                .hindrance()
+                .filter(|one| *one != Hindrance::Sealed);
+            if now != last.map(|(blocked, _)| blocked) {
+                match now {
+                    Some(blocked) => tracing::error!(
+                        reason = blocked.word(),
+                        remedy = self.remedy(blocked),
+                        "issuing is blocked: {}",
+                        blocked.what()
+                    ),
+                    None => tracing::info!("issuing is no longer blocked"),
+                }
+                if let Some((blocked, since)) = last {
+                    self.log_outage(blocked, since).await;
+                }
+                last = now.map(|blocked| (blocked, SystemClock.now()));
+            }
+            tokio::time::sleep(CHECKPOINT_TICK).await;
+        }
+    }
+
+    /// A disk that hangs returns no error, so nothing else in the log would name it.
+    fn remedy(&self, blocked: Hindrance) -> String {
+        match self
+            .log
+            .unstored()
+            .filter(|_| blocked == Hindrance::Unsigned)
+        {
+            Some(path) => format!(
+                "the HSM has signed, but {} cannot be stored; check its disk, and issuing resumes automatically",
+                path.display()
+            ),
+            None => blocked.remedy().to_owned(),
+        }
+    }
+
+    async fn log_outage(&self, blocked: Hindrance, since: Reading) {
+        let seconds = SystemClock
+            .now()
+            .monotonic_millis
+            .saturating_sub(since.monotonic_millis)
+            .div_ceil(1000);
+        match blocked {
+            Hindrance::StateDisplaced | Hindrance::Unsigned => {}
+            Hindrance::Stalled if seconds >= LONG_STALL.as_secs() => {}
+            // The log records the other outages itself.
+            _ => return,
+        }
+        let outage = Event::Outage {
+            reason: blocked.word().to_owned(),
+            since: since.wall,
+            seconds,
+        };
+        if let Err(error) = self.log.append(outage).await {
+            tracing::warn!(%error, "could not write an outage to the audit log");
+        }
+    }
+
+    async fn follow_clock(&self) {
+        loop {
+            if let Some(Err(error)) =
+                in_background(self.clone(), |this| this.issuer.follow_clock()).await
+            {
+                tracing::error!(%error, "the clock went back, and the nonces from that period cannot be reloaded; \
+                 refusing requests as expired");
+                tokio::time::sleep(RECALL_PAUSE).await;
+            }
+            tokio::time::sleep(CHECKPOINT_TICK).await;
+        }
+    }
+
+    async fn look_at_controller(&self) {
+        let mut ticks = interval(DESK_TICK);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            ticks.tick().await;
+            in_background(self.clone(), |this| this.controller.tick()).await;
+        }
+    }
+
+    async fn refusals(&self) {
+        let mut ticks = interval(REFUSALS_TICK);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            ticks.tick().await;
+            self.issuer.log_refusals().await;
+        }
+    }
+}
+
+/// Runs disk or HSM work on a blocking thread. Returns `None` if it panicked.
+async fn in_background<T: Send + 'static>(
+    tasks: Tasks,
+    work: impl FnOnce(&Tasks) -> T + Send + 'static,
+) -> Option<T> {
+    let done = tokio::task::spawn_blocking(move || work(&tasks)).await;
+    done.inspect_err(|panic| tracing::error!(%panic, "tasks failed with an internal error"))
+        .ok()
+}

@@ -1,0 +1,397 @@
+//! Starts an authority: checks everything on the disk before any socket is opened.
+//!
+//! The state directory, manifest chain, audit log, anchor directory and registry generation must agree. So must the
+//! token's own record, if the HSM answers. An older copy of any of them is refused. A change that was committed but not
+//! logged when the process died is logged as recovered, once its MACs are verified.
+
+use std::fs::File;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use audit::{Entry, Event, Log, Options, Recovered};
+use base::time::unix_seconds;
+use base::{Error, Exit, Hash, Hex};
+use control::logbook::{AUDIT_DIR, verifier_of_all};
+use hsm::HsmError;
+use quorum::{ManifestChain, Name};
+use service::process;
+use sha2::{Digest, Sha256};
+use state::{GenerationCheck, Logged, SessionId, StateDir, StateError};
+use thiserror::Error;
+
+use crate::change::owed::KeyBook;
+use crate::change::plan_book::PlanBook;
+use crate::config::Config;
+use crate::hsm::node::ThisNode;
+use crate::hsm::other_hsms::OtherHsms;
+use crate::hsm::token::{Token, TokenError};
+use crate::issue::ledger::Ledger;
+use crate::registry::restored_revocations::RevocationBook;
+use crate::unlock::drill_book::DrillBook;
+
+/// The state that passed the startup checks.
+pub(crate) struct Found {
+    pub(crate) state: StateDir,
+    pub(crate) log: Arc<Log>,
+    pub(crate) recovered: Recovered,
+    /// Changes that no signed entry records.
+    pub(crate) unlogged: Option<Unlogged>,
+    /// Whether the HSM answered and agrees with the disk.
+    pub(crate) compared: bool,
+    pub(crate) node: ThisNode,
+    pub(crate) digests: Digests,
+    /// Recent issuance.
+    pub(crate) ledger: Arc<Ledger>,
+    /// The drills recorded in the log.
+    pub(crate) drills: DrillBook,
+    /// The destroyed seal keys recorded in the log.
+    pub(crate) keys: KeyBook,
+    /// Identifies the plan of the last founding, recovery or reshare.
+    pub(crate) plans: PlanBook,
+    /// The revocations recorded in the log, if there was a recent restore.
+    pub(crate) revocations: RevocationBook,
+    /// Unix seconds.
+    pub(crate) last_backup: Option<u64>,
+}
+
+/// The generations of committed registry changes that no signed entry records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Unlogged {
+    pub(crate) first: u64,
+    pub(crate) last: u64,
+    /// The last root recorded in the log.
+    pub(crate) root_before: Option<Hash>,
+}
+
+/// The events that the running authority keeps track of.
+const NOTED: [&str; 8] = [
+    "drill",
+    "drill-overdue",
+    "hsm-added",
+    "hsm-declared-gone",
+    "restored",
+    "seal-key-destroyed",
+    "shard-opened",
+    "unlocked",
+];
+
+/// Opens and compares everything, and logs the start.
+pub(crate) fn open(config: &Config, digests: Digests) -> Result<Found, StartError> {
+    let state = StateDir::open(&config.state_dir)?;
+    let node = ThisNode::of(state.chain());
+    let token = Token::impatient(&config.hsm_socket, &node);
+    let compared = is_compared(token.compare(state.chain()).map(drop))?;
+    let others = OtherHsms::new(&config.other_hsm_sockets);
+    others.refuse_older(state.chain(), &token)?;
+    let key = verifier_of_all(state.chain(), &node);
+    let options = Options {
+        anchor_dir: Some(config.anchor_dir.clone()),
+        shards: config.shards(),
+        // A day more than the ledger keeps.
+        look_back: Duration::from_secs(33 * 24 * 3_600),
+        ..Options::default()
+    };
+    let (mut drills, mut keys) = (DrillBook::new(config.drill_days), KeyBook::default());
+    let (ledger, plans, now) = (Ledger::default(), PlanBook::default(), unix_seconds());
+    let directory = config.state_dir.join(AUDIT_DIR);
+    let (mut is_restored, mut patience) = (false, Patience::default());
+    let mut last_backup = None;
+    let (log, recovered) = Log::open_with(&directory, &key, options, |entry, weight| {
+        patience.ask(entry);
+        ledger.read(entry, weight, now);
+        is_restored |= entry.event == "restored";
+        if !weight.is_signed() {
+            if entry.event == "seal-key-destroyed"
+                && let Ok(event) = entry.event()
+            {
+                keys.note_unsigned(&event);
+            }
+            return;
+        }
+        if entry.event == "backup-made" {
+            last_backup = Some(entry.wall().unix_seconds());
+        }
+        if PlanBook::NOTED.contains(&entry.event)
+            && let Ok(event) = entry.event()
+        {
+            plans.note(&event);
+        }
+        if NOTED.contains(&entry.event)
+            && let Ok(event) = entry.event()
+        {
+            drills.note(&event, entry.wall().unix_seconds());
+            keys.note(&event);
+        }
+    })?;
+    let compared = compared && is_compared(token.compare_log(state.chain(), &log))?;
+    if compared {
+        tracing::info!("the token agrees with the state directory");
+    }
+    if let Some(first) = recovered.unsigned {
+        tracing::warn!(
+            first,
+            size = recovered.size,
+            "no checkpoint covers the last entries of the audit log, so they grant nothing"
+        );
+    }
+    if let Some(repair) = recovered.repaired {
+        tracing::warn!(
+            removed = repair.removed,
+            "removed an incomplete write from the end of the audit log"
+        );
+    }
+    // Revocations still need recovering until the first unlock after a restore, however long ago the restore was.
+    let was_unlocked = recovered.registry.session.is_some();
+    let revocations = match is_restored || !was_unlocked {
+        true => read_revocations(&log, was_unlocked)?,
+        false => RevocationBook::default(),
+    };
+    let agreed = compare_registry(&state, &recovered).and_then(|unlogged| {
+        refuse_destroyed(&keys, state.chain(), unlogged)?;
+        refuse_older_manifest(state.chain(), &recovered)?;
+        Ok(unlogged)
+    });
+    if let Err(error) = &agreed {
+        let reason = error.to_string();
+        log.append_blocking(Event::StartRefused { reason })?;
+    }
+    let unlogged = agreed?;
+    let generation = state.generation()?;
+    log.append_start(|unsigned| Event::Start {
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        binary: Hex(digests.binary),
+        config: Hex(digests.config),
+        generation,
+        unsigned,
+    })?;
+    Ok(Found {
+        state,
+        log: Arc::new(log),
+        recovered,
+        unlogged,
+        compared,
+        node,
+        digests,
+        ledger: Arc::new(ledger),
+        drills,
+        keys,
+        plans,
+        revocations,
+        last_backup,
+    })
+}
+
+/// Reads the whole log, because a revocation that is newer than the backup may still be very old.
+fn read_revocations(log: &Log, was_unlocked: bool) -> Result<RevocationBook, StartError> {
+    let (mut book, mut patience) = (RevocationBook::default(), Patience::default());
+    log.read_back(|entry, weight| {
+        patience.ask(entry);
+        book.read(entry, weight);
+    })?;
+    // Archived shards matter only until the first unlock has recovered their revocations.
+    match book.lacks().filter(|_| !was_unlocked) {
+        None => Ok(book),
+        Some(since) => Err(StartError::RevocationsMissing { since }),
+    }
+}
+
+/// Reports progress at startup, because a long log takes minutes to read.
+struct Patience {
+    asked: Instant,
+}
+
+impl Patience {
+    const EVERY: Duration = Duration::from_secs(10);
+
+    /// Call for each entry read.
+    fn ask(&mut self, entry: &Entry<'_>) {
+        // Reading the clock for every entry would slow the start down.
+        if entry.index.is_multiple_of(64) && self.asked.elapsed() >= Self::EVERY {
+            process::notify_starting();
+            tracing::info!(entry = entry.index, time = %entry.time, "reading the audit log");
+            self.asked = Instant::now();
+        }
+    }
+}
+
+impl Default for Patience {
+    fn default() -> Self {
+        Self {
+            asked: Instant::now(),
+        }
+    }
+}
+
+/// Returns whether the HSM agrees with the disk. An unreachable HSM does not prevent startup, but one that is ahead of
+/// the disk does.
+fn is_compared(outcome: Result<(), TokenError>) -> Result<bool, StartError> {
+    match outcome {
+        Ok(()) => Ok(true),
+        Err(error @ (TokenError::Anchor(_) | TokenError::Log(_))) => Err(error.into()),
+        Err(error) => {
+            tracing::warn!(%error, "the HSM is not ready; it will be compared with the disk before it signs anything");
+            Ok(false)
+        }
+    }
+}
+
+/// Finds the changes that no signed entry records, but does not log them yet. The numbers on the disk could be forged,
+/// and logging wrong ones would make the authority refuse the real state directory for good.
+fn compare_registry(
+    state: &StateDir,
+    recovered: &Recovered,
+) -> Result<Option<Unlogged>, StartError> {
+    let known = &recovered.registry;
+    let session = known.session.as_deref().and_then(|id| {
+        let mut session = SessionId::default();
+        hex::decode_to_slice(id, &mut session).ok()?;
+        Some(session)
+    });
+    let logged = Logged {
+        generation: known.generation,
+        root: known.root.map(|Hex(root)| root),
+        session,
+        latest: known.latest,
+    };
+    match state.check_generation(&logged) {
+        Ok(GenerationCheck::Same) => Ok(None),
+        Ok(GenerationCheck::Unlogged { generation: last }) => {
+            let first = known.generation.unwrap_or(0) + 1;
+            tracing::warn!(
+                first,
+                last,
+                "found committed registry changes that are not logged, or not covered by a checkpoint"
+            );
+            Ok(Some(Unlogged {
+                first,
+                last,
+                root_before: known.root,
+            }))
+        }
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Refuses a manifest that is older than the log. A change of HSMs keeps the epoch's key, so the registry's MACs also
+/// verify with the previous manifest.
+fn refuse_older_manifest(chain: &ManifestChain, recovered: &Recovered) -> Result<(), StartError> {
+    let mut hashes = chain
+        .manifests()
+        .iter()
+        .map(|signed| Hex(*signed.manifest.hash().as_bytes()));
+    match recovered.registry.manifest {
+        Some(manifest) if !hashes.any(|hash| hash == manifest) => {
+            Err(StartError::ManifestMissing { manifest })
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Refuses a manifest whose seal key is logged as destroyed. Between a reshare's transaction and its log entry, the
+/// generation does not tell the old manifest from the new. Nor does an HSM that was unreachable then. A key since
+/// destroyed on another HSM does.
+fn refuse_destroyed(
+    keys: &KeyBook,
+    chain: &ManifestChain,
+    unlogged: Option<Unlogged>,
+) -> Result<(), StartError> {
+    let Some(key) = keys.destroyed_in_force(chain.current(), unlogged.is_some()) else {
+        return Ok(());
+    };
+    Err(StartError::Destroyed {
+        hsm: key.hsm.clone(),
+        key: key.key_label.clone(),
+    })
+}
+
+/// SHA-256 of this program and of its configuration file.
+pub(crate) fn digests(config_path: &Path) -> Result<Digests, StartError> {
+    let binary = PathBuf::from("/proc/self/exe");
+    let digest = |path: &Path| {
+        let mut hash = Sha256::new();
+        let read = File::open(path).and_then(|mut file| std::io::copy(&mut file, &mut hash));
+        read.map(|_| hash.finalize().into())
+            .map_err(|source| StartError::Read {
+                path: path.to_owned(),
+                source,
+            })
+    };
+    Ok(Digests {
+        binary: digest(&binary)?,
+        config: digest(config_path)?,
+    })
+}
+
+/// Why an authority does not start. Nothing was changed.
+#[derive(Debug, Error)]
+pub(crate) enum StartError {
+    #[error(transparent)]
+    State(#[from] StateError),
+    #[error(transparent)]
+    Token(#[from] TokenError),
+    #[error(transparent)]
+    Log(#[from] audit::OpenError),
+    #[error("cannot write the start to the audit log")]
+    Append(#[from] audit::AppendError),
+    #[error(
+        "state.db is an older copy: its manifest uses seal key {key} on HSM {hsm}, which the audit log records as \
+         destroyed"
+    )]
+    Destroyed { hsm: Name, key: Name },
+    #[error("state.db lacks manifest {manifest}, which took effect according to the audit log")]
+    ManifestMissing { manifest: Hash },
+    #[error(
+        "the state directory was restored, but some audit log entries from {since} onwards are missing: identities \
+         revoked after the backup would be served again"
+    )]
+    RevocationsMissing { since: u64 },
+    #[error("cannot read {}", path.display())]
+    Read {
+        path: PathBuf,
+        source: std::io::Error,
+    },
+}
+
+impl From<StartError> for Error {
+    fn from(error: StartError) -> Self {
+        let (exit, remedy) = match &error {
+            StartError::State(error) => {
+                let exit = match error {
+                    StateError::Missing { .. }
+                    | StateError::Io { .. }
+                    | StateError::DiskFull { .. }
+                    | StateError::Database { .. } => Exit::Failed,
+                    _ => Exit::Conflict,
+                };
+                (exit, error.remedy())
+            }
+            StartError::Token(TokenError::Hsm(error)) => (Exit::Hsm, HsmError::remedy(error)),
+            StartError::Token(error) => (Exit::Conflict, error.remedy()),
+            StartError::Log(error @ audit::OpenError::Latched { .. }) => {
+                (Exit::AuditBlocked, error.remedy())
+            }
+            StartError::Log(error) => (Exit::Conflict, error.remedy()),
+            StartError::Append(error) => (Exit::AuditBlocked, error.remedy()),
+            StartError::Destroyed { .. } | StartError::ManifestMissing { .. } => (
+                Exit::Conflict,
+                Some(
+                    "put the newest state.db back; if it is lost, rebuild it from the latest backup with `dta ceremony restore`",
+                ),
+            ),
+            StartError::RevocationsMissing { .. } => (
+                Exit::Conflict,
+                Some("put the missing shards back into `audit/shards`"),
+            ),
+            StartError::Read { .. } => (Exit::Failed, None),
+        };
+        Self::new(exit, error).with_remedy(remedy)
+    }
+}
+
+/// SHA-256 of this process's binary and configuration.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Digests {
+    pub(crate) binary: [u8; 32],
+    pub(crate) config: [u8; 32],
+}

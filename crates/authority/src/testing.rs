@@ -1,0 +1,413 @@
+//! Shared test fixtures: a real state directory with a quorum of one, opened without an HSM, and customers that sign
+//! requests.
+
+use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use audit::{Clock, Log, LogKey, Options, Origin, Reading, SystemClock, VerifierKey};
+use getrandom::SysRng;
+use getrandom::rand_core::UnwrapErr;
+use hsm::harness::SoftHsm;
+use hyper::http::request::Parts;
+use mpin::{MasterSecret, Suite};
+use quorum::{
+    Epoch, Holder, HolderSigningKey, HsmKey, Manifest, NodeAlgorithm, NodeKey, QuorumSecret,
+    SetDescription, SetId, SignedManifest, Threshold, Timestamp, Version1, split,
+};
+use service::link::Snapshot;
+use service::routes::Call;
+use state::{
+    Genesis, KHsm, MasterKey, NewCustomer, NewSigningKey, Policy, Registry, Role, SealContext,
+    SealingKey, StateDir, Wrap,
+};
+use wire::api::AuthorityIdHex;
+use wire::keys::{Algorithm, SigningKey};
+use wire::signature::{RequestToSign, ResponseStatement, Stamp, sign_request};
+use zeroize::Zeroizing;
+
+use crate::change::plan_book::PlanBook;
+use crate::controller::{Controller, Shared};
+use crate::hsm::checkpointer::Checkpointer;
+use crate::hsm::node::ThisNode;
+use crate::hsm::other_hsms::OtherHsms;
+use crate::hsm::token::Token;
+use crate::issue::decide::Names;
+use crate::issue::issuer::{Identification, Issuer, Setup};
+use crate::issue::ledger::Ledger;
+use crate::start::Digests;
+use crate::status::StatusSource;
+use crate::unlock::keyring::{Keyring, ResponseKey};
+use crate::unlock::phase::{Phase, Unlocked};
+use crate::unlock::vault::Vault;
+
+/// The time in all tests, in Unix seconds: 2026-11-20T18:48:00Z.
+pub(crate) const NOW: u64 = 1_795_200_480;
+
+/// An unlocked D-TA with one customer, `acme`, whose key has every role of the API.
+pub(crate) struct World {
+    pub(crate) names: Names,
+    pub(crate) state: StateDir,
+    pub(crate) key: SealingKey,
+    pub(crate) customer_key: SigningKey,
+    masters: Vec<(MasterKey, MasterSecret)>,
+    registry: Registry,
+    _directory: tempfile::TempDir,
+}
+
+impl World {
+    pub(crate) fn new() -> Self {
+        Self::of_suite(Suite::Ro)
+    }
+
+    /// The same with another suite.
+    pub(crate) fn of_suite(suite: Suite) -> Self {
+        let directory = tempfile::tempdir().unwrap();
+        let (mut state, key) = found(&directory.path().join("state"));
+        let customer_key = SigningKey::generate(Algorithm::Ed25519).unwrap();
+        let new = NewCustomer {
+            id: "acme".parse().unwrap(),
+            policy: Policy {
+                suites: [suite].into(),
+                ..Policy::default()
+            },
+            suite,
+            signing_keys: vec![registration(
+                &customer_key,
+                [
+                    Role::Enrol,
+                    Role::Permit,
+                    Role::ServerShare,
+                    Role::Revoke,
+                    Role::Lift,
+                ],
+            )],
+            now: timestamp(NOW),
+        };
+        let change = state.add_customer(&key, new).unwrap();
+        let id = state.chain().authority_id();
+        let names = Names {
+            public_authority: "dta.example".to_owned(),
+            authority_id: AuthorityIdHex::from_bytes(*id.as_bytes()),
+            authority_id_hex: id.to_string(),
+        };
+        Self {
+            names,
+            state,
+            key,
+            customer_key,
+            masters: vec![(change.made.key, change.made.secret)],
+            registry: change.registry,
+            _directory: directory,
+        }
+    }
+
+    /// Changes the registry before it is opened.
+    pub(crate) fn change<T>(
+        &mut self,
+        change: impl FnOnce(&mut StateDir, &SealingKey) -> state::Change<T>,
+    ) {
+        self.registry = change(&mut self.state, &self.key).registry;
+    }
+
+    /// The current registry.
+    pub(crate) fn registry(&self) -> Registry {
+        self.registry.clone()
+    }
+
+    /// The header of the master key `k1`.
+    pub(crate) fn master_key(&self) -> &MasterKey {
+        &self.masters[0].0
+    }
+
+    /// Rotates the customer's master key.
+    pub(crate) fn rotate(&mut self) {
+        let acme = "acme".parse().unwrap();
+        let change = self
+            .state
+            .rotate_master_key(&self.key, &acme, None, timestamp(NOW));
+        let change = change.unwrap();
+        self.registry = change.registry;
+        self.masters.push((change.made.key, change.made.secret));
+    }
+
+    /// The unlocked keyring, with the authority's names and the customer's signing key.
+    pub(crate) fn into_keyring(self) -> (Keyring, Names, SigningKey, tempfile::TempDir) {
+        let keyring = keyring(&self.state, &self.key, self.registry, self.masters);
+        (keyring, self.names, self.customer_key, self._directory)
+    }
+
+    /// An unlocked controller and an issuer. The HSM only signs the log. The log tolerates a stalled disk, as happens just
+    /// after a build.
+    pub(crate) fn into_office(self) -> Office {
+        self.into_office_that_waits(Duration::from_secs(60))
+    }
+
+    /// Like `into_office`, with a short log timeout, for tests that block the log.
+    pub(crate) fn into_impatient_office(self) -> Office {
+        self.into_office_that_waits(Duration::from_secs(3))
+    }
+
+    fn into_office_that_waits(self, max_wait: Duration) -> Office {
+        let clock = Arc::new(Held::default());
+        let options = Options {
+            max_wait,
+            clock: Arc::<Held>::clone(&clock),
+            ..Options::default()
+        };
+        let hsm = SoftHsm::start();
+        let log = new_log(&self._directory.path().join("audit"), options, &hsm);
+        let chain = self.state.chain().clone();
+        let node = ThisNode::of(&chain);
+        let token = || Token::impatient(&self._directory.path().join("hsm.sock"), &node);
+        let (vault, ledger) = (Arc::new(Vault::default()), Arc::new(Ledger::default()));
+        vault.unseal(keyring(&self.state, &self.key, self.registry, self.masters));
+        let snapshot = Snapshot {
+            authority_id: self.names.authority_id_hex.clone(),
+            public_authority: self.names.public_authority.clone(),
+            keys: None,
+            number: 0,
+        };
+        let status = Arc::new(StatusSource::new(
+            chain.clone(),
+            token(),
+            Arc::clone(&log),
+            Duration::from_secs(60),
+        ));
+        let signer = || Token::new(&hsm.socket(), &node);
+        let checkpointer = Checkpointer::new(
+            Arc::clone(&log),
+            Arc::clone(&status),
+            signer(),
+            signer(),
+            true,
+        );
+        let shared = Shared {
+            token: token(),
+            checkpointer: Arc::new(checkpointer),
+            other_hsms: OtherHsms::default(),
+            node: node.clone(),
+            log: Arc::clone(&log),
+            vault: Arc::clone(&vault),
+            ledger,
+            plans: PlanBook::default(),
+            status,
+            snapshots: tokio::sync::watch::channel(Arc::new(snapshot)).0,
+            seen: Arc::default(),
+            public_authority: self.names.public_authority.clone(),
+            session_time: Duration::from_secs(600),
+            digests: Digests {
+                binary: [0; 32],
+                config: [0; 32],
+            },
+        };
+        let controller = Arc::new(Controller::new(shared, self.state, None));
+        controller.occupy().phase = Phase::Unlocked(Unlocked { key: self.key });
+        let setup = Setup {
+            names: self.names.clone(),
+            identification: Identification {
+                name: chain.current().authority.to_string(),
+                node: node.clone(),
+            },
+            controller: Arc::clone(&controller),
+        };
+        let issuer = Arc::new(Issuer::new(setup, std::iter::empty()));
+        Office {
+            issuer,
+            controller,
+            vault,
+            log,
+            clock,
+            names: self.names,
+            customer_key: self.customer_key,
+            directory: self._directory,
+            _hsm: hsm,
+        }
+    }
+}
+
+/// An unlocked authority without its sockets.
+pub(crate) struct Office {
+    pub(crate) issuer: Arc<Issuer>,
+    pub(crate) controller: Arc<Controller>,
+    pub(crate) vault: Arc<Vault>,
+    pub(crate) log: Arc<Log>,
+    /// The log writes nothing while this is locked.
+    pub(crate) clock: Arc<Held>,
+    pub(crate) names: Names,
+    pub(crate) customer_key: SigningKey,
+    directory: tempfile::TempDir,
+    _hsm: SoftHsm,
+}
+
+impl Office {
+    /// The names of the events logged so far.
+    pub(crate) fn logged(&self) -> Vec<String> {
+        let mut names = Vec::new();
+        let directory = self.directory.path().join("audit");
+        audit::show(&directory, &audit::Filter::default(), |entry| {
+            names.push(entry.event.to_owned());
+            std::ops::ControlFlow::Continue(())
+        })
+        .unwrap();
+        names
+    }
+}
+
+/// The system clock behind a lock. Holding the lock blocks the log's writer.
+#[derive(Default)]
+pub(crate) struct Held(Mutex<()>);
+
+impl Held {
+    pub(crate) fn hold(&self) -> MutexGuard<'_, ()> {
+        self.0.lock().unwrap()
+    }
+}
+
+impl Clock for Held {
+    fn now(&self) -> Reading {
+        if std::thread::current().name() == Some("audit-log") {
+            drop(self.hold());
+        }
+        SystemClock.now()
+    }
+}
+
+fn new_log(directory: &Path, options: Options, hsm: &SoftHsm) -> Arc<Log> {
+    let key = hsm.client().create_node_key("node-1").unwrap();
+    let public = key.public_key.as_slice().try_into().unwrap();
+    let verifier = VerifierKey::ed25519(Origin::of_authority(&[7; 32]), public);
+    let sign = |bytes: &[u8]| hsm.client().sign("node-1", bytes);
+    Arc::new(Log::create(directory, &verifier, options, sign).unwrap())
+}
+
+fn keyring(
+    state: &StateDir,
+    key: &SealingKey,
+    registry: Registry,
+    masters: Vec<(MasterKey, MasterSecret)>,
+) -> Keyring {
+    let response = SigningKey::generate(Algorithm::Ed25519).unwrap();
+    let authority = AuthorityIdHex::from_bytes(*state.chain().authority_id().as_bytes());
+    let statement = ResponseStatement::new(authority, "node-1", response.verifying_key(), NOW);
+    let certificate = statement.certify(&[0; 64]);
+    let response = ResponseKey {
+        key: response,
+        certificate,
+    };
+    let log_key = LogKey::from_bytes(&state.log_key(key).unwrap());
+    Keyring::new(registry, masters, log_key, response)
+        .unwrap()
+        .with_revocations(state.revocations(key).unwrap())
+}
+
+/// A request as it arrives, signed with `key` at `created`.
+pub(crate) fn signed(
+    names: &Names,
+    key: &SigningKey,
+    call: Call,
+    body: &[u8],
+    created: u64,
+) -> Parts {
+    let method = call.method();
+    let request = RequestToSign {
+        method: method.as_str(),
+        path: call.path(),
+        query: None,
+        body,
+        public_authority: &names.public_authority,
+        authority_id_hex: &names.authority_id_hex,
+    };
+    let mut nonce = [0; 16];
+    getrandom::fill(&mut nonce).unwrap();
+    let fields = sign_request(&request, &Stamp::new(created, nonce), key)
+        .unwrap()
+        .fields;
+    let mut builder = hyper::Request::builder().method(&method).uri(call.path());
+    for (name, value) in fields {
+        builder = builder.header(name, value);
+    }
+    builder.body(()).unwrap().into_parts().0
+}
+
+/// A signing key in the registry's form.
+pub(crate) fn registration(
+    key: &SigningKey,
+    roles: impl IntoIterator<Item = Role>,
+) -> NewSigningKey {
+    let public = key.verifying_key();
+    NewSigningKey {
+        keyid: public.keyid().parse().unwrap(),
+        algorithm: public.algorithm().as_str().parse().unwrap(),
+        public_key: public.as_bytes().to_vec(),
+        roles: roles.into_iter().collect(),
+        not_before: None,
+        not_after: None,
+    }
+}
+
+pub(crate) fn timestamp(seconds: u64) -> Timestamp {
+    Timestamp::from_unix_seconds(seconds).unwrap()
+}
+
+/// A state directory with made-up HSM ciphertext, and its key as it would be after unlocking.
+fn found(path: &std::path::Path) -> (StateDir, SealingKey) {
+    let mut rng = UnwrapErr(SysRng);
+    let threshold = Threshold::new(1, 1).unwrap();
+    let secret = QuorumSecret::random(&mut rng);
+    let (_, commitments) = split(&secret, threshold, &mut rng);
+    let holder_key = HolderSigningKey::from_seed(Zeroizing::new([1; 32]));
+    let roster = threshold.indexes().map(|index| Holder {
+        index,
+        name: "alice".parse().unwrap(),
+        sign_key: holder_key.public(),
+        recipient: "age1alice".parse().unwrap(),
+    });
+    let set_id = SetId::random(&mut rng);
+    let roster = roster.collect();
+    let set = SetDescription::new(set_id, Epoch::GENESIS, threshold, roster, commitments).unwrap();
+    let k_hsm = KHsm::random().unwrap();
+    let hsm_key = HsmKey {
+        hsm: "7f3a9b2c".parse().unwrap(),
+        token_label: "dta".parse().unwrap(),
+        key_label: "dta-seal".parse().unwrap(),
+        seal: Default::default(),
+    };
+    let node = holder_key.public().as_bytes().to_vec();
+    let manifest = Manifest {
+        version: Version1,
+        authority: "Test".parse().unwrap(),
+        predecessor: None,
+        authorised_by: None,
+        unlock: set,
+        admin: None,
+        domain: None,
+        hsm_keys: vec![hsm_key.clone()],
+        node_keys: vec![
+            NodeKey::new("node-1".parse().unwrap(), NodeAlgorithm::Ed25519, node).unwrap(),
+        ],
+        check_value: k_hsm.check_value(&set_id, Epoch::GENESIS),
+        suites: Some(vec!["RO".parse().unwrap()]),
+        created: timestamp(NOW),
+    };
+    let context = SealContext::of_genesis(&manifest);
+    let key = SealingKey::derive(&k_hsm, &secret.k_quorum(&set_id), context).unwrap();
+    let signature = manifest.sign(&manifest.unlock, &holder_key).unwrap();
+    let sealed = hsm::Sealed {
+        iv: vec![1; 12],
+        ciphertext: vec![2; 48],
+    };
+    let genesis = Genesis {
+        manifest: SignedManifest {
+            manifest,
+            signatures: vec![signature],
+            node_signature: None,
+        },
+        wraps: vec![Wrap {
+            key: hsm_key,
+            sealed,
+        }],
+        sealing_key: &key,
+    };
+    (StateDir::create(path, genesis).unwrap(), key)
+}

@@ -1,0 +1,304 @@
+//! What the authority holds while unlocked: master secrets, the verified registry, the log key and the response key.
+//!
+//! A request borrows the keyring only while it computes, never across a wait, so `dta lock` waits only for arithmetic.
+//! Dropping the keyring wipes every secret.
+
+use std::collections::{BTreeMap, HashMap};
+
+use audit::LogKey;
+use control::operator::{MasterKeyReport, MasterKeyState};
+use mpin::MasterSecret;
+use quorum::Timestamp;
+use state::{
+    Customer, CustomerId, KeyState, KeyValidity, MasterKey, Operation, Policy, Registry,
+    Revocations,
+};
+use wire::api::{
+    CommitmentHex, CustomerInfo, IdentityHex, KeyVersion, Limits, MasterKeyInfo, Role, Suite,
+};
+use wire::keys::{KeyError, SigningKey, VerifyingKey};
+use wire::signature::ResponseCertificate;
+use wire::{Problem, ProblemType};
+
+use crate::issue::holds::Holds;
+use crate::issue::rates::Meter;
+
+/// The unlocked secrets and the verified registry.
+pub(crate) struct Keyring {
+    registry: Registry,
+    /// The unrevoked signing keys by key id, parsed and ready for verifying.
+    verifying: HashMap<String, VerifyingKey>,
+    masters: HashMap<CustomerId, BTreeMap<KeyVersion, Master>>,
+    /// The identities that get no permits.
+    pub(crate) revocations: Revocations,
+    pub(crate) holds: Holds,
+    pub(crate) log_key: LogKey,
+    pub(crate) response: ResponseKey,
+}
+
+/// A master secret in service.
+pub(crate) struct Master {
+    pub(crate) info: MasterKeyInfo,
+    pub(crate) suite: mpin::Suite,
+    pub(crate) secret: MasterSecret,
+}
+
+/// The key that signs replies. It is made at unlock and certified by the node key.
+pub(crate) struct ResponseKey {
+    pub(crate) key: SigningKey,
+    pub(crate) certificate: ResponseCertificate,
+}
+
+/// A customer whose signing key was found.
+#[derive(Clone, Copy)]
+pub(crate) struct Caller<'a> {
+    pub(crate) customer: &'a Customer,
+    pub(crate) signing_key: &'a state::SigningKey,
+    masters: &'a BTreeMap<KeyVersion, Master>,
+}
+
+impl Keyring {
+    /// Builds the keyring from a verified registry and the secrets of all master keys in service.
+    ///
+    /// # Errors
+    /// If a registered signing key is not a point on its curve.
+    pub(crate) fn new(
+        registry: Registry,
+        masters: impl IntoIterator<Item = (MasterKey, MasterSecret)>,
+        log_key: LogKey,
+        response: ResponseKey,
+    ) -> Result<Self, KeyError> {
+        let verifying = verifying_keys(&registry)?;
+        let nobody = HashMap::new();
+        let mut keyring = Self {
+            registry,
+            verifying,
+            masters: nobody,
+            revocations: Revocations::default(),
+            holds: Holds::default(),
+            log_key,
+            response,
+        };
+        for (key, secret) in masters {
+            keyring.add_master(&key, secret);
+        }
+        Ok(keyring)
+    }
+
+    /// Replaces the registry after a change.
+    ///
+    /// # Errors
+    /// As for [`Keyring::new`]. The keyring is then unchanged.
+    pub(crate) fn replace_registry(&mut self, registry: Registry) -> Result<(), KeyError> {
+        self.verifying = verifying_keys(&registry)?;
+        self.registry = registry;
+        let registry = &self.registry;
+        // Wipe retired keys from memory, as on the disk.
+        for (customer, masters) in &mut self.masters {
+            let served = |version: &KeyVersion| {
+                let mut served = registry.served_keys_of(customer);
+                served.any(|key| key.version.number() == version.number())
+            };
+            masters.retain(|version, _| served(version));
+        }
+        Ok(())
+    }
+
+    /// Adds the verified revocations.
+    pub(crate) fn with_revocations(self, revocations: Revocations) -> Self {
+        Self {
+            revocations,
+            ..self
+        }
+    }
+
+    pub(crate) fn add_master(&mut self, key: &MasterKey, secret: MasterSecret) {
+        let info = describe_master(key);
+        let master = Master {
+            suite: key.suite,
+            secret,
+            info,
+        };
+        self.masters
+            .entry(key.customer.clone())
+            .or_default()
+            .insert(master.info.key, master);
+    }
+
+    /// Whether the keyring has this master key's secret.
+    pub(crate) fn has_master(&self, key: &MasterKey) -> bool {
+        let version = describe_master(key).key;
+        self.masters
+            .get(&key.customer)
+            .is_some_and(|of| of.contains_key(&version))
+    }
+
+    pub(crate) fn registry(&self) -> &Registry {
+        &self.registry
+    }
+
+    /// The public keys that have not been revoked, each with its customer, for the proxies.
+    pub(crate) fn verifying_keys(&self) -> impl Iterator<Item = (&VerifyingKey, &Customer)> {
+        let owner = |keyid: &str| {
+            let key = self.registry.signing_key(&keyid.parse().ok()?)?;
+            self.registry.customer(&key.customer)
+        };
+        let keys = self.verifying.iter();
+        keys.filter_map(move |(keyid, key)| Some((key, owner(keyid)?)))
+    }
+
+    /// The key with this id, if it may be used now.
+    pub(crate) fn verifying_key(&self, keyid: &str, now: u64) -> Option<&VerifyingKey> {
+        let now = Timestamp::from_unix_seconds(now)?;
+        let registered = self.registry.signing_key(&keyid.parse().ok()?)?;
+        match registered.validity(now) {
+            KeyValidity::Valid => self.verifying.get(keyid),
+            KeyValidity::NotYet | KeyValidity::Expired | KeyValidity::Revoked => None,
+        }
+    }
+
+    /// The customer that owns this signing key.
+    pub(crate) fn caller(&self, keyid: &str) -> Option<Caller<'_>> {
+        static NONE: BTreeMap<KeyVersion, Master> = BTreeMap::new();
+        let signing_key = self.registry.signing_key(&keyid.parse().ok()?)?;
+        let customer = self.registry.customer(&signing_key.customer)?;
+        let masters = self.masters.get(&customer.id).unwrap_or(&NONE);
+        Some(Caller {
+            customer,
+            signing_key,
+            masters,
+        })
+    }
+}
+
+impl<'a> Caller<'a> {
+    /// Selects the master key for a request.
+    ///
+    /// # Errors
+    /// `key-unknown` for a version that is not served, `key-required` when several are.
+    pub(crate) fn master(&self, wanted: Option<KeyVersion>) -> Result<&'a Master, Problem> {
+        let served = || {
+            let names: Vec<_> = self.masters.keys().map(KeyVersion::to_string).collect();
+            names.join(", ")
+        };
+        let mut masters = self.masters.values();
+        match (wanted, masters.next(), masters.next()) {
+            (Some(version), _, _) => self.masters.get(&version).ok_or_else(|| {
+                let detail = format!(
+                    "there is no master key {version}; available keys: {}",
+                    served()
+                );
+                Problem::new(ProblemType::KeyUnknown, detail)
+            }),
+            (None, Some(only), None) => Ok(only),
+            (None, None, _) => Err(Problem::new(
+                ProblemType::KeyUnknown,
+                "there is no master key",
+            )),
+            (None, Some(_), Some(_)) => {
+                let detail = format!("set `key` to one of the master keys {}", served());
+                Err(Problem::new(ProblemType::KeyRequired, detail))
+            }
+        }
+    }
+
+    /// Roles whose keys can still obtain permits for a revoked identity. Suite MILAGRO does not separate client shares
+    /// from permits well enough to prevent it, and a ticket also gives client shares.
+    pub(crate) fn not_enforced_against(&self) -> Vec<Role> {
+        let mut masters = self.masters.values();
+        match masters.any(|master| master.suite == mpin::Suite::Milagro) {
+            true => vec![Role::Enrol, Role::Ticket],
+            false => Vec::new(),
+        }
+    }
+
+    /// The caller's own details, as the API reports them.
+    pub(crate) fn describe(&self) -> CustomerInfo {
+        CustomerInfo {
+            id: self.customer.id.to_string(),
+            status: describe_status(self.customer.status),
+            keyid: self.signing_key.keyid.to_string(),
+            roles: describe_roles(self.signing_key),
+            keys: self
+                .masters
+                .values()
+                .map(|master| master.info.clone())
+                .collect(),
+            limits: Limits {
+                permit_days: self.customer.policy.permit_window_days.days(),
+                permits_at_once: most_permits(&self.customer.policy),
+            },
+        }
+    }
+}
+
+/// The most permits that one request may ask for. The rate limit would never allow more than the burst.
+fn most_permits(policy: &Policy) -> u32 {
+    let rate = Meter::Operation(Operation::TimePermit).rate(policy);
+    policy.max_batch.min(rate.burst())
+}
+
+/// A master key as the API describes it.
+pub(crate) fn describe_master(key: &MasterKey) -> MasterKeyInfo {
+    MasterKeyInfo {
+        key: KeyVersion::new(key.version.number()).expect("versions begin with 1"),
+        suite: describe_suite(key.suite),
+        commitment: CommitmentHex::from_bytes(key.commitment),
+        proof: Some(hex::encode(key.proof)),
+    }
+}
+
+/// A suite as the API names it.
+pub(crate) fn describe_suite(suite: mpin::Suite) -> Suite {
+    match suite {
+        mpin::Suite::Ro => Suite::Ro,
+        mpin::Suite::Nu => Suite::Nu,
+        mpin::Suite::Milagro => Suite::Milagro,
+    }
+}
+
+/// A master key as reported to operators.
+pub(crate) fn report_master(key: &MasterKey) -> MasterKeyReport {
+    MasterKeyReport {
+        info: describe_master(key),
+        state: match key.state {
+            KeyState::Live => MasterKeyState::Live,
+            KeyState::Old => MasterKeyState::Old,
+            KeyState::Retired => MasterKeyState::Retired,
+        },
+    }
+}
+
+/// A customer's status as the API names it.
+pub(crate) fn describe_status(status: state::CustomerStatus) -> wire::api::CustomerStatus {
+    match status {
+        state::CustomerStatus::Active => wire::api::CustomerStatus::Active,
+        state::CustomerStatus::Suspended => wire::api::CustomerStatus::Suspended,
+    }
+}
+
+/// The key's roles that exist in the API.
+pub(crate) fn describe_roles(key: &state::SigningKey) -> Vec<Role> {
+    key.roles
+        .iter()
+        .filter_map(|role| role.as_str().parse().ok())
+        .collect()
+}
+
+/// Converts an identity to the type that `mpin` uses.
+pub(crate) fn identity(hex: IdentityHex) -> mpin::Identity {
+    mpin::Identity::from_bytes(*hex.as_bytes())
+}
+
+fn verifying_keys(registry: &Registry) -> Result<HashMap<String, VerifyingKey>, KeyError> {
+    let keys = registry
+        .signing_keys()
+        .filter(|key| key.revoked_at.is_none());
+    keys.map(|key| {
+        Ok((
+            key.keyid.to_string(),
+            VerifyingKey::from_raw(&key.public_key)?,
+        ))
+    })
+    .collect()
+}

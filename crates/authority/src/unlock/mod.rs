@@ -1,0 +1,377 @@
+//! Unlocking: opens sessions, checks each share, and opens the secrets at the M-th share.
+//!
+//! A failure after the last share keeps all shares. The next submission retries.
+
+pub(crate) mod drill;
+pub(crate) mod drill_book;
+pub(crate) mod keyring;
+pub(crate) mod phase;
+pub(crate) mod shares;
+pub(crate) mod vault;
+
+use audit::{Event, LogKey, Roots};
+use base::Hex;
+use base::error::causes;
+use control::operator::{AcceptedShare, SessionReply, ShareReply, StatusReport};
+use control::session::{Envelope, QuorumSession, SessionPurpose, SignedSession};
+use quorum::CombineError;
+use state::{
+    LockMemoryError, OpenKHsmError, Registry, SealContext, SealError, SealingKey, StateDir,
+    StateError, open_k_hsm,
+};
+use thiserror::Error;
+use wire::api::AuthorityIdHex;
+use wire::keys::{Algorithm, KeyError, SigningKey, VerifyingKey};
+use wire::signature::{CertificateError, ResponseStatement};
+use wire::{Problem, ProblemType};
+
+use self::keyring::{Keyring, ResponseKey};
+use self::phase::{Phase, Unlocked};
+use self::shares::{Collecting, opening_problem, set_of, verdict_problem};
+use crate::change::hsms::hsm_changed_before;
+use crate::change::reshare::reshared_before;
+use crate::controller::{Controller, ControllerState};
+use crate::hsm::token::{Token, TokenError, with_remedy};
+use crate::problems::state_problem;
+use crate::start::Unlogged;
+
+impl Controller {
+    /// The open session.
+    pub(crate) fn get_session(
+        &self,
+        controller: &mut ControllerState,
+    ) -> Result<SessionReply, Problem> {
+        controller
+            .phase
+            .unlocking()
+            .map(|unlocking| unlocking.describe())
+    }
+
+    /// Opens a session, once the HSM has been compared with the disk.
+    pub(crate) fn open_session(
+        &self,
+        controller: &mut ControllerState,
+        purpose: &str,
+        minutes: Option<u16>,
+    ) -> Result<SessionReply, Problem> {
+        controller.phase.sealed()?;
+        // Unlocking takes priority: close any open drill.
+        self.close_drill(controller, "superseded");
+        let purpose: SessionPurpose = purpose
+            .parse()
+            .map_err(|error| Problem::new(ProblemType::Malformed, format!("{error}")))?;
+        if purpose != SessionPurpose::Unlock {
+            let detail = "a sealed authority opens only unlock sessions";
+            return Err(Problem::new(ProblemType::Conflict, detail));
+        }
+        let lifetime = self.lifetime(minutes)?;
+        let token = &self.shared.token;
+        token
+            .compare(controller.state.chain())
+            .map_err(|error| error.problem())?;
+        // The disk and this HSM may both be stale. Another HSM would reveal that.
+        let others = &self.shared.other_hsms;
+        others
+            .refuse_older(controller.state.chain(), token)
+            .map_err(|error| error.problem())?;
+        token
+            .compare_log(controller.state.chain(), &self.shared.log)
+            .map_err(|error| error.problem())?;
+        let unlocking = self.begin_collecting(controller, purpose, lifetime)?;
+        let reply = unlocking.describe();
+        controller.phase = Phase::Unlocking(unlocking);
+        self.note(&controller.phase);
+        Ok(reply)
+    }
+
+    pub(crate) fn extend_session(
+        &self,
+        controller: &mut ControllerState,
+        minutes: Option<u16>,
+    ) -> Result<SessionReply, Problem> {
+        let (by, unlocking) = (self.lifetime(minutes)?, controller.phase.unlocking()?);
+        let extension = unlocking
+            .session
+            .extension(by, controller.state.chain(), |bytes| {
+                self.shared.token.sign(bytes)
+            })
+            .map_err(opening_problem)?;
+        self.log(Event::SessionExtended {
+            session: unlocking.id(),
+            expires: extension.expires().unix_seconds(),
+        })?;
+        unlocking.session.extend(extension);
+        let reply = unlocking.describe();
+        self.note(&controller.phase);
+        Ok(reply)
+    }
+
+    /// Closes the open session at an operator's request. Nothing else replaces a session that holders have answered.
+    pub(crate) fn close_session(
+        &self,
+        controller: &mut ControllerState,
+    ) -> Result<StatusReport, Problem> {
+        controller.phase.unlocking()?;
+        self.seal(controller, "closed", None);
+        Ok(self.shared.status.report())
+    }
+
+    /// Checks one answer. The M-th share opens everything.
+    pub(crate) fn submit(
+        &self,
+        controller: &mut ControllerState,
+        session: &SignedSession,
+        envelope: &Envelope,
+    ) -> Result<ShareReply, Problem> {
+        let unlocking = controller.phase.unlocking()?;
+        let verdict = self.judge(unlocking, session, envelope)?;
+        let complete = unlocking.session.is_complete();
+        self.note(&controller.phase);
+        // Try even if the share is not new, because an earlier attempt may have failed at the HSM.
+        if complete {
+            self.finish(controller)?;
+        } else if !verdict.is_accepted() {
+            return Err(verdict_problem(&verdict));
+        }
+        Ok(ShareReply {
+            verdict: verdict.as_str().to_owned(),
+            share: AcceptedShare::new(envelope.index, &envelope.holder),
+            status: self.shared.status.report(),
+        })
+    }
+
+    /// Opens everything with the collected shares.
+    fn finish(&self, controller: &mut ControllerState) -> Result<(), Problem> {
+        let unlocking = controller.phase.unlocking()?;
+        let session = unlocking.id();
+        // Clients refuse a response key that is older than one they have seen, so it is dated by the log and not by the clock.
+        let created = self.shared.log.time().unix_seconds();
+        let opened = open_keyring(
+            &unlocking.session,
+            &controller.state,
+            &self.shared.token,
+            created,
+        );
+        let (key, mut keyring) = match opened {
+            Ok(opened) => opened,
+            Err(error) => {
+                let reason = causes(&error);
+                tracing::error!(reason, "collected M shares, but could not unlock");
+                self.log(Event::UnlockFailed {
+                    session,
+                    reason: reason.clone(),
+                })?;
+                return Err(still_sealed(error.problem(), &reason));
+            }
+        };
+        if let Some(unlogged) = controller.recovered {
+            for event in recovered(&controller.state, unlogged).map_err(state_problem)? {
+                self.log(event)?;
+            }
+            controller.recovered = None;
+        }
+        let logged = self
+            .log_unlock(controller, &keyring)
+            .and_then(|()| self.take_over_revocations(controller, &key, &mut keyring))
+            .and_then(|()| self.shared.checkpointer.cover());
+        if let Err(problem) = logged {
+            // A slow disk may still write `unlocked`, so the next entry records that the unlock failed.
+            let reason = problem.detail().to_owned();
+            let _ = self.log(Event::UnlockFailed { session, reason });
+            return Err(problem);
+        }
+        self.shared.vault.unseal(keyring);
+        controller.phase = Phase::Unlocked(Unlocked { key });
+        self.note(&controller.phase);
+        self.publish();
+        tracing::info!("unlocked");
+        Ok(())
+    }
+
+    /// Logs the unlock and covers it with a checkpoint. Its session then identifies later changes, even if the process
+    /// dies before their entries are signed.
+    fn log_unlock(
+        &self,
+        controller: &mut ControllerState,
+        keyring: &Keyring,
+    ) -> Result<(), Problem> {
+        self.log_rest(controller)?;
+        let generation = controller.state.generation().map_err(state_problem)?;
+        let root = controller.state.root().map_err(state_problem)?;
+        let log_key_check = keyring.log_key.check_value();
+        let unlocking = controller.phase.unlocking()?;
+        let session = *unlocking.session.document().session.session.as_bytes();
+        self.log(unlocked(unlocking, generation, root, log_key_check))?;
+        self.shared.checkpointer.cover()?;
+        controller.state.work_in(session);
+        Ok(())
+    }
+}
+
+/// Rebuilds the entries that an earlier process failed to write, or that no checkpoint covered. For a reshare or a
+/// change of HSMs, the stored transcript supplies the details.
+fn recovered(state: &StateDir, unlogged: Unlogged) -> Result<Vec<Event>, StateError> {
+    let chain = state.chain();
+    let roots = Roots {
+        registry: Some(Hex(state.root()?)),
+        registry_before: unlogged.root_before,
+    };
+    let told = |generation| {
+        let kept = state.transcript_of(generation).ok().flatten()?;
+        // The intermediate roots are lost, so the last entry spans all these changes.
+        let roots = if generation == unlogged.last {
+            roots
+        } else {
+            Roots::default()
+        };
+        reshared_before(&kept, chain, generation, roots)
+            .or_else(|| hsm_changed_before(&kept, chain, generation, roots))
+    };
+    let mut events: Vec<Event> = (unlogged.first..=unlogged.last).filter_map(told).collect();
+    if told(unlogged.last).is_none() {
+        events.push(Event::ChangeRecovered {
+            change: "committed just before the process ended".to_owned(),
+            generation: unlogged.last,
+            roots,
+        });
+    }
+    Ok(events)
+}
+
+fn unlocked(
+    unlocking: &Collecting,
+    generation: u64,
+    root: [u8; 32],
+    log_key_check: Hex<32>,
+) -> Event {
+    Event::Unlocked {
+        session: unlocking.id(),
+        set: set_of(&unlocking.session),
+        holders: unlocking.participants(),
+        generation,
+        registry: Some(Hex(root)),
+        log_key_check: Some(log_key_check),
+    }
+}
+
+fn still_sealed(problem: Problem, reason: &str) -> Problem {
+    let detail =
+        format!("the share is accepted and kept, but the authority is still sealed: {reason}");
+    let remedy = problem.extension("remedy").cloned();
+    let problem = Problem::new(problem.kind(), detail);
+    remedy
+        .into_iter()
+        .fold(problem, |problem, remedy| problem.with("remedy", remedy))
+}
+
+/// Opens both locks and every sealed key, or nothing. Waits for the HSM. After a failure the session still holds its shares.
+fn open_keyring(
+    session: &QuorumSession,
+    state: &StateDir,
+    token: &Token,
+    created: u64,
+) -> Result<(SealingKey, Keyring), UnlockError> {
+    let key = open_both_locks(session, state, token)?;
+    let registry = state.unlock(&key)?;
+    let masters = open_masters(&registry, &key)?;
+    let log_key = LogKey::from_bytes(&*state.log_key(&key)?);
+    let response = make_response_key(state, token, created)?;
+    let keyring = Keyring::new(registry, masters, log_key, response)?
+        .with_revocations(state.revocations(&key)?);
+    Ok((key, keyring))
+}
+
+/// Opens the secrets of all master keys in service, and checks each against its commitment.
+fn open_masters(
+    registry: &Registry,
+    key: &SealingKey,
+) -> Result<Vec<(state::MasterKey, mpin::MasterSecret)>, SealError> {
+    let served = registry.master_keys().filter(|master| master.is_served());
+    served
+        .map(|master| Ok((master.clone(), key.open_master(master)?)))
+        .collect()
+}
+
+fn open_both_locks(
+    session: &QuorumSession,
+    state: &StateDir,
+    token: &Token,
+) -> Result<SealingKey, UnlockError> {
+    let (chain, manifest) = (state.chain(), state.chain().current());
+    let context = SealContext::of(chain);
+    let hsm_key = token.compare(chain)?;
+    let wrap = state
+        .wrap_for(hsm_key.hsm.as_str())
+        .expect("an open state directory has a wrap for each HSM of its manifest");
+    let k_hsm = open_k_hsm(token.client(), wrap, &context, &manifest.check_value)?;
+    let k_quorum = session.combine()?.k_quorum(&context.set_id);
+    Ok(SealingKey::derive(&k_hsm, &k_quorum, context)?)
+}
+
+fn make_response_key(
+    state: &StateDir,
+    token: &Token,
+    created: u64,
+) -> Result<ResponseKey, UnlockError> {
+    let chain = state.chain();
+    let authority = AuthorityIdHex::from_bytes(*chain.authority_id().as_bytes());
+    let key = SigningKey::generate(Algorithm::Ed25519)?;
+    let node = token.node();
+    let statement =
+        ResponseStatement::new(authority, node.node.as_str(), key.verifying_key(), created);
+    let signature = token.sign(&statement.message())?;
+    let signature = signature
+        .try_into()
+        .map_err(|_| CertificateError::Signature)?;
+    let certificate = statement.certify(&signature);
+    certificate.verify(&authority, &VerifyingKey::from_raw(node.public_key())?)?;
+    Ok(ResponseKey { key, certificate })
+}
+
+/// Why the authority is still sealed despite having M shares.
+#[derive(Debug, Error)]
+enum UnlockError {
+    #[error(transparent)]
+    Token(#[from] TokenError),
+    /// `k_hsm` cannot be opened.
+    #[error(transparent)]
+    KHsm(#[from] OpenKHsmError),
+    #[error(transparent)]
+    Shares(#[from] CombineError),
+    #[error(transparent)]
+    Memory(#[from] LockMemoryError),
+    /// The state directory is not as this authority left it.
+    #[error(transparent)]
+    State(#[from] StateError),
+    #[error(transparent)]
+    Seal(#[from] SealError),
+    /// A registered key cannot be used, or the response key was not made.
+    #[error("a signing key cannot be used")]
+    Key(#[from] KeyError),
+    /// The response key's certificate does not verify under the node key.
+    #[error("the node key did not certify the response key")]
+    Certificate(#[from] CertificateError),
+}
+
+impl From<hsm::HsmError> for UnlockError {
+    fn from(error: hsm::HsmError) -> Self {
+        Self::Token(error.into())
+    }
+}
+
+impl UnlockError {
+    /// The error as a problem for the operator socket.
+    pub(crate) fn problem(&self) -> Problem {
+        let (kind, remedy) = match self {
+            Self::Token(error) => return error.problem(),
+            Self::KHsm(error) => (ProblemType::HsmUnavailable, error.remedy()),
+            Self::Shares(_) => (ProblemType::Internal, None),
+            Self::State(error) => (ProblemType::Conflict, error.remedy()),
+            Self::Seal(error) => (ProblemType::Conflict, error.remedy()),
+            Self::Memory(error) => (ProblemType::Internal, Some(error.remedy())),
+            Self::Key(_) => (ProblemType::Internal, None),
+            Self::Certificate(error) => (ProblemType::HsmUnavailable, error.remedy()),
+        };
+        with_remedy(Problem::new(kind, self.to_string()), remedy)
+    }
+}

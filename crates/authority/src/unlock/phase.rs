@@ -1,0 +1,118 @@
+//! The authority's states, as types, so that code can reach a state's data only in that state.
+//!
+//! | from | to | by |
+//! |---|---|---|
+//! | [`Sealed`] | [`Phase::Unlocking`] | a session is opened |
+//! | [`Phase::Unlocking`] | [`Sealed`] | the session expires or is closed, or `lock` |
+//! | [`Phase::Unlocking`] | [`Unlocked`] | M shares and the HSM |
+//! | [`Unlocked`] | [`Sealed`] | `lock` |
+//! | any | [`Phase::Stopping`] | shutdown |
+
+use control::operator::AuthorityState;
+use state::SealingKey;
+use wire::{Problem, ProblemType};
+
+use super::shares::Collecting;
+use super::vault::sealed;
+use crate::hsm::token::with_remedy;
+
+/// The authority's current state.
+pub(crate) enum Phase {
+    Sealed(Sealed),
+    Unlocking(Collecting),
+    Unlocked(Unlocked),
+    /// The process is shutting down, and starts nothing new.
+    Stopping,
+}
+
+/// No secrets are in memory.
+pub(crate) struct Sealed;
+
+/// The vault is open. Changing the registry requires this value.
+pub(crate) struct Unlocked {
+    pub(crate) key: SealingKey,
+}
+
+impl Phase {
+    /// The state as `dta status` shows it.
+    pub(crate) fn state(&self) -> AuthorityState {
+        match self {
+            Self::Sealed(_) | Self::Stopping => AuthorityState::Sealed,
+            Self::Unlocking(_) => AuthorityState::Unlocking,
+            Self::Unlocked(_) => AuthorityState::Unlocked,
+        }
+    }
+
+    /// Proof that a session may be opened.
+    ///
+    /// # Errors
+    /// `conflict` if the authority is unlocked or a session is open. An open session is never replaced.
+    pub(crate) fn sealed(&self) -> Result<&Sealed, Problem> {
+        let (detail, remedy) = match self {
+            Self::Sealed(sealed) => return Ok(sealed),
+            Self::Unlocking(_) => (
+                "an unlock session is already open",
+                "join it with `dta unlock`, see who has answered with `dta session show`, or end it with `dta session close`",
+            ),
+            Self::Unlocked(_) => (
+                "the authority is already unlocked",
+                "no more holders are needed; to seal it, run `dta lock`",
+            ),
+            Self::Stopping => ("the authority is stopping", "start it again"),
+        };
+        let problem = Problem::new(ProblemType::Conflict, detail);
+        Err(with_remedy(problem, Some(remedy)))
+    }
+
+    /// The open session.
+    ///
+    /// # Errors
+    /// `not-found` when there is none.
+    pub(crate) fn unlocking(&mut self) -> Result<&mut Collecting, Problem> {
+        match self {
+            Self::Unlocking(unlocking) => Ok(unlocking),
+            Self::Sealed(_) | Self::Unlocked(_) | Self::Stopping => {
+                let problem = Problem::new(ProblemType::NotFound, "no unlock session is open");
+                let remedy = "`dta status` shows whether the authority is sealed; open a session with `dta unlock` \
+                 or `dta session open`";
+                Err(with_remedy(problem, Some(remedy)))
+            }
+        }
+    }
+
+    /// Proof that the registry may be changed.
+    ///
+    /// # Errors
+    /// `sealed`.
+    pub(crate) fn unlocked(&self) -> Result<&Unlocked, Problem> {
+        match self {
+            Self::Unlocked(unlocked) => Ok(unlocked),
+            Self::Sealed(_) | Self::Unlocking(_) | Self::Stopping => Err(sealed()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_sealed_authority_gives_nothing_but_a_session() {
+        let mut phase = Phase::Sealed(Sealed);
+        assert_eq!(phase.state(), AuthorityState::Sealed);
+        assert!(phase.sealed().is_ok());
+        let problem = phase.unlocking().map(|_| ()).expect_err("no session");
+        assert_eq!(problem.kind(), ProblemType::NotFound);
+        let problem = phase.unlocked().map(|_| ()).expect_err("sealed");
+        assert_eq!(problem.kind(), ProblemType::Sealed);
+    }
+
+    #[test]
+    fn nothing_begins_in_an_authority_that_is_stopping() {
+        let mut phase = Phase::Stopping;
+        assert_eq!(phase.state(), AuthorityState::Sealed);
+        let problem = phase.sealed().map(|_| ()).expect_err("no session");
+        assert_eq!(problem.detail(), "the authority is stopping");
+        assert!(phase.unlocking().is_err() && phase.unlocked().is_err());
+    }
+}

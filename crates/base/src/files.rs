@@ -1,0 +1,338 @@
+//! Writes files atomically, and never over another file.
+//!
+//! A new file is written under a temporary name in the same directory and synced. It is linked to its final name only
+//! if that name is still free. Then the directory is synced. A crash leaves the whole file or none. This module does
+//! not interpret the contents, and never writes through an existing name.
+
+use std::fs::{DirBuilder, File, Permissions};
+use std::io::{self, Read, Write};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+
+use zeroize::Zeroizing;
+
+use crate::text::{self, NotText, Text};
+
+/// Who may read a file once it is written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Privacy {
+    /// Mode 0600: only the owner.
+    Secret,
+    /// Mode 0644: anybody.
+    Public,
+}
+
+impl Privacy {
+    fn mode(self) -> u32 {
+        match self {
+            Self::Secret => 0o600,
+            Self::Public => 0o644,
+        }
+    }
+}
+
+/// Why a file could not be written or read.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum FileError {
+    /// The name is taken. The existing file is untouched.
+    #[error("{} already exists and was not changed", .0.display())]
+    Exists(PathBuf),
+    #[error("cannot {verb} {}", path.display())]
+    Io {
+        /// `read`, `write` or `make`.
+        verb: &'static str,
+        path: PathBuf,
+        #[source]
+        source: io::Error,
+    },
+    #[error("{} is larger than {limit} bytes", path.display())]
+    TooLong {
+        path: PathBuf,
+        /// The size limit in bytes.
+        limit: u64,
+    },
+    #[error("{}: {what}", path.display())]
+    NotText { path: PathBuf, what: NotText },
+    /// The file contains a secret and is world-readable.
+    #[error("{} contains a secret but has mode {mode:03o}: other users on this machine can read it", path.display())]
+    Exposed { path: PathBuf, mode: u32 },
+}
+
+crate::into_error!(FileError => FileError::exit);
+
+impl FileError {
+    #[must_use]
+    pub fn exit(&self) -> crate::Exit {
+        match self {
+            Self::Exists(_) => crate::Exit::Conflict,
+            Self::Exposed { .. } => crate::Exit::Refused,
+            _ => crate::Exit::Failed,
+        }
+    }
+
+    #[must_use]
+    pub fn remedy(&self) -> Option<&'static str> {
+        match self {
+            Self::Exists(_) => {
+                Some("choose another name or directory; nothing is ever overwritten")
+            }
+            Self::Exposed { .. } => Some("run chmod 600 on the file"),
+            Self::Io { source, .. } => match source.kind() {
+                io::ErrorKind::NotFound => {
+                    Some("check the path: the file or directory does not exist")
+                }
+                io::ErrorKind::PermissionDenied => {
+                    Some("check who owns the directory and the file")
+                }
+                io::ErrorKind::StorageFull => {
+                    Some("free some disk space, then run this command again")
+                }
+                _ => None,
+            },
+            Self::TooLong { .. } | Self::NotText { .. } => {
+                Some("check that this is the file you meant")
+            }
+        }
+    }
+
+    fn io(verb: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {
+        move |source| Self::Io {
+            verb,
+            path: path.to_owned(),
+            source,
+        }
+    }
+}
+
+/// Writes `contents` to the new file `path`. The file is durable on return.
+///
+/// # Errors
+/// [`FileError::Exists`] when the name is taken, [`FileError::Io`] otherwise; nothing is left behind in either case.
+pub fn create(path: &Path, contents: &[u8], privacy: Privacy) -> Result<(), FileError> {
+    let staged = stage(path, contents, privacy)?;
+    staged
+        .persist_noclobber(path)
+        .map_err(|failed| match failed.error.kind() {
+            io::ErrorKind::AlreadyExists => FileError::Exists(path.to_owned()),
+            _ => FileError::io("write", path)(failed.error),
+        })?;
+    sync_directory(path)
+}
+
+/// Checks that [`create`] could write a file of this length. Call it before a step that cannot be undone.
+pub fn try_out(path: &Path, length: usize) -> Result<(), FileError> {
+    stage(path, &vec![0; length], Privacy::Secret).map(drop)
+}
+
+/// Creates the directory `path` and any missing parents, for the owner only. Its name is durable on return, even if it
+/// already existed. Otherwise a power cut could lose it, along with what [`create`] wrote there.
+pub fn make_directories(path: &Path) -> Result<(), FileError> {
+    if !path.is_dir() {
+        let above = directory(path);
+        if !above.is_dir() {
+            make_directories(above)?;
+        }
+        match DirBuilder::new().mode(0o700).create(path) {
+            Err(error) if !path.is_dir() => return Err(FileError::io("make", path)(error)),
+            _ => {}
+        }
+    }
+    sync_directory(path)
+}
+
+/// Atomically replaces the contents of `path` with `contents`.
+///
+/// # Errors
+/// [`FileError::Io`]. The old contents remain.
+pub fn replace(path: &Path, contents: &[u8], privacy: Privacy) -> Result<(), FileError> {
+    let staged = stage(path, contents, privacy)?;
+    staged
+        .persist(path)
+        .map_err(|failed| FileError::io("write", path)(failed.error))?;
+    sync_directory(path)
+}
+
+/// Reads at most `limit` bytes; a longer file is refused.
+pub fn read(path: &Path, limit: u64) -> Result<Zeroizing<Vec<u8>>, FileError> {
+    let file = File::open(path).map_err(FileError::io("read", path))?;
+    read_from(&file, path, limit)
+}
+
+/// Like [`read`], for text that a person supplies, in any encoding.
+pub fn read_text(path: &Path, limit: u64) -> Result<Text, FileError> {
+    decode(path, &read(path, limit)?)
+}
+
+/// Like [`read_text`], for JSON that `dta` wrote on one line.
+pub fn read_json(path: &Path, limit: u64) -> Result<Text, FileError> {
+    Ok(text::unwrapped_json(&read_text(path, limit)?))
+}
+
+/// Like [`read`], for an age file. Restores armour to the only form that age accepts, and leaves anything else for age
+/// to check.
+pub fn read_age(path: &Path, limit: u64) -> Result<Zeroizing<Vec<u8>>, FileError> {
+    let bytes = read(path, limit)?;
+    if bytes.starts_with(b"age-encryption.org/") {
+        return Ok(bytes);
+    }
+    let blocks = text::blocks(&decode(path, &bytes)?);
+    let armour = blocks
+        .iter()
+        .filter(|block| block.label == "AGE ENCRYPTED FILE")
+        .min_by_key(|block| block.quoted);
+    Ok(armour.map_or(bytes, |block| block.to_pem().as_bytes().to_vec().into()))
+}
+
+/// Decodes bytes read from `path` as text.
+pub fn decode(path: &Path, bytes: &[u8]) -> Result<Text, FileError> {
+    text::decode(bytes).map_err(|what| FileError::NotText {
+        path: path.to_owned(),
+        what,
+    })
+}
+
+/// Like [`read`], for a secret file that a person made. Refuses a world-readable file.
+///
+/// # Errors
+/// As [`read`], and [`FileError::Exposed`].
+pub fn read_secret(path: &Path, limit: u64) -> Result<Zeroizing<Vec<u8>>, FileError> {
+    let file = File::open(path).map_err(FileError::io("read", path))?;
+    let mode = file.metadata().map_err(FileError::io("read", path))?.mode() & 0o777;
+    if mode & 0o007 != 0 {
+        return Err(FileError::Exposed {
+            path: path.to_owned(),
+            mode,
+        });
+    }
+    read_from(&file, path, limit)
+}
+
+/// Asks the system to drop the synced pages of `path` from the page cache, so the next read comes from the medium.
+pub fn forget_cached(path: &Path) {
+    if let Ok(file) = File::open(path) {
+        // This is only advice. A file system that ignores it (tmpfs) has no other medium to read from.
+        let _ = rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed);
+    }
+}
+
+fn read_from(file: &File, path: &Path, limit: u64) -> Result<Zeroizing<Vec<u8>>, FileError> {
+    // Allocate the full size at once: a growing vector leaves copies of the secret behind.
+    let mut bytes = Zeroizing::new(Vec::with_capacity(usize::try_from(limit).unwrap_or(0) + 1));
+    file.take(limit + 1)
+        .read_to_end(&mut bytes)
+        .map_err(FileError::io("read", path))?;
+    if bytes.len() as u64 > limit {
+        return Err(FileError::TooLong {
+            path: path.to_owned(),
+            limit,
+        });
+    }
+    Ok(bytes)
+}
+
+fn stage(
+    path: &Path,
+    contents: &[u8],
+    privacy: Privacy,
+) -> Result<tempfile::NamedTempFile, FileError> {
+    let failed = FileError::io("write", path);
+    let write = || {
+        let mut staged = tempfile::Builder::new()
+            .prefix(".dta-")
+            .permissions(Permissions::from_mode(privacy.mode()))
+            .tempfile_in(directory(path))?;
+        staged.write_all(contents)?;
+        staged.as_file().sync_all()?;
+        Ok(staged)
+    };
+    write().map_err(failed)
+}
+
+/// Makes the name `path` durable by syncing its parent directory.
+pub fn sync_directory(path: &Path) -> Result<(), FileError> {
+    let directory = directory(path);
+    File::open(directory)
+        .and_then(|opened| opened.sync_all())
+        .map_err(FileError::io("write", directory))
+}
+
+fn directory(path: &Path) -> &Path {
+    match path.parent() {
+        Some(parent) if !parent.as_os_str().is_empty() => parent,
+        _ => Path::new("."),
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_that_exists_is_never_overwritten() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("x.share");
+        create(&path, b"first", Privacy::Secret).unwrap();
+        let error = create(&path, b"second", Privacy::Secret).unwrap_err();
+        assert!(
+            error
+                .to_string()
+                .ends_with("x.share already exists and was not changed"),
+            "{error}"
+        );
+        assert_eq!(std::fs::read(&path).unwrap(), b"first");
+        assert_eq!(
+            std::fs::read_dir(dir.path()).unwrap().count(),
+            1,
+            "no temporary file is left"
+        );
+    }
+
+    #[test]
+    fn directories_are_made_with_those_above_them_for_the_owner_alone() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("a").join("b");
+        make_directories(&path).unwrap();
+        make_directories(&path).unwrap();
+        for made in [dir.path().join("a"), path] {
+            assert_eq!(std::fs::metadata(&made).unwrap().mode() & 0o777, 0o700);
+        }
+        let file = dir.path().join("file");
+        create(&file, b"x", Privacy::Public).unwrap();
+        let error = make_directories(&file.join("c")).unwrap_err();
+        assert!(error.to_string().starts_with("cannot make "), "{error}");
+    }
+
+    #[test]
+    fn secret_files_have_mode_0600() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("x");
+        create(&path, b"secret", Privacy::Secret).unwrap();
+        assert_eq!(std::fs::metadata(&path).unwrap().mode() & 0o777, 0o600);
+    }
+
+    #[test]
+    fn a_secret_that_others_can_read_is_refused_with_a_remedy() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("passphrase");
+        create(&path, b"secret", Privacy::Public).unwrap();
+        let error = read_secret(&path, 100).unwrap_err();
+        assert!(error.to_string().contains("has mode 644"), "{error}");
+        assert_eq!(error.remedy(), Some("run chmod 600 on the file"));
+    }
+
+    #[test]
+    fn a_file_that_is_too_long_is_refused() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("x");
+        create(&path, &[0; 11], Privacy::Public).unwrap();
+        assert!(
+            read(&path, 10)
+                .unwrap_err()
+                .to_string()
+                .ends_with("is larger than 10 bytes")
+        );
+        assert_eq!(read(&path, 11).unwrap().len(), 11);
+    }
+}

@@ -1,0 +1,31 @@
+//! The exit code of each refusal.
+
+use base::Exit;
+
+use crate::approval::{CannotApprove, NotApproved};
+use crate::drill::DrillError;
+use crate::holder::HolderPublicError;
+use crate::hsms::{HsmAnswerFault, HsmChangeError};
+use crate::reshare::{AnswerFault, ExamineError, OtherPlan, RequestFault};
+use crate::session::{AnswerTextError, RequestError};
+
+base::into_error! {
+    HolderPublicError => |_| Exit::Refused,
+    AnswerTextError => |_| Exit::Refused,
+    RequestError => |_| Exit::Refused,
+    DrillError => |_| Exit::Refused,
+    HsmAnswerFault => |_| Exit::Refused,
+    RequestFault => |_| Exit::Refused,
+    AnswerFault => |_| Exit::Refused,
+    OtherPlan => |_| Exit::Refused,
+    NotApproved => |_| Exit::Refused,
+    CannotApprove => |_| Exit::Refused,
+    ExamineError => |error| match error {
+        ExamineError::OtherPredecessor(_) => Exit::Conflict,
+        _ => Exit::Refused,
+    },
+    HsmChangeError => |error| match error {
+        HsmChangeError::OtherMoment(_) => Exit::Conflict,
+        _ => Exit::Refused,
+    },
+}

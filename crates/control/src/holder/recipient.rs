@@ -1,0 +1,217 @@
+//! The public key that a share is sealed to: an age X25519 key, or an age plugin's key, such as one on a YubiKey.
+
+use std::fmt;
+use std::io::Write;
+use std::str::FromStr;
+
+use age::armor::{ArmoredWriter, Format};
+use age::{EncryptError, Encryptor};
+
+/// The first line of the plaintext of a share file without a PIN.
+pub const PLAIN: &[u8] = b"dta share file v1 plain\n";
+/// The first line of an armoured age file.
+pub const ARMOR_BEGINS: &str = "-----BEGIN AGE ENCRYPTED FILE-----";
+
+/// An age recipient, in Bech32: `age1...` (X25519), `age1tag1...` or `age1tagpq1...` (a hardware key that age seals to
+/// without a plugin), or `age1PLUGIN1...` (needs `age-plugin-PLUGIN` on the PATH).
+#[derive(Clone)]
+pub struct ShareRecipient(Kind);
+
+#[derive(Clone)]
+enum Kind {
+    X25519(age::x25519::Recipient),
+    Tag(Box<age::tag::Recipient>),
+    TagPq(Box<age::tagpq::Recipient>),
+    Plugin(age::plugin::Recipient),
+}
+
+/// Why a string is not a recipient.
+#[derive(Debug, thiserror::Error, PartialEq, Eq)]
+#[error(
+    "neither an age X25519 recipient (age1...) nor an age plugin recipient (age1PLUGIN1...): {0}"
+)]
+pub struct BadRecipient(&'static str);
+
+impl ShareRecipient {
+    /// The recipient as a manifest stores it.
+    #[must_use]
+    pub fn to_recipient(&self) -> quorum::Recipient {
+        self.to_string().parse().expect(
+            "a recipient is lower-case Bech32 that begins with age1 and was checked for its length",
+        )
+    }
+
+    /// Whether decryption needs a hardware key.
+    #[must_use]
+    pub fn is_hardware(&self) -> bool {
+        !matches!(self.0, Kind::X25519(_))
+    }
+
+    /// The name of the plugin needed to seal to this recipient, if any.
+    #[must_use]
+    pub fn plugin(&self) -> Option<&str> {
+        self.for_plugin().map(age::plugin::Recipient::plugin)
+    }
+
+    /// The recipient to hand to the plugin, if one is needed.
+    #[must_use]
+    pub fn for_plugin(&self) -> Option<&age::plugin::Recipient> {
+        match &self.0 {
+            Kind::X25519(_) | Kind::Tag(_) | Kind::TagPq(_) => None,
+            Kind::Plugin(recipient) => Some(recipient),
+        }
+    }
+
+    /// Encrypts to this recipient only, as an armoured age file. Never runs a plugin, so the authority may call it.
+    ///
+    /// # Errors
+    /// [`EncryptError::MissingRecipients`] if a plugin is needed.
+    pub fn seal(&self, plaintext: &[u8]) -> Result<String, EncryptError> {
+        match &self.0 {
+            Kind::X25519(recipient) => encrypt_and_armor(recipient, plaintext),
+            Kind::Tag(recipient) => encrypt_and_armor(&**recipient, plaintext),
+            Kind::TagPq(recipient) => encrypt_and_armor(&**recipient, plaintext),
+            Kind::Plugin(_) => Err(EncryptError::MissingRecipients),
+        }
+    }
+}
+
+/// Replaces age's function of the same name, which panics when a plugin fails.
+pub fn encrypt_and_armor(
+    recipient: &dyn age::Recipient,
+    plaintext: &[u8],
+) -> Result<String, EncryptError> {
+    let encryptor = Encryptor::with_recipients(std::iter::once(recipient))?;
+    let mut armored = Vec::new();
+    let armor = ArmoredWriter::wrap_output(&mut armored, Format::AsciiArmor)?;
+    let mut writer = encryptor.wrap_output(armor)?;
+    writer.write_all(plaintext)?;
+    writer.finish()?.finish()?;
+    Ok(String::from_utf8(armored).expect("armour is ASCII"))
+}
+
+impl From<age::x25519::Recipient> for ShareRecipient {
+    fn from(recipient: age::x25519::Recipient) -> Self {
+        Self(Kind::X25519(recipient))
+    }
+}
+
+impl FromStr for ShareRecipient {
+    type Err = BadRecipient;
+
+    fn from_str(text: &str) -> Result<Self, BadRecipient> {
+        let plugin = |why| match text.parse() {
+            // Refuse a recipient that a manifest cannot store here, where the error can name it.
+            Ok(recipient) if text.parse::<quorum::Recipient>().is_ok() => {
+                Ok(Kind::Plugin(recipient))
+            }
+            Ok(_) => Err(BadRecipient("too long, or not lower-case")),
+            Err(_) => Err(BadRecipient(why)),
+        };
+        let kind = match text.rsplit_once('1') {
+            Some(("age1tag", _)) => Kind::Tag(Box::new(text.parse().map_err(BadRecipient)?)),
+            Some(("age1tagpq", _)) => Kind::TagPq(Box::new(text.parse().map_err(BadRecipient)?)),
+            _ => text.parse().map(Kind::X25519).or_else(plugin)?,
+        };
+        if matches!(kind, Kind::X25519(_)) && has_small_order(text) {
+            return Err(BadRecipient("its key is a point of small order"));
+        }
+        Ok(Self(kind))
+    }
+}
+
+/// Anybody could open what is sealed to such an X25519 key, and age panics on it.
+fn has_small_order(recipient: &str) -> bool {
+    bech32::decode(recipient)
+        .is_ok_and(|(_, point)| base::hpke::seal(&point, &[], &[], &[]).is_none())
+}
+
+impl fmt::Display for ShareRecipient {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.0 {
+            Kind::X25519(recipient) => recipient.fmt(f),
+            Kind::Tag(recipient) => recipient.fmt(f),
+            Kind::TagPq(recipient) => recipient.fmt(f),
+            Kind::Plugin(recipient) => recipient.fmt(f),
+        }
+    }
+}
+
+impl fmt::Debug for ShareRecipient {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "ShareRecipient({self})")
+    }
+}
+
+impl PartialEq for ShareRecipient {
+    fn eq(&self, other: &Self) -> bool {
+        self.to_string() == other.to_string()
+    }
+}
+
+impl Eq for ShareRecipient {}
+
+impl std::hash::Hash for ShareRecipient {
+    fn hash<H: std::hash::Hasher>(&self, state: &mut H) {
+        self.to_string().hash(state);
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    /// An example from the README of `age-plugin-yubikey`.
+    const YUBIKEY: &str = "age1yubikey1q2w7u3vpya839jxxuq8g0sedh3d740d4xvn639sqhr95ejj8vu3hyfumptt";
+
+    #[test]
+    fn recipients_of_plugins_are_recipients_and_say_which_plugin() {
+        let recipient: ShareRecipient = YUBIKEY.parse().unwrap();
+        assert_eq!(recipient.plugin(), Some("yubikey"));
+        assert_eq!(recipient.to_string(), YUBIKEY);
+        assert_eq!(recipient.to_recipient().to_string(), YUBIKEY);
+        let own: ShareRecipient = age::x25519::Identity::generate().to_public().into();
+        assert_eq!(own.plugin(), None);
+        assert_ne!(own, recipient);
+    }
+
+    #[test]
+    fn what_is_no_recipient_is_refused() {
+        for bad in [
+            "",
+            "age1",
+            "alice",
+            &YUBIKEY.to_uppercase(),
+            &YUBIKEY.replace("3hy", "3hx"),
+        ] {
+            let error = bad.parse::<ShareRecipient>().unwrap_err().to_string();
+            assert!(
+                error.starts_with("neither an age X25519 recipient"),
+                "{bad}: {error}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_key_of_small_order_is_refused() {
+        for first in [0, 1] {
+            let mut point = [0; 32];
+            point[0] = first;
+            let age = bech32::Hrp::parse("age").unwrap();
+            let text = bech32::encode::<bech32::Bech32>(age, &point).unwrap();
+            let error = text.parse::<ShareRecipient>().unwrap_err().to_string();
+            assert!(
+                error.ends_with("its key is a point of small order"),
+                "{error}"
+            );
+        }
+    }
+
+    #[test]
+    fn no_plugin_is_ever_run() {
+        let recipient: ShareRecipient = YUBIKEY.parse().unwrap();
+        let sealed = recipient.seal(b"x");
+        assert!(matches!(sealed, Err(EncryptError::MissingRecipients)));
+    }
+}

@@ -1,0 +1,36 @@
+//! What operators, holders and the authority say to each other. Both ends use this crate, so it has no terminal, reads no
+//! holder's key file and runs no age plugin.
+//!
+//! | module | what |
+//! |---|---|
+//! | [`operator`] | the protocol of the operator socket |
+//! | [`holder`] | a holder's name, recipient and public file |
+//! | [`plan`], [`approval`], [`apart`] | the reviewed plan, its approvers' signatures, and who may not hold two sets |
+//! | [`session`] | the authority's request for shares, and the envelope that answers it |
+//! | [`reshare`], [`hsms`] | the two changes of the manifest |
+//! | [`confirmation`], [`drill`] | what admin and domain holders sign |
+//! | [`steps`], [`transcript`], [`held_by`], [`logbook`] | what a ceremony records |
+//! | [`armour`] | documents as text that survives mail |
+//!
+//! State machines take their clock and randomness from the caller. Tests that need both ends, with real key files, are
+//! in `ceremony`.
+#![forbid(unsafe_code)]
+
+pub mod apart;
+pub mod approval;
+pub mod armour;
+pub mod confirmation;
+pub mod drill;
+mod exits;
+pub mod held_by;
+pub mod holder;
+pub mod hsms;
+pub mod logbook;
+pub mod operator;
+#[cfg(test)]
+mod person;
+pub mod plan;
+pub mod reshare;
+pub mod session;
+pub mod steps;
+pub mod transcript;

@@ -1,0 +1,80 @@
+//! Backups, the drills that prove they can be opened, and the log key.
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::AcceptedShare;
+use crate::session::SignedSession;
+
+/// The largest piece of a backup or report in one request, in bytes. It fits on a line even if every byte is escaped.
+pub const PIECE: usize = 400 * 1024;
+
+/// The reply to `drill-load`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DrillLoaded {
+    /// How many bytes have been received so far.
+    pub bytes: u64,
+}
+
+/// The reply to `drill-open` and `drill-get`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct DrillReply {
+    /// The signed session document, with the purpose `drill`.
+    pub session: SignedSession,
+    /// SHA-256 of the backup, in hex.
+    pub backup: String,
+    /// The shares that the session has accepted, by index.
+    pub accepted: Vec<AcceptedShare>,
+}
+
+/// The reply to `drill-share` when the share was accepted; otherwise the problem `share-refused` with its `verdict`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DrillProgress {
+    /// `accepted`.
+    pub verdict: String,
+    pub share: AcceptedShare,
+    /// How many shares have been accepted.
+    pub have: u8,
+    /// How many shares are needed.
+    pub m: u8,
+    /// The result, once the M-th share is in.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub outcome: Option<DrillOutcome>,
+}
+
+/// A drill that succeeded.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DrillOutcome {
+    /// How many master keys were opened and checked against their commitments.
+    pub keys: u64,
+    pub customers: u64,
+    /// How many of them are also in the running registry, with the same commitment.
+    pub compared: u64,
+}
+
+/// When a set last proved that it opens a backup.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DrillStatus {
+    /// `unlock` or `domain`.
+    pub kind: String,
+    /// The set id, 16 bytes in hex.
+    pub set: String,
+    /// The last successful drill, in Unix seconds. Absent if there has been none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last: Option<u64>,
+    /// When the next drill is due. Absent if the configuration requires no drills.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub due: Option<u64>,
+    /// Whether the due time has passed.
+    pub overdue: bool,
+}
+
+/// The reply to `backup`: the second and third lines of the file. The first line is fixed.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct BackupReply {
+    /// The document that `state` defines.
+    pub document: Value,
+    pub trailer: Value,
+    /// SHA-256 of the file in hex, as recorded in the audit log.
+    pub sha256: String,
+}

@@ -1,0 +1,199 @@
+//! The operator socket: one JSON object per line, in both directions.
+//!
+//! A request looks like `{"v":1,"id":7,"op":"customer-show","name":"acme"}`. The reply is `{"id":7,"ok":{...}}` or
+//! `{"id":7,"problem":{...}}`, with the same problem types as the HTTP API. A request is refused if it has an unknown
+//! operation, an unknown member, or a member of another operation.
+
+mod backup;
+mod customer;
+mod hindrance;
+mod hsm;
+mod op;
+mod reshare;
+mod status;
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+use wire::api::{Fields, RevocationList};
+use wire::problem::{Problem, ProblemType};
+use wire::sealed::SealedReply;
+
+use crate::session::Envelope;
+
+pub use backup::{
+    BackupReply, DrillLoaded, DrillOutcome, DrillProgress, DrillReply, DrillStatus, PIECE,
+};
+pub use customer::{
+    CustomerListReply, CustomerReport, DayReport, MasterKeyReport, MasterKeyState, SigningKeyReport,
+};
+pub use hindrance::Hindrance;
+pub use hsm::{
+    HsmChangeReply, HsmDone, HsmFinished, HsmGoneReply, HsmListReply, HsmPapersReply, HsmProgress,
+    HsmReport,
+};
+pub use op::{Op, OrderApproval};
+pub use reshare::{
+    DestroyedKey, ManifestChainReply, ReshareDone, ResharePapersReply, ReshareProgress,
+    ReshareReply, WaiverReport,
+};
+pub use status::{
+    AcceptedShare, AuditReport, AuditState, AuthorityState, ClockReply, HsmState, OpenDrill,
+    OwedKey, SessionReply, SessionReport, SetReport, ShareReply, StatusReport,
+};
+
+/// The version of this protocol.
+pub const VERSION: u64 = 1;
+
+/// The longest request in bytes, excluding its line feed.
+pub const MAX_LINE: usize = 1024 * 1024;
+
+/// The most revocations in one reply.
+pub const REVOCATIONS_AT_ONCE: usize = 10_000;
+
+/// The longest reply in bytes, excluding its line feed. Enough for a list of 40,000 customers.
+pub const MAX_REPLY: usize = 64 * 1024 * 1024;
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct Request {
+    /// Chosen by the caller, and echoed in the reply.
+    pub id: u64,
+    pub op: Op,
+}
+
+impl Request {
+    /// Reads one line, with or without its line feed.
+    ///
+    /// # Errors
+    /// A `malformed` problem that names the fault.
+    pub fn parse(line: &[u8]) -> Result<Request, Problem> {
+        // Parse twice: once to detect duplicate members, and once for the values.
+        Fields::parse(line)?;
+        let mut members: Map<String, Value> = serde_json::from_slice(line).map_err(malformed)?;
+        match members.remove("v") {
+            Some(version) if version == VERSION => {}
+            _ => return Err(malformed(format!("field `v`: expected {VERSION}"))),
+        }
+        let id = members
+            .remove("id")
+            .and_then(|id| id.as_u64())
+            .ok_or_else(|| malformed("field `id`: expected a non-negative integer"))?;
+        // An envelope has a tighter limit than a line.
+        if let Some(envelope) = members.get("envelope") {
+            Envelope::parse(envelope.to_string().as_bytes()).map_err(malformed)?;
+        }
+        let op = Op::deserialize(Value::Object(members)).map_err(malformed)?;
+        Ok(Request { id, op })
+    }
+
+    /// The id for the reply to a refused line: the line's own id if it can be read, otherwise 0.
+    pub fn id_of(line: &[u8]) -> u64 {
+        let members = serde_json::from_slice::<Value>(line).unwrap_or_default();
+        members["id"].as_u64().unwrap_or(0)
+    }
+
+    /// The request as one line, with its line feed.
+    pub fn to_line(&self) -> Vec<u8> {
+        let mut value = serde_json::to_value(&self.op).expect("operations are plain JSON");
+        value["v"] = VERSION.into();
+        value["id"] = self.id.into();
+        line_of(&value)
+    }
+}
+
+macro_rules! answers {
+    ($($kind:ident),* $(,)?) => {
+        /// An authority's answer. The line does not name its kind, which the caller infers from the [`Op`] it sent.
+        #[derive(Debug, Serialize)]
+        #[serde(untagged)]
+        pub enum Answer {
+            $($kind(Box<$kind>)),*
+        }
+
+        $(impl From<$kind> for Answer {
+            fn from(answer: $kind) -> Self {
+                Self::$kind(Box::new(answer))
+            }
+        })*
+    };
+}
+
+answers!(
+    ClockReply,
+    BackupReply,
+    CustomerListReply,
+    CustomerReport,
+    DrillLoaded,
+    DrillProgress,
+    DrillReply,
+    HsmChangeReply,
+    HsmDone,
+    HsmFinished,
+    HsmGoneReply,
+    HsmListReply,
+    HsmPapersReply,
+    HsmProgress,
+    ManifestChainReply,
+    ReshareDone,
+    ResharePapersReply,
+    ReshareProgress,
+    ReshareReply,
+    RevocationList,
+    SealedReply,
+    SessionReply,
+    ShareReply,
+    StatusReport
+);
+
+#[derive(Debug)]
+pub struct Reply<T> {
+    /// The id of the request.
+    pub id: u64,
+    pub result: Result<T, Problem>,
+}
+
+impl<T: DeserializeOwned> Reply<T> {
+    /// Reads one line, with or without its line feed.
+    ///
+    /// # Errors
+    /// `malformed`, also if the answer is not a `T`.
+    pub fn parse(line: &[u8]) -> Result<Self, Problem> {
+        #[derive(Deserialize)]
+        #[serde(deny_unknown_fields)]
+        struct Members<T> {
+            id: u64,
+            ok: Option<T>,
+            problem: Option<Problem>,
+        }
+        let Members { id, ok, problem } = serde_json::from_slice(line).map_err(malformed)?;
+        let result = match (ok, problem) {
+            (Some(answer), None) => Ok(answer),
+            (None, Some(problem)) => Err(problem),
+            _ => return Err(malformed("expected either `ok` or `problem`")),
+        };
+        Ok(Self { id, result })
+    }
+}
+
+impl<T: Serialize> Reply<T> {
+    /// The reply as one line, with its line feed.
+    pub fn to_line(&self) -> Vec<u8> {
+        line_of(&match &self.result {
+            Ok(answer) => serde_json::json!({"id": self.id, "ok": answer}),
+            Err(problem) => serde_json::json!({"id": self.id, "problem": problem}),
+        })
+    }
+}
+
+pub fn malformed(why: impl ToString) -> Problem {
+    Problem::new(ProblemType::Malformed, why.to_string())
+}
+
+fn line_of(value: &Value) -> Vec<u8> {
+    let mut line = value.to_string().into_bytes();
+    line.push(b'\n');
+    line
+}
+
+#[cfg(test)]
+mod tests;

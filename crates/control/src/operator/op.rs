@@ -1,0 +1,241 @@
+//! What an operator can ask for.
+
+use quorum::ManifestSignature;
+use serde::{Deserialize, Serialize};
+use state::Policy;
+use wire::api::{IdentityHex, KeyVersion, RecipientHex, Role, Suite};
+
+use crate::approval::SignedApproval;
+use crate::confirmation::SetConfirmation;
+use crate::reshare::{Confirmation, SignedOneTimeKey, Waiver};
+use crate::session::{Envelope, SignedSession};
+
+/// What an operator can ask for.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(tag = "op", rename_all = "kebab-case", deny_unknown_fields)]
+pub enum Op {
+    /// The state of the authority: [`StatusReport`](super::StatusReport).
+    Status {},
+    /// Opens an unlock session: [`SessionReply`](super::SessionReply).
+    SessionOpen {
+        /// What the shares will be used for: `unlock`. Holders see this.
+        purpose: String,
+        /// Minutes to stay open, 1 to 1440. Defaults to the configured value.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        minutes: Option<u16>,
+    },
+    /// The open session: [`SessionReply`](super::SessionReply).
+    SessionGet {},
+    /// Extends the open session: [`SessionReply`](super::SessionReply).
+    SessionExtend {
+        /// The extension; by default the configured session lifetime.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        minutes: Option<u16>,
+    },
+    /// Ends the open session and wipes the shares it holds: [`StatusReport`](super::StatusReport).
+    SessionClose {},
+    /// Submits one sealed and signed share: [`ShareReply`](super::ShareReply).
+    ShareSubmit {
+        /// The session the holder signed, as it was received.
+        session: Box<SignedSession>,
+        envelope: Envelope,
+    },
+    /// Wipes the unlocked secrets: [`StatusReport`](super::StatusReport).
+    Lock {},
+    /// Confirms that the wall clock is right: [`ClockReply`](super::ClockReply).
+    ClockConfirm {},
+    /// The manifest chain: [`ManifestChainReply`](super::ManifestChainReply).
+    ManifestChain {},
+    /// Deals a new set according to a plan, and asks the holders to approve it: [`ReshareReply`](super::ReshareReply).
+    ReshareOpen {
+        plan: String,
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        approvals: Vec<SignedApproval>,
+        /// Minutes to stay open, 1 to 1440. Defaults to the configured value.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        minutes: Option<u16>,
+    },
+    /// The open reshare: [`ReshareReply`](super::ReshareReply).
+    ReshareGet {},
+    /// The manifests and the transcript of the last reshare: [`ResharePapersReply`](super::ResharePapersReply).
+    ResharePapers {},
+    /// Submits an old holder's share and signature for the open reshare: [`ReshareProgress`](super::ReshareProgress).
+    ReshareConsent {
+        envelope: Envelope,
+        /// The holder's signature over the proposed manifest, as `quorum` defines it.
+        signature: ManifestSignature,
+    },
+    /// Submits the one-time key of a new holder whose key needs an age plugin:
+    /// [`ReshareProgress`](super::ReshareProgress).
+    ReshareKey { key: SignedOneTimeKey },
+    /// Submits a new holder's confirmation: [`ReshareProgress`](super::ReshareProgress).
+    ReshareConfirm { confirmation: Confirmation },
+    /// Submits the confirmation of a holder of the new domain set: [`ReshareProgress`](super::ReshareProgress).
+    ReshareConfirmDomain { confirmation: SetConfirmation },
+    /// Submits an old holder's waiver of a new holder's confirmation: [`ReshareProgress`](super::ReshareProgress).
+    ReshareWaive { waiver: Waiver },
+    /// Checks whether this plan could open a reshare now, ignoring approvals. Opens nothing:
+    /// [`StatusReport`](super::StatusReport).
+    ReshareCheck { plan: String },
+    /// Commits the open reshare: [`ReshareDone`](super::ReshareDone).
+    ReshareCommit {},
+    /// Aborts the open reshare: [`StatusReport`](super::StatusReport).
+    ReshareAbort {},
+    /// Makes a backup: [`BackupReply`](super::BackupReply).
+    Backup {},
+    /// Exports the 32-byte key of the audit log's identity tags, sealed to `recipient`:
+    /// [`SealedReply`](wire::sealed::SealedReply), with
+    /// [`ReplyContext::of_log_key`](wire::sealed::ReplyContext::of_log_key).
+    LogKey {
+        /// A public key made for this request.
+        recipient: RecipientHex,
+    },
+    /// Uploads a piece of a backup or report for a drill. Offset 0 starts a new upload:
+    /// [`DrillLoaded`](super::DrillLoaded).
+    DrillLoad {
+        /// Where the piece begins, in bytes.
+        offset: u64,
+        /// The piece, at most [`PIECE`](super::PIECE) bytes.
+        text: String,
+    },
+    /// Opens a session with the purpose `drill` for the uploaded backup: [`DrillReply`](super::DrillReply).
+    DrillOpen {
+        /// Minutes to stay open, 1 to 1440. Defaults to the configured value.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        minutes: Option<u16>,
+    },
+    /// The open drill: [`DrillReply`](super::DrillReply).
+    DrillGet {},
+    /// Submits one sealed and signed share to the open drill: [`DrillProgress`](super::DrillProgress).
+    DrillShare {
+        /// The session the holder signed, as it was received.
+        session: Box<SignedSession>,
+        envelope: Envelope,
+    },
+    /// Ends the open drill and wipes the shares it holds: [`StatusReport`](super::StatusReport).
+    DrillClose {},
+    /// Records the domain set's uploaded drill report: [`StatusReport`](super::StatusReport).
+    DrillRecord {},
+    /// The current manifest's HSMs: [`HsmListReply`](super::HsmListReply).
+    HsmList {},
+    /// Opens a change of HSMs according to a plan, and proposes the resulting manifest:
+    /// [`HsmChangeReply`](super::HsmChangeReply).
+    HsmOpen {
+        plan: String,
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        approvals: Vec<SignedApproval>,
+        /// The socket of the HSM's `dta hsm`. Required to add an HSM. On removal, the HSM's keys are destroyed if it is
+        /// reachable.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        socket: Option<String>,
+        /// Minutes to stay open, 1 to 1440. Defaults to the configured value.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        minutes: Option<u16>,
+    },
+    /// The open change of HSMs: [`HsmChangeReply`](super::HsmChangeReply).
+    HsmGet {},
+    /// Submits a holder's signature on the proposed manifest: [`HsmProgress`](super::HsmProgress).
+    HsmSign {
+        /// The session that the holder answers, 32 hex digits.
+        session: String,
+        signature: ManifestSignature,
+    },
+    /// Switches to the proposed manifest, once M holders have signed it: [`HsmDone`](super::HsmDone).
+    HsmCommit {},
+    /// The papers of the last change of HSMs: [`HsmPapersReply`](super::HsmPapersReply).
+    HsmPapers {},
+    /// Destroys the owed keys on removed HSMs: [`HsmFinished`](super::HsmFinished).
+    HsmFinish {
+        /// The socket of a removed HSM's `dta hsm`, tried in addition to the configured sockets.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        socket: Option<String>,
+    },
+    /// Declares that a removed HSM is gone for good: [`HsmGoneReply`](super::HsmGoneReply).
+    HsmGone {
+        /// Its serial number.
+        serial: String,
+        /// One more socket on which the HSM might answer, in addition to the configured ones.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        socket: Option<String>,
+    },
+    /// Aborts the open change of HSMs: [`StatusReport`](super::StatusReport).
+    HsmAbort {},
+    /// Registers a customer and makes its first master key: [`CustomerReport`](super::CustomerReport).
+    CustomerAdd {
+        /// The customer's name: 1 to 64 of `a-z 0-9 -`, beginning with a letter or digit.
+        name: String,
+        /// Its first signing key, PEM `PUBLIC KEY`.
+        key_pem: String,
+        /// The suite of its first master key.
+        suite: Suite,
+        /// The signing key's roles. Empty means enrol, permit, server-share and revoke.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        roles: Vec<Role>,
+        /// A second key, PEM `PUBLIC KEY`, that may lift revocations and nothing else.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        lift_key_pem: Option<String>,
+    },
+    /// All customers: [`CustomerListReply`](super::CustomerListReply).
+    CustomerList {},
+    /// One customer: [`CustomerReport`](super::CustomerReport).
+    CustomerShow { name: String },
+    /// Stops serving a customer: [`CustomerReport`](super::CustomerReport).
+    CustomerSuspend { name: String },
+    /// Serves a suspended customer again: [`CustomerReport`](super::CustomerReport).
+    CustomerResume { name: String },
+    /// The identities that a customer revoked, at most [`REVOCATIONS_AT_ONCE`](super::REVOCATIONS_AT_ONCE): [`wire::api::RevocationList`].
+    Revocations {
+        /// The customer's name.
+        name: String,
+        /// Only identities after this one.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        after: Option<IdentityHex>,
+    },
+    /// Replaces a customer's policy: [`CustomerReport`](super::CustomerReport).
+    PolicySet {
+        /// The customer's name.
+        name: String,
+        /// The whole policy. Absent fields take their defaults.
+        policy: Policy,
+    },
+    /// Makes a customer's next master key, served alongside the current one: [`CustomerReport`](super::CustomerReport).
+    CustomerRotate {
+        name: String,
+        /// The new key's suite. Defaults to the live key's suite.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        suite: Option<Suite>,
+    },
+    /// Takes one of a customer's master keys out of service and wipes its secret: [`CustomerReport`](super::CustomerReport).
+    CustomerRetire {
+        name: String,
+        /// The master key to retire.
+        key: KeyVersion,
+    },
+    /// Registers an additional signing key from an order: [`CustomerReport`](super::CustomerReport).
+    KeyAdd {
+        /// The customer's name.
+        name: String,
+        /// The text of the order. It is either signed by one of the customer's keys, or unsigned and approved.
+        order: String,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        approved: Option<OrderApproval>,
+    },
+    /// Revokes a signing key: [`CustomerReport`](super::CustomerReport).
+    KeyRevoke {
+        /// The customer's name.
+        name: String,
+        /// The key's `keyid`.
+        keyid: String,
+    },
+}
+
+/// The approvals for a key order that the customer has not signed.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct OrderApproval {
+    /// The text of the plan of the D-TA's last founding, recovery or reshare. It names the approvers.
+    pub plan: String,
+    /// That ceremony's transcript. The audit log has the transcript's hash, and the transcript has the plan's.
+    pub transcript: String,
+    pub approvals: Vec<SignedApproval>,
+}

@@ -1,0 +1,197 @@
+//! The state of an authority, and its unlock session.
+
+use base::time::Timestamp;
+use quorum::{Name, ShareIndex};
+use serde::{Deserialize, Serialize};
+
+use super::{DrillStatus, Hindrance};
+use crate::session::SignedSession;
+
+/// `dta status --json`, and the reply to `status` and `lock`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StatusReport {
+    /// Sealed, unlocking or unlocked.
+    pub state: AuthorityState,
+    /// The unlock set.
+    pub set: SetReport,
+    /// The shares that the open session has accepted, by index.
+    pub accepted: Vec<AcceptedShare>,
+    /// The open unlock session.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub session: Option<SessionReport>,
+    /// Whether the HSM answers with the right key.
+    pub hsm: HsmState,
+    /// Why the HSM is unavailable.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hsm_reason: Option<String>,
+    /// What to do about that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hsm_remedy: Option<String>,
+    /// The audit log.
+    pub audit: AuditReport,
+    /// The drill status of each set that opens backups.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub drills: Vec<DrillStatus>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub drilling: Option<OpenDrill>,
+    /// Retired seal keys that are not destroyed yet. While one exists, its HSM and M shares of its epoch can open an
+    /// old copy of the state directory.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub owed: Vec<OwedKey>,
+    /// How many seconds the clock is ahead of the customers' clocks, if that is more than a signed request tolerates.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub clock_difference: Option<i64>,
+    /// When the last backup was made, in Unix seconds, if that was within the last month.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_backup: Option<u64>,
+    /// The version of the running `dta`.
+    pub version: String,
+}
+
+impl StatusReport {
+    /// Why the authority is not issuing.
+    pub fn hindrance(&self) -> Option<Hindrance> {
+        match self.audit.state {
+            AuditState::Blocked => Some(
+                self.audit
+                    .reason
+                    .as_deref()
+                    .and_then(Hindrance::named)
+                    .unwrap_or(Hindrance::Failed),
+            ),
+            AuditState::Ready => {
+                (self.state != AuthorityState::Unlocked).then_some(Hindrance::Sealed)
+            }
+        }
+    }
+}
+
+/// The reply to `clock-confirm`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClockReply {
+    pub now: Timestamp,
+    /// The time that the authority expected. Absent if it had detected no clock fault.
+    pub expected: Option<Timestamp>,
+}
+
+/// A seal key that is still to be destroyed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OwedKey {
+    /// The serial number of the key's HSM.
+    pub hsm: String,
+    /// The label of the token.
+    pub label: String,
+    /// The label of the key.
+    pub key: String,
+    /// Why the last attempt to destroy it failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum AuthorityState {
+    /// Nothing is unlocked and no session is open.
+    Sealed,
+    /// A session is open and collecting shares.
+    Unlocking,
+    /// Issuing.
+    Unlocked,
+}
+
+/// An unlock set.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetReport {
+    /// The set id, 16 bytes in hex.
+    pub id: String,
+    pub epoch: u32,
+    /// How many shares are needed to unlock.
+    pub m: u8,
+    pub n: u8,
+    /// Who can unlock, in the order of their shares.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub holders: Vec<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AcceptedShare {
+    pub index: u8,
+    pub holder: String,
+}
+
+impl AcceptedShare {
+    pub fn new(index: ShareIndex, holder: &Name) -> Self {
+        Self {
+            index: index.get(),
+            holder: holder.to_string(),
+        }
+    }
+}
+
+/// An open drill of the unlock set.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OpenDrill {
+    pub session: SessionReport,
+    /// The shares that the drill has accepted, by index.
+    pub accepted: Vec<AcceptedShare>,
+}
+
+/// An open unlock or drill session.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SessionReport {
+    pub id: String,
+    /// When the session ends, in Unix seconds by the authority's clock.
+    pub expires: u64,
+    /// Seconds until the session ends. Setting the clock does not affect this.
+    #[serde(default)]
+    pub left: u64,
+}
+
+/// The HSM's state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum HsmState {
+    /// The HSM answers with the right key.
+    Ready,
+    /// The HSM does not answer, or not with the right key.
+    Unavailable,
+}
+
+/// The audit log's state.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AuditReport {
+    /// The number of entries.
+    pub size: u64,
+    /// Whether entries can be written.
+    pub state: AuditState,
+    /// Why entries cannot be written: the name of a [`Hindrance`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+}
+
+/// Whether entries can be written to the audit log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum AuditState {
+    /// Entries can be written.
+    Ready,
+    /// Entries cannot be written, so nothing is issued.
+    Blocked,
+}
+
+/// The reply to `session-open` and `session-get`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct SessionReply {
+    pub session: SignedSession,
+}
+
+/// The reply to `share-submit` when the share was accepted; otherwise the problem `share-refused`
+/// with its `verdict`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ShareReply {
+    /// `accepted`.
+    pub verdict: String,
+    pub share: AcceptedShare,
+    /// The current status: `unlocking` while shares are missing.
+    pub status: StatusReport,
+}

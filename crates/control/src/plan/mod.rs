@@ -1,0 +1,409 @@
+//! The plan of a ceremony: one reviewed TOML file with everything except secrets.
+//!
+//! [`check()`] reads it and reports all mistakes at once, by line and field. That is the only way to get a [`Plan`], so
+//! every `Plan` is valid. [`template()`] writes a commented plan from holders' public files. A plan has no PKCS#11
+//! slot, module path or PIN: those belong to the machine, not to what people review.
+
+mod approvers;
+pub mod check;
+mod hsm_change;
+mod reader;
+mod sets;
+pub mod template;
+
+use std::collections::HashSet;
+use std::fmt;
+
+use base::Hex;
+use base::seal::SealWay;
+use mpin::Suite;
+use quorum::{
+    Commitments, Epoch, Holder, HolderKey, ManifestHash, Name, SetDescription, SetError, SetId,
+    SetKind, Threshold,
+};
+
+use crate::holder::{HolderName, HolderPublic, ShareRecipient};
+
+pub use check::{Mistakes, check, check_any};
+pub use hsm_change::{HsmPlan, HsmTemplate, PlannedChange, check_hsm, hsm_template};
+pub use reader::Mistake;
+pub use sets::HoldsTwo;
+pub(crate) use sets::who_open_both;
+pub use template::{Predecessor, TemplateError, TemplateInput, TemplateSet, template};
+
+/// The phrase that a plan must contain to let any one of several holders open a set alone (`[unlock] one_alone`).
+pub const ONE_ALONE: &str = "any one holder opens this alone";
+/// The phrase that a plan must contain to let a holder also be an approver (`[approval] holders_approve`).
+pub const HOLDERS_APPROVE: &str = "a holder may approve this plan too";
+/// The phrase that a plan must contain to let a person hold shares of two sets (`some_hold_two`).
+pub const SOME_HOLD_TWO: &str = "some people hold shares of two sets";
+/// The maximum size of a plan, in bytes.
+pub const LONGEST_PLAN: u64 = 256 * 1024;
+
+/// A valid plan.
+#[derive(Clone, Debug)]
+pub struct Plan {
+    /// The D-TA's name, on screens and in the manifest.
+    pub authority: Name,
+    /// The hash-to-curve suites that its customer keys may have.
+    pub suites: Vec<Suite>,
+    pub unlock: SetPlan,
+    /// The holders of the HSM's SO PIN. `None` if the PIN is not split.
+    pub admin: Option<SetPlan>,
+    /// The holders who can recover the D-TA without its HSM. `None` if there are none, or if a later plan leaves the
+    /// set unchanged.
+    pub domain: Option<SetPlan>,
+    /// Whether the plan explicitly allows a person to hold shares of two sets.
+    pub some_hold_two: bool,
+    /// Who must sign this plan before it is carried out. `None` if it needs no approval.
+    pub approval: Option<ApprovalPlan>,
+    /// The token that holds the D-TA's keys.
+    pub token: TokenChoice,
+    /// The manifest that a reshare succeeds. A plan without it founds a D-TA or deals a later admin set.
+    pub succeeds: Option<ManifestHash>,
+    /// The admin set that this plan replaces. Only a plan for `dta ceremony admin` has it.
+    pub follows: Option<SetId>,
+    /// SHA-256 of the file, as `sha256sum plan.toml` prints it.
+    pub hash: PlanHash,
+}
+
+/// A plan of either kind.
+#[derive(Clone, Debug)]
+pub enum AnyPlan {
+    /// The plan of a founding, a recovery or a reshare.
+    Ceremony(Box<Plan>),
+    /// The plan of an HSM change.
+    Hsm(HsmPlan),
+}
+
+/// A document whose hash approvers sign.
+pub trait Approvable {
+    /// SHA-256 of the file.
+    fn hash(&self) -> PlanHash;
+
+    fn authority(&self) -> &Name;
+
+    /// Who must sign the plan before it is carried out. `None` if it needs no approval.
+    fn approval(&self) -> Option<&ApprovalPlan>;
+}
+
+impl Approvable for Plan {
+    fn hash(&self) -> PlanHash {
+        self.hash
+    }
+
+    fn authority(&self) -> &Name {
+        &self.authority
+    }
+
+    fn approval(&self) -> Option<&ApprovalPlan> {
+        self.approval.as_ref()
+    }
+}
+
+impl Approvable for AnyPlan {
+    fn hash(&self) -> PlanHash {
+        match self {
+            Self::Ceremony(plan) => plan.hash,
+            Self::Hsm(plan) => plan.hash,
+        }
+    }
+
+    fn authority(&self) -> &Name {
+        match self {
+            Self::Ceremony(plan) => &plan.authority,
+            Self::Hsm(plan) => &plan.authority,
+        }
+    }
+
+    fn approval(&self) -> Option<&ApprovalPlan> {
+        match self {
+            Self::Ceremony(plan) => plan.approval(),
+            Self::Hsm(plan) => plan.approval(),
+        }
+    }
+}
+
+/// One set of holders.
+#[derive(Clone, Debug)]
+pub struct SetPlan {
+    /// M and N; N is the number of `holders`.
+    pub threshold: Threshold,
+    /// In order of their share index, from 1.
+    pub holders: Vec<PlannedHolder>,
+    /// How many copies of each share the ceremony writes, 1 to 9, including the original.
+    pub copies: u8,
+}
+
+impl SetPlan {
+    /// Whether this holder's key is in hardware. Such a key cannot open a page.
+    #[must_use]
+    pub fn has_hardware_key(&self, name: &HolderName) -> bool {
+        let mut holders = self.holders.iter();
+        holders.any(|holder| holder.name == *name && holder.recipient.is_hardware())
+    }
+
+    /// The set as a manifest describes it, once it is dealt.
+    ///
+    /// # Errors
+    /// When the number of commitments is not M.
+    pub fn describe(
+        &self,
+        set_id: SetId,
+        epoch: Epoch,
+        commitments: Commitments,
+    ) -> Result<SetDescription, SetError> {
+        let slots = self.threshold.indexes().zip(&self.holders);
+        let roster = slots.map(|(index, planned)| Holder {
+            index,
+            name: planned.name.to_name(),
+            sign_key: planned.sign_key,
+            recipient: planned.recipient.to_recipient(),
+        });
+        SetDescription::new(set_id, epoch, self.threshold, roster.collect(), commitments)
+    }
+}
+
+/// Who approves the plan by signing its hash.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ApprovalPlan {
+    /// How many approvals are needed. At least 2, because nobody may approve alone.
+    pub m: u8,
+    /// Who may approve.
+    pub approvers: Vec<Approver>,
+    /// Whether the plan explicitly allows a holder to approve it.
+    pub holders_approve: bool,
+}
+
+impl ApprovalPlan {
+    /// An approver whose key is one of these holders' keys. `None` if the plan allows holders to approve.
+    #[must_use]
+    pub fn approver_among(&self, mut keys: impl Iterator<Item = HolderKey>) -> Option<&HolderName> {
+        let both = keys.find_map(|key| self.approvers.iter().find(|a| a.sign_key == key))?;
+        (!self.holders_approve).then_some(&both.name)
+    }
+}
+
+/// Somebody who may approve the plan.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Approver {
+    pub name: HolderName,
+    /// The approver's signing key, created by `dta holder new`.
+    pub sign_key: HolderKey,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PlannedHolder {
+    pub name: HolderName,
+    pub sign_key: HolderKey,
+    /// The key that this holder's share is sealed to.
+    pub recipient: ShareRecipient,
+}
+
+/// Identifies a token by label and serial number, because PKCS#11 slot numbers can change.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TokenChoice {
+    /// `CKA_LABEL` of the token.
+    pub label: String,
+    /// Its serial number.
+    pub serial: String,
+    /// How its seal key opens `k_hsm`.
+    pub seal: SealWay,
+}
+
+impl TokenChoice {
+    /// A notice for holders if the seal key does not use AES-GCM.
+    #[must_use]
+    pub fn notice(&self) -> Option<String> {
+        let hash = match self.seal {
+            SealWay::AesGcm => return None,
+            SealWay::RsaOaepSha256 => "SHA-256",
+            SealWay::RsaOaepSha1 => "SHA-1, because it supports nothing better",
+        };
+        Some(format!(
+            "The HSM opens its half of the lock using RSA-OAEP with {hash}. An older dta refuses such a manifest, so \
+             every holder and auditor needs this release or a later one."
+        ))
+    }
+}
+
+/// SHA-256 of a plan file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PlanHash(pub Hex<32>);
+
+impl fmt::Display for PlanHash {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+impl PlannedHolder {
+    #[must_use]
+    pub fn of(public: &HolderPublic) -> Self {
+        Self {
+            name: public.name.clone(),
+            sign_key: public.sign_key,
+            recipient: public.recipient.clone(),
+        }
+    }
+}
+
+impl PlanHash {
+    #[must_use]
+    pub fn as_bytes(&self) -> &[u8; 32] {
+        self.0.as_bytes()
+    }
+}
+
+impl Plan {
+    /// The planned sets, in the order in which they are dealt.
+    pub fn sets(&self) -> impl Iterator<Item = (SetKind, &SetPlan)> {
+        SetKind::ALL
+            .into_iter()
+            .filter_map(|kind| Some((kind, self.set(kind)?)))
+    }
+
+    /// The planned sets other than the unlock set.
+    pub fn further(&self) -> impl Iterator<Item = (SetKind, &SetPlan)> {
+        self.sets().filter(|(kind, _)| *kind != SetKind::Unlock)
+    }
+
+    /// The planned set of this kind, if any.
+    #[must_use]
+    pub fn set(&self, kind: SetKind) -> Option<&SetPlan> {
+        match kind {
+            SetKind::Unlock => Some(&self.unlock),
+            SetKind::Admin => self.admin.as_ref(),
+            SetKind::Domain => self.domain.as_ref(),
+        }
+    }
+
+    /// Checks that no holder in the plan's set `kind` is also in `in_force`, a set of kind `other`, unless the plan
+    /// allows it. The plan's own sets are compared with each other when it is read.
+    ///
+    /// # Errors
+    /// Names the first person who would hold shares of both.
+    pub fn check_apart(
+        &self,
+        kind: SetKind,
+        (other, in_force): (SetKind, &SetDescription),
+    ) -> Result<(), HoldsTwo> {
+        let planned = self.set(kind).filter(|_| !self.some_hold_two);
+        match planned.and_then(|planned| sets::first_in_both(planned, in_force)) {
+            None => Ok(()),
+            Some(holder) => Err(HoldsTwo {
+                holder: holder.clone(),
+                planned: kind,
+                in_force: other,
+            }),
+        }
+    }
+
+    /// The suites as a manifest stores them.
+    #[must_use]
+    pub fn suite_names(&self) -> Vec<Name> {
+        let name = |suite: &Suite| suite.as_str().parse();
+        let names: Result<_, _> = self.suites.iter().map(name).collect();
+        names.expect("a suite name is a few capital letters")
+    }
+
+    /// The holders of every planned set. Somebody who is in two sets appears once.
+    pub fn holders(&self) -> impl Iterator<Item = &PlannedHolder> {
+        let mut seen = HashSet::new();
+        let holders = self.sets().flat_map(|(_, set)| &set.holders);
+        holders.filter(move |holder| seen.insert((holder.sign_key, holder.recipient.to_string())))
+    }
+
+    /// All holders and approvers.
+    fn names(&self) -> impl Iterator<Item = &HolderName> {
+        let holders = self
+            .sets()
+            .flat_map(|(_, set)| &set.holders)
+            .map(|holder| &holder.name);
+        let approvers = self
+            .approval
+            .iter()
+            .flat_map(|approval| &approval.approvers);
+        holders.chain(approvers.map(|approver| &approver.name))
+    }
+
+    /// Warnings to show even though the plan is valid.
+    #[must_use]
+    pub fn notices(&self) -> Vec<String> {
+        let mut notices: Vec<String> = self
+            .sets()
+            .filter_map(|(kind, set)| sets::notice(kind, set))
+            .collect();
+        if self.domain.is_none() && self.succeeds.is_none() && self.follows.is_none() {
+            notices.push(
+                "No domain set: if the HSM is lost, this authority cannot be recovered.".to_owned(),
+            );
+        }
+        notices.extend(notice_of_approvers(self.approval.as_ref(), self.succeeds));
+        notices.extend(notice_of_names(self.names()));
+        notices.extend(
+            self.holders()
+                .filter_map(|holder| self.notice_of_plugin(holder)),
+        );
+        notices.extend(self.token.notice());
+        if self.suites.contains(&Suite::Milagro) {
+            notices.push(
+                "Suite MILAGRO: revocation cannot be enforced against a customer who may enrol under it.".to_owned(),
+            );
+        }
+        notices
+    }
+
+    fn notice_of_plugin(&self, holder: &PlannedHolder) -> Option<String> {
+        let (name, plugin) = (&holder.name, holder.recipient.plugin()?);
+        let mut notice = format!(
+            "The key of {name} needs age-plugin-{plugin} on the machine where {name} takes the share."
+        );
+        if self.succeeds.is_some() {
+            notice +=
+                &format!(" In a reshare, {name} cannot be waived, and answers twice if remote.");
+        }
+        Some(notice)
+    }
+}
+
+/// A notice that lists the names which an older `dta` cannot read.
+pub fn notice_of_names<'a>(names: impl Iterator<Item = &'a HolderName>) -> Option<String> {
+    let new: Vec<_> = names
+        .filter(|name| !name.is_plain())
+        .map(HolderName::as_str)
+        .collect();
+    let need =
+        "the authority, all holders and all approvers need this version of dta or a newer one";
+    (!new.is_empty()).then(|| {
+        format!(
+            "Some names have characters outside A-Z a-z 0-9 . _ - @ ({}), so {need}.",
+            new.join(", ")
+        )
+    })
+}
+
+/// A notice about the plan's approvers, if one is needed.
+fn notice_of_approvers(
+    approval: Option<&ApprovalPlan>,
+    succeeds: Option<ManifestHash>,
+) -> Option<String> {
+    match approval {
+        None if succeeds.is_some() => Some(
+            "No approvers are named: the operator is trusted to run the plan that was reviewed. Any approvers in the \
+             previous plan lose their say, both over this plan and over customers' additional keys."
+                .to_owned(),
+        ),
+        None => Some(
+            "No approvers are named: the operator is trusted to run the plan that was reviewed.".to_owned(),
+        ),
+        Some(approval) if usize::from(approval.m) == approval.approvers.len() => Some(format!(
+            "All {} approvers must approve: if one is away, the ceremony has to wait.",
+            approval.m
+        )),
+        Some(_) => None,
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,457 @@
+//! The authority's side of a reshare: a state machine whose inputs are the time and the holders' signed messages.
+//!
+//! It keeps the new shares until it is committed or dropped. Dropping it wipes them. An invalid message changes
+//! nothing. [`Reshare::finish`] returns a [`Successor`] only when:
+//!
+//! - M old holders have consented **and** proved that they have their shares;
+//! - every new holder has confirmed, or was waived by M old holders;
+//! - at least M holders of the new set have confirmed.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::time::Instant;
+
+use quorum::{
+    Collector, Holder, HolderKey, Manifest, ManifestChain, ManifestSignature, Name, NodeSignature,
+    Purpose, QuorumSecret, SetDescription, SetKind, ShareIndex, SignedManifest, Verdict,
+};
+use zeroize::Zeroizing;
+
+use super::error::{Missing, NotWaivable, ReshareError};
+use super::papers::{Confirmation, SignedProposal, Waiver, dealt};
+use super::sealed::{self, OneTimeKey, SignedOneTimeKey};
+use crate::confirmation::SetConfirmation;
+use crate::plan::PlannedHolder;
+use crate::session::{Envelope, QuorumSession, Refused};
+
+/// A reshare that is waiting for its holders.
+pub struct Reshare {
+    session: QuorumSession,
+    chain: ManifestChain,
+    proposal: SignedProposal,
+    node_signature: NodeSignature,
+    shares: Vec<Slot>,
+    /// By their holders' signing keys. One serves all of a holder's new shares.
+    keys: BTreeMap<HolderKey, OneTimeKey>,
+    consents: BTreeMap<ShareIndex, ManifestSignature>,
+    confirmed: BTreeMap<ShareIndex, Confirmation>,
+    /// The holders of a new domain set who have confirmed.
+    escrowed: BTreeMap<ShareIndex, SetConfirmation>,
+    /// Keyed by new slot, then by the old holder who signed.
+    waivers: BTreeMap<ShareIndex, BTreeMap<ShareIndex, Waiver>>,
+}
+
+/// The inputs for a new reshare.
+pub struct Beginning {
+    pub session: QuorumSession,
+    pub chain: ManifestChain,
+    pub proposal: SignedProposal,
+    pub node_signature: NodeSignature,
+    pub shares: Vec<Slot>,
+}
+
+/// A new share and its holder.
+pub struct Slot {
+    pub kind: SetKind,
+    pub index: ShareIndex,
+    pub encoded: Zeroizing<Vec<u8>>,
+    pub holder: PlannedHolder,
+}
+
+impl Slot {
+    fn needs_key(&self) -> bool {
+        self.holder.recipient.plugin().is_some()
+    }
+}
+
+/// An accepted message and its signer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Taken {
+    pub holder: Holder,
+    /// Whether the message is new. Anyone who relays messages can replay one. A replay changes nothing and needs no log
+    /// entry.
+    pub first: bool,
+}
+
+/// What a finished reshare commits.
+#[derive(Debug)]
+pub struct Successor {
+    /// The chain with the new manifest.
+    pub chain: ManifestChain,
+    /// The secret combined from the new shares.
+    pub secret: QuorumSecret,
+    /// The old holders who consented.
+    pub consented: Vec<Holder>,
+    /// The new holders' confirmations, in slot order.
+    pub confirmations: Vec<Confirmation>,
+    /// The new domain holders' confirmations, in slot order.
+    pub domain_confirmations: Vec<SetConfirmation>,
+    /// The new holders who did not confirm.
+    pub waived: Vec<Holder>,
+    /// The old holders' waivers for them, ordered by slot and signer.
+    pub waivers: Vec<Waiver>,
+}
+
+impl Reshare {
+    pub fn begin(beginning: Beginning) -> Self {
+        let Beginning {
+            session,
+            chain,
+            proposal,
+            node_signature,
+            shares,
+        } = beginning;
+        Self {
+            session,
+            chain,
+            proposal,
+            node_signature,
+            shares,
+            keys: BTreeMap::new(),
+            consents: BTreeMap::new(),
+            confirmed: BTreeMap::new(),
+            escrowed: BTreeMap::new(),
+            waivers: BTreeMap::new(),
+        }
+    }
+
+    /// The session that collects the old holders' shares.
+    #[must_use]
+    pub fn session(&self) -> &QuorumSession {
+        &self.session
+    }
+
+    #[must_use]
+    pub fn proposal(&self) -> &SignedProposal {
+        &self.proposal
+    }
+
+    /// The proposed manifest.
+    #[must_use]
+    pub fn manifest(&self) -> &Manifest {
+        &self.proposal.proposal.manifest
+    }
+
+    /// The new shares, each sealed to its holder, in index order. Unlock shares come first, then any new domain shares.
+    /// An entry is empty until its holder has brought the one-time key that it needs.
+    pub fn sealed_shares(&self) -> Result<Vec<String>, ReshareError> {
+        let seal = |slot: &Slot| {
+            let key = self.one_time_key(&slot.holder.sign_key);
+            sealed::seal(&slot.encoded, &slot.holder.recipient, key).map_err(|source| {
+                ReshareError::Seal {
+                    index: slot.index,
+                    source: Box::new(source),
+                }
+            })
+        };
+        self.shares.iter().map(seal).collect()
+    }
+
+    /// Accepts an old holder's consent: the old share in an envelope, and a signature on the successor. Repeating it
+    /// changes nothing.
+    pub fn consent(
+        &mut self,
+        envelope: &Envelope,
+        signature: &ManifestSignature,
+        now: Instant,
+    ) -> Result<Taken, ReshareError> {
+        let holder = named(self.old(), envelope.index, &envelope.holder)?.clone();
+        let hash = self.manifest().hash();
+        let good = signature.index == holder.index
+            && signature.name == holder.name
+            && holder
+                .sign_key
+                .verify(Purpose::MANIFEST, hash.as_bytes(), &signature.signature)
+                .is_ok();
+        if !good {
+            return Err(ReshareError::NotConsent(holder.name));
+        }
+        match self.session.accept(envelope, now)? {
+            Verdict::Accepted { .. } => {}
+            Verdict::Duplicate { of, .. } if of == holder.index => {}
+            verdict => return Err(ReshareError::Share(verdict)),
+        }
+        let first = self
+            .consents
+            .insert(holder.index, signature.clone())
+            .is_none();
+        Ok(Taken { holder, first })
+    }
+
+    /// Checks a one-time key without accepting it, so that the caller can log it before a share leaves.
+    ///
+    /// The first key stays. If a second could replace it, a thief of the key file could fetch the share beside its
+    /// holder, and nobody would notice.
+    pub fn check_key(&self, signed: &SignedOneTimeKey) -> Result<Taken, ReshareError> {
+        let key = &signed.key;
+        self.check_proposal(&key.manifest)?;
+        let mut slots = self.shares.iter();
+        let holder = slots
+            .find(|slot| slot.needs_key() && slot.holder.sign_key == key.sign_key)
+            .and_then(|slot| self.manifest().set(slot.kind)?.holder(slot.index))
+            .ok_or(ReshareError::KeyNotNeeded(key.sign_key))?
+            .clone();
+        if !signed.is_signed() {
+            return Err(ReshareError::NotSigned(holder.name));
+        }
+        if let Err(why) = key.checked() {
+            return Err(ReshareError::BadKey {
+                holder: holder.name,
+                why,
+            });
+        }
+        match self.one_time_key(&key.sign_key) {
+            Some(before) if before != key => Err(ReshareError::SecondKey(holder.name)),
+            before => Ok(Taken {
+                holder,
+                first: before.is_none(),
+            }),
+        }
+    }
+
+    /// Accepts a one-time key. From now on [`Reshare::sealed_shares`] has its holder's shares.
+    pub fn take_key(&mut self, signed: &SignedOneTimeKey) -> Result<Taken, ReshareError> {
+        let taken = self.check_key(signed)?;
+        self.keys.insert(signed.key.sign_key, signed.key.clone());
+        Ok(taken)
+    }
+
+    /// The one-time key that this holder has brought, if any.
+    #[must_use]
+    pub fn one_time_key(&self, holder: &HolderKey) -> Option<&OneTimeKey> {
+        self.keys.get(holder)
+    }
+
+    /// Accepts a new holder's confirmation.
+    pub fn confirm(&mut self, confirmation: &Confirmation) -> Result<Taken, ReshareError> {
+        self.check_proposal(&confirmation.manifest)?;
+        let set = &self.manifest().unlock;
+        let holder = named(set, confirmation.index, &confirmation.holder)?.clone();
+        if !confirmation.is_signed_by(&holder.sign_key) {
+            return Err(ReshareError::NotSigned(holder.name));
+        }
+        self.check_released(SetKind::Unlock, &holder)?;
+        let before = self.confirmed.insert(holder.index, confirmation.clone());
+        let first = before.is_none();
+        Ok(Taken { holder, first })
+    }
+
+    /// Takes a new domain holder's confirmation. These cannot be waived: an unusable domain set would go unnoticed
+    /// until everything else is lost.
+    pub fn confirm_domain(&mut self, word: &SetConfirmation) -> Result<Taken, ReshareError> {
+        let set = self.new_domain().ok_or(ReshareError::NoDomainSet)?;
+        let holder = named(set, word.index, &word.name)?.clone();
+        word.check(self.manifest().hash(), (SetKind::Domain, set))
+            .map_err(|_| ReshareError::NotSigned(holder.name.clone()))?;
+        self.check_released(SetKind::Domain, &holder)?;
+        let before = self.escrowed.insert(holder.index, word.clone());
+        let first = before.is_none();
+        Ok(Taken { holder, first })
+    }
+
+    /// Accepts an old holder's waiver and returns its signer.
+    pub fn waive(&mut self, waiver: &Waiver) -> Result<Taken, ReshareError> {
+        self.check_proposal(&waiver.manifest)?;
+        let absent = named(&self.manifest().unlock, waiver.index, &waiver.holder)?.index;
+        if self
+            .slot(SetKind::Unlock, absent)
+            .is_some_and(Slot::needs_key)
+        {
+            return Err(NotWaivable(waiver.holder.clone()).into());
+        }
+        let signer = self
+            .old()
+            .holder(waiver.signer)
+            .filter(|signer| waiver.is_signed_by(&signer.sign_key))
+            .ok_or_else(|| ReshareError::NotSigned(waiver.holder.clone()))?
+            .clone();
+        let signers = self.waivers.entry(absent).or_default();
+        let first = signers.insert(signer.index, waiver.clone()).is_none();
+        Ok(Taken {
+            holder: signer,
+            first,
+        })
+    }
+
+    /// Ends the reshare if its deadline has passed. Returns whether it has expired.
+    pub fn expire(&mut self, now: Instant) -> bool {
+        self.session.expire(now)
+    }
+
+    /// When its session ends, by the monotonic clock.
+    #[must_use]
+    pub fn deadline(&self) -> Instant {
+        self.session.deadline()
+    }
+
+    /// The old holders who have consented.
+    pub fn consented(&self) -> impl Iterator<Item = &Holder> {
+        let consented = self.consents.keys();
+        consented.filter_map(|index| self.old().holder(*index))
+    }
+
+    /// The new holders who have confirmed.
+    pub fn confirmed(&self) -> impl Iterator<Item = &Holder> {
+        let confirmed = self.confirmed.keys();
+        confirmed.filter_map(|index| self.manifest().unlock.holder(*index))
+    }
+
+    /// The holders of the new domain set who have confirmed.
+    pub fn domain_confirmed(&self) -> impl Iterator<Item = &Holder> {
+        let set = self.new_domain();
+        let confirmed = self.escrowed.keys();
+        confirmed.filter_map(move |index| set?.holder(*index))
+    }
+
+    /// The old holders' waivers, ordered by slot and signer.
+    pub fn waivers(&self) -> impl Iterator<Item = &Waiver> {
+        self.waivers.values().flat_map(BTreeMap::values)
+    }
+
+    /// What is still missing. `None` when [`Reshare::finish`] would succeed.
+    #[must_use]
+    pub fn missing(&self) -> Option<Missing> {
+        let set = &self.manifest().unlock;
+        let open = set.roster().iter().filter(|holder| {
+            !self.confirmed.contains_key(&holder.index) && !self.is_waived(holder.index)
+        });
+        let domain = self
+            .new_domain()
+            .map_or(&[][..], SetDescription::roster)
+            .iter();
+        let domain = domain.filter(|holder| !self.escrowed.contains_key(&holder.index));
+        let mut keys = Vec::new();
+        for slot in self.shares.iter().filter(|slot| self.awaits_key(slot)) {
+            let name = slot.holder.name.to_name();
+            if !keys.contains(&name) {
+                keys.push(name);
+            }
+        }
+        let missing = Missing {
+            keys,
+            consents: usize::from(self.old().threshold().m()).saturating_sub(self.consents.len()),
+            confirmations: open.map(|holder| holder.name.clone()).collect(),
+            domain: domain.map(|holder| holder.name.clone()).collect(),
+            present: usize::from(set.threshold().m()).saturating_sub(self.confirmed.len()),
+        };
+        let complete = missing.consents == 0
+            && missing.confirmations.is_empty()
+            && missing.domain.is_empty()
+            && missing.present == 0;
+        (!complete).then_some(missing)
+    }
+
+    /// Returns the signed successor and the secret that opens it.
+    ///
+    /// # Errors
+    /// [`ReshareError::Refused`] when the reshare has expired, or [`ReshareError::Incomplete`]. Any other error means a
+    /// faulty computation, and nothing may be committed.
+    pub fn finish(&mut self, now: Instant) -> Result<Successor, ReshareError> {
+        if self.expire(now) {
+            return Err(Refused::Expired.into());
+        }
+        if let Some(missing) = self.missing() {
+            return Err(ReshareError::Incomplete(missing));
+        }
+        let mut chain = self.chain.clone();
+        chain.append(SignedManifest {
+            manifest: self.manifest().clone(),
+            signatures: self.consents.values().cloned().collect(),
+            node_signature: Some(self.node_signature.clone()),
+        })?;
+        let secret = self.open(&chain, SetKind::Unlock)?;
+        if let (Some(_), Some(domain)) = (self.new_domain(), &self.manifest().domain) {
+            let secret = self.open(&chain, SetKind::Domain)?;
+            if secret.domain_key(&domain.set.set_id()).public() != domain.public_key {
+                return Err(ReshareError::OtherDomainKey);
+            }
+        }
+        let of = |set: &SetDescription, indexes: Vec<ShareIndex>| -> Vec<Holder> {
+            let holder = |index| set.holder(index).cloned();
+            indexes.into_iter().filter_map(holder).collect()
+        };
+        let set = &self.manifest().unlock;
+        let absent = set.threshold().indexes();
+        let absent = absent.filter(|index| !self.confirmed.contains_key(index));
+        Ok(Successor {
+            consented: of(self.old(), self.consents.keys().copied().collect()),
+            confirmations: self.confirmed.values().cloned().collect(),
+            domain_confirmations: self.escrowed.values().cloned().collect(),
+            waived: of(set, absent.collect()),
+            waivers: self.waivers().cloned().collect(),
+            chain,
+            secret,
+        })
+    }
+
+    /// Opens a set of the successor with every share that was dealt.
+    fn open(&self, chain: &ManifestChain, kind: SetKind) -> Result<QuorumSecret, ReshareError> {
+        let mut collector = Collector::of_kind(chain, kind).ok_or(ReshareError::NoDomainSet)?;
+        for slot in self.shares.iter().filter(|slot| slot.kind == kind) {
+            if !collector.offer(slot.index, &slot.encoded).is_accepted() {
+                return Err(ReshareError::NewShare(slot.index));
+            }
+        }
+        Ok(collector.combine()?)
+    }
+
+    /// The domain set, if a new one was dealt.
+    fn new_domain(&self) -> Option<&SetDescription> {
+        let mut dealt = dealt(self.manifest(), self.chain.current()).into_iter();
+        dealt.find_map(|(kind, set)| (kind == SetKind::Domain).then_some(set))
+    }
+
+    fn old(&self) -> &SetDescription {
+        &self.chain.current().unlock
+    }
+
+    fn slot(&self, kind: SetKind, index: ShareIndex) -> Option<&Slot> {
+        let mut slots = self.shares.iter();
+        slots.find(|slot| slot.kind == kind && slot.index == index)
+    }
+
+    fn awaits_key(&self, slot: &Slot) -> bool {
+        slot.needs_key() && !self.keys.contains_key(&slot.holder.sign_key)
+    }
+
+    /// Refuses a confirmation for a share that has not left the authority.
+    fn check_released(&self, kind: SetKind, holder: &Holder) -> Result<(), ReshareError> {
+        match self.slot(kind, holder.index) {
+            Some(slot) if self.awaits_key(slot) => Err(ReshareError::NoKeyYet(holder.name.clone())),
+            _ => Ok(()),
+        }
+    }
+
+    fn is_waived(&self, index: ShareIndex) -> bool {
+        let signers = self.waivers.get(&index).map_or(0, BTreeMap::len);
+        signers >= usize::from(self.old().threshold().m())
+    }
+
+    fn check_proposal(&self, manifest: &quorum::ManifestHash) -> Result<(), ReshareError> {
+        if *manifest == self.manifest().hash() {
+            Ok(())
+        } else {
+            Err(ReshareError::OtherProposal)
+        }
+    }
+}
+
+impl fmt::Debug for Reshare {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (consents, confirmed) = (self.consents.len(), self.confirmed.len());
+        write!(f, "Reshare({consents} consents, {confirmed} confirmed, ..)")
+    }
+}
+
+fn named<'s>(
+    set: &'s SetDescription,
+    index: ShareIndex,
+    name: &Name,
+) -> Result<&'s Holder, ReshareError> {
+    set.holder(index)
+        .filter(|holder| holder.name == *name)
+        .ok_or_else(|| ReshareError::Stranger {
+            index,
+            name: name.clone(),
+        })
+}

@@ -1,0 +1,15 @@
+//! M-Pin on both backends, through its public interface.
+#![allow(clippy::unwrap_used, unreachable_pub)]
+
+#[macro_use]
+mod common;
+
+mod backends;
+mod borrowed_tries;
+mod encodings;
+mod known_answers;
+mod login;
+mod miracl;
+mod one_pass;
+mod proofs;
+mod shares;

@@ -1,0 +1,85 @@
+//! The proxy's configuration, `proxy.toml`. The only secrets it refers to are TLS key files.
+
+use std::path::PathBuf;
+
+use serde::Deserialize;
+use service::config::{HostPort, Loopback, OTHER_FILES, PublicAuthority, UpTo};
+
+/// `proxy.toml`. `docs/samples/proxy.toml` explains each key.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Config {
+    /// Address and port to listen on. Port 0 picks a free port and logs it.
+    pub listen: std::net::SocketAddr,
+    /// `host[:port]` as customers sign it in `@authority`.
+    pub public_authority: PublicAuthority,
+    /// The certificate chain, PEM, leaf first.
+    pub tls_cert: PathBuf,
+    /// The private key of the leaf, PEM (PKCS#8, SEC1 or PKCS#1).
+    pub tls_key: PathBuf,
+    /// The authority's Unix socket (`proxy_socket` in its own configuration). Set either this or `authority_address`.
+    pub authority_socket: Option<PathBuf>,
+    /// Where the authority listens on another host (`proxy_listen` in its own configuration).
+    pub authority_address: Option<HostPort>,
+    /// The link's CA (PEM), followed by this proxy's certificate from that CA and its private key.
+    pub authority_ca: Option<PathBuf>,
+    pub authority_cert: Option<PathBuf>,
+    pub authority_key: Option<PathBuf>,
+    /// Where `/health` and `/metrics` are served.
+    pub monitor_listen: Option<Loopback>,
+    /// The maximum number of open TLS connections.
+    #[serde(default = "max_connections")]
+    pub max_connections: UpTo<1_000_000>,
+    /// The maximum per address (IPv6: per /64).
+    #[serde(default = "max_connections_per_address")]
+    pub max_connections_per_address: UpTo<1_000_000>,
+    /// The memory that requests in progress may use, in MiB.
+    #[serde(default = "request_memory_mib")]
+    pub request_memory_mib: UpTo<65_536>,
+    /// The time limit for a TLS handshake, and again for the first request.
+    #[serde(default = "handshake_seconds")]
+    pub handshake_seconds: UpTo<3_600>,
+    /// The time limit for the head of one HTTP/1.1 request, including idle time before it.
+    #[serde(default = "header_seconds")]
+    pub header_seconds: UpTo<3_600>,
+    /// The time limit for the body of one request.
+    #[serde(default = "body_seconds")]
+    pub body_seconds: UpTo<3_600>,
+    /// How long an idle connection stays open.
+    #[serde(default = "idle_seconds")]
+    pub idle_seconds: UpTo<3_600>,
+}
+
+impl Config {
+    pub fn needed_files(&self) -> u64 {
+        u64::from(self.max_connections.get()) + OTHER_FILES
+    }
+}
+
+const fn max_connections() -> UpTo<1_000_000> {
+    UpTo::new(4_096)
+}
+
+const fn max_connections_per_address() -> UpTo<1_000_000> {
+    UpTo::new(256)
+}
+
+const fn request_memory_mib() -> UpTo<65_536> {
+    UpTo::new(64)
+}
+
+const fn handshake_seconds() -> UpTo<3_600> {
+    UpTo::new(10)
+}
+
+const fn header_seconds() -> UpTo<3_600> {
+    UpTo::new(30)
+}
+
+const fn body_seconds() -> UpTo<3_600> {
+    UpTo::new(15)
+}
+
+const fn idle_seconds() -> UpTo<3_600> {
+    UpTo::new(60)
+}

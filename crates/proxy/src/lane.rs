@@ -1,0 +1,102 @@
+//! The proxy's end of the [lane](service::lane). It routes each reply to the waiting request.
+
+use std::collections::HashMap;
+use std::path::Path;
+use std::pin::pin;
+use std::sync::{Arc, Mutex};
+
+use base::sync::lock;
+use bytes::Bytes;
+use futures_util::future::{Either, select};
+use hyper::{Request, Response, StatusCode};
+use service::lane::{End, Message, is_short};
+use service::routes::Call;
+use tokio::net::UnixStream;
+use tokio::sync::{mpsc, oneshot};
+
+/// The lane closes when its last copy is dropped.
+#[derive(Clone)]
+pub(crate) struct Lane {
+    requests: mpsc::Sender<Message>,
+    /// `None` once the lane has ended.
+    waiting: Arc<Mutex<Option<Waiting>>>,
+}
+
+#[derive(Default)]
+struct Waiting {
+    last_id: u64,
+    callers: HashMap<u64, oneshot::Sender<Message>>,
+}
+
+impl Lane {
+    /// Fails with an older authority, which has no lane.
+    pub(crate) async fn open(socket: &Path) -> std::io::Result<Self> {
+        let End {
+            mut incoming,
+            outgoing: requests,
+            writer,
+        } = End::open(UnixStream::connect(socket).await?).await?;
+        let waiting = Arc::new(Mutex::new(Some(Waiting::default())));
+        let lane = Self {
+            requests,
+            waiting: Arc::clone(&waiting),
+        };
+        tokio::spawn(async move {
+            let deliver = async {
+                while let Some(reply) = incoming.next().await {
+                    let caller = lock(&waiting)
+                        .as_mut()
+                        .and_then(|open| open.callers.remove(&reply.id));
+                    if let Some(caller) = caller {
+                        // The caller may have gone.
+                        drop(caller.send(reply));
+                    }
+                }
+            };
+            // After a failed write, the last replies of a stopping authority may still be on their way.
+            if let Either::Right((Err(_), deliver)) =
+                select(pin!(deliver), pin!(writer.run())).await
+            {
+                deliver.await;
+            }
+            *lock(&waiting) = None;
+        });
+        Ok(lane)
+    }
+
+    pub(crate) fn takes(&self, request: &Request<Bytes>) -> bool {
+        Call::find(request.method(), request.uri().path()).is_ok_and(Call::issues)
+            && is_short(request.headers(), request.body())
+            && !self.requests.is_closed()
+    }
+
+    /// `None` if the lane ends before the reply.
+    pub(crate) async fn send(&self, request: Request<Bytes>) -> Option<Response<Bytes>> {
+        let (head, body) = request.into_parts();
+        let start = Bytes::copy_from_slice(head.uri.path_and_query()?.as_str().as_bytes());
+        let room = self.requests.reserve().await.ok()?;
+        let (caller, answer) = oneshot::channel();
+        let id = lock(&self.waiting).as_mut().map(|open| {
+            open.last_id += 1;
+            open.callers.insert(open.last_id, caller);
+            open.last_id
+        })?;
+        room.send(Message {
+            id,
+            start,
+            fields: head.headers,
+            body,
+        });
+        let answer = answer.await.ok()?;
+        let mut reply = Response::new(answer.body);
+        *reply.status_mut() = StatusCode::from_bytes(&answer.start).ok()?;
+        *reply.headers_mut() = answer.fields;
+        Some(reply)
+    }
+}
+
+impl std::fmt::Debug for Lane {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Lane")
+    }
+}

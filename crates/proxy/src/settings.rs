@@ -1,0 +1,85 @@
+//! The proxy's settings, built from its configuration and rebuilt on SIGHUP. A connection keeps the settings it started
+//! with.
+
+use std::sync::Arc;
+
+use base::Result;
+use service::certificates::{Certificate, Renewed};
+use service::fair::Fair;
+use service::listener::{self, Terms};
+use service::party::Party;
+use service::tls::PublicServer;
+
+use crate::config::Config;
+use crate::handler::Memory;
+use crate::upstream::{Target, Way};
+
+pub(crate) struct Settings {
+    pub(crate) config: Config,
+    pub(crate) tls: Arc<Renewed<Arc<PublicServer>>>,
+    pub(crate) target: Arc<Target>,
+    pub(crate) connections: Arc<Fair<Party>>,
+    pub(crate) memory: Memory,
+}
+
+impl Settings {
+    /// Reads the files that `config` names.
+    pub(crate) fn new(config: Config) -> Result<Self> {
+        let target = Target {
+            way: Way::configured(&config)?,
+            public_authority: config.public_authority.as_str().to_owned(),
+        };
+        let tls = listener::certificate(
+            &config.tls_cert,
+            &config.tls_key,
+            Some(&config.public_authority.host()),
+        )?;
+        Ok(Self {
+            tls,
+            target: Arc::new(target),
+            connections: listener::places(
+                config.max_connections.get(),
+                config.max_connections_per_address.get(),
+            ),
+            memory: Memory::of_mib(config.request_memory_mib.get()),
+            config,
+        })
+    }
+
+    pub(crate) fn terms(&self) -> Terms {
+        Terms {
+            connections: Arc::clone(&self.connections),
+            tls: Some(self.tls.get()),
+            opening: self.config.handshake_seconds.seconds(),
+            header: self.config.header_seconds.seconds(),
+            idle: self.config.idle_seconds.seconds(),
+        }
+    }
+
+    /// An unchanged limit keeps its current count.
+    pub(crate) fn after(mut self, old: &Self) -> Self {
+        let (new, before) = (&self.config, &old.config);
+        if (new.max_connections, new.max_connections_per_address)
+            == (before.max_connections, before.max_connections_per_address)
+        {
+            self.connections = Arc::clone(&old.connections);
+        }
+        if new.request_memory_mib == before.request_memory_mib {
+            self.memory = old.memory.clone();
+        }
+        if (new.listen, new.monitor_listen) != (before.listen, before.monitor_listen) {
+            tracing::warn!("`listen` and `monitor_listen` change only with a restart");
+        }
+        self
+    }
+}
+
+/// Reads every file that the configuration names, as at start-up.
+pub fn certificates(config: &Config) -> Result<Vec<Certificate>> {
+    let settings = Settings::new(config.clone())?;
+    let mut all = settings.tls.certificates();
+    if let Way::Remote(remote) = &settings.target.way {
+        all.extend(remote.tls.certificates());
+    }
+    Ok(all)
+}

@@ -1,0 +1,294 @@
+//! Reads a role's TOML file. Refuses unknown keys and suggests the nearest known one.
+//!
+//! The known keys come from the role's struct through serde, so there is no second list to maintain. A configuration
+//! file holds paths to secrets, never the secrets.
+
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use base::{Error, Exit};
+use serde::Deserialize;
+use serde::de::value::Error as NoValue;
+use serde::de::{DeserializeOwned, Deserializer, Error as _, Visitor};
+use thiserror::Error;
+
+/// Open files other than public connections: listeners, the link, scrapes, certificates.
+pub const OTHER_FILES: u64 = 64;
+
+/// Reads and parses `path` as the configuration of a role.
+pub fn load<T: DeserializeOwned>(path: &Path) -> Result<T, ConfigError> {
+    load_with_table(path).map(|(config, _)| config)
+}
+
+/// Like [`load`]. The table shows which keys the file sets.
+pub fn load_with_table<T: DeserializeOwned>(path: &Path) -> Result<(T, toml::Table), ConfigError> {
+    let text = base::text::read(path).map_err(|source| ConfigError::Read {
+        path: path.to_owned(),
+        source,
+    })?;
+    base::text::parse(&text, |text| {
+        Ok((parse(text, path)?, text.parse().unwrap_or_default()))
+    })
+}
+
+/// `host[:port]` as customers write it in their URL and sign it in `@authority`: lower case, and no port if it is 443.
+/// Any other spelling would match no signature.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(try_from = "String")]
+pub struct PublicAuthority(String);
+
+impl PublicAuthority {
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+
+    /// Without the port.
+    pub fn host(&self) -> String {
+        wire::address::Endpoint::parse(&format!("https://{}", self.0))
+            .expect("it was parsed before")
+            .host
+    }
+}
+
+impl TryFrom<String> for PublicAuthority {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        let expected = "expected HOST or HOST:PORT";
+        let endpoint = wire::address::Endpoint::parse(&format!("https://{text}"));
+        match endpoint.map(|endpoint| endpoint.public_authority) {
+            Ok(canonical) if canonical == text => Ok(Self(text)),
+            Ok(canonical) => Err(format!("{expected} as customers sign it: {canonical}")),
+            Err(_) => Err(format!("{expected}, got {text:?}")),
+        }
+    }
+}
+
+/// `HOST:PORT` of a server to connect to.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(try_from = "String")]
+pub struct HostPort {
+    /// A name in lower case, or an IP address without brackets.
+    pub host: String,
+    pub port: u16,
+}
+
+impl TryFrom<String> for HostPort {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        let refused = || format!("expected HOST:PORT, got {text:?}");
+        let endpoint =
+            wire::address::Endpoint::parse(&format!("https://{text}")).map_err(|_| refused())?;
+        let wire::address::Endpoint { host, port, .. } = endpoint;
+        // The port must come last, even in an address with brackets.
+        if !text.ends_with(&format!(":{port}")) {
+            return Err(refused());
+        }
+        Ok(Self { host, port })
+    }
+}
+
+impl std::fmt::Display for HostPort {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        if self.host.contains(':') {
+            write!(f, "[{}]:{}", self.host, self.port)
+        } else {
+            write!(f, "{}:{}", self.host, self.port)
+        }
+    }
+}
+
+/// An address that only this machine can reach.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(try_from = "SocketAddr")]
+pub struct Loopback(SocketAddr);
+
+impl Loopback {
+    pub fn get(self) -> SocketAddr {
+        self.0
+    }
+}
+
+impl TryFrom<SocketAddr> for Loopback {
+    type Error = String;
+
+    fn try_from(address: SocketAddr) -> Result<Self, String> {
+        match address.ip().is_loopback() {
+            true => Ok(Self(address)),
+            false => Err(format!(
+                "expected a loopback address such as 127.0.0.1:{}, because this port has no access control",
+                address.port()
+            )),
+        }
+    }
+}
+
+/// A number from 1 to `MOST`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(try_from = "u32")]
+pub struct UpTo<const MOST: u32>(u32);
+
+impl<const MOST: u32> UpTo<MOST> {
+    /// A default value, checked against the maximum at compile time.
+    pub const fn new(number: u32) -> Self {
+        assert!(number >= 1 && number <= MOST, "a default within its range");
+        Self(number)
+    }
+
+    /// For `#[serde(default = ...)]`.
+    pub const fn usual<const NUMBER: u32>() -> Self {
+        const { Self::new(NUMBER) }
+    }
+
+    pub fn get(self) -> u32 {
+        self.0
+    }
+
+    /// The number as a duration in seconds.
+    pub fn seconds(self) -> Duration {
+        Duration::from_secs(self.0.into())
+    }
+}
+
+impl<const MOST: u32> TryFrom<u32> for UpTo<MOST> {
+    type Error = String;
+
+    fn try_from(number: u32) -> Result<Self, String> {
+        if (1..=MOST).contains(&number) {
+            Ok(Self(number))
+        } else {
+            Err(format!("expected a number from 1 to {MOST}, got {number}"))
+        }
+    }
+}
+
+/// Why a configuration file is refused.
+#[derive(Debug, Error)]
+pub enum ConfigError {
+    #[error("cannot read the configuration file {}", path.display())]
+    Read {
+        path: PathBuf,
+        source: std::io::Error,
+    },
+    #[error("unknown key `{key}` in {}", path.display())]
+    UnknownKey {
+        path: PathBuf,
+        key: String,
+        nearest: Option<String>,
+        known: String,
+    },
+    /// Not TOML, a key missing, or a value of the wrong type.
+    #[error("{} is not a valid configuration: {message}", path.display())]
+    Invalid { path: PathBuf, message: String },
+}
+
+impl ConfigError {
+    pub fn remedy(&self) -> String {
+        match self {
+            Self::Read { .. } => {
+                "pass the file with --config, and check that this user may read it".to_owned()
+            }
+            Self::UnknownKey {
+                nearest: Some(nearest),
+                ..
+            } => {
+                format!("did you mean `{nearest}`?")
+            }
+            Self::UnknownKey { known, .. } => format!("the known keys are: {known}"),
+            Self::Invalid { .. } => {
+                "correct the line; the samples in docs/samples document every key".to_owned()
+            }
+        }
+    }
+}
+
+impl From<ConfigError> for Error {
+    fn from(error: ConfigError) -> Self {
+        let remedy = error.remedy();
+        Self::new(Exit::Usage, error).with_remedy(Some(remedy))
+    }
+}
+
+pub fn parse<T: DeserializeOwned>(text: &str, path: &Path) -> Result<T, ConfigError> {
+    let invalid = |error: toml::de::Error| ConfigError::Invalid {
+        path: path.to_owned(),
+        message: error.to_string().trim_end().to_owned(),
+    };
+    let table: toml::Table = toml::from_str(text).map_err(invalid)?;
+    let known = field_names::<T>();
+    if let Some(key) = table.keys().find(|key| !known.contains(&key.as_str())) {
+        return Err(ConfigError::UnknownKey {
+            path: path.to_owned(),
+            key: key.clone(),
+            nearest: nearest(key, known).map(str::to_owned),
+            known: known.join(", "),
+        });
+    }
+    toml::from_str(text).map_err(|error| match unknown_within(error.message()) {
+        Some((key, known)) => ConfigError::UnknownKey {
+            path: path.to_owned(),
+            nearest: nearest(&key, &known).map(str::to_owned),
+            key,
+            known: known.join(", "),
+        },
+        None => invalid(error),
+    })
+}
+
+/// Extracts an unknown nested key or name, and the expected ones, from serde's error message.
+fn unknown_within(message: &str) -> Option<(String, Vec<&str>)> {
+    let rest = message
+        .strip_prefix("unknown field `")
+        .or_else(|| message.strip_prefix("unknown variant `"))?;
+    let (key, rest) = rest.split_once('`')?;
+    let known: Vec<_> = rest.split('`').skip(1).step_by(2).collect();
+    (!known.is_empty()).then(|| (key.to_owned(), known))
+}
+
+/// The field names of `T`, as reported by its derived `Deserialize`.
+pub fn field_names<T: DeserializeOwned>() -> &'static [&'static str] {
+    let mut names: &'static [&'static str] = &[];
+    // Deserialising fails on purpose: we only want the field names.
+    let _ = T::deserialize(FieldNames(&mut names));
+    names
+}
+
+struct FieldNames<'a>(&'a mut &'static [&'static str]);
+
+impl<'de> Deserializer<'de> for FieldNames<'_> {
+    type Error = NoValue;
+
+    fn deserialize_any<V: Visitor<'de>>(self, _visitor: V) -> Result<V::Value, NoValue> {
+        Err(NoValue::custom("only field names are asked for"))
+    }
+
+    fn deserialize_struct<V: Visitor<'de>>(
+        self,
+        _name: &'static str,
+        fields: &'static [&'static str],
+        _visitor: V,
+    ) -> Result<V::Value, NoValue> {
+        *self.0 = fields;
+        Err(NoValue::custom("only field names are asked for"))
+    }
+
+    serde::forward_to_deserialize_any! {
+        bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf option
+        unit unit_struct newtype_struct seq tuple tuple_struct map enum identifier ignored_any
+    }
+}
+
+/// The known name closest to a mistyped one, if any is close enough.
+fn nearest<'a>(typed: &str, known: &[&'a str]) -> Option<&'a str> {
+    let near = known
+        .iter()
+        .map(|name| (strsim::levenshtein(typed, name), *name))
+        .min()?;
+    (near.0 <= typed.len().max(near.1.len()) / 2).then_some(near.1)
+}
+
+#[cfg(test)]
+#[path = "config_tests.rs"]
+mod tests;

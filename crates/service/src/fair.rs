@@ -1,0 +1,253 @@
+//! Shares memory and cores fairly among parties.
+//!
+//! A party holds a **place** while it uses memory. It may hold no more places than are still free. One party alone gets
+//! half and two get a third each, which leaves room for newcomers.
+//!
+//! A party needs a **turn** to use a core. Each party has its own queue, and only the head of each joins the common
+//! queue. Turns therefore rotate, and a party that floods the service delays only itself.
+//!
+//! Callers decide who a party is and what it may do.
+
+use std::collections::HashMap;
+use std::hash::Hash;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use rustix::time::{ClockId, clock_gettime};
+use thiserror::Error;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use crate::pace::{Lately, Pace};
+
+/// Places and turns of one kind.
+#[derive(Debug)]
+pub struct Fair<P> {
+    limits: Limits,
+    /// Whether a turn takes up a core.
+    cores: bool,
+    book: Mutex<Book<P>>,
+    /// First come, first served, with at most one waiter per party.
+    turns: Arc<Semaphore>,
+    /// How many have a turn or wait in the common queue.
+    active: AtomicUsize,
+}
+
+/// The available capacity.
+#[derive(Clone, Copy, Debug)]
+pub struct Limits {
+    /// Units of place across all parties.
+    pub places: u32,
+    /// The most units that one party may hold.
+    pub places_each: u32,
+    /// Concurrent turns.
+    pub turns: usize,
+}
+
+/// No place is free, or this party already holds its fair share.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+#[error("too many requests are in progress")]
+pub struct NoPlace;
+
+#[derive(Debug)]
+struct Book<P> {
+    taken: u32,
+    lately: Lately<P>,
+    /// The parties that hold places.
+    parties: HashMap<P, Party>,
+}
+
+#[derive(Debug)]
+struct Party {
+    held: u32,
+    pace: Pace,
+    /// One permit, for the head of the party's queue.
+    line: Arc<Semaphore>,
+}
+
+impl<P: Clone + Eq + Hash> Fair<P> {
+    /// All places are free.
+    pub fn new(limits: Limits) -> Arc<Self> {
+        Self::with(limits, false)
+    }
+
+    /// Like `new`, for turns that each use a core. A party pauses between turns while others are active ([`Pace`]).
+    pub fn of_cores(limits: Limits) -> Arc<Self> {
+        Self::with(limits, true)
+    }
+
+    fn with(limits: Limits, cores: bool) -> Arc<Self> {
+        Arc::new(Self {
+            limits,
+            cores,
+            book: Mutex::new(Book {
+                taken: 0,
+                lately: Lately::nobody(),
+                parties: HashMap::new(),
+            }),
+            turns: Arc::new(Semaphore::new(limits.turns)),
+            active: AtomicUsize::new(0),
+        })
+    }
+
+    /// Takes a place of `size` units without waiting, or fails.
+    pub fn enter(self: &Arc<Self>, party: P, size: u32) -> Result<Place<P>, NoPlace> {
+        let mut book = self.book();
+        let held = book.parties.get(&party).map_or(0, |party| party.held);
+        let free = self.limits.places.saturating_sub(book.taken);
+        let wanted = held.saturating_add(size);
+        // Free places after this one is taken. A new party may take the last.
+        let left = if held == 0 {
+            free
+        } else {
+            free.saturating_sub(size)
+        };
+        if wanted > left || wanted > self.limits.places_each {
+            return Err(NoPlace);
+        }
+        book.taken += size;
+        let entry = book.parties.entry(party.clone()).or_insert_with(|| Party {
+            held: 0,
+            pace: Pace::from(Instant::now()),
+            line: Arc::new(Semaphore::new(1)),
+        });
+        entry.held += size;
+        let line = Arc::clone(&entry.line);
+        drop(book);
+        Ok(Place(Arc::new(Taken {
+            fair: Arc::clone(self),
+            party,
+            size,
+            line,
+        })))
+    }
+
+    /// Whether anyone besides the caller has a turn or is about to get one. A paused party does not count.
+    pub fn has_others(&self) -> bool {
+        self.active.load(Ordering::Relaxed) > 1
+    }
+
+    /// The book stays consistent, so a poisoned lock is safe to use.
+    fn book(&self) -> MutexGuard<'_, Book<P>> {
+        self.book.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// A place, released when it and its turns are dropped.
+#[derive(Debug)]
+pub struct Place<P: Clone + Eq + Hash>(Arc<Taken<P>>);
+
+/// A turn, which ends on drop. Move it into work that cannot be cancelled, so that the party is still charged the place
+/// and the turn after its request goes away.
+#[derive(Debug)]
+pub struct Turn<P: Clone + Eq + Hash> {
+    // Dropped first, so that the place is free when the next turn starts.
+    place: Active<P>,
+    /// The thread's CPU time at the start of a core's turn. Such a turn ends before the next `await`.
+    began: Option<Duration>,
+    _permit: OwnedSemaphorePermit,
+}
+
+/// A place that counts in [`Fair::active`] until it is dropped.
+#[derive(Debug)]
+struct Active<P: Clone + Eq + Hash>(Arc<Taken<P>>);
+
+impl<P: Clone + Eq + Hash> Active<P> {
+    fn new(taken: &Arc<Taken<P>>) -> Self {
+        taken.fair.active.fetch_add(1, Ordering::Relaxed);
+        Self(Arc::clone(taken))
+    }
+}
+
+impl<P: Clone + Eq + Hash> Drop for Active<P> {
+    fn drop(&mut self) {
+        self.0.fair.active.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+#[derive(Debug)]
+struct Taken<P: Clone + Eq + Hash> {
+    fair: Arc<Fair<P>>,
+    party: P,
+    size: u32,
+    line: Arc<Semaphore>,
+}
+
+impl<P: Clone + Eq + Hash> Place<P> {
+    /// The party that holds this place.
+    pub fn party(&self) -> &P {
+        &self.0.party
+    }
+
+    /// Waits for this party's turn. A cancelled wait leaves nothing in the queues.
+    pub async fn turn(&self) -> Turn<P> {
+        const OPEN: &str = "the semaphores of lines and turns are never closed";
+        let taken = &self.0;
+        let head = taken.line.acquire().await.expect(OPEN);
+        if let Some(end) = taken.pause() {
+            tokio::time::sleep_until(end.into()).await;
+        }
+        let (place, turns) = (Active::new(taken), Arc::clone(&taken.fair.turns));
+        let permit = turns.acquire_owned().await.expect(OPEN);
+        drop(head);
+        if taken.fair.cores && taken.line.available_permits() == 0 {
+            // That woke the next in line, and Tokio keeps a woken task for this thread. Let it join the common queue
+            // now, or it would wait out this computation while other cores are idle.
+            tokio::task::yield_now().await;
+        }
+        Turn {
+            _permit: permit,
+            place,
+            began: taken.fair.cores.then(computed),
+        }
+    }
+}
+
+/// This thread's CPU time, which excludes time spent waiting for a core.
+fn computed() -> Duration {
+    let time = clock_gettime(ClockId::ThreadCPUTime);
+    Duration::try_from(time).unwrap_or_default()
+}
+
+impl<P: Clone + Eq + Hash> Taken<P> {
+    /// The time until which this party leaves the cores to others.
+    fn pause(&self) -> Option<Instant> {
+        let book = self.fair.book();
+        book.parties.get(&self.party)?.pace.pause(Instant::now())
+    }
+}
+
+impl<P: Clone + Eq + Hash> Drop for Turn<P> {
+    fn drop(&mut self) {
+        let Taken { fair, party, .. } = &*self.place.0;
+        let Some(began) = self.began else {
+            return;
+        };
+        let now = Instant::now();
+        let mut book = fair.book();
+        if book.lately.note(party, now)
+            && let Some(party) = book.parties.get_mut(party)
+        {
+            let turns = u32::try_from(fair.limits.turns).unwrap_or(u32::MAX);
+            let took = computed().saturating_sub(began);
+            party.pace.charge(took, now, turns);
+        }
+    }
+}
+
+impl<P: Clone + Eq + Hash> Drop for Taken<P> {
+    fn drop(&mut self) {
+        let mut book = self.fair.book();
+        book.taken -= self.size;
+        if let Some(party) = book.parties.get_mut(&self.party) {
+            party.held -= self.size;
+            if party.held == 0 {
+                book.parties.remove(&self.party);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+#[path = "fair_tests.rs"]
+mod tests;

@@ -1,0 +1,295 @@
+//! The lane: a second connection from a local proxy to the authority, for short requests and their replies.
+//!
+//! HTTP/2 costs each request several tasks, and compresses headers that never repeat. On the lane a request costs one
+//! copy, and queued messages go out in one write. `docs/formats/sockets.md` has the layout.
+
+use std::io::{self, Write};
+use std::net::Shutdown;
+use std::os::unix::net::UnixStream;
+
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use hyper::header::{HeaderMap, HeaderName, HeaderValue};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
+use tokio::net::unix::pipe;
+use tokio::sync::mpsc;
+use zeroize::Zeroizing;
+
+/// Each side sends this first. HTTP/2 begins with a different byte.
+pub const GREETING: &[u8] = b"dta lane 1\n";
+
+/// Limit on messages waiting to be written. At the authority, requests in progress count too.
+const CAPACITY: usize = 1_024;
+const MOST_IN_A_WRITE: usize = 32;
+const LONGEST_MESSAGE: usize = 64 * 1024;
+const MOST_FIELDS: usize = 128;
+/// The size of a read buffer, in bytes. Each message keeps its buffer alive.
+const READ_BUFFER: usize = 16 * 1024;
+
+/// One end of a lane. It works only while a task reads `incoming` and runs `writer`.
+pub struct End {
+    pub incoming: Reader<pipe::Receiver>,
+    pub outgoing: mpsc::Sender<Message>,
+    pub writer: Writer,
+}
+
+impl End {
+    /// Exchanges greetings. Fails if the other side does not support the lane.
+    pub async fn open(mut stream: tokio::net::UnixStream) -> io::Result<Self> {
+        let mut greeting = [0; GREETING.len()];
+        stream.write_all(GREETING).await?;
+        stream.read_exact(&mut greeting).await?;
+        if greeting != GREETING {
+            return Err(io::ErrorKind::InvalidData.into());
+        }
+        // Tokio watches a socket for room to write, so each read by the peer would wake this process for nothing. It
+        // watches a pipe's receiver only for data.
+        let socket = stream.into_std()?;
+        let incoming = pipe::Receiver::from_owned_fd_unchecked(socket.try_clone()?.into())?;
+        let (outgoing, queue) = mpsc::channel(CAPACITY);
+        Ok(Self {
+            incoming: Reader::new(incoming),
+            outgoing,
+            writer: Writer { socket, queue },
+        })
+    }
+}
+
+#[derive(Clone, PartialEq)]
+pub struct Message {
+    /// A reply has the id of its request.
+    pub id: u64,
+    /// The path and query of a POST, or the three digits of a status.
+    pub start: Bytes,
+    pub fields: HeaderMap,
+    pub body: Bytes,
+}
+
+impl Message {
+    fn parts(&self) -> impl Iterator<Item = &[u8]> {
+        let fields = self
+            .fields
+            .iter()
+            .flat_map(|(name, value)| [name.as_ref(), value.as_bytes()]);
+        [&self.start[..], &self.body].into_iter().chain(fields)
+    }
+
+    fn length(&self) -> usize {
+        8 + self.parts().map(|part| 4 + part.len()).sum::<usize>()
+    }
+
+    pub fn write(&self, out: &mut Vec<u8>) {
+        out.put_uint(self.length() as u64, 4);
+        out.put_u64(self.id);
+        for part in self.parts() {
+            out.put_uint(part.len() as u64, 4);
+            out.put_slice(part);
+        }
+    }
+
+    fn parse(mut bytes: Bytes) -> Option<Self> {
+        let part = |bytes: &mut Bytes| {
+            let length = bytes.try_get_u32().ok()? as usize;
+            (length <= bytes.len()).then(|| bytes.split_to(length))
+        };
+        let (id, start, body) = (
+            bytes.try_get_u64().ok()?,
+            part(&mut bytes)?,
+            part(&mut bytes)?,
+        );
+        let mut fields = HeaderMap::with_capacity(12);
+        while !bytes.is_empty() && fields.len() < MOST_FIELDS {
+            let name = HeaderName::from_lowercase(&part(&mut bytes)?).ok()?;
+            fields.append(
+                name,
+                HeaderValue::from_maybe_shared(part(&mut bytes)?).ok()?,
+            );
+        }
+        bytes.is_empty().then_some(Self {
+            id,
+            start,
+            fields,
+            body,
+        })
+    }
+}
+
+/// Whether a request may take the lane. A body this small names at most three identities, so the reply fits in one
+/// message.
+pub fn is_short(fields: &HeaderMap, body: &[u8]) -> bool {
+    body.len() <= 256 && fields.len() <= MOST_FIELDS
+}
+
+/// Writes the queued messages.
+pub struct Writer {
+    /// Never blocks.
+    socket: UnixStream,
+    queue: mpsc::Receiver<Message>,
+}
+
+impl Writer {
+    /// Ends when all senders are gone and everything is written, or when the socket breaks.
+    pub async fn run(mut self) -> io::Result<()> {
+        let mut messages = Vec::new();
+        while self.queue.recv_many(&mut messages, MOST_IN_A_WRITE).await > 0 {
+            // Replies hold shares, so the buffer never grows and is wiped.
+            let length = messages.iter().map(|message| 4 + message.length()).sum();
+            let mut bytes = Zeroizing::new(Vec::with_capacity(length));
+            for message in messages.drain(..) {
+                message.write(&mut bytes);
+            }
+            self.write_all(&bytes).await?;
+        }
+        Ok(())
+    }
+
+    async fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
+        let written = match self.socket.write(bytes) {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => 0,
+            written => written?,
+        };
+        if written < bytes.len() {
+            // Only now is it worth watching for the socket to become writable.
+            let mut watched = tokio::net::UnixStream::from_std(self.socket.try_clone()?)?;
+            watched.write_all(&bytes[written..]).await?;
+        }
+        Ok(())
+    }
+}
+
+impl Drop for Writer {
+    /// Signals end of stream to the peer, even while the reader keeps the socket open.
+    fn drop(&mut self) {
+        let _ = self.socket.shutdown(Shutdown::Write);
+    }
+}
+
+/// Reads messages from a stream.
+pub struct Reader<R> {
+    stream: R,
+    buffer: BytesMut,
+}
+
+impl<R: AsyncRead + Unpin> Reader<R> {
+    pub fn new(stream: R) -> Self {
+        Self {
+            stream,
+            buffer: BytesMut::new(),
+        }
+    }
+
+    /// `None` ends the lane: the stream ended or broke, or a message is too long or malformed.
+    pub async fn next(&mut self) -> Option<Message> {
+        let length = self.take(4).await?.get_u32() as usize;
+        if length > LONGEST_MESSAGE {
+            return None;
+        }
+        Message::parse(self.take(length).await?)
+    }
+
+    async fn take(&mut self, length: usize) -> Option<Bytes> {
+        while self.buffer.len() < length {
+            if self.buffer.capacity() - self.buffer.len() < READ_BUFFER / 4 {
+                self.buffer.reserve(READ_BUFFER);
+            }
+            if self.stream.read_buf(&mut self.buffer).await.ok()? == 0 {
+                return None;
+            }
+        }
+        Some(self.buffer.split_to(length).freeze())
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use futures_util::future::join;
+
+    use super::*;
+
+    fn written(fields: usize) -> (Message, Vec<u8>) {
+        let field = |number: usize| (HeaderName::from_static("twice"), number.into());
+        let message = Message {
+            id: 7,
+            start: "/v1/client-shares".into(),
+            fields: (0..fields).map(field).collect(),
+            body: "{}".into(),
+        };
+        let mut bytes = Vec::new();
+        message.write(&mut bytes);
+        (message, bytes)
+    }
+
+    /// Reads messages from a stream that delivers `piece` bytes at a time and never ends.
+    async fn read<const N: usize>(bytes: Vec<u8>, piece: usize) -> [Option<Message>; N] {
+        let (mut far, near) = tokio::io::duplex(piece);
+        tokio::spawn(async move {
+            let _ = far.write_all(&bytes).await;
+            std::future::pending::<()>().await;
+        });
+        let (mut reader, mut messages) = (Reader::new(near), [const { None }; N]);
+        for message in &mut messages {
+            *message = reader.next().await;
+        }
+        messages
+    }
+
+    #[tokio::test]
+    async fn messages_arrive_whole_however_the_stream_is_cut() {
+        let (message, bytes) = written(2);
+        for piece in 1..=2 * bytes.len() {
+            let both = read::<2>(bytes.repeat(2), piece).await;
+            assert!(both.iter().all(|one| one.as_ref() == Some(&message)));
+        }
+    }
+
+    #[tokio::test]
+    async fn more_messages_than_the_socket_holds_arrive_in_order() {
+        let (near, far) = tokio::net::UnixStream::pair().unwrap();
+        let (near, far) = join(End::open(near), End::open(far)).await;
+        let (near, mut far) = (near.unwrap(), far.unwrap());
+        let message = |id| Message {
+            id,
+            body: vec![7; 60_000].into(),
+            ..written(1).0
+        };
+        for id in 0..100 {
+            assert!(near.outgoing.try_send(message(id)).is_ok());
+        }
+        tokio::spawn(near.writer.run());
+        for id in 0..100 {
+            assert!(far.incoming.next().await == Some(message(id)));
+        }
+    }
+
+    #[tokio::test]
+    async fn a_peer_that_speaks_only_http2_gives_no_lane() {
+        let (near, mut far) = tokio::net::UnixStream::pair().unwrap();
+        let settings = [0, 0, 6, 4, 0, 0, 0, 0, 0, 0, 3, 0, 0, 4, 0];
+        far.write_all(&settings).await.unwrap();
+        let refused = End::open(near).await.err().unwrap();
+        assert_eq!(refused.kind(), io::ErrorKind::InvalidData);
+    }
+
+    #[tokio::test]
+    async fn a_bad_message_ends_the_lane_at_once() {
+        let good = written(1).1;
+        // Corrupt the total length, a part's length, a name and a value.
+        let changed = [
+            (0, 1),
+            (12, 1),
+            (good.len() - 6, b' '),
+            (good.len() - 1, b'\n'),
+        ]
+        .map(|(at, byte)| {
+            let mut bytes = good.clone();
+            bytes[at] = byte;
+            bytes
+        });
+        for bad in changed
+            .into_iter()
+            .chain([vec![0; 4], written(MOST_FIELDS + 1).1])
+        {
+            assert!(read(bad.clone(), 16).await == [None], "{bad:?}");
+        }
+    }
+}

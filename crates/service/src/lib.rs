@@ -1,0 +1,28 @@
+//! What the server processes have in common: configuration, sockets, TLS, fairness, logs, start and
+//! stop, and the protocols between them.
+//!
+//! Nothing here handles secrets, customers or shares.
+#![forbid(unsafe_code)]
+
+pub mod activity;
+pub mod certificates;
+pub mod config;
+mod eager;
+pub mod fair;
+pub mod http;
+pub mod lane;
+pub mod link;
+pub mod listen;
+pub mod listener;
+pub mod logs;
+pub mod monitor;
+pub mod openapi;
+pub mod owner;
+mod pace;
+pub mod party;
+pub mod process;
+pub mod refusals;
+pub mod routes;
+pub mod seldom;
+pub mod tls;
+pub mod unix;

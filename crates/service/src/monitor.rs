@@ -1,0 +1,278 @@
+//! `/health` and `/metrics` on a loopback listener. docs/monitoring.md lists the names.
+
+use std::collections::{HashMap, VecDeque};
+use std::convert::Infallible;
+use std::net::SocketAddr;
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
+
+use hyper::header::{ALLOW, HeaderValue};
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper::{Method, Request};
+use hyper_util::rt::TokioIo;
+use prometheus::core::Collector;
+use prometheus::{
+    GaugeVec, HistogramOpts, HistogramVec, IntCounterVec, Opts, Registry, TextEncoder,
+};
+use tokio::task::JoinHandle;
+use wire::Problem;
+use wire::api::JSON_MEDIA_TYPE;
+
+use crate::http::{Reply, reply};
+use crate::link::Health;
+use crate::listen::Inherited;
+use crate::routes::Call;
+use crate::{logs, process};
+
+/// The commit that the program is built from. The program sets it, so that a new commit does not rebuild the servers.
+pub static COMMIT: OnceLock<&str> = OnceLock::new();
+
+/// A further connection closes the oldest, so idle connections cannot lock anyone out.
+const MAX_CONNECTIONS: usize = 32;
+const CONNECTION_TIME: Duration = Duration::from_secs(10);
+const LATENCY_SECONDS: [f64; 12] = [
+    0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0,
+];
+const WELL_FORMED: &str = "the names of metrics are constants, and each is used once";
+
+/// A process that can be monitored.
+pub trait Monitored: Send + Sync + 'static {
+    /// The value of the label `role`.
+    const ROLE: &str;
+
+    fn health(self: &Arc<Self>) -> impl Future<Output = Health> + Send;
+
+    fn measure(self: &Arc<Self>, scrape: &mut Scrape) -> impl Future<Output = ()> + Send;
+}
+
+/// Serves for as long as the runtime lives. If the port is in use, the process carries on without monitoring.
+pub async fn serve(
+    inherited: Inherited,
+    address: Option<SocketAddr>,
+    process: Arc<impl Monitored>,
+) {
+    let mut listeners = match inherited.or_bind(address).await {
+        Ok(listeners) => listeners,
+        Err(error) => {
+            return tracing::error!(%error, "cannot serve /health and /metrics: check `monitor_listen` and the socket unit");
+        }
+    };
+    for at in listeners.addresses() {
+        tracing::info!(%at, "serving /health and /metrics");
+    }
+    let started = Instant::now();
+    let mut open = VecDeque::<JoinHandle<_>>::new();
+    loop {
+        let (stream, _) = listeners.accept().await;
+        open.retain(|connection| !connection.is_finished());
+        if open.len() >= MAX_CONNECTIONS
+            && let Some(oldest) = open.pop_front()
+        {
+            oldest.abort();
+        }
+        let process = Arc::clone(&process);
+        let service =
+            service_fn(move |request| answer(request.map(drop), Arc::clone(&process), started));
+        let connection = http1::Builder::new()
+            .keep_alive(false)
+            .max_buf_size(16 * 1024)
+            .serve_connection(TokioIo::new(stream), service);
+        open.push_back(tokio::spawn(tokio::time::timeout(
+            CONNECTION_TIME,
+            connection,
+        )));
+    }
+}
+
+async fn answer<M: Monitored>(
+    request: Request<()>,
+    process: Arc<M>,
+    started: Instant,
+) -> Result<Reply, Infallible> {
+    let refuse = |status| {
+        reply(
+            status,
+            "text/plain",
+            b"try GET /health or GET /metrics\n".to_vec(),
+            None,
+        )
+    };
+    if !matches!(*request.method(), Method::GET | Method::HEAD) {
+        let mut refusal = refuse(405);
+        refusal
+            .headers_mut()
+            .insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
+        return Ok(refusal);
+    }
+    Ok(match request.uri().path() {
+        "/health" => health_reply(&process.health().await),
+        "/metrics" => {
+            let mut scrape = Scrape::of(M::ROLE, started, &process.health().await);
+            process.measure(&mut scrape).await;
+            let text = TextEncoder
+                .encode_to_string(&scrape.registry.gather())
+                .expect(WELL_FORMED);
+            reply(200, prometheus::TEXT_FORMAT, text.into_bytes(), None)
+        }
+        _ => refuse(404),
+    })
+}
+
+/// 200 while the process is issuing, otherwise 503.
+pub fn health_reply(health: &Health) -> Reply {
+    let body = serde_json::to_vec(health).expect("a flag and some words");
+    reply(
+        if health.issuing { 200 } else { 503 },
+        JSON_MEDIA_TYPE,
+        body,
+        None,
+    )
+}
+
+/// A snapshot of the metrics. Each has the label `role`.
+pub struct Scrape {
+    registry: Registry,
+    gauges: HashMap<&'static str, GaugeVec>,
+}
+
+impl Scrape {
+    /// Starts with the metrics that every process reports.
+    fn of(role: &str, started: Instant, health: &Health) -> Self {
+        let role = HashMap::from([("role".to_owned(), role.to_owned())]);
+        let mut this = Self {
+            registry: Registry::new_custom(None, Some(role)).expect(WELL_FORMED),
+            gauges: HashMap::new(),
+        };
+        let build = [
+            ("version", env!("CARGO_PKG_VERSION")),
+            ("commit", COMMIT.get().copied().unwrap_or("unknown commit")),
+        ];
+        this.labelled("dta_build_info", "The running program.", &build, 1);
+        this.gauge(
+            "dta_uptime_seconds",
+            "Time since the start.",
+            started.elapsed().as_secs_f64(),
+        );
+        this.gauge(
+            "dta_issuing",
+            "Whether shares are issued right now.",
+            health.issuing,
+        );
+        if let Some(reason) = &health.reason {
+            this.labelled(
+                "dta_not_issuing",
+                "Why nothing is issued.",
+                &[("reason", reason)],
+                1,
+            );
+        }
+        let lost = counter(
+            "dta_log_lines_lost_total",
+            "Log lines that could not be written to standard error.",
+            &[],
+        );
+        lost.with_label_values::<&str>(&[]).inc_by(logs::lost());
+        this.add(&lost);
+        this
+    }
+
+    pub fn gauge(&mut self, name: &'static str, help: &str, value: impl Into<f64>) {
+        self.labelled(name, help, &[], value);
+    }
+
+    pub fn labelled(
+        &mut self,
+        name: &'static str,
+        help: &str,
+        labels: &[(&str, &str)],
+        value: impl Into<f64>,
+    ) {
+        let (names, values): (Vec<_>, Vec<_>) = labels.iter().copied().unzip();
+        let gauge = self.gauges.entry(name).or_insert_with(|| {
+            let gauge = GaugeVec::new(Opts::new(name, help), &names).expect(WELL_FORMED);
+            self.registry
+                .register(Box::new(gauge.clone()))
+                .expect(WELL_FORMED);
+            gauge
+        });
+        gauge.with_label_values(&values).set(value.into());
+    }
+
+    /// A counter or a histogram that the process keeps.
+    pub fn add(&mut self, kept: &(impl Collector + Clone + 'static)) {
+        self.registry
+            .register(Box::new(kept.clone()))
+            .expect(WELL_FORMED);
+    }
+
+    pub fn limit(&mut self, resource: &str, is_too_low: bool) {
+        self.labelled(
+            "dta_limit_too_low",
+            "Whether a limit of the process is too low.",
+            &[("resource", resource)],
+            is_too_low,
+        );
+    }
+
+    pub fn file_limit(&mut self, needed: u64) {
+        self.limit("open-files", process::file_limit() < needed);
+    }
+
+    pub fn clock_difference(&mut self, seconds: Option<i64>) {
+        self.gauge(
+            "dta_clock_difference_seconds",
+            "How far the clock is ahead of the customers' clocks.",
+            seconds.unwrap_or(0) as f64,
+        );
+    }
+}
+
+pub fn counter(name: &str, help: &str, labels: &[&str]) -> IntCounterVec {
+    IntCounterVec::new(Opts::new(name, help), labels).expect(WELL_FORMED)
+}
+
+/// Request metrics common to both processes.
+#[derive(Debug)]
+pub struct RequestMeters {
+    refused: IntCounterVec,
+    latency: HistogramVec,
+}
+
+impl Default for RequestMeters {
+    fn default() -> Self {
+        let latency = HistogramOpts::new(
+            "dta_request_duration_seconds",
+            "Time until the reply begins.",
+        )
+        .buckets(LATENCY_SECONDS.to_vec());
+        Self {
+            refused: counter(
+                "dta_refused_total",
+                "Requests that this process refused.",
+                &["operation", "problem"],
+            ),
+            latency: HistogramVec::new(latency, &["operation"]).expect(WELL_FORMED),
+        }
+    }
+}
+
+impl RequestMeters {
+    /// `call` is `None` for a request that is not an API call.
+    pub fn refused(&self, call: Option<Call>, problem: &Problem) {
+        self.refused
+            .with_label_values(&[call.map_or("other", Call::operation), problem.kind().name()])
+            .inc();
+    }
+
+    pub fn answered(&self, call: Call, arrived: Instant) {
+        self.latency
+            .with_label_values(&[call.operation()])
+            .observe(arrived.elapsed().as_secs_f64());
+    }
+
+    pub fn measure(&self, scrape: &mut Scrape) {
+        scrape.add(&self.refused);
+        scrape.add(&self.latency);
+    }
+}

@@ -1,0 +1,80 @@
+//! Keeps root from leaving files that the service's user cannot open.
+
+use std::io::{self, Write};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use base::{Error, Exit, Result};
+
+/// The user and group of `directory`, if this process is root and another user owns the directory.
+fn other_owner(directory: &Path) -> Option<(u32, u32)> {
+    let found = std::fs::metadata(directory).ok()?;
+    (rustix::process::geteuid().is_root() && found.uid() != 0).then(|| (found.uid(), found.gid()))
+}
+
+/// Refuses to run as root in another user's directory. For commands that do not need root.
+pub fn refuse_root_in(directory: &Path) -> Result {
+    let Some((uid, _)) = other_owner(directory) else {
+        return Ok(());
+    };
+    let user = base::User::try_from(uid.to_string())
+        .ok()
+        .and_then(|user| user.account());
+    let (name, prefix) = match user {
+        Some((name, _)) => (name.clone(), format!("runuser -u {name} --")),
+        None => (uid.to_string(), format!("setpriv --reuid {uid}")),
+    };
+    let what = format!(
+        "{} belongs to user {name}, who would be unable to open files that root writes there",
+        directory.display()
+    );
+    Err(Error::new(Exit::Conflict, what)
+        .with_remedy(Some(format!("put `{prefix}` before the command"))))
+}
+
+/// On drop, hands the files that root created to the directory's owner. For commands that may need root, for example to
+/// read the HSM's PIN.
+pub struct GiveBack {
+    paths: Vec<PathBuf>,
+    owner: Option<(u32, u32)>,
+}
+
+impl GiveBack {
+    /// Covers only the named entries of `directory`, because the operator may have named the wrong directory.
+    pub fn of(directory: &Path, names: &[&str]) -> Self {
+        Self {
+            paths: names.iter().map(|name| directory.join(name)).collect(),
+            owner: other_owner(directory),
+        }
+    }
+
+    /// Covers only `path`, which is inside `directory`.
+    pub fn part(path: &Path, directory: &Path) -> Self {
+        Self {
+            paths: vec![path.to_owned()],
+            owner: other_owner(directory),
+        }
+    }
+}
+
+impl Drop for GiveBack {
+    fn drop(&mut self) {
+        let Some((uid, gid)) = self.owner else { return };
+        // Another user can change this tree. chown(1) walks it without following links out of it.
+        let owner = format!("{uid}:{gid}");
+        for path in self.paths.iter().filter(|path| path.exists()) {
+            let done = Command::new("chown")
+                .args(["-RP", "--from=0", &owner, "--"])
+                .arg(path)
+                .status();
+            if !done.is_ok_and(|status| status.success()) {
+                let path = path.display();
+                let _ = writeln!(
+                    io::stderr(),
+                    "error: files in {path} still belong to root\ntry: chown -R {owner} {path}"
+                );
+            }
+        }
+    }
+}

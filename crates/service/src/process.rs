@@ -1,0 +1,198 @@
+//! How a server process starts and stops: logs, hardening, readiness, signals.
+
+use std::io;
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::path::Path;
+use std::time::Duration;
+
+use base::{Error, Exit, Result};
+use rustix::process::{
+    DumpableBehavior, Resource, Rlimit, getrlimit, set_dumpable_behavior, setrlimit,
+};
+use signal_hook::consts::{SIGALRM, SIGHUP, SIGUSR1, SIGUSR2, SIGXFSZ};
+use signal_hook::iterator::Signals;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::{oneshot, watch};
+
+/// A server's first step: starts its log, catches the signals that would kill it, and raises its open file limit.
+pub fn begin(on_hangup: impl Fn() + Send + 'static) -> Result {
+    let failed = |error| Error::new(Exit::Failed, error);
+    crate::logs::start().map_err(failed)?;
+    let mut signals = Signals::new([SIGHUP, SIGUSR1, SIGUSR2, SIGALRM, SIGXFSZ]).map_err(failed)?;
+    std::thread::spawn(move || {
+        for signal in &mut signals {
+            match signal {
+                SIGHUP => on_hangup(),
+                // The write that caused this signal fails anyway. It may be a log write, so logging here would raise
+                // the signal again.
+                SIGXFSZ => {}
+                _ => tracing::info!(signal, "ignored a signal that has no meaning here"),
+            }
+        }
+    });
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    if let Err(error) = setrlimit(
+        Resource::Nofile,
+        Rlimit {
+            current: maximum,
+            maximum,
+        },
+    ) {
+        tracing::warn!(%error, "cannot raise the open file limit");
+    }
+    Ok(())
+}
+
+/// The SIGHUP handler for a process that has nothing to reload.
+pub fn carry_on() {
+    tracing::info!(
+        "SIGHUP received, carrying on: this process reads its configuration only at start-up"
+    );
+}
+
+/// How many files this process may have open.
+pub fn file_limit() -> u64 {
+    getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
+}
+
+/// Warns if the open file limit is below `needed`.
+pub fn check_file_limit(needed: u64) {
+    let limit = file_limit();
+    if limit < needed {
+        tracing::warn!(
+            limit,
+            needed,
+            "the open file limit is too low: raise LimitNOFILE in the unit, or ulimit -Hn"
+        );
+    }
+}
+
+/// The space that this user has left on the disk of `path`, in bytes.
+pub fn free_bytes(path: &Path) -> io::Result<u64> {
+    let disk = rustix::fs::statvfs(path)?;
+    Ok(disk.f_bavail.saturating_mul(disk.f_frsize))
+}
+
+/// Makes sure that no memory of this process ends up in a core file or is read by a debugger of the
+/// same user.
+pub fn forbid_core_dumps() -> io::Result<()> {
+    setrlimit(
+        Resource::Core,
+        Rlimit {
+            current: Some(0),
+            maximum: Some(0),
+        },
+    )?;
+    set_dumpable_behavior(DumpableBehavior::NotDumpable)?;
+    Ok(())
+}
+
+/// How many computations run at once: one per core.
+pub fn cores() -> usize {
+    std::thread::available_parallelism().map_or(1, usize::from)
+}
+
+/// A server's runtime, with two workers per core. At most [`cores`] workers compute. The others keep reading, so new
+/// requests are queued before the next turn is given.
+pub fn runtime() -> io::Result<tokio::runtime::Runtime> {
+    tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(2 * cores())
+        .enable_all()
+        .build()
+}
+
+/// Sends `READY=1` to the service manager, if there is one (systemd's `Type=notify`).
+pub fn notify_ready() {
+    notify("READY=1");
+}
+
+/// Asks the service manager to wait another minute for start-up.
+pub fn notify_starting() {
+    notify("EXTEND_TIMEOUT_USEC=60000000");
+}
+
+/// Sends `STOPPING=1` to the service manager.
+pub fn notify_stopping() {
+    notify("STOPPING=1");
+}
+
+fn notify(state: &str) {
+    let Some(address) = std::env::var_os("NOTIFY_SOCKET") else {
+        return;
+    };
+    if let Err(error) = notify_to(&address, state) {
+        tracing::warn!(%error, "cannot notify the service manager: {state}");
+    }
+}
+
+fn notify_to(address: &std::ffi::OsStr, state: &str) -> io::Result<()> {
+    use std::os::unix::ffi::OsStrExt;
+    let target = match address.as_bytes() {
+        [b'@', name @ ..] => SocketAddr::from_abstract_name(name)?,
+        path => SocketAddr::from_pathname(std::ffi::OsStr::from_bytes(path))?,
+    };
+    let socket = UnixDatagram::unbound()?;
+    socket.set_write_timeout(Some(Duration::from_secs(5)))?;
+    socket.send_to_addr(state.as_bytes(), &target)?;
+    Ok(())
+}
+
+/// Set this variable to `stdin` to make a server exit when its standard input closes. It then ends with its parent,
+/// however the parent ends.
+pub const LIFETIME_VARIABLE: &str = "DTA_LIFETIME";
+
+/// Resolves when the parent is gone, if this process should end with it. Otherwise it yields an error or never
+/// resolves.
+fn parent_is_gone() -> oneshot::Receiver<()> {
+    let (gone, receiver) = oneshot::channel();
+    if std::env::var_os(LIFETIME_VARIABLE).is_some_and(|value| value == "stdin") {
+        // A plain thread, because the runtime would wait for its own threads at shutdown.
+        std::thread::spawn(move || {
+            let _ = io::copy(&mut io::stdin().lock(), &mut io::sink());
+            let _ = gone.send(());
+        });
+    }
+    receiver
+}
+
+/// Tells every task to shut down. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct Shutdown(watch::Receiver<Phase>);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    Running,
+    Stopping,
+}
+
+impl Shutdown {
+    /// Stops on SIGTERM or SIGINT, or as set by [`LIFETIME_VARIABLE`].
+    pub fn on_signals() -> io::Result<Self> {
+        let mut terminate = signal(SignalKind::terminate())?;
+        let mut interrupt = signal(SignalKind::interrupt())?;
+        let gone = parent_is_gone();
+        let (sender, receiver) = watch::channel(Phase::Running);
+        tokio::spawn(async move {
+            tokio::select! {
+                _ = terminate.recv() => tracing::info!("SIGTERM received, stopping"),
+                _ = interrupt.recv() => tracing::info!("SIGINT received, stopping"),
+                Ok(()) = gone => tracing::info!("standard input is closed, stopping"),
+            }
+            let _ = sender.send(Phase::Stopping);
+            // Held so that late receivers still see the phase.
+            std::future::pending::<()>().await;
+        });
+        Ok(Self(receiver))
+    }
+
+    /// Resolves once shutdown is requested.
+    pub async fn requested(&self) {
+        // An error means that the sender is gone, so the runtime is shutting down anyway.
+        let _ = self
+            .0
+            .clone()
+            .wait_for(|phase| *phase == Phase::Stopping)
+            .await;
+    }
+}

@@ -1,0 +1,11 @@
+//! A real token, through `dta hsm` and through the module itself.
+#![allow(clippy::unwrap_used, unreachable_pub)]
+
+mod attributes;
+mod faults;
+mod officer;
+mod process;
+mod provider;
+mod stand_in;
+
+hsm::enable_test_server!();

@@ -1,0 +1,103 @@
+//! The protocol between `dta portal` and `dta verifier`: HTTP/1.1 over a Unix socket, one request per connection.
+
+use std::io;
+use std::path::Path;
+
+use bytes::Bytes;
+use http::{HeaderName, Request, Response};
+use login::Refusal;
+use login::settings::Origin;
+use serde::{Deserialize, Serialize};
+use service::http::{Reply, exchange, json_reply, with};
+use service::link::Health;
+use tokio::net::UnixStream;
+
+/// Answered with [`Site`]. No portal forwards it.
+pub(crate) const SITE_PATH: &str = "/site";
+/// Where MIRACL's client fetches its shares.
+pub(crate) const SHARE_PATH: &str = "/registration/share";
+/// The caller's address, from the portal.
+pub(crate) const PEER: HeaderName = HeaderName::from_static("dta-peer");
+/// The code of a [`Refusal`], which the portal turns into a page.
+pub(crate) const REFUSAL: HeaderName = HeaderName::from_static("dta-refusal");
+/// The body limit for a public request, in bytes.
+pub(crate) const LONGEST_BODY: usize = 64 * 1024;
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Site {
+    pub(crate) issuer: Origin,
+    pub(crate) page: Origin,
+    pub(crate) health: Health,
+}
+
+impl Site {
+    pub(crate) fn origin(&self, audience: Audience) -> &Origin {
+        match audience {
+            Audience::People => &self.page,
+            Audience::Applications => &self.issuer,
+        }
+    }
+}
+
+/// A portal that serves applications can impersonate any user to them, so the two audiences can have separate portals.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Audience {
+    People,
+    Applications,
+}
+
+/// The parts of the verifier that the public can reach.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Part {
+    /// A browser navigates here, so the reply must be a page.
+    Navigation,
+    Api,
+    Stock,
+    Applications,
+}
+
+impl Part {
+    pub(crate) fn of(path: &str) -> Option<Self> {
+        match path {
+            "/authorize" | "/logout" => Some(Self::Navigation),
+            "/.well-known/openid-configuration"
+            | "/jwks"
+            | "/token"
+            | "/userinfo"
+            | "/verification"
+            | "/otp/radius" => Some(Self::Applications),
+            _ if path.starts_with("/api/") => Some(Self::Api),
+            _ => ["/verification/", "/registration", "/rps/v2/"]
+                .iter()
+                .any(|start| path.starts_with(start))
+                .then_some(Self::Stock),
+        }
+    }
+}
+
+/// Whether the verifier has to call the D-TAs for every request to `path`.
+pub(crate) fn fetches_shares(path: &str) -> bool {
+    ["/api/enrol", SHARE_PATH].contains(&path)
+}
+
+/// Makes a browser empty this origin's HTTP cache. Its storage stays, since the token is there.
+pub(crate) fn clearing_cache(reply: Reply) -> Reply {
+    with(
+        reply,
+        HeaderName::from_static("clear-site-data"),
+        "\"cache\"",
+    )
+}
+
+pub(crate) fn refusal_reply(refusal: Refusal) -> Reply {
+    with(
+        json_reply(refusal.status(), &refusal),
+        REFUSAL,
+        &refusal.code(),
+    )
+}
+
+pub(crate) async fn ask(socket: &Path, request: Request<Bytes>) -> io::Result<Response<Bytes>> {
+    exchange(UnixStream::connect(socket).await?, request, usize::MAX).await
+}

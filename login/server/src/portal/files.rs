@@ -1,0 +1,101 @@
+//! The embedded files of the PIN page, and the policy they are served with.
+
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use bytes::Bytes;
+use login::ids::Epoch;
+use login::mail::LANGUAGES;
+
+pub const POLICY: &str = "default-src 'none'; script-src 'self' 'wasm-unsafe-eval'; connect-src 'self'; style-src 'self'; \
+    img-src 'self'; manifest-src 'self'; worker-src 'none'; form-action 'none'; base-uri 'none'; frame-ancestors 'none'; \
+    require-trusted-types-for 'script'; trusted-types 'none'";
+pub(super) const HTML: &str = "text/html; charset=utf-8";
+pub(super) const SCRIPT: &str = "text/javascript; charset=utf-8";
+/// A service worker that removes itself.
+pub(super) const CURE: &str = include_str!("../../../page/web/cure.js");
+const LIBRARY: &[u8] = include_bytes!("../../../page/dist/page.wasm");
+
+pub struct File {
+    pub(super) media_type: &'static str,
+    pub content: Bytes,
+    pub(super) tag: String,
+}
+
+/// What the page loads, by path. Each is also served under every epoch.
+pub static FILES: LazyLock<BTreeMap<String, File>> = LazyLock::new(|| {
+    let mut files = BTreeMap::new();
+    let mut add = |path: &str, media_type, content: Bytes| {
+        let tag = format!("\"{}\"", base::sha256(&content));
+        files.insert(
+            path.to_owned(),
+            File {
+                media_type,
+                content,
+                tag,
+            },
+        );
+    };
+    macro_rules! web {
+        ($name:literal, $media_type:expr) => {
+            add(
+                concat!("/", $name),
+                $media_type,
+                include_str!(concat!("../../../page/web/", $name)).into(),
+            )
+        };
+    }
+    web!("page.js", SCRIPT);
+    web!("view.js", SCRIPT);
+    web!("device.js", SCRIPT);
+    web!("page.css", "text/css; charset=utf-8");
+    web!("icon.svg", "image/svg+xml");
+    web!("manifest.json", "application/manifest+json");
+    add("/page.wasm", "application/wasm", LIBRARY.into());
+    for (language, words) in LANGUAGES {
+        add(
+            &format!("/words/{language}.json"),
+            "application/json",
+            words.into(),
+        );
+    }
+    files
+});
+
+static TEMPLATE: LazyLock<String> = LazyLock::new(|| {
+    let without_script = LANGUAGES.map(|(language, words)| {
+        let words: serde_json::Value = words.parse().expect("a test reads the words");
+        format!(
+            "<p lang=\"{language}\">{}</p>",
+            words["noscript"].as_str().unwrap_or_default()
+        )
+    });
+    let with_integrity = |page: String, (path, file): (&String, &File)| {
+        let hash = BASE64_STANDARD.encode(base::sha256(&file.content).0);
+        page.replace(&format!("{{{path}}}"), &format!("sha256-{hash}"))
+    };
+    FILES
+        .iter()
+        .fold(
+            include_str!("../../../page/web/index.html").to_owned(),
+            with_integrity,
+        )
+        .replace(
+            "{languages}",
+            &LANGUAGES.map(|(language, _)| language).join(" "),
+        )
+        .replace("{noscript}", &without_script.concat())
+});
+
+/// The page, which loads its files under `epoch`. Given a refusal code, it shows only that refusal.
+pub fn page(epoch: Epoch, refusal: &str) -> String {
+    TEMPLATE
+        .replace("{epoch}", &epoch.path())
+        .replace("{error}", refusal)
+}
+
+/// The epoch under which a served page loads its files.
+pub fn epoch_of(page: &str) -> Option<Epoch> {
+    Some(Epoch::split(&page[page.find("/e/")?..])?.0)
+}

@@ -1,0 +1,228 @@
+//! Handles one public request: checks the host and the address's limit, then returns a file or the verifier's reply.
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use base::sync::lock;
+use base::time::unix_seconds;
+use bytes::Bytes;
+use http::header::{CACHE_CONTROL, CONNECTION, ETAG, HOST, IF_NONE_MATCH, RETRY_AFTER};
+use http::request::Parts;
+use http::{HeaderName, HeaderValue, Method, Request};
+use http_body_util::Full;
+use hyper::body::Incoming;
+use login::Refusal;
+use login::ids::Epoch;
+use service::http::{Reply, read_body, reply, with, without_body};
+use service::listener::{Host, Visitor};
+use service::party::Party;
+use tokio::time::timeout;
+
+use super::files::{self, CURE, FILES, File, HTML, POLICY, SCRIPT};
+use super::state::Portal;
+use crate::link::{
+    Audience, LONGEST_BODY, PEER, Part, REFUSAL, ask, clearing_cache, fetches_shares, refusal_reply,
+};
+
+const BODY_WITHIN: Duration = Duration::from_secs(15);
+const REPLY_WITHIN: Duration = Duration::from_secs(30);
+/// The only header fields that the verifier sees.
+const FORWARDED: [&str; 6] = [
+    "authorization",
+    "content-type",
+    "cookie",
+    "origin",
+    "sec-fetch-dest",
+    "x-miracl-cid",
+];
+const ALWAYS: [(&str, &str); 5] = [
+    ("content-security-policy", POLICY),
+    ("referrer-policy", "no-referrer"),
+    ("strict-transport-security", "max-age=31536000"),
+    ("x-content-type-options", "nosniff"),
+    ("x-frame-options", "DENY"),
+];
+
+impl Host for Portal {
+    type Body = Full<Bytes>;
+
+    async fn handle(&self, request: Request<Incoming>, visitor: &Visitor) -> Reply {
+        let (head, body) = request.into_parts();
+        let mut answer = self
+            .answer(&head, body, visitor)
+            .await
+            .unwrap_or_else(refusal_reply);
+        if let Some(code) = answer.headers_mut().remove(REFUSAL)
+            && matches!(Part::of(head.uri.path()), None | Some(Part::Navigation))
+        {
+            answer = page_reply(answer.status().as_u16(), code.to_str().unwrap_or_default());
+        }
+        if [429, 503].contains(&answer.status().as_u16()) {
+            answer = with(answer, RETRY_AFTER, "60");
+        }
+        for (name, value) in ALWAYS {
+            answer
+                .headers_mut()
+                .insert(name, HeaderValue::from_static(value));
+        }
+        self.replies
+            .with_label_values(&[answer.status().as_str()])
+            .inc();
+        if head.method == Method::HEAD {
+            without_body(answer)
+        } else {
+            answer
+        }
+    }
+}
+
+impl Portal {
+    async fn answer(
+        &self,
+        head: &Parts,
+        body: Incoming,
+        visitor: &Visitor,
+    ) -> Result<Reply, Refusal> {
+        let settings = self.settings();
+        let (config, part) = (&settings.config, Part::of(head.uri.path()));
+        let audience = if part == Some(Part::Applications) {
+            Audience::Applications
+        } else {
+            Audience::People
+        };
+        if !config.serves.contains(&audience) {
+            return Ok(reply(
+                404,
+                "text/plain",
+                b"this portal does not serve that\n".into(),
+                None,
+            ));
+        }
+        // Until the verifier has reported the host name, skip the check so that the page can still report the outage.
+        if let Some(site) = self.site().await
+            && !is_for(head, site.origin(audience).authority())
+        {
+            return Ok(reply(
+                421,
+                "text/plain",
+                format!("this is served at {}\n", site.origin(audience)).into(),
+                None,
+            ));
+        }
+        if head.headers.contains_key("service-worker") {
+            return Ok(with(
+                clearing_cache(reply(200, SCRIPT, CURE.into(), None)),
+                HeaderName::from_static("service-worker-allowed"),
+                "/",
+            ));
+        }
+        if part.is_none() {
+            let path = Epoch::split(head.uri.path()).map_or(head.uri.path(), |(_, rest)| rest);
+            return match path {
+                _ if !matches!(head.method, Method::GET | Method::HEAD) => Err(Refusal::NotFound),
+                "/" => Ok(page_reply(200, "")),
+                _ => Ok(file_reply(FILES.get(path).ok_or(Refusal::NotFound)?, head)),
+            };
+        }
+        let caller = config.behind.as_ref().map_or(visitor.from, |behind| {
+            behind.caller(visitor.from, &head.headers)
+        });
+        if !lock(&self.rates).admit(
+            caller,
+            audience,
+            config.requests_per_minute.get(),
+            unix_seconds(),
+        ) {
+            return Err(Refusal::TooMany);
+        }
+        let queue = if fetches_shares(head.uri.path()) {
+            &self.enrolling
+        } else {
+            &self.in_work
+        };
+        let place = queue
+            .enter(Party::Network(caller.into()), 1)
+            .map_err(|_| Refusal::TooMany)?;
+        let body = timeout(BODY_WITHIN, read_body(body, LONGEST_BODY))
+            .await
+            .ok()
+            .and_then(Result::ok)
+            .ok_or(Refusal::Malformed)?;
+        // From here on, a shutdown waits for this request.
+        visitor.activity.prove();
+        let request = forwarded(head, body, caller).ok_or(Refusal::Malformed)?;
+        let asking = async {
+            let _turn = place.turn().await;
+            ask(&config.verifier_socket, request).await
+        };
+        let mut answer = timeout(REPLY_WITHIN, asking)
+            .await
+            .ok()
+            .and_then(Result::ok)
+            .ok_or(Refusal::Unavailable)?;
+        answer.headers_mut().remove(CONNECTION);
+        Ok(answer.map(Full::new))
+    }
+}
+
+fn is_for(head: &Parts, own: &str) -> bool {
+    let named = head
+        .uri
+        .authority()
+        .map(|named| named.as_str())
+        .or_else(|| head.headers.get(HOST)?.to_str().ok());
+    named.is_some_and(|named| {
+        named
+            .strip_suffix(":443")
+            .unwrap_or(named)
+            .eq_ignore_ascii_case(own)
+    })
+}
+
+fn forwarded(head: &Parts, body: Bytes, caller: IpAddr) -> Option<Request<Bytes>> {
+    let mut request = Request::builder()
+        .method(&head.method)
+        .uri(head.uri.path_and_query()?.clone())
+        .header(PEER, caller.to_string());
+    for (name, value) in head
+        .headers
+        .iter()
+        .filter(|(name, _)| FORWARDED.contains(&name.as_str()))
+    {
+        request = request.header(name, value);
+    }
+    request.body(body).ok()
+}
+
+/// Each reply names its scripts by a new path, so the browser has nothing cached for them, whoever served it before.
+fn page_reply(status: u16, refusal: &str) -> Reply {
+    reply(
+        status,
+        HTML,
+        files::page(Epoch(login::random()), refusal).into(),
+        None,
+    )
+}
+
+/// Only the library may be cached, since the page checks its hash. A forged script under the real ETag would stay
+/// cached for ever.
+fn file_reply(file: &File, head: &Parts) -> Reply {
+    let whole =
+        reply(200, file.media_type, Vec::new(), None).map(|_| Full::new(file.content.clone()));
+    if file.media_type != "application/wasm" {
+        return whole;
+    }
+    let is_known = head
+        .headers
+        .get(IF_NONE_MATCH)
+        .is_some_and(|tag| *tag == file.tag);
+    let mut answer = if is_known {
+        reply(304, file.media_type, Vec::new(), None)
+    } else {
+        whole
+    };
+    answer
+        .headers_mut()
+        .insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
+    with(answer, ETAG, &file.tag)
+}

@@ -1,0 +1,177 @@
+//! The state of a running portal: its settings, and the verifier's latest report.
+
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use base::Result;
+use base::error::causes;
+use base::sync::lock;
+use bytes::Bytes;
+use http::Request;
+use prometheus::IntCounterVec;
+use service::certificates::{Renewed, measure_reload};
+use service::config::OTHER_FILES;
+use service::fair::{Fair, Limits};
+use service::link::Health;
+use service::listener::{self, Terms};
+use service::monitor::{Monitored, Scrape, counter};
+use service::party::Party;
+use service::tls::PublicServer;
+
+use super::config::Config;
+use super::rates::Rates;
+use crate::link::{SITE_PATH, Site, ask};
+
+/// Limits on requests with bodies in memory, and on how many of them are at the verifier. Addresses take turns.
+const IN_WORK: Limits = Limits {
+    places: 2_048,
+    places_each: 128,
+    turns: 48,
+};
+/// Requests for shares wait for the D-TAs, which may hang. They queue apart, so that they hold up no login.
+const ENROLLING: Limits = Limits {
+    places: 512,
+    places_each: 128,
+    turns: 12,
+};
+const SITE_WITHIN: Duration = Duration::from_secs(2);
+
+pub(super) struct Portal {
+    path: PathBuf,
+    settings: Mutex<Arc<Settings>>,
+    site: Mutex<Option<Arc<Site>>>,
+    reload_failed: AtomicBool,
+    connections: Arc<Fair<Party>>,
+    pub(super) in_work: Arc<Fair<Party>>,
+    pub(super) enrolling: Arc<Fair<Party>>,
+    pub(super) rates: Mutex<Rates>,
+    pub(super) replies: IntCounterVec,
+}
+
+pub(super) struct Settings {
+    pub(super) config: Config,
+    tls: Option<Arc<Renewed<Arc<PublicServer>>>>,
+}
+
+impl Settings {
+    fn new(config: Config, site: Option<&Site>) -> Result<Arc<Self>> {
+        let host = site.map(|site| site.origin(config.serves[0]).host());
+        let files = config.tls_cert.as_ref().zip(config.tls_key.as_ref());
+        let tls = files
+            .map(|(chain, key)| listener::certificate(chain, key, host.as_deref()))
+            .transpose()?;
+        Ok(Arc::new(Self { config, tls }))
+    }
+}
+
+impl Portal {
+    pub(super) fn new(path: PathBuf) -> Result<Self> {
+        let config = Config::read(&path)?;
+        // Behind a reverse proxy, all connections come from the same address.
+        let each = if config.behind.is_some() {
+            config.max_connections
+        } else {
+            config.max_connections_per_address
+        };
+        Ok(Self {
+            path,
+            connections: listener::places(config.max_connections.get(), each.get()),
+            settings: Mutex::new(Settings::new(config, None)?),
+            site: Mutex::default(),
+            reload_failed: AtomicBool::default(),
+            in_work: Fair::new(IN_WORK),
+            enrolling: Fair::new(ENROLLING),
+            rates: Mutex::default(),
+            replies: counter(
+                "dta_portal_replies_total",
+                "Replies by their HTTP status.",
+                &["status"],
+            ),
+        })
+    }
+
+    pub(super) fn settings(&self) -> Arc<Settings> {
+        Arc::clone(&lock(&self.settings))
+    }
+
+    pub(super) fn terms(&self) -> Terms {
+        Terms {
+            connections: Arc::clone(&self.connections),
+            tls: self.settings().tls.as_ref().map(|tls| tls.get()),
+            opening: Duration::from_secs(10),
+            header: Duration::from_secs(30),
+            idle: Duration::from_secs(60),
+        }
+    }
+
+    pub(super) fn reload(&self) {
+        let site = lock(&self.site).clone();
+        let read = tokio::task::block_in_place(|| {
+            Settings::new(Config::read(&self.path)?, site.as_deref())
+        });
+        self.reload_failed.store(read.is_err(), Ordering::Relaxed);
+        match read {
+            Ok(settings) => {
+                *lock(&self.settings) = settings;
+                tracing::info!("reloaded the configuration and certificate");
+            }
+            Err(error) => tracing::error!(
+                error = causes(&error),
+                remedy = error.remedy(),
+                "keeping the old configuration"
+            ),
+        }
+    }
+
+    /// The verifier's latest report. If there is none yet, asks the verifier now.
+    pub(super) async fn site(&self) -> Option<Arc<Site>> {
+        let known = lock(&self.site).clone();
+        if known.is_some() {
+            known
+        } else {
+            self.ask_for_site().await
+        }
+    }
+
+    pub(super) async fn ask_for_site(&self) -> Option<Arc<Site>> {
+        let (settings, request) = (
+            self.settings(),
+            Request::get(SITE_PATH).body(Bytes::new()).ok()?,
+        );
+        let reply =
+            tokio::time::timeout(SITE_WITHIN, ask(&settings.config.verifier_socket, request))
+                .await
+                .ok()?
+                .ok()?;
+        let site: Arc<Site> = Arc::new(serde_json::from_slice(reply.body()).ok()?);
+        let before = lock(&self.site).replace(Arc::clone(&site));
+        // Only now do we know which name the certificate must have.
+        if before.is_none_or(|old| (&old.issuer, &old.page) != (&site.issuer, &site.page)) {
+            self.reload();
+        }
+        Some(site)
+    }
+}
+
+impl Monitored for Portal {
+    const ROLE: &str = "portal";
+
+    async fn health(self: &Arc<Self>) -> Health {
+        self.ask_for_site().await.map_or_else(
+            || Health::unless(Some("verifier-unavailable")),
+            |site| site.health.clone(),
+        )
+    }
+
+    async fn measure(self: &Arc<Self>, scrape: &mut Scrape) {
+        let settings = self.settings();
+        scrape.add(&self.replies);
+        scrape.file_limit(u64::from(settings.config.max_connections.get()) + OTHER_FILES);
+        measure_reload(scrape, "config", self.reload_failed.load(Ordering::Relaxed));
+        if let Some(tls) = &settings.tls {
+            tls.measure(scrape);
+        }
+    }
+}

@@ -1,0 +1,162 @@
+//! The endpoints for applications' servers. Errors use the OAuth 2.0 format.
+
+use http::header::{
+    ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_ORIGIN, ALLOW, PRAGMA, WWW_AUTHENTICATE,
+};
+use login::ids::UserId;
+use login::invitations::{Verified, Who};
+use login::oidc::{self, Form};
+use login::{Error, Refusal, Result, Secret};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use service::http::{Reply, json_reply, reply, with};
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+
+use super::call::Call;
+
+pub(super) async fn answer(call: &Call) -> Reply {
+    let (method, path) = call.route();
+    let methods = match path {
+        "/token" | "/verification" | "/otp/radius" => "POST",
+        "/userinfo" => "GET, POST",
+        _ => "GET, HEAD",
+    };
+    let for_scripts = !matches!(path, "/verification" | "/otp/radius");
+    let answer = if method == "OPTIONS" && for_scripts {
+        with(
+            nothing(204),
+            ACCESS_CONTROL_ALLOW_HEADERS,
+            "authorization, content-type",
+        )
+    } else if methods.split(", ").any(|allowed| allowed == method) {
+        with(
+            route(call).await.unwrap_or_else(|error| failure(&error)),
+            PRAGMA,
+            "no-cache",
+        )
+    } else {
+        with(nothing(405), ALLOW, methods)
+    };
+    if for_scripts {
+        with(answer, ACCESS_CONTROL_ALLOW_ORIGIN, "*")
+    } else {
+        answer
+    }
+}
+
+async fn route(call: &Call) -> Result<Reply> {
+    let (settings, authorization, form) = (
+        call.settings(),
+        call.header("authorization"),
+        Form::parse(&call.body),
+    );
+    let answer = match call.route().1 {
+        "/jwks" => json!(settings.id_tokens.published()),
+        "/token" => {
+            let app = oidc::caller(settings, authorization, &form)?;
+            call.turn.decide(|login| login.token(app, &form)).await?
+        }
+        "/userinfo" => {
+            call.turn
+                .decide(|login| login.userinfo(authorization, &form))
+                .await?
+        }
+        "/verification" => verification(call).await?,
+        "/otp/radius" => return radius(call, &form).await,
+        _ => oidc::discovery(settings),
+    };
+    Ok(json_reply(200, &answer))
+}
+
+async fn verification(call: &Call) -> Result<Value> {
+    #[derive(Deserialize)]
+    #[serde(rename_all = "camelCase")]
+    struct Order {
+        user_id: Option<String>,
+        sub: Option<UserId>,
+        device_name: Option<String>,
+        #[serde(rename = "redirectURI")]
+        redirect_uri: Option<String>,
+        expiration: Option<String>,
+    }
+
+    let app = oidc::caller_with_secret(call.settings(), call.header("authorization"))?;
+    let order: Order = serde_json::from_slice(&call.body)
+        .map_err(|error| Error::Mistake(format!("expected JSON with userId: {error}")))?;
+    let expires = order
+        .expiration
+        .map(|text| OffsetDateTime::parse(&text, &Rfc3339).map(OffsetDateTime::unix_timestamp))
+        .transpose();
+    let who = match (&order.user_id, order.sub) {
+        (Some(name), None) => Who::Name(name),
+        (None, Some(sub)) => Who::Sub(sub),
+        _ => {
+            return Err(Error::Mistake(
+                "expected JSON with either userId or sub".to_owned(),
+            ));
+        }
+    };
+    let verified = Verified {
+        who,
+        label: order.device_name.as_deref(),
+        redirect: order.redirect_uri.as_deref(),
+        expires: expires.map_err(|_| {
+            Error::Mistake("expiration must be a time such as 2030-01-31T12:00:00Z".to_owned())
+        })?,
+    };
+    let invitation = call
+        .turn
+        .decide(|login| login.invite_verified(app, &verified))
+        .await?;
+    Ok(json!({ "verificationURL": invitation.url, "sub": invitation.user.id }))
+}
+
+/// Accepts the form or the JSON from FreeRADIUS's `rest` module, which treats 204 as yes and 401 as no.
+async fn radius(call: &Call, form: &Form) -> Result<Reply> {
+    let app = oidc::caller_with_secret(call.settings(), call.header("authorization"))?;
+    let json: Value = call.json().unwrap_or_default();
+    let [name, password] = ["User-Name", "User-Password"].map(|name| {
+        json[name]["value"][0]
+            .as_str()
+            .or(json[name].as_str())
+            .or(form.get(name))
+    });
+    let (name, password) = name.zip(password).ok_or(Error::OAuth(
+        "invalid_request",
+        "expected User-Name and User-Password",
+    ))?;
+    match call
+        .turn
+        .decide(|login| login.redeem_password(app, name, &Secret(password.to_owned())))
+        .await
+    {
+        Err(Error::Refused(Refusal::UnknownCode)) => Ok(nothing(401)),
+        redeemed => redeemed.map(|()| nothing(204)),
+    }
+}
+
+fn failure(error: &Error) -> Reply {
+    let (code, description) = match error {
+        Error::OAuth(code, description) => (*code, *description),
+        Error::Mistake(description) => ("invalid_request", description.as_str()),
+        _ => ("temporarily_unavailable", "try again later"),
+    };
+    let say = |status| {
+        json_reply(
+            status,
+            &json!({ "error": code, "error_description": description }),
+        )
+    };
+    match code {
+        "invalid_client" => with(say(401), WWW_AUTHENTICATE, "Basic realm=\"login\""),
+        "invalid_token" => with(say(401), WWW_AUTHENTICATE, "Bearer error=\"invalid_token\""),
+        "unauthorized_client" => say(403),
+        "temporarily_unavailable" => say(503),
+        _ => say(400),
+    }
+}
+
+fn nothing(status: u16) -> Reply {
+    reply(status, "text/plain", Vec::new(), None)
+}

@@ -1,0 +1,107 @@
+//! A request that a portal has forwarded, and the cookies of the browser that made it.
+
+use bytes::Bytes;
+use http::header::SET_COOKIE;
+use http::request::Parts;
+use login::ids::Epoch;
+use login::oidc::Form;
+use login::settings::Settings;
+use login::{Browser, Refusal, Secret};
+use serde::de::DeserializeOwned;
+use service::http::{Reply, cookies, with};
+
+use super::state::Context;
+use crate::link::clearing_cache;
+
+pub(super) const SESSION: &str = "dta-session";
+/// A random suffix follows, so tabs that get their first mark at the same time do not overwrite each other's.
+pub(super) const MARK: &str = "dta-browser-";
+/// The epoch in which the browser last emptied its cache. Nobody could have set it before the epoch was drawn.
+const CLEARED: &str = "dta-cleared";
+/// 400 days, the most that browsers allow.
+const CLEARED_FOR: &str = "Max-Age=34560000";
+const MOST_MARKS: usize = 32;
+
+pub(super) struct Call {
+    pub(super) turn: Context,
+    pub(super) head: Parts,
+    pub(super) body: Bytes,
+}
+
+impl Call {
+    pub(super) fn settings(&self) -> &Settings {
+        &self.turn.loaded.settings
+    }
+
+    pub(super) fn route(&self) -> (&str, &str) {
+        (self.head.method.as_str(), self.head.uri.path())
+    }
+
+    pub(super) fn header(&self, name: &str) -> Option<&str> {
+        self.head.headers.get(name)?.to_str().ok()
+    }
+
+    pub(super) fn is_json(&self) -> bool {
+        self.header("content-type")
+            .is_some_and(|kind| kind.starts_with("application/json"))
+    }
+
+    pub(super) fn json<T: DeserializeOwned>(&self) -> Result<T, Refusal> {
+        serde_json::from_slice(&self.body).map_err(|_| Refusal::Malformed)
+    }
+
+    pub(super) fn query(&self) -> Form {
+        Form::parse(self.head.uri.query().unwrap_or_default().as_bytes())
+    }
+
+    pub(super) fn browser(&self) -> Browser {
+        let named = |is_it: fn(&str) -> bool| {
+            cookies(&self.head.headers)
+                .filter(move |(name, _)| {
+                    name.strip_prefix(self.cookie_rules().0).is_some_and(is_it)
+                })
+                .map(|(_, value)| Secret(value.to_owned()))
+        };
+        Browser {
+            marks: named(|name| name.starts_with(MARK))
+                .take(MOST_MARKS)
+                .collect(),
+            session: named(|name| name == SESSION).next(),
+        }
+    }
+
+    /// Sets a cookie that lasts until the browser closes. Without a value, deletes it.
+    pub(super) fn set_cookie(&self, reply: Reply, name: &str, value: Option<&Secret>) -> Reply {
+        let (prefix, secure) = self.cookie_rules();
+        let value = value.map_or("; Max-Age=0", |value| &value.0);
+        with(
+            reply,
+            SET_COOKIE,
+            &format!("{prefix}{name}={value}; Path=/; HttpOnly; SameSite=Lax{secure}"),
+        )
+    }
+
+    /// A broken portal may have left a forged page in the browser's cache. Emptying it is slow, so ask once an epoch.
+    pub(super) fn clear_cache_once(&self, reply: Reply, epoch: Epoch) -> Reply {
+        let epoch = epoch.to_string();
+        if cookies(&self.head.headers)
+            .any(|(name, value)| name.ends_with(CLEARED) && value == epoch)
+        {
+            return reply;
+        }
+        self.set_cookie(
+            clearing_cache(reply),
+            CLEARED,
+            Some(&Secret(format!("{epoch}; {CLEARED_FOR}"))),
+        )
+    }
+
+    /// Safari does not store secure cookies for `http://localhost`.
+    fn cookie_rules(&self) -> (&'static str, &'static str) {
+        if self.settings().page.is_https() {
+            ("__Host-", "; Secure")
+        } else {
+            ("", "")
+        }
+    }
+}

@@ -1,0 +1,302 @@
+//! Reads `verifier.toml` and the files it names. `docs/samples/verifier.toml` explains each key.
+
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use base::error::failed;
+use base::{Error, Exit, Result};
+use client::{Client, Suite};
+use login::id_tokens::{Algorithm, IdTokenKey, IdTokenKeys};
+use login::settings::{App, Master, Origin, Settings, is_safe};
+use login::{DAY, HOUR, Key, MINUTE, Seconds};
+use mpin::ServerShare;
+use mpin::server::PermitPolicy;
+use serde::Deserialize;
+use service::config::{ConfigError, Loopback, UpTo, load};
+use zeroize::Zeroizing;
+
+/// Short, because a user or the start-up waits for each call to a D-TA.
+const CALL_WITHIN: Duration = Duration::from_secs(10);
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Config {
+    pub issuer: Origin,
+    page: Option<Origin>,
+    pub portal_socket: PathBuf,
+    #[serde(default)]
+    pub portal_users: Vec<base::User>,
+    pub operator_socket: PathBuf,
+    pub state_dir: PathBuf,
+    customer: PathBuf,
+    server_share: PathBuf,
+    id_token_keys: Vec<PathBuf>,
+    pub(super) monitor_listen: Option<Loopback>,
+    #[serde(default = "UpTo::usual::<6>")]
+    pin_digits: UpTo<8>,
+    #[serde(default)]
+    permits: Permits,
+    #[serde(default = "UpTo::usual::<60>")]
+    session_idle_minutes: UpTo<43_200>,
+    #[serde(default = "UpTo::usual::<12>")]
+    session_hours: UpTo<720>,
+    #[serde(default = "UpTo::usual::<90>")]
+    event_days: UpTo<3_650>,
+    pub(super) verify_at: Option<String>,
+    #[serde(default)]
+    pub mail_command: Vec<String>,
+    pub(super) mail_from: Option<String>,
+    #[serde(default)]
+    mail_recovery: bool,
+    #[serde(default = "UpTo::usual::<200>")]
+    mails_per_hour: UpTo<100_000>,
+    #[serde(default)]
+    pub require_proof: bool,
+    #[serde(default)]
+    pub stock_clients: bool,
+    stock_customer: Option<PathBuf>,
+    stock_server_share: Option<PathBuf>,
+    #[serde(default)]
+    pub app: Vec<App>,
+}
+
+#[derive(Clone, Copy, Debug, Default, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Permits {
+    #[default]
+    Required,
+    Off,
+}
+
+impl Config {
+    /// Paths are relative to the file's directory.
+    pub fn read(path: &Path) -> Result<Self, ConfigError> {
+        let mut config: Self = load(path)?;
+        let always = [
+            &mut config.portal_socket,
+            &mut config.operator_socket,
+            &mut config.state_dir,
+            &mut config.customer,
+            &mut config.server_share,
+        ];
+        for file in always
+            .into_iter()
+            .chain(&mut config.id_token_keys)
+            .chain(&mut config.stock_customer)
+            .chain(&mut config.stock_server_share)
+        {
+            *file = path.with_file_name("").join(&*file);
+        }
+        config.check().map_err(|message| ConfigError::Invalid {
+            path: path.to_owned(),
+            message,
+        })?;
+        Ok(config)
+    }
+
+    pub fn page(&self) -> &Origin {
+        self.page.as_ref().unwrap_or(&self.issuer)
+    }
+
+    /// The files that the process must be able to read.
+    pub fn files(&self) -> impl Iterator<Item = &PathBuf> {
+        [&self.customer, &self.server_share]
+            .into_iter()
+            .chain(&self.id_token_keys)
+            .chain(&self.stock_customer)
+            .chain(&self.stock_server_share)
+    }
+
+    /// OpenID Connect itself requires RS256. Another algorithm is required only if an application uses it.
+    pub fn id_tokens(&self) -> Result<IdTokenKeys> {
+        let remedy = Some("create one with `dta app new-key --out FILE`; add --es256 for ES256");
+        let read = |path: &PathBuf| {
+            IdTokenKey::from_pem(read_secret(path)?.as_bytes()).ok_or_else(|| {
+                failed(format!(
+                    "{} is neither an RSA key of at least 2,048 bits nor a P-256 key in PKCS#8",
+                    path.display()
+                ))
+                .with_remedy(remedy)
+            })
+        };
+        let keys = IdTokenKeys(self.id_token_keys.iter().map(read).collect::<Result<_>>()?);
+        match self
+            .app
+            .iter()
+            .map(|app| app.algorithm)
+            .chain([Algorithm::Rs256])
+            .find(|one| !keys.algorithms().contains(one))
+        {
+            Some(lacking) => Err(failed(format!(
+                "`id_token_keys` has no key for {}",
+                serde_json::json!(lacking)
+            ))
+            .with_remedy(remedy)),
+            None => Ok(keys),
+        }
+    }
+
+    fn check(&self) -> Result<(), String> {
+        let mistakes = [
+            (self.pin_digits.get() < 4, "`pin_digits` must be 4 to 8"),
+            (
+                self.verify_at
+                    .as_ref()
+                    .is_some_and(|text| !text.parse().is_ok_and(|url| is_safe(&url))),
+                "`verify_at` must be an https address",
+            ),
+            (
+                self.mail_from
+                    .as_ref()
+                    .is_some_and(|text| !text.contains('@') || text.contains(char::is_control)),
+                "`mail_from` must be a mail address",
+            ),
+            (
+                self.stock_clients && self.stock_files().is_none(),
+                "`stock_clients` needs `stock_customer` and `stock_server_share`",
+            ),
+        ];
+        match mistakes.iter().find(|(is_made, _)| *is_made) {
+            Some((_, mistake)) => Err((*mistake).to_owned()),
+            None => App::check_all(&self.app),
+        }
+    }
+
+    fn stock_files(&self) -> Option<(&PathBuf, &PathBuf)> {
+        self.stock_customer
+            .as_ref()
+            .zip(self.stock_server_share.as_ref())
+            .filter(|_| self.stock_clients)
+    }
+
+    /// The D-TAs in a `customer.toml`, the matching server share, and a key derived from the customer's signing key.
+    fn authorities(
+        &self,
+        (customer, share): (&PathBuf, &PathBuf),
+        suite: Suite,
+        permits: PermitPolicy,
+    ) -> Result<(Client, Master, Key)> {
+        let mut config = client::Config::load(customer).map_err(|error| {
+            let remedy = error.remedy();
+            Error::new(Exit::Usage, error).with_remedy(remedy)
+        })?;
+        let mistake = |what: &str| failed(format!("{}: {what}", customer.display()));
+        let key = Key::derive(
+            config
+                .key
+                .as_ref()
+                .ok_or_else(|| mistake("`key_file` is not set"))?
+                .to_pem()
+                .map_err(failed)?
+                .as_bytes(),
+        );
+        let pins = config
+            .dtas
+            .iter()
+            .map(|dta| match Vec::from_iter(dta.keys.values())[..] {
+                [only] if only.suite == suite => Ok((dta.name.clone(), only.commitment)),
+                _ => Err(mistake(&format!(
+                    "pin exactly one key of D-TA {}, with suite {suite}",
+                    dta.name
+                ))),
+            })
+            .collect::<Result<Vec<_>>>()?;
+        if suite == Suite::Milagro && pins.len() < 2 {
+            return Err(mistake("MIRACL's client needs at least two D-TAs"));
+        }
+        let bytes = Zeroizing::new(hex::decode(read_secret(share)?.trim()).unwrap_or_default());
+        let master = ServerShare::from_compressed(&bytes)
+            .ok()
+            .and_then(|share| Master::new(share, pins, permits))
+            .ok_or_else(|| {
+                mistake(&format!(
+                    "{} is not the server share of these D-TAs",
+                    share.display()
+                ))
+                .with_remedy(Some(
+                    "fetch it with `dta request server-share --config FILE --out FILE`",
+                ))
+            })?;
+        config.seen_dir = self.state_dir.join(super::database::SEEN);
+        config.timeout = config.timeout.min(CALL_WITHIN);
+        config.retry.deadline = config.retry.deadline.min(CALL_WITHIN);
+        Ok((
+            Client::new(config).map_err(|error| {
+                let remedy = error.remedy();
+                base::error::failed(error).with_remedy(remedy)
+            })?,
+            master,
+            key,
+        ))
+    }
+}
+
+/// A configuration with all its files loaded. A request keeps the one that it started with.
+pub struct Loaded {
+    pub config: Config,
+    pub(crate) settings: Settings,
+    pub(super) client: Client,
+    pub(super) stock_client: Option<Client>,
+}
+
+impl Loaded {
+    pub fn read(path: &Path) -> Result<Self> {
+        let config = Config::read(path)?;
+        let permits = match config.permits {
+            Permits::Required => PermitPolicy::Required,
+            Permits::Off => PermitPolicy::NotRequired,
+        };
+        let (client, master, key) =
+            config.authorities((&config.customer, &config.server_share), Suite::Ro, permits)?;
+        let stock = config
+            .stock_files()
+            .map(|files| config.authorities(files, Suite::Milagro, PermitPolicy::NotRequired))
+            .transpose()?;
+        let (stock_client, stock) = stock.map(|(client, master, _)| (client, master)).unzip();
+        let settings = Settings {
+            issuer: config.issuer.clone(),
+            page: config.page().clone(),
+            key,
+            id_tokens: config.id_tokens()?,
+            master,
+            stock,
+            apps: config.app.clone(),
+            pin_digits: config.pin_digits.get(),
+            session_idle: Seconds::from(config.session_idle_minutes.get()) * MINUTE,
+            session_life: Seconds::from(config.session_hours.get()) * HOUR,
+            keep_events: Seconds::from(config.event_days.get()) * DAY,
+            sends_mail: !config.mail_command.is_empty(),
+            mail_recovery: config.mail_recovery,
+            mails_per_hour: config.mails_per_hour.get(),
+            require_proof: config.require_proof,
+        };
+        Ok(Self {
+            config,
+            settings,
+            client,
+            stock_client,
+        })
+    }
+
+    /// Each master key, with the client for its D-TAs.
+    pub(super) fn masters(&self) -> Vec<(&Master, &Client)> {
+        [(&self.settings.master, &self.client)]
+            .into_iter()
+            .chain(self.settings.stock.as_ref().zip(self.stock_client.as_ref()))
+            .collect()
+    }
+}
+
+fn read_secret(path: &Path) -> Result<base::text::Text> {
+    if path.metadata().is_ok_and(|file| file.mode() & 0o007 != 0) {
+        return Err(failed(format!(
+            "every user on this machine can read {}",
+            path.display()
+        ))
+        .with_remedy(Some("chmod 600 the file")));
+    }
+    base::text::read(path)
+        .map(|text| base::text::trimmed(&text))
+        .map_err(|error| failed(format!("cannot read {}: {error}", path.display())))
+}

@@ -1,0 +1,227 @@
+//! What the verifier fetches from the D-TAs: permits ahead of time, and a new device's shares.
+
+use std::collections::HashSet;
+use std::sync::Mutex;
+
+use base::Hex;
+use base::error::causes;
+use base::sync::lock;
+use client::{Client, ClientError, DayRange, DtaError, IdentityHex, PermitDate, Source, Which};
+use login::api::{DeviceName, Enrol};
+use login::ids::{DeviceId, UserId};
+use login::{Error, Listing, Login, Refusal, Result};
+use mpin::server::PermitPolicy;
+use page::{Permit, SealedShare};
+use service::fair::Place;
+use wire::ProblemType;
+use wire::api::RecipientHex;
+
+use super::state::Context;
+
+impl Context {
+    /// Fetches missing permits for as many days as every D-TA allows, nearest day first.
+    pub(super) async fn stock_up_permits(&self) -> Result<()> {
+        if !self.needs_permits() {
+            return Ok(());
+        }
+        for ahead in 0..permit_days(&self.loaded.client, Source::All).await? {
+            let (day, lacking) = self
+                .on_store(|login| {
+                    let day = login.today() + ahead;
+                    Ok((day, login.lacking_permits(day)?))
+                })
+                .await?;
+            self.fetch_permits(&lacking, day).await?;
+        }
+        Ok(())
+    }
+
+    /// Today's permit for a device that may log in. `None` if permits are off.
+    pub(super) async fn permit(&self, device: &DeviceName) -> Result<Option<Permit>> {
+        let (day, mut permit) = self
+            .decide(|login| Ok((login.today(), login.permit(device, login.today())?)))
+            .await?;
+        if !self.needs_permits() {
+            return Ok(None);
+        }
+        if permit.is_none() {
+            let _place = self.place_at_dtas(device.user())?;
+            self.decide(|login| login.ask_for_permit(device.user()))
+                .await?;
+            self.fetch_permits(&[device.id()], day).await?;
+            permit = self.decide(|login| login.permit(device, day)).await?;
+        }
+        Ok(Some(Permit {
+            day,
+            permit: permit.ok_or(Refusal::Unavailable)?,
+        }))
+    }
+
+    /// The shares are sealed to the device, so neither this process nor a portal can open them.
+    pub(super) async fn enrol(&self, order: &Enrol) -> Result<Vec<SealedShare>> {
+        let claim = |login: &Login<'_>| login.enrol(&order.code, &order.device, &order.label);
+        // The real claim comes afterwards, so an unreachable D-TA does not use up the invitation's attempts.
+        let invitation = self.decide(|login| login.on_trial(|| claim(login))).await?;
+        let _only_one = Enrolling::begin(&self.verifier.enrolling, invitation)?;
+        let _place = self.place_for_shares(order.device.user()).await?;
+        let shares = self
+            .loaded
+            .client
+            .sealed_client_shares(
+                &at_dta(order.device.id()),
+                RecipientHex::from_bytes(order.recipient.0),
+            )
+            .await
+            .map_err(away)?;
+        self.decide(claim).await?;
+        // Enrolments queue at the portal, and first logins do not. If this fails, the login asks again.
+        let _ = self.permit(&order.device).await;
+        let for_the_page = |share: client::SealedShare| SealedShare {
+            dta: share.dta,
+            commitment: Hex(share.commitment.to_compressed()),
+            context: share.proof_context,
+            info: share.context.info(),
+            enc: Hex(*share.reply.enc.as_bytes()),
+            ciphertext: share.reply.ciphertext.into_bytes(),
+        };
+        Ok(shares.into_iter().map(for_the_page).collect())
+    }
+
+    pub(super) async fn place_for_shares(&self, user: UserId) -> Result<Place<UserId>> {
+        let place = self.place_at_dtas(user)?;
+        self.decide(|login| login.ask_for_shares(user)).await?;
+        Ok(place)
+    }
+
+    /// Every public request that calls a D-TA needs one. None waits for it, since that would hold a portal's turn too.
+    fn place_at_dtas(&self, user: UserId) -> Result<Place<UserId>> {
+        Ok(self
+            .verifier
+            .at_dtas
+            .enter(user, 1)
+            .map_err(|_| Refusal::Unavailable)?)
+    }
+
+    fn needs_permits(&self) -> bool {
+        self.loaded.settings.master.permits == PermitPolicy::Required
+    }
+
+    async fn fetch_permits(&self, devices: &[DeviceId], day: u32) -> Result<()> {
+        let master = &self.loaded.settings.master;
+        Permits::fetch(
+            &self.loaded.client,
+            devices,
+            day,
+            Source::All,
+            &mut |chunk: Permits| {
+                self.on_store(move |login| {
+                    for (dta, device) in chunk.refused {
+                        login.heed_list(master, &dta, &[device], Listing::Part)?;
+                    }
+                    login.keep_permits(day, &chunk.given)
+                })
+            },
+        )
+        .await
+    }
+}
+
+/// A part of the answer to a request for one day's permits.
+pub(super) struct Permits {
+    given: Vec<(DeviceId, Hex<48>)>,
+    /// Each with the D-TA that has revoked it.
+    pub(super) refused: Vec<(String, DeviceId)>,
+}
+
+impl Permits {
+    pub(super) async fn fetch<F: Future<Output = Result<()>>>(
+        client: &Client,
+        devices: &[DeviceId],
+        day: u32,
+        source: Source<'_>,
+        take: &mut impl FnMut(Self) -> F,
+    ) -> Result<()> {
+        let identities: Vec<_> = devices.iter().copied().map(at_dta).collect();
+        let range = DayRange {
+            from: PermitDate::from_day_number(day).ok_or(Refusal::Unavailable)?,
+            days: 1,
+        };
+        let mut chunks = client
+            .permit_chunks(&identities, range, Which::Only, source)
+            .await
+            .map_err(away)?;
+        loop {
+            let chunk = match chunks.next().await {
+                Ok(Some(chunk)) => chunk.share,
+                Ok(None) => return Ok(()),
+                // A request for one identity is refused as a whole, and only the last can be that short.
+                Err(ClientError::Dta { dta, source }) if is_revoked(&source) => {
+                    let refused = Vec::from_iter(devices.last().map(|device| (dta, *device)));
+                    return take(Self {
+                        given: Vec::new(),
+                        refused,
+                    })
+                    .await;
+                }
+                Err(error) => return Err(away(error)),
+            };
+            take(Self {
+                given: chunk
+                    .permits
+                    .iter()
+                    .map(|one| (here(&one.identity), Hex(*one.permit.to_compressed())))
+                    .collect(),
+                refused: chunk
+                    .revoked
+                    .into_iter()
+                    .map(|one| (one.dta, here(&one.identity)))
+                    .collect(),
+            })
+            .await?;
+        }
+    }
+}
+
+fn is_revoked(error: &DtaError) -> bool {
+    matches!(error, DtaError::Refused(problem) if problem.kind() == ProblemType::Revoked)
+}
+
+/// For how many days, from today on, all of these D-TAs issue permits.
+pub(super) async fn permit_days(client: &Client, source: Source<'_>) -> Result<u32> {
+    let infos = client.authorities(source).await.map_err(away)?;
+    let days = infos
+        .iter()
+        .filter_map(|(_, info)| Some(info.customer.as_ref()?.limits.permit_days));
+    Ok(days.min().unwrap_or(1))
+}
+
+/// The one enrolment in flight for an invitation.
+struct Enrolling<'a>(&'a Mutex<HashSet<String>>, String);
+
+impl<'a> Enrolling<'a> {
+    fn begin(all: &'a Mutex<HashSet<String>>, invitation: String) -> Result<Self> {
+        match lock(all).insert(invitation.clone()) {
+            true => Ok(Self(all, invitation)),
+            false => Err(Refusal::TooMany.into()),
+        }
+    }
+}
+
+impl Drop for Enrolling<'_> {
+    fn drop(&mut self) {
+        lock(self.0).remove(&self.1);
+    }
+}
+
+pub(super) fn at_dta(device: DeviceId) -> IdentityHex {
+    IdentityHex::from_bytes(device.0.0)
+}
+
+pub(super) fn here(identity: &IdentityHex) -> DeviceId {
+    DeviceId(Hex(*identity.as_bytes()))
+}
+
+pub(super) fn away(error: ClientError) -> Error {
+    tracing::warn!(error = causes(&error), "a request to a D-TA failed");
+    Refusal::Unavailable.into()
+}

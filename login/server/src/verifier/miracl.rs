@@ -1,0 +1,226 @@
+//! The endpoints for MIRACL's browser client. Its project id is an application's id. [`login::miracl`] makes the
+//! decisions.
+
+use base::Hex;
+use client::{Source, Which};
+use http::header::{ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_ORIGIN};
+use login::api::DeviceName;
+use login::miracl::Authenticated;
+use login::settings::App;
+use login::{Refusal, Result, Secret};
+use mpin::{ClientShare, Encoding};
+use serde_json::{Value, json};
+use service::http::{Reply, json_reply, with};
+use url::Url;
+
+use super::call::Call;
+use super::dtas::{at_dta, away};
+use super::state::now;
+use crate::link::SHARE_PATH;
+
+/// The generator of BN254CX, (-1, 1).
+const NO_SHARE: &str = "04\
+    2400000008702a0db0bddf647a6366d3243fd6ee18093ee1be6623ef5c1b55b2\
+    0000000000000000000000000000000000000000000000000000000000000001";
+/// The longest PIN that the client accepts.
+const MOST_DIGITS: u32 = 6;
+
+pub(super) async fn answer(call: &Call) -> Reply {
+    let reply = match route(call).await.map_err(|error| error.refusal()) {
+        Ok(answer) => json_reply(200, &answer),
+        Err(refusal) => json_reply(
+            refusal.status(),
+            &json!({ "error": code(call.route().1, refusal), "info": refusal.to_string(), "context": {} }),
+        ),
+    };
+    let is_known = |origin: &&str| {
+        call.settings()
+            .stock_apps()
+            .flat_map(App::addresses)
+            .flat_map(|address| Url::parse(address))
+            .map(|url| url.origin())
+            .any(|known| known.is_tuple() && known.ascii_serialization() == *origin)
+    };
+    match call.header("origin").filter(is_known) {
+        Some(origin) => with(
+            with(reply, ACCESS_CONTROL_ALLOW_ORIGIN, origin),
+            ACCESS_CONTROL_ALLOW_HEADERS,
+            "content-type, x-miracl-cid, x-miracl-client",
+        ),
+        None => reply,
+    }
+}
+
+async fn route(call: &Call) -> Result<Value> {
+    match call.route() {
+        ("OPTIONS", _) => return Ok(json!({})),
+        ("GET", SHARE_PATH) => return share(call).await,
+        ("POST", _) => {}
+        _ => return Err(Refusal::NotFound.into()),
+    }
+    let app = call
+        .header("x-miracl-cid")
+        .and_then(|id| call.settings().stock_apps().find(|app| app.id == id))
+        .ok_or(Refusal::UnknownApplication)?;
+    let (turn, body) = (&call.turn, Members(call.json()?));
+    Ok(match call.route().1 {
+        "/verification/confirmation" => {
+            let token = turn
+                .decide(|login| login.stock_confirm(body.text("userId")?, &body.secret("code")?))
+                .await?;
+            json!({ "actToken": token, "projectId": app.id })
+        }
+        "/registration" => register(call, app, &body).await?,
+        "/rps/v2/pass1" => {
+            let device = DeviceName {
+                mpin_id: body.id("mpin_id")?,
+                public_key: body.bytes("publicKey")?,
+            };
+            let y = turn
+                .decide(|login| {
+                    login.stock_pass1(device, &body.bytes("U")?, body.0["scope"][0] == "reg-code")
+                })
+                .await?;
+            json!({ "y": hex::encode(y) })
+        }
+        "/rps/v2/pass2" => {
+            let ticket = turn
+                .decide(|login| login.stock_pass2(&body.id("mpin_id")?, body.bytes("V")?))
+                .await?;
+            json!({ "authOTT": ticket })
+        }
+        "/rps/v2/authenticate" => {
+            let outcome = turn
+                .decide(|login| login.stock_authenticate(app, &body.id("authOTT")?))
+                .await;
+            turn.count_login(&outcome);
+            match outcome? {
+                Authenticated::RegisterAgain(token) => {
+                    json!({ "dvsRegister": { "token": token, "curve": "BLS381" } })
+                }
+                Authenticated::Token(token, is_new) => {
+                    if is_new {
+                        turn.verifier.wake_up();
+                    }
+                    json!({ "jwt": token })
+                }
+            }
+        }
+        "/verification/quickcode" => {
+            let (code, life) = turn
+                .decide(|login| login.stock_quick_code(&body.secret("jwt")?))
+                .await?;
+            json!({ "code": code, "ttlSeconds": life, "expireTime": (now() + life) * 1_000 })
+        }
+        _ => return Err(Refusal::NotFound.into()),
+    })
+}
+
+async fn register(call: &Call, app: &App, body: &Members) -> Result<Value> {
+    let (name, token, key) = (
+        body.text("userId")?,
+        body.secret("activationToken")?,
+        body.bytes("publicKey")?,
+    );
+    let made = call
+        .turn
+        .decide(|login| {
+            login.stock_register(
+                name,
+                &token,
+                key,
+                body.text("deviceName").unwrap_or_default(),
+            )
+        })
+        .await?;
+    let (settings, voucher) = (call.settings(), made.voucher.as_deref().unwrap_or_default());
+    let urls = ["first", "rest"].map(|part| {
+        format!(
+            "{}{SHARE_PATH}?part={part}&voucher={voucher}",
+            settings.page
+        )
+    });
+    Ok(json!({
+        "mpinId": made.mpin_id,
+        "projectId": app.id,
+        "curve": if made.voucher.is_some() { "BLS381" } else { "BN254CX" },
+        "dtas": settings.stock.as_ref().map(|master| &master.id),
+        "pinLength": settings.pin_digits.min(MOST_DIGITS),
+        "secretUrls": urls,
+    }))
+}
+
+/// The client adds exactly two shares: the first D-TA's, and the sum of the rest. It cannot open sealed ones.
+async fn share(call: &Call) -> Result<Value> {
+    let query = call.query();
+    let Some(voucher) = query.get("voucher") else {
+        return Ok(json!({ "dvsClientSecret": NO_SHARE }));
+    };
+    let (device, user) = call
+        .turn
+        .decide(|login| login.stock_shares(voucher))
+        .await?;
+    let _place = call.turn.place_for_shares(user).await?;
+    let client = call
+        .turn
+        .loaded
+        .stock_client
+        .as_ref()
+        .ok_or(Refusal::NotFound)?;
+    let names: Vec<_> = client.names().collect();
+    let (first, rest) = names.split_at(1);
+    let mut shares = Vec::new();
+    for name in if query.get("part") == Some("first") {
+        first
+    } else {
+        rest
+    } {
+        shares.push(
+            client
+                .client_share(&at_dta(device), Which::Only, Source::One(name))
+                .await
+                .map_err(away)?
+                .share,
+        );
+    }
+    let sum = ClientShare::combine(&shares).map_err(|_| Refusal::Unavailable)?;
+    Ok(json!({ "dvsClientSecret": hex::encode(sum.encode(Encoding::Milagro)) }))
+}
+
+/// The error code that tells the client what to show its user.
+fn code(path: &str, refusal: Refusal) -> &'static str {
+    let is_out = matches!(
+        refusal,
+        Refusal::Locked | Refusal::Revoked | Refusal::Removed | Refusal::UnknownCode
+    );
+    match (path, refusal) {
+        ("/verification/confirmation", Refusal::UnknownCode) => "UNSUCCESSFUL_VERIFICATION",
+        ("/registration", Refusal::UnknownCode) => "INVALID_ACTIVATION_TOKEN",
+        ("/rps/v2/pass1", _) if is_out => "EXPIRED_MPINID",
+        _ if is_out => "REVOKED_MPINID",
+        (_, Refusal::WrongPin { .. }) => "UNSUCCESSFUL_AUTHENTICATION",
+        (_, Refusal::Expired) => "INVALID_AUTHENTICATION_SESSION",
+        _ => "INVALID_REQUEST",
+    }
+}
+
+/// A request's body. Clients of different versions add members, which are ignored.
+struct Members(Value);
+
+impl Members {
+    fn text(&self, name: &str) -> Result<&str> {
+        Ok(self.0[name].as_str().ok_or(Refusal::Malformed)?)
+    }
+
+    fn secret(&self, name: &str) -> Result<Secret> {
+        Ok(Secret(self.text(name)?.to_owned()))
+    }
+
+    fn bytes(&self, name: &str) -> Result<Vec<u8>> {
+        Ok(hex::decode(self.text(name)?).map_err(|_| Refusal::Malformed)?)
+    }
+
+    fn id(&self, name: &str) -> Result<Hex<32>> {
+        Ok(self.text(name)?.parse().map_err(|_| Refusal::Malformed)?)
+    }
+}

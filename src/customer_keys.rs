@@ -1,0 +1,130 @@
+//! Input and output for a customer's keys and revocations, shared by operator and customer commands.
+
+use std::path::{Path, PathBuf};
+
+use base::time::unix_seconds;
+use base::{Error, Exit, Result, text};
+use quorum::Timestamp;
+use wire::api::{AuthorityIdHex, Role};
+use wire::import::{ImportError, import_public_key};
+use wire::key_order::KeyOrder;
+use wire::keys::VerifyingKey;
+
+/// The contents of an order for an additional key.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Wanted {
+    /// The new public key, Ed25519 or P-256: PEM, JWK or raw.
+    #[arg(long, value_name = "FILE")]
+    key: PathBuf,
+    /// What the key may be used for (repeatable): enrol, permit, server-share, revoke, lift, ticket.
+    #[arg(long = "role", value_name = "ROLE",
+          default_values_t = [Role::Enrol, Role::Permit, Role::ServerShare])]
+    roles: Vec<Role>,
+    /// When the key becomes valid, in UTC. By default, immediately.
+    #[arg(long, value_name = "YYYY-MM-DD[THH:MM:SSZ]", value_parser = day_or_time)]
+    not_before: Option<Timestamp>,
+    /// When the key expires, in UTC. By default, never.
+    #[arg(long, value_name = "YYYY-MM-DD[THH:MM:SSZ]", value_parser = day_or_time)]
+    not_after: Option<Timestamp>,
+    /// How many hours from now the operators have to carry out the order, at most 168.
+    #[arg(long, value_name = "NUMBER", default_value_t = 24,
+          value_parser = clap::value_parser!(u64).range(1..=168))]
+    hours: u64,
+}
+
+impl Wanted {
+    /// The new key.
+    pub(crate) fn key(&self) -> Result<VerifyingKey> {
+        read_public_key(&self.key)
+    }
+
+    /// The order for one D-TA.
+    pub(crate) fn order(
+        &self,
+        key: &VerifyingKey,
+        authority: AuthorityIdHex,
+        customer: &str,
+    ) -> Result<KeyOrder> {
+        let created = unix_seconds();
+        if let Some(end) = self.not_after {
+            let never = |why| {
+                Error::new(
+                    Exit::Usage,
+                    format!("--not-after {end} {why}: the key would never be valid"),
+                )
+                .with_remedy(Some("pass a later date, or omit --not-after"))
+            };
+            if end.unix_seconds() <= created {
+                return Err(never("is in the past"));
+            }
+            if self.not_before.is_some_and(|begin| end <= begin) {
+                return Err(never("is not after --not-before"));
+            }
+        }
+        Ok(KeyOrder {
+            authority,
+            customer: customer.to_owned(),
+            key: key.clone(),
+            roles: self.roles.iter().copied().collect(),
+            not_before: self.not_before.map(Timestamp::unix_seconds),
+            not_after: self.not_after.map(Timestamp::unix_seconds),
+            created,
+            expires: created + self.hours * 3_600,
+        })
+    }
+}
+
+fn day_or_time(text: &str) -> Result<Timestamp, quorum::TimestampError> {
+    text.parse()
+        .or_else(|_| format!("{text}T00:00:00Z").parse())
+}
+
+/// Reads a public key in whatever form the customer sent it. A private key is refused here, so it is never sent on.
+pub(crate) fn read_public_key(path: &Path) -> Result<VerifyingKey> {
+    let bytes =
+        text::read_bytes(path, text::LONGEST_FILE).map_err(|source| KeyFileError::Read {
+            path: path.to_owned(),
+            source,
+        })?;
+    import_public_key(&bytes).map_err(|source| {
+        KeyFileError::NoKey {
+            path: path.to_owned(),
+            source,
+        }
+        .into()
+    })
+}
+
+#[derive(Debug, thiserror::Error)]
+enum KeyFileError {
+    #[error("cannot read the public key {}", path.display())]
+    Read {
+        path: PathBuf,
+        source: std::io::Error,
+    },
+    #[error("{} is not a public key", path.display())]
+    NoKey { path: PathBuf, source: ImportError },
+}
+
+impl From<KeyFileError> for Error {
+    fn from(error: KeyFileError) -> Self {
+        let (exit, remedy) = match &error {
+            KeyFileError::Read { .. } => (
+                Exit::Failed,
+                "pass the customer's key file with --key".to_owned(),
+            ),
+            KeyFileError::NoKey { source, path } => (
+                Exit::Refused,
+                source
+                    .remedy()
+                    .replace("FILE", &base::paths::shell_word(path)),
+            ),
+        };
+        Self::new(exit, error).with_remedy(Some(remedy))
+    }
+}
+
+/// The line about revocations that a D-TA rebuilt from its log, which has no names.
+pub(crate) fn without_names(count: u64) -> String {
+    format!("{count} more without a name, from before a restore; revoke again to name them")
+}

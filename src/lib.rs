@@ -1,0 +1,249 @@
+//! `dta`: one binary, with a subcommand per role and task.
+//!
+//! The servers are `dta hsm`, `dta authority` and `dta proxy`, plus `dta verifier` and `dta portal` for the login. The
+//! other subcommands are tools for people. This file only parses the command line and dispatches. The crate is a library
+//! so that the fuzz targets can call its parsers.
+#![forbid(unsafe_code)]
+
+mod audit_cli;
+mod customer_keys;
+pub mod device;
+mod help;
+mod install;
+mod login_cli;
+mod operator_cli;
+pub mod request;
+mod term;
+mod version;
+mod web;
+
+use std::io::IsTerminal;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use base::{Error, Exit, Result};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+
+const EXIT_CODES: &str = "Exit codes: 0 done, 1 failed, 2 usage, 3 sealed, 4 refused or \
+    verification failed, 5 HSM, 6 state conflict or already exists, 7 audit blocked.";
+
+/// An HSM-backed Distributed Trusted Authority for M-Pin.
+#[derive(Debug, Parser)]
+#[command(name = "dta", version = version::VERSION, after_help = EXIT_CODES, max_term_width = 80)]
+struct Cli {
+    /// Never prompt. A missing answer is a usage error that names the flag to pass.
+    #[arg(long, global = true)]
+    non_interactive: bool,
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    Demo(install::DemoArgs),
+    Setup(install::SetupArgs),
+    Doctor(install::DoctorArgs),
+    /// Run the process that loads the PKCS#11 module.
+    Hsm(HsmArgs),
+    /// Run the private authority process.
+    #[command(after_help = "Example: dta authority --config /etc/dta/authority.toml")]
+    Authority {
+        /// The configuration file.
+        #[arg(long, value_name = "FILE", default_value = "/etc/dta/authority.toml")]
+        config: PathBuf,
+    },
+    /// Run the public HTTPS proxy.
+    #[command(after_help = "Example: dta proxy --config /etc/dta/proxy.toml")]
+    Proxy {
+        /// The configuration file.
+        #[arg(long, value_name = "FILE", default_value = "/etc/dta/proxy.toml")]
+        config: PathBuf,
+    },
+    /// Run the private side of the login service.
+    #[command(after_help = "Example: dta verifier --config /etc/dta/login/verifier.toml")]
+    Verifier {
+        /// The configuration file.
+        #[arg(
+            long,
+            value_name = "FILE",
+            default_value = "/etc/dta/login/verifier.toml"
+        )]
+        config: PathBuf,
+    },
+    /// Run the public side of the login service.
+    #[command(after_help = "Example: dta portal --config /etc/dta/login/portal.toml")]
+    Portal {
+        /// The configuration file.
+        #[arg(
+            long,
+            value_name = "FILE",
+            default_value = "/etc/dta/login/portal.toml"
+        )]
+        config: PathBuf,
+    },
+    User(login_cli::UserCommand),
+    App(login_cli::AppCommand),
+    /// Plan, check and run ceremonies.
+    #[command(subcommand)]
+    Ceremony(ceremony::command::CeremonyCommand),
+    /// Create and inspect holder keys.
+    #[command(subcommand)]
+    Holder(ceremony::command::HolderCommand),
+    /// Submit one holder's share to a sealed authority.
+    Unlock(ceremony::unlock::UnlockArgs),
+    Answer(ceremony::command::AnswerArgs),
+    /// Open and close unlock sessions, and relay them to remote holders.
+    #[command(subcommand)]
+    Session(ceremony::unlock::SessionCommand),
+    /// Wipe the secrets from memory and seal the authority.
+    Lock(operator_cli::LockArgs),
+    /// Show whether the authority is sealed, and the health of its parts.
+    Status(operator_cli::StatusArgs),
+    /// Confirm that the clock is correct after it jumped.
+    #[command(subcommand)]
+    Clock(operator_cli::ClockCommand),
+    Ping(install::PingArgs),
+    /// Add, list and suspend customers and their keys.
+    #[command(subcommand)]
+    Customer(operator_cli::CustomerCommand),
+    /// Back up the whole state to one file, or inspect a backup.
+    Backup(operator_cli::BackupArgs),
+    /// Request shares and permits from D-TAs, as a customer.
+    #[command(subcommand)]
+    Request(request::RequestCommand),
+    /// Log in by hand with a test device and a test M-Pin server.
+    #[command(subcommand)]
+    Device(device::DeviceCommand),
+    /// Verify and read the audit log.
+    #[command(subcommand)]
+    Audit(audit_cli::AuditCommand),
+    #[command(hide = true)]
+    Manual(install::ManualArgs),
+}
+
+/// Run the process that loads the PKCS#11 module, check an HSM, or list, add and remove the HSMs of a running D-TA.
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Examples:\n  dta hsm --config /etc/dta/hsm.toml\n  dta hsm list",
+    args_conflicts_with_subcommands = true
+)]
+struct HsmArgs {
+    /// The configuration file.
+    #[arg(long, value_name = "FILE", default_value = "/etc/dta/hsm.toml")]
+    config: PathBuf,
+    /// Try the PIN once even if the token reports that only one attempt is left.
+    #[arg(long)]
+    spend_last_try: bool,
+    #[command(subcommand)]
+    command: Option<ceremony::change::hsms::HsmCommand>,
+}
+
+/// Runs the command that the command line names.
+pub fn main() -> ExitCode {
+    let cli = read_command_line();
+    service::monitor::COMMIT.get_or_init(|| env!("DTA_COMMIT"));
+    ceremony::terminal::prompts::PLUGIN_DIALOGUE.install();
+    if cli.non_interactive {
+        ceremony::terminal::console::never_ask();
+    }
+    if cli.command.serves() {
+        let error = run(cli.command).err();
+        let code = error
+            .as_ref()
+            .map_or(ExitCode::SUCCESS, |error| error.exit().into());
+        service::logs::finish(move || error.iter().for_each(term::print));
+        code
+    } else {
+        term::finish_for_a_reader(|| run(cli.command))
+    }
+}
+
+impl Command {
+    /// Whether the command is a server that runs until stopped, rather than a tool.
+    fn serves(&self) -> bool {
+        match self {
+            Self::Hsm(args) => args.command.is_none(),
+            Self::Authority { .. }
+            | Self::Proxy { .. }
+            | Self::Verifier { .. }
+            | Self::Portal { .. } => true,
+            _ => false,
+        }
+    }
+}
+
+/// Parses the command line. Help and usage errors use colour only where allowed, and never exceed 80 columns, even in a
+/// file.
+fn read_command_line() -> Cli {
+    let mut command = help::laid_out(Cli::command());
+    if !term::is_coloured() {
+        command = command.color(clap::ColorChoice::Never);
+    }
+    if !std::io::stdout().is_terminal() {
+        command = command.term_width(80);
+    }
+    let matches = command.get_matches();
+    if wants_json(&matches) {
+        ceremony::terminal::console::stand_aside();
+    }
+    let read = Cli::from_arg_matches(&matches);
+    read.unwrap_or_else(|error| error.exit())
+}
+
+/// Whether `--json` was passed. False for a subcommand that has no such flag.
+fn wants_json(matches: &clap::ArgMatches) -> bool {
+    match matches.subcommand() {
+        Some((_, matches)) => wants_json(matches),
+        None => matches!(matches.try_get_one::<bool>("json"), Ok(Some(true))),
+    }
+}
+
+fn run(command: Command) -> Result {
+    // Nearly every command sees a key, a share or a PIN.
+    service::process::forbid_core_dumps().map_err(|error| Error::new(Exit::Failed, error))?;
+    match command {
+        Command::Hsm(args) => match args.command {
+            None => run_hsm(&args.config, ceremony::cli::last_try(args.spend_last_try)),
+            Some(command) => ceremony::change::hsms::run_hsm(command),
+        },
+        Command::Demo(args) => install::demo(&args),
+        Command::Setup(args) => install::setup(args),
+        Command::Doctor(args) => install::doctor(&args),
+        Command::Ping(args) => install::ping(&args),
+        Command::Manual(args) => install::manual(&args, Cli::command()),
+        Command::Clock(command) => operator_cli::run_clock(command),
+        Command::Authority { config } => authority::run(config),
+        Command::Proxy { config } => proxy::run(config),
+        Command::Verifier { config } => login_server::verifier::run(config),
+        Command::Portal { config } => login_server::portal::run(config),
+        Command::User(command) => login_cli::run_user(command),
+        Command::App(command) => login_cli::run_app(command),
+        Command::Ceremony(command) => ceremony::command::run_ceremony(command),
+        Command::Holder(command) => ceremony::command::run_holder(command),
+        Command::Unlock(args) => ceremony::unlock::run_unlock(args),
+        Command::Answer(args) => ceremony::command::run_answer(&args),
+        Command::Session(command) => ceremony::unlock::run_session(command),
+        Command::Lock(args) => operator_cli::run_lock(args),
+        Command::Status(args) => operator_cli::run_status(args),
+        Command::Customer(command) => operator_cli::run_customer(command),
+        Command::Backup(args) => operator_cli::run_backup(args),
+        Command::Request(command) => request::run(command),
+        Command::Device(command) => device::run(command),
+        Command::Audit(command) => audit_cli::run(command),
+    }
+}
+
+fn run_hsm(config: &Path, last_try: hsm::LastTry) -> Result {
+    service::process::begin(service::process::carry_on)?;
+    hsm::run_process(config, last_try).map_err(|error| {
+        let remedy = error.remedy();
+        Error::new(Exit::Hsm, error).with_remedy(remedy)
+    })
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod command_line_tests;
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod sample_tests;

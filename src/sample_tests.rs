@@ -1,0 +1,58 @@
+//! The sample configurations and a policy, against the types that read them.
+
+use std::path::Path;
+
+use serde::de::DeserializeOwned;
+use service::config::{field_names, parse};
+
+/// Checks that the sample has every key of `T`, and is valid with and without its commented-out defaults.
+#[track_caller]
+fn documents<T: DeserializeOwned>(sample: &str) {
+    parse::<T>(sample, Path::new("sample.toml")).unwrap();
+    for name in field_names::<T>() {
+        let stands = |line: &str| {
+            line.trim_start_matches("# ")
+                .starts_with(&format!("{name} = "))
+        };
+        assert!(sample.lines().any(stands), "{name}");
+    }
+    let is_default = |line: &&str| line.starts_with("# ") && line.contains(" = ");
+    let defaults = sample.lines().filter(is_default).map(|line| &line[2..]);
+    let all = defaults.fold(sample.to_owned(), |text, line| format!("{text}\n{line}"));
+    parse::<T>(&all, Path::new("sample.toml")).unwrap();
+}
+
+#[test]
+fn the_samples_document_every_key_and_can_be_used() {
+    documents::<authority::Config>(include_str!("../docs/samples/authority.toml"));
+    documents::<proxy::Config>(include_str!("../docs/samples/proxy.toml"));
+}
+
+#[test]
+fn a_mistyped_key_or_name_further_down_is_refused_and_the_nearest_is_offered() {
+    for (text, key, meant) in [
+        (
+            "[rates.client-shar]\nper_minute = 1\nburst = 1",
+            "client-shar",
+            "client-share",
+        ),
+        (
+            "[rates.client-share]\nper_minut = 1\nburst = 1",
+            "per_minut",
+            "per_minute",
+        ),
+        (
+            "operations = [\"time-permits\"]",
+            "time-permits",
+            "time-permit",
+        ),
+        ("max_bach = 7", "max_bach", "max_batch"),
+    ] {
+        let error = parse::<state::Policy>(text, Path::new("policy.toml")).unwrap_err();
+        assert_eq!(
+            error.to_string(),
+            format!("unknown key `{key}` in policy.toml")
+        );
+        assert_eq!(error.remedy(), format!("did you mean `{meant}`?"));
+    }
+}

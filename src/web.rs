@@ -1,0 +1,146 @@
+//! A small user agent: one request at a time, with cookies. For the test device, the example application and `check-page`.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::time::Duration;
+
+use base::Result;
+use base::error::failed;
+use bytes::Bytes;
+use http::header::{ACCEPT, CONTENT_TYPE, COOKIE, HOST, LOCATION, SET_COOKIE};
+use http::{Request, Response, request};
+use login::settings::is_safe;
+use service::http::exchange;
+use tokio::net::TcpStream;
+use url::{Position, Url};
+
+const REPLY_WITHIN: Duration = Duration::from_secs(45);
+const LONGEST_REPLY: usize = 8 << 20;
+const MOST_REDIRECTS: usize = 10;
+
+#[derive(Clone)]
+pub(crate) struct Agent {
+    ca: Option<String>,
+    /// By origin, then by name.
+    cookies: BTreeMap<String, BTreeMap<String, String>>,
+}
+
+impl Agent {
+    pub(crate) fn new(ca_file: Option<&Path>) -> Result<Self> {
+        let ca = ca_file
+            .map(|path| base::files::read_text(path, base::text::LONGEST_FILE))
+            .transpose()?;
+        Ok(Self {
+            ca: ca.map(|pem| pem.to_string()),
+            cookies: BTreeMap::new(),
+        })
+    }
+
+    pub(crate) async fn get(&mut self, url: &Url) -> Result<Response<Bytes>> {
+        self.send(url, Request::builder(), Vec::new()).await
+    }
+
+    pub(crate) async fn post(
+        &mut self,
+        url: &Url,
+        media_type: &str,
+        body: Vec<u8>,
+    ) -> Result<Response<Bytes>> {
+        self.send(
+            url,
+            Request::builder()
+                .method("POST")
+                .header(CONTENT_TYPE, media_type),
+            body,
+        )
+        .await
+    }
+
+    /// Follows redirects. Returns the final URL and its response.
+    pub(crate) async fn visit(&mut self, mut url: Url) -> Result<(Url, Response<Bytes>)> {
+        for _ in 0..MOST_REDIRECTS {
+            let reply = self.get(&url).await?;
+            match reply
+                .headers()
+                .get(LOCATION)
+                .and_then(|next| url.join(next.to_str().ok()?).ok())
+            {
+                Some(next) => url = next,
+                None => return Ok((url, reply)),
+            }
+        }
+        Err(failed("too many redirects"))
+    }
+
+    /// Errors name only the origin, because the rest of a URL may contain a code.
+    async fn send(
+        &mut self,
+        url: &Url,
+        mut request: request::Builder,
+        body: Vec<u8>,
+    ) -> Result<Response<Bytes>> {
+        let origin = url.origin().ascii_serialization();
+        if !is_safe(url) {
+            return Err(failed(format!(
+                "{origin} is neither https nor on this machine"
+            )));
+        }
+        let cookies = self.cookies.entry(origin.clone()).or_default();
+        if !cookies.is_empty() {
+            request = request.header(
+                COOKIE,
+                Vec::from_iter(
+                    cookies
+                        .iter()
+                        .map(|(name, value)| format!("{name}={value}")),
+                )
+                .join("; "),
+            );
+        }
+        let request = request
+            .uri(&url[Position::BeforePath..Position::AfterQuery])
+            .header(ACCEPT, "*/*")
+            .header(HOST, &url[Position::BeforeHost..Position::AfterPort])
+            .body(body.into())
+            .map_err(failed)?;
+        let asking = async {
+            Ok::<_, Box<dyn std::error::Error + Send + Sync>>(match url.scheme() {
+                "https" => {
+                    exchange(
+                        client::dial_http1(&origin, self.ca.as_deref()).await?,
+                        request,
+                        LONGEST_REPLY,
+                    )
+                    .await?
+                }
+                _ => {
+                    exchange(
+                        TcpStream::connect(&*url.socket_addrs(|| None)?).await?,
+                        request,
+                        LONGEST_REPLY,
+                    )
+                    .await?
+                }
+            })
+        };
+        let reply = tokio::time::timeout(REPLY_WITHIN, asking)
+            .await
+            .unwrap_or_else(|late| Err(late.into()));
+        let reply = reply.map_err(|error| {
+            failed(format!(
+                "no answer from {origin}: {}",
+                base::error::causes(&*error)
+            ))
+            .with_remedy(Some("check the address; for a private CA, pass --ca-file"))
+        })?;
+        for (name, value) in reply
+            .headers()
+            .get_all(SET_COOKIE)
+            .iter()
+            .filter_map(|field| field.to_str().ok()?.split(';').next()?.split_once('='))
+        {
+            cookies.insert(name.to_owned(), value.to_owned());
+        }
+        Ok(reply)
+    }
+}
