@@ -19,6 +19,7 @@ mod audit_report;
 mod audit_witness;
 mod backup;
 mod backup_hsms;
+mod boundaries;
 mod bounds;
 mod brought;
 mod bulk;

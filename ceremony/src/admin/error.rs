@@ -4,7 +4,7 @@ use audit::AppendError;
 use base::files::FileError;
 use control::apart::ApartError;
 use control::approval::NotApproved;
-use control::reshare::HOLDER_APPROVES_REMEDY;
+use control::change::HOLDER_APPROVES_REMEDY;
 use hsm::HsmError;
 use quorum::{
     AdminChainError, CombineError, Name, NameError, NotAHolder, SetError, SetId, ShareIndex,

@@ -1,6 +1,8 @@
 //! Changes of the manifest of a running D-TA: new holders, or an HSM more or less.
 
+mod board;
+mod completion;
+mod driver;
 pub mod hsms;
-mod modes;
 pub(crate) mod outputs;
 pub mod reshare;

@@ -8,7 +8,9 @@ use std::path::{Path, PathBuf};
 
 use base::files::{self, FileError, Privacy};
 use base::{Error, Exit, Result};
-use quorum::{Holder, ManifestChain, ManifestHash, Name, SetDescription, SetKind};
+use control::operator::Papers;
+use control::transcript::Account;
+use quorum::{Holder, ManifestChain, Name, SetDescription, SetKind};
 
 use crate::keys::sharefile::{ShareFileName, ShareLabel};
 use crate::unlock::SeenFile;
@@ -27,15 +29,6 @@ pub(crate) enum PaperKind {
     Reshare,
     /// The log's keys as well, because the nodes change.
     Hsms,
-}
-
-/// The contents of the papers.
-pub(crate) struct PublicFiles<'a> {
-    /// The manifest that the transcript belongs to.
-    pub(crate) manifest: ManifestHash,
-    pub(crate) transcript: Vec<u8>,
-    /// The contents of `authority.vkey`, if the log's keys have changed.
-    pub(crate) verifier_key: Option<&'a str>,
 }
 
 impl PaperKind {
@@ -62,29 +55,35 @@ impl PaperKind {
     }
 }
 
-impl PublicFiles<'_> {
-    /// Writes all papers to `out`. If any of them exists, writes none.
-    pub(crate) fn write(self, out: &Path, chain: &ManifestChain) -> Result<Vec<PathBuf>> {
-        let mut manifests = chain.manifests().iter();
-        let at = manifests.position(|signed| signed.manifest.hash() == self.manifest);
-        let at = at.ok_or_else(|| {
-            let message =
-                "the authority's transcript refers to a manifest that the authority does not have";
-            Error::new(Exit::Refused, message)
-        })?;
-        let mut manifest = chain.manifests()[at].to_json();
-        manifest.push(b'\n');
-        let (kind, keys) = match self.verifier_key {
-            None => (PaperKind::Reshare, Vec::new()),
-            Some(keys) => (PaperKind::Hsms, keys.as_bytes().to_vec()),
-        };
-        let paths: Vec<_> = kind.paths(out, at + 1).collect();
-        refuse_existing(paths.iter().cloned())?;
-        for (path, bytes) in paths.iter().zip([manifest, self.transcript, keys]) {
-            files::create(path, &bytes, Privacy::Public)?;
-        }
-        Ok(paths)
+/// Writes all papers to `out`. If any of them exists, writes none.
+pub(super) fn write(
+    out: &Path,
+    chain: &ManifestChain,
+    papers: &Papers<impl Account>,
+) -> Result<Vec<PathBuf>> {
+    let hash = papers.transcript.transcript.manifest_hash();
+    let mut manifests = chain.manifests().iter();
+    let at = manifests.position(|signed| signed.manifest.hash() == hash);
+    let at = at.ok_or_else(|| {
+        let message =
+            "the authority's transcript refers to a manifest that the authority does not have";
+        Error::new(Exit::Refused, message)
+    })?;
+    let mut manifest = chain.manifests()[at].to_json();
+    manifest.push(b'\n');
+    let (kind, keys) = match &papers.verifier_key {
+        None => (PaperKind::Reshare, Vec::new()),
+        Some(keys) => (PaperKind::Hsms, keys.as_bytes().to_vec()),
+    };
+    let paths: Vec<_> = kind.paths(out, at + 1).collect();
+    refuse_existing(paths.iter().cloned())?;
+    for (path, bytes) in paths
+        .iter()
+        .zip([manifest, papers.transcript.to_bytes(), keys])
+    {
+        files::create(path, &bytes, Privacy::Public)?;
     }
+    Ok(paths)
 }
 
 /// Refuses to overwrite anything, and names the first file that exists.

@@ -90,12 +90,12 @@ pub fn run_answer(args: &AnswerArgs) -> Result {
     refuse_existing(args.out.clone())?;
     match Armoured::request_in(&text) {
         Some(Armoured::ChangeRequest) => {
-            let request = ChangeRequest::from_armour(&text)?;
+            let request = ChangeRequest::read(Armoured::ChangeRequest, &text)?;
             args.confirm(SessionPurpose::Reshare, &request.chain)?;
             crate::change::reshare::answer::run(&args.with_plan()?, request)
         }
         Some(Armoured::HsmRequest) => {
-            let request = ChangeRequest::from_hsm_armour(&text)?;
+            let request = ChangeRequest::read(Armoured::HsmRequest, &text)?;
             let change = match request.session.session.purpose {
                 SessionPurpose::HsmRemove => PlannedChange::Remove,
                 _ => PlannedChange::Add,

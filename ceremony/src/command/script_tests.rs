@@ -1,12 +1,11 @@
 #![allow(clippy::unwrap_used)]
 
+use control::change::ExamineError;
 use control::holder::HolderPublic;
 use control::plan::{Plan, TemplateInput, TemplateSet, TokenChoice, check, template};
-use control::reshare::ExamineError;
 use quorum::SetKind;
 
 use crate::admin::{AdminStep, OfficerUse, UserPin};
-use crate::change::reshare::TableStep;
 use crate::change::reshare::testroom::Room;
 use crate::drill;
 use crate::found::{self, InitError};
@@ -143,9 +142,9 @@ fn the_script_of_a_reshare_has_the_lines_of_the_command_and_both_rosters() {
     let room = Room::new((2, 3), (3, 4));
     let in_force = room.old.chain.current();
     let script = Script::of_reshare(&room.plan, in_force).unwrap();
-    let lines: Vec<_> = TableStep::sequence(&room.plan, in_force)
-        .iter()
-        .map(|step| step.line(&room.plan))
+    let lines: Vec<_> = crate::change::reshare::steps::sequence(&room.plan, in_force)
+        .into_iter()
+        .map(|step| step.line)
         .collect();
     assert_eq!(shown(&script), lines);
     // Proposal, change, 2 consents, 4 shares, commit, 1 key destroyed.

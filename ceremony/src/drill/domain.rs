@@ -14,8 +14,7 @@ use crate::cli::backup::read_backup;
 use crate::cli::new_file::refuse_existing;
 use crate::drill;
 use crate::keys::HolderSecrets;
-use crate::terminal::keyboard::Terminal;
-use crate::terminal::{Judgement, Needed, console, print_json, screens};
+use crate::terminal::{Judgement, Needed, Terminal, console, print_json, screens};
 
 /// The drill of the domain set, offline.
 pub(super) fn run(args: &DrillArgs) -> Result {

@@ -6,7 +6,7 @@ use super::{NOTHING_CHANGED, OPENED_ALONE, OPENED_WITH_THE_HSM, RECORDED, WIPED,
 use crate::script::page::{Entry, Section, to_do};
 use crate::script::parts::{self, screen, whoever_comes};
 use crate::script::{NoScript, Script};
-use crate::terminal::next_holder::call;
+use crate::terminal::keyboard::next_holder;
 use crate::words::BLANK;
 
 impl Script {
@@ -121,7 +121,7 @@ fn alone(set: &SetDescription) -> Section {
         "command: dta ceremony drill --domain --backup FILE --out report.json",
     )];
     for number in 1..=m {
-        entries.push(screen(call(
+        entries.push(screen(next_holder(
             &format!("The {} set", SetKind::Domain),
             &(number - 1),
             m,

@@ -18,8 +18,7 @@ use crate::cli::spawn::{spawn_hsm_in, spawn_officer};
 use crate::cli::{STATE_ENTRIES, again, last_try};
 use crate::command::plan::{print_notices, read_approvals};
 use crate::exits::hsm_error;
-use crate::terminal::keyboard::Terminal;
-use crate::terminal::{Prompter, print_json, screens};
+use crate::terminal::{Prompter, Terminal, print_json, screens};
 use crate::{found, words};
 
 /// The program and its version, for transcripts.

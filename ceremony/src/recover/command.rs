@@ -21,8 +21,7 @@ use crate::command::plan::{print_notices, read_approvals};
 use crate::found::InitError;
 use crate::found::command::{TOOL, print_dealt};
 use crate::keys::try_plugins;
-use crate::terminal::keyboard::Terminal;
-use crate::terminal::{Judgement, Prompter, print_json, screens};
+use crate::terminal::{Judgement, Prompter, Terminal, print_json, screens};
 use crate::{recover, words};
 
 /// Recover a D-TA that has lost its HSM on another one, from a backup and with M holders of its domain set.

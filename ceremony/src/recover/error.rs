@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use audit::{CheckpointFault, VerifyError};
+use control::change::HOLDER_APPROVES_REMEDY;
 use control::plan::HoldsTwo;
-use control::reshare::HOLDER_APPROVES_REMEDY;
 use hsm::HsmError;
 use quorum::{CombineError, Epoch, ManifestHash, Name};
 use state::backup::BackupError;

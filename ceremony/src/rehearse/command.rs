@@ -4,8 +4,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use base::{Error, Exit, Result};
+use control::change::ChangePlan;
 use control::plan::Plan;
-use control::reshare;
 use quorum::{Manifest, SetKind};
 use serde_json::json;
 
@@ -165,7 +165,7 @@ impl RehearseArgs {
             (Some(_), Some(path)) => {
                 let in_force = read_manifest_in_force(path)?;
                 match self.succeeding() {
-                    Succeeding::Reshare => reshare::check_plan(plan, &in_force)?,
+                    Succeeding::Reshare => plan.check_against(&in_force)?,
                     Succeeding::Recover => recover::check_plan(plan, &in_force).map(drop)?,
                 }
                 Ok(Some(in_force))

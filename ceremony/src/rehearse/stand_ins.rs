@@ -156,8 +156,9 @@ mod tests {
     use super::*;
     use crate::change::reshare::testroom::plan_with_domain;
     use crate::testing::Dealt;
+    use control::change::ChangePlan;
     use control::plan::check;
-    use control::reshare::{SetChange, check_plan};
+    use control::reshare::SetChange;
 
     fn holder(name: &str) -> HolderSecrets {
         HolderSecrets::generate(&name.parse().unwrap()).unwrap()
@@ -201,7 +202,7 @@ mod tests {
             )
             .unwrap();
         let turned = check(&stand_ins.turned(&text, &other.hash(), &token())).unwrap();
-        check_plan(&turned, &other).unwrap();
+        turned.check_against(&other).unwrap();
         assert_eq!(turned.token, token());
         let said = |plan, manifest| {
             let changes = SetChange::planned(plan, manifest);

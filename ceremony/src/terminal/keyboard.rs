@@ -1,134 +1,138 @@
-//! A ceremony at the terminal: holders take turns to name a key file and enter its passphrase.
+//! The keyboard that holders take turns at. Each leaves, and the screen is cleared, before the next one comes.
 //!
-//! Each question is repeated until it is answered. The screen is cleared between holders. Throughout the ceremony, only
-//! non-secret answers are echoed.
+//! One holder's mistake does not end a ceremony: there are spare holders, and accepted shares stay. Only the operator or
+//! a dead terminal aborts it.
 
+use std::fmt::Display;
 use std::path::PathBuf;
 
 use control::holder::HolderName;
-use control::transcript::StepRecord;
-use quorum::Timestamp;
+use quorum::HolderKey;
 
-use super::bring::{Asked, Brought, Judgement};
-use super::console::{self, Quiet, complain};
-use super::error::{AskError, PrompterError};
+use super::bring::{Asked, Brought};
+use super::error::AskError;
 use super::needed::Needed;
-use super::next_holder::NextHolder;
-use super::on_paper::read_back;
-use super::prompter::{Prompter, Seat};
-use super::{prompts, screens};
+use super::{PrompterError, console, prompts, screens};
 use crate::keys::HolderSecrets;
-use crate::keys::hand_over::{Medium, Printed};
-use crate::keys::paper::Page;
-use crate::keys::pin::SharePin;
 
-/// Tells a holder what to do with their share.
-const TAKE_IT: &str = "Copy it onto your own medium, or take the printout. Check with `dta holder inspect` that your \
- copy opens. Only then have it deleted here.";
-
-/// A prompter that prompts the holders at the terminal.
-#[derive(Debug)]
-pub struct Terminal {
-    next: NextHolder,
-    /// Whether a holder has already had a turn.
-    used: bool,
-    _quiet: Quiet,
+/// Who is at the keyboard.
+#[derive(Debug, Default)]
+pub(crate) struct Keyboard {
+    is_taken: bool,
+    /// The holder there, if the name is known.
+    holder: Option<HolderName>,
+    /// How many shares had been accepted when the last holder was asked for one.
+    accepted: u8,
 }
 
-impl Terminal {
-    /// Takes over the terminal for the ceremony.
-    ///
-    /// # Errors
-    /// When there is no terminal, or prompts are not allowed.
-    pub fn begin() -> Result<Self, PrompterError> {
-        Needed::KEY_FILE.check()?;
-        Ok(Self {
-            next: NextHolder::default(),
-            used: false,
-            _quiet: Quiet::begin(),
-        })
+impl Keyboard {
+    pub(crate) fn taken_if(is_taken: bool) -> Self {
+        Self {
+            is_taken,
+            ..Self::default()
+        }
     }
 
-    /// Asks the previous holder to leave and clears the screen, before the next is called.
-    pub(crate) fn free_the_keyboard(&mut self) -> Result<(), PrompterError> {
-        if std::mem::replace(&mut self.used, true) {
-            screens::leave_the_keyboard()?;
+    /// Notes that somebody has sat down.
+    pub(crate) fn take(&mut self) {
+        self.is_taken = true;
+    }
+
+    /// Waits until whoever is there has left, and clears the screen.
+    pub(crate) fn free(&mut self) -> Result<(), PrompterError> {
+        self.holder = None;
+        if std::mem::take(&mut self.is_taken) {
+            leave()?;
         }
         Ok(())
     }
-}
 
-impl Prompter for Terminal {
-    fn now(&self) -> Timestamp {
-        screens::wall_clock()
+    /// Frees the keyboard, and calls the next holder with these words.
+    pub(crate) fn call(&mut self, words: &str) -> Result<(), PrompterError> {
+        self.free()?;
+        console::say("");
+        screens::print_wrapped("", words);
+        Ok(())
     }
 
-    fn report(&mut self, step: &StepRecord, total: u32) {
-        screens::print_step(step, total);
-    }
-
-    fn call(&mut self, seat: Seat<'_>) -> Result<HolderSecrets, PrompterError> {
-        self.free_the_keyboard()?;
-        screens::print_turn(seat);
-        screens::offer_later();
-        let file = format!("{}.holder", seat.holder.name);
-        let opened = screens::ask_for_key(&format!("Key file [{file}]: "), Some(&file), |key| {
-            seat.check(key)
-        })?;
-        self.used = opened.is_some();
-        opened.map(|(_, key)| key).ok_or(PrompterError::Later)
-    }
-
-    fn pin(&mut self, seat: Seat<'_>, copy: u8) -> Result<Option<SharePin>, PrompterError> {
-        prompts::choose_pin(copy, seat.holder.name.as_str())
-    }
-
-    fn medium(&mut self, seat: Seat<'_>, copy: u8) -> Result<Medium, PrompterError> {
-        if seat.holder.recipient.is_hardware() {
-            // A share that only a hardware key opens cannot go on paper.
-            return Ok(Medium::File);
+    /// Gives the keyboard to this holder, who may have it already.
+    pub(super) fn seat(&mut self, name: &HolderName) -> Result<(), PrompterError> {
+        if self.holder.as_ref() != Some(name) {
+            self.free()?;
         }
+        (self.is_taken, self.holder) = (true, Some(name.clone()));
+        Ok(())
+    }
 
+    /// Notes that the holder who was called has not come.
+    pub(super) fn stays_empty(&mut self) {
+        (self.is_taken, self.holder) = (false, None);
+    }
+
+    /// The next holder with key and share, or `None` when no more come. A holder whose share was refused may try again.
+    /// `set` is the set's display name.
+    pub(super) fn bring(
+        &mut self,
+        set: &str,
+        asked: Asked<'_>,
+    ) -> Result<Option<Brought>, AskError> {
+        if asked.have > std::mem::replace(&mut self.accepted, asked.have) {
+            leave()?;
+        }
+        console::say("");
+        screens::print_wrapped(
+            "",
+            &next_holder(set, &asked.have, asked.set.threshold().m()),
+        );
         loop {
-            let prompt = format!("Copy {copy}: a file, or on paper? [file]: ");
-            let answer = console::ask(&prompt, Needed::KEY_FILE)?;
-            match answer.to_ascii_lowercase().as_str() {
-                "" | "f" | "file" => return Ok(Medium::File),
-                "p" | "paper" => return Ok(Medium::Paper),
-                _ => {
-                    let error = PrompterError::NoMedium(answer);
-
-                    complain(&error, error.remedy());
+            let prompt = "Share file, or paper (Enter: no more holders): ";
+            let share = console::ask_path(prompt, Needed::SHARE)?;
+            if share.is_empty() {
+                if console::is_ended_on_purpose()? {
+                    self.stays_empty();
+                    return Ok(None);
                 }
+            } else if let Some(brought) = open(&share)? {
+                (self.is_taken, self.holder) = (true, Some(brought.key.name().clone()));
+                return Ok(Some(brought));
             }
         }
     }
+}
 
-    fn read_page(&mut self, _: Seat<'_>, printed: Printed<'_>) -> Result<Page, PrompterError> {
-        screens::print_page(printed.files);
-        screens::offer_later();
-        read_back(printed.page, true)
-    }
+fn leave() -> Result<(), PrompterError> {
+    console::guard_finished_work();
+    let left = console::ask("Press Enter, then leave the keyboard. ", Needed::KEY_FILE);
+    console::clear();
+    left.map(drop)
+}
 
-    fn thank(&mut self, seat: Seat<'_>, files: &[PathBuf]) {
-        console::say("");
-        let text = format!(
-            "Thank you, {}. Your share is on this machine; nobody else can open it:",
-            seat.holder.name
-        );
-        screens::print_wrapped("", &text);
-        for path in files {
-            console::say(&format!("  {}", path.display()));
-        }
-        screens::print_wrapped("", TAKE_IT);
-    }
+/// Asks for a key file until one opens whose signing key `fits`. `wrong` explains why another does not.
+pub(crate) fn ask_for_key_that(
+    prompt: &str,
+    fits: impl Fn(&HolderKey) -> bool,
+    wrong: &str,
+) -> Result<Option<(PathBuf, HolderSecrets)>, PrompterError> {
+    screens::ask_for_key(prompt, None, |key| match fits(&key.public().sign_key) {
+        true => Ok(()),
+        false => Err(PrompterError::NotAwaited {
+            have: key.name().clone(),
+            why: wrong.to_owned(),
+        }),
+    })
+}
 
-    fn bring(&mut self, asked: Asked<'_>) -> Result<Option<Brought>, AskError> {
-        self.used = true;
-        self.next.bring(&format!("The {} set", asked.kind), asked)
-    }
+/// The line that calls the next holder, once `have` shares are accepted.
+pub(crate) fn next_holder(set: &str, have: &dyn Display, m: u8) -> String {
+    format!("{set}: {have} of {m} shares accepted. Next holder, please.")
+}
 
-    fn judged(&mut self, judgement: &Judgement, _: &HolderName) {
-        screens::print_judgement(judgement);
-    }
+/// `None` after a mistake. The holder can then try again, or another can take over.
+fn open(share: &str) -> Result<Option<Brought>, PrompterError> {
+    let path = console::ask_path("Key file: ", Needed::KEY_FILE)?;
+    let Some(key) = screens::open_named_key(path.as_ref())? else {
+        return Ok(None);
+    };
+    let share = screens::forgive(prompts::open_answer(share, &key))?;
+    Ok(share.map(|share| Brought { key, share }))
 }

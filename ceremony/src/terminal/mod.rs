@@ -6,21 +6,21 @@
 //! |---|---|
 //! | [`console`] | the terminal: lines of 80 columns, questions with and without echo |
 //! | [`screens`], [`prompts`] | show steps and hashes; ask for passphrases, PINs and pages |
-//! | [`next_holder`] | the holders of a set, called one after another |
-//! | [`terminal`], [`AdminTerminal`], [`KeysAtHand`] | the prompters |
+//! | `keyboard` | calls the holders of every ceremony, one after another |
+//! | [`Terminal`], [`AdminTerminal`], [`KeysAtHand`] | the prompters |
 //! | [`practice`] | holders who rehearse |
 //! | [`interrupt`] | a clean stop on a signal |
 
-mod admin_keyboard;
+mod admin;
 mod at_hand;
 mod bring;
 pub mod console;
 mod error;
+mod founding;
 pub mod interrupt;
 mod json;
-pub mod keyboard;
+pub(crate) mod keyboard;
 mod needed;
-pub mod next_holder;
 mod on_paper;
 mod paths;
 pub mod practice;
@@ -28,10 +28,11 @@ mod prompter;
 pub mod prompts;
 pub mod screens;
 
-pub use admin_keyboard::AdminTerminal;
+pub use admin::AdminTerminal;
 pub use at_hand::{KeysAtHand, PinAtHand};
 pub use bring::{Asked, Brought, Judgement};
 pub use error::{AskError, PrompterError};
+pub use founding::Terminal;
 pub use json::print_json;
 pub use needed::Needed;
 pub use on_paper::{OnPaper, PaperAtHand, wait_for_scan};

@@ -9,10 +9,9 @@ use control::holder::HolderName;
 use zeroize::Zeroizing;
 
 use super::error::{AskError, PrompterError};
-use super::keyboard::Terminal;
 use super::needed::Needed;
 use super::prompter::{Prompter, Seat};
-use super::{console, prompts, screens};
+use super::{Terminal, console, prompts, screens};
 use crate::keys::HolderSecrets;
 use crate::keys::hand_over::{Medium, Printed};
 use crate::keys::paper::Page;
@@ -50,7 +49,8 @@ impl Practice {
 
     /// Asks the holder for a key file and its passphrase.
     pub(crate) fn call(&mut self, seat: Seat<'_>, key: KeyKind) -> Result<(), PrompterError> {
-        self.terminal.free_the_keyboard()?;
+        self.terminal.keyboard.free()?;
+        self.terminal.keyboard.take();
         say_that_it_is_a_rehearsal(key);
         screens::print_turn(seat);
         if key == KeyKind::Own {
@@ -106,7 +106,8 @@ impl Practice {
         (key, kind): (&HolderSecrets, KeyKind),
         file: &Path,
     ) -> Result<Option<OpenedShare>, PrompterError> {
-        self.terminal.free_the_keyboard()?;
+        self.terminal.keyboard.free()?;
+        self.terminal.keyboard.take();
         say_that_it_is_a_rehearsal(kind);
         console::say("");
         let name = &seat.holder.name;

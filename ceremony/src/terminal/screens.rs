@@ -242,14 +242,6 @@ pub fn print_page(files: &PageFiles) {
     }
 }
 
-/// Waits until a holder has left, then clears the screen for the next one.
-pub fn leave_the_keyboard() -> Result<(), PrompterError> {
-    console::guard_finished_work();
-    let left = console::ask("Press Enter, then leave the keyboard. ", Needed::KEY_FILE);
-    console::clear();
-    left.map(drop)
-}
-
 pub(crate) fn print_turn(seat: Seat<'_>) {
     let set = match seat.set {
         SetKind::Unlock => "Share",

@@ -5,10 +5,8 @@ use std::path::Path;
 
 use base::files::{self, Privacy};
 use base::{Error, Exit, Result};
-use control::approval::SignedApproval;
 use control::armour::LONGEST_ARMOUR;
 use control::operator::{Op, SessionReply, ShareReply};
-use control::reshare::{ChangeRequest, SignedProposal};
 use control::session::{Envelope, SessionPurpose, SessionRequest, SignedSession};
 use quorum::Timestamp;
 use serde_json::json;
@@ -73,27 +71,6 @@ pub(crate) fn read(socket: &SocketArgs, reply: SessionReply) -> Result<SessionRe
     let session = reply.session;
     let chain = manifest_chain(socket)?;
     Ok(SessionRequest { session, chain })
-}
-
-/// An authority's request for a reshare or a change of HSMs, as received over the operator socket.
-pub(crate) struct Asking<'a> {
-    pub(crate) session: &'a SignedSession,
-    pub(crate) proposal: &'a SignedProposal,
-    pub(crate) plan: &'a str,
-    pub(crate) approvals: &'a [SignedApproval],
-    pub(crate) shares: &'a [String],
-}
-
-/// Builds the request for holders, with the authority's verified manifests.
-pub(crate) fn request_from(socket: &SocketArgs, asking: Asking<'_>) -> Result<ChangeRequest> {
-    Ok(ChangeRequest {
-        session: asking.session.clone(),
-        proposal: asking.proposal.clone(),
-        chain: manifest_chain(socket)?,
-        plan: asking.plan.to_owned(),
-        approvals: asking.approvals.to_vec(),
-        shares: asking.shares.to_vec(),
-    })
 }
 
 /// Writes the request as text for remote holders, and prints the deadline for answers.

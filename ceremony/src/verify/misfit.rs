@@ -1,7 +1,7 @@
 //! The first mismatch found in a ceremony's documents.
 
 use control::approval::NotApproved;
-use control::hsms::HsmChangeError;
+use control::change::ExamineError;
 use quorum::{ChainError, SetKind};
 
 /// The first mismatch.
@@ -47,7 +47,7 @@ pub enum Misfit {
     Approvals(#[from] NotApproved),
     /// The resulting manifest changes more than one HSM.
     #[error(transparent)]
-    HsmChange(#[from] HsmChangeError),
+    HsmChange(#[from] ExamineError),
     #[error("step {number}: the transcript has {found}, a ceremony for this plan has {expected}")]
     Step {
         /// The step's number, from 1.

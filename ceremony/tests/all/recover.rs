@@ -8,6 +8,7 @@ use audit::{Checkpoint, VerifierKey};
 use base::Hex;
 use ceremony::recover::{Pins, RecoverFailure, RecoveryPapers, check_plan, verify_recovery};
 use ceremony::terminal::Judgement;
+use control::change::ChangePlan;
 use control::holder::HolderName;
 use control::hsms::node_name;
 use control::plan::{self, HOLDERS_APPROVE, Plan, SOME_HOLD_TWO};
@@ -251,11 +252,11 @@ fn nobody_gets_shares_of_two_sets_by_a_later_plan_unless_it_says_so() {
     let error = check_plan(&gina, in_force).unwrap_err();
     assert_eq!(error.to_string(), said);
     assert!(error.remedy().unwrap().contains(SOME_HOLD_TWO));
-    let error = control::reshare::check_plan(&gina, in_force).unwrap_err();
+    let error = gina.check_against(in_force).unwrap_err();
     assert_eq!(error.to_string(), said);
     let gina = plan_with("gina", say_so);
     check_plan(&gina, in_force).unwrap();
-    control::reshare::check_plan(&gina, in_force).unwrap();
+    gina.check_against(in_force).unwrap();
 
     let recover_to = |plan: Plan, name: &str| {
         lost.recover_with(name, &mut lost.prompter(&[0, 2]), |order| {

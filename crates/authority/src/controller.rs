@@ -10,7 +10,6 @@ use std::time::{Duration, Instant};
 use audit::{Clock, Event, Log, SystemClock};
 use base::sync::lock;
 use base::time::unix_seconds;
-use control::approval::SignedApproval;
 use control::operator::{Answer, ClockReply, Hindrance, ManifestChainReply, Op, StatusReport};
 use quorum::Timestamp;
 use service::link::{PublicKeyRow, Snapshot};
@@ -18,9 +17,8 @@ use state::StateDir;
 use tokio::sync::watch;
 use wire::{Problem, ProblemType};
 
-use crate::change::hsms::Changing;
+use crate::change::OpenChange;
 use crate::change::plan_book::PlanBook;
-use crate::change::reshare::Resharing;
 use crate::hsm::checkpointer::Checkpointer;
 use crate::hsm::node::ThisNode;
 use crate::hsm::other_hsms::OtherHsms;
@@ -83,10 +81,7 @@ pub(crate) struct ControllerState {
     pub(crate) recovered: Option<Unlogged>,
     /// The log's revocations after a restore. Any that the registry lacks are added before anything is issued.
     pub(crate) revocation_book: RevocationBook,
-    /// A reshare that is waiting for its holders. Exists only while unlocked.
-    pub(crate) resharing: Option<Box<Resharing>>,
-    /// A change of HSMs that is waiting for its holders. Exists only while unlocked.
-    pub(crate) changing: Option<Box<Changing>>,
+    pub(crate) change: Option<OpenChange>,
     /// When to check again for seal keys to destroy.
     pub(crate) retire_again: Option<Instant>,
     /// The seal key of the last reshare that this process opened. It stands in for the note that a token without data objects cannot keep.
@@ -108,8 +103,7 @@ impl Controller {
                 unread: false,
                 recovered,
                 revocation_book: RevocationBook::default(),
-                resharing: None,
-                changing: None,
+                change: None,
                 // The previous process may have died during a reshare.
                 retire_again: Some(Instant::now()),
                 newest_key: None,
@@ -193,11 +187,9 @@ impl Controller {
                 .submit(&mut controller, &session, &envelope)
                 .map(Answer::from),
             Op::Lock {} => Ok(self.lock(&mut controller, uid).into()),
-            Op::ReshareCheck { plan } => self
-                .check_reshare_plan(&controller, &plan)
-                .map(|_| self.shared.status.report().into()),
-            Op::ResharePapers {} => self.reshare_papers(&controller).map(Answer::from),
-            op @ (Op::ReshareOpen { .. }
+            op @ (Op::ReshareCheck { .. }
+            | Op::ResharePapers {}
+            | Op::ReshareOpen { .. }
             | Op::ReshareGet {}
             | Op::ReshareConsent { .. }
             | Op::ReshareKey { .. }
@@ -274,7 +266,7 @@ impl Controller {
             controller.retire_again = Some(Instant::now() + RETIRE_PAUSE);
         }
         // The new keys of an open reshare or change of HSMs are not leftovers.
-        let open = controller.resharing.is_some() || controller.changing.is_some();
+        let open = controller.change.is_some();
         if controller.retire_again.as_ref().is_some_and(due) && !open {
             self.retire_keys(&mut controller);
         }
@@ -303,11 +295,8 @@ impl Controller {
         operator: Option<u32>,
     ) {
         self.shared.vault.seal();
-        self.close_drill(
-            controller,
-            if operator.is_some() { "locked" } else { reason },
-        );
-        let resharing = controller.resharing.take();
+        let why = if operator.is_some() { "locked" } else { reason };
+        self.close_drill(controller, why);
         let event = match &controller.phase {
             Phase::Sealed(_) | Phase::Stopping => return,
             Phase::Unlocked(_) => Event::Locked {
@@ -316,7 +305,7 @@ impl Controller {
             },
             Phase::Unlocking(unlocking) => Event::SessionClosed {
                 session: unlocking.id(),
-                reason: if operator.is_some() { "locked" } else { reason }.to_owned(),
+                reason: why.to_owned(),
             },
         };
         controller.phase = Phase::Sealed(Sealed);
@@ -326,23 +315,12 @@ impl Controller {
         if let Err(error) = self.shared.log.append_blocking(event) {
             tracing::error!(%error, "wiped the secrets, but could not write the audit entry");
         }
-        let why = if operator.is_some() { "locked" } else { reason };
-        self.undo_change(controller, why);
-        if let Some(resharing) = resharing {
-            self.close_reshare(controller, *resharing, why);
-        }
+        self.abort_change(controller, why);
     }
 
     fn expire(&self, controller: &mut ControllerState) {
-        if let Some(over) = controller.resharing.take_if(|resharing| resharing.expire()) {
-            self.close_reshare(controller, *over, "expired");
-        }
-        if controller
-            .changing
-            .as_mut()
-            .is_some_and(|open| open.expire())
-        {
-            self.undo_change(controller, "expired");
+        if controller.change.as_mut().is_some_and(OpenChange::expire) {
+            self.abort_change(controller, "expired");
         }
         let Phase::Unlocking(unlocking) = &mut controller.phase else {
             return;
@@ -460,12 +438,6 @@ pub(crate) fn now() -> Result<Timestamp, Problem> {
             "the clock is outside the supported date range",
         )
     })
-}
-
-/// Numbers the approvals from the socket, so that a refusal can name each one.
-pub(crate) fn numbered(approvals: &[SignedApproval]) -> Vec<(String, SignedApproval)> {
-    let names = (1..).map(|number| format!("approval {number}"));
-    names.zip(approvals.iter().cloned()).collect()
 }
 
 fn manifest_chain(state: &StateDir) -> ManifestChainReply {

@@ -68,6 +68,9 @@ use self::unlock::vault::Vault;
 pub use self::config::Config;
 pub use self::serve::metrics::NEEDED_FILES;
 
+/// The program, as transcripts and backups name it.
+const TOOL: &str = concat!("dta ", env!("CARGO_PKG_VERSION"));
+
 /// Runs the process until it is asked to stop.
 pub fn run(file: PathBuf) -> Result {
     let inherited = Inherited::take();
@@ -235,8 +238,8 @@ fn assemble(config: &Config, found: Found) -> Parts {
             other_hsms: OtherHsms::new(&config.other_hsm_sockets),
             node: node.clone(),
             log: Arc::clone(&log),
-            vault,
-            ledger,
+            vault: Arc::clone(&vault),
+            ledger: Arc::clone(&ledger),
             plans,
             status: Arc::clone(&status),
             snapshots: sender,
@@ -252,6 +255,10 @@ fn assemble(config: &Config, found: Found) -> Parts {
     let setup = Setup {
         names,
         identification,
+        vault,
+        log: Arc::clone(&log),
+        ledger,
+        status,
         controller: Arc::clone(&controller),
     };
     let still_valid = unix_seconds().saturating_sub(wire::signature::SKEW_SECONDS);

@@ -189,9 +189,9 @@ impl World {
             node: node.clone(),
             log: Arc::clone(&log),
             vault: Arc::clone(&vault),
-            ledger,
+            ledger: Arc::clone(&ledger),
             plans: PlanBook::default(),
-            status,
+            status: Arc::clone(&status),
             snapshots: tokio::sync::watch::channel(Arc::new(snapshot)).0,
             seen: Arc::default(),
             public_authority: self.names.public_authority.clone(),
@@ -209,6 +209,10 @@ impl World {
                 name: chain.current().authority.to_string(),
                 node: node.clone(),
             },
+            vault: Arc::clone(&vault),
+            log: Arc::clone(&log),
+            ledger,
+            status,
             controller: Arc::clone(&controller),
         };
         let issuer = Arc::new(Issuer::new(setup, std::iter::empty()));

@@ -7,8 +7,8 @@ use quorum::{AdminChain, AdminChainError, Holder, Name, SetDescription, SetKind}
 use state::backup::Backup;
 use state::{StateDir, StateError};
 
+use crate::change::HOLDER_APPROVES_REMEDY;
 use crate::plan::{ApprovalPlan, HoldsTwo, Plan, PlannedHolder, SetPlan, who_open_both};
-use crate::reshare::HOLDER_APPROVES_REMEDY;
 
 /// Checks a reshare plan against each admin set that holds an HSM's SO PIN. Refuses the plan if:
 ///

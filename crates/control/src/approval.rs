@@ -332,6 +332,15 @@ impl Approved {
             .join(", "))
     }
 
+    /// Like [`Approved::check`], for approvals that came without file names. A refusal names each by its number.
+    pub fn check_numbered(
+        plan: &impl Approvable,
+        approvals: &[SignedApproval],
+    ) -> Result<Self, NotApproved> {
+        let names = (1..).map(|number| format!("approval {number}"));
+        Self::check(plan, names.zip(approvals.iter().cloned()).collect())
+    }
+
     /// The invalid approvals. The plan has enough without them.
     #[must_use]
     pub fn bad(&self) -> &[Bad] {

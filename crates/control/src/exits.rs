@@ -3,10 +3,11 @@
 use base::Exit;
 
 use crate::approval::{CannotApprove, NotApproved};
+use crate::change::ExamineError;
 use crate::drill::DrillError;
 use crate::holder::HolderPublicError;
-use crate::hsms::{HsmAnswerFault, HsmChangeError};
-use crate::reshare::{AnswerFault, ExamineError, OtherPlan, RequestFault};
+use crate::hsms::HsmAnswerFault;
+use crate::reshare::{AnswerFault, OtherPlan, RequestFault};
 use crate::session::{AnswerTextError, RequestError};
 
 base::into_error! {
@@ -22,10 +23,6 @@ base::into_error! {
     CannotApprove => |_| Exit::Refused,
     ExamineError => |error| match error {
         ExamineError::OtherPredecessor(_) => Exit::Conflict,
-        _ => Exit::Refused,
-    },
-    HsmChangeError => |error| match error {
-        HsmChangeError::OtherMoment(_) => Exit::Conflict,
         _ => Exit::Refused,
     },
 }

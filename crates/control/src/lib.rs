@@ -7,7 +7,7 @@
 //! | [`holder`] | a holder's name, recipient and public file |
 //! | [`plan`], [`approval`], [`apart`] | the reviewed plan, its approvers' signatures, and who may not hold two sets |
 //! | [`session`] | the authority's request for shares, and the envelope that answers it |
-//! | [`reshare`], [`hsms`] | the two changes of the manifest |
+//! | [`change`] | a change of the manifest: a reshare, or an HSM more or less |
 //! | [`confirmation`], [`drill`] | what admin and domain holders sign |
 //! | [`steps`], [`transcript`], [`held_by`], [`logbook`] | what a ceremony records |
 //! | [`armour`] | documents as text that survives mail |
@@ -19,6 +19,7 @@
 pub mod apart;
 pub mod approval;
 pub mod armour;
+pub mod change;
 pub mod confirmation;
 pub mod drill;
 mod exits;

@@ -184,6 +184,10 @@ pub trait Account: Serialize + DeserializeOwned {
     #[must_use]
     fn signed_bytes(&self) -> Vec<u8>;
 
+    /// The manifest that the ceremony made.
+    #[must_use]
+    fn manifest_hash(&self) -> ManifestHash;
+
     /// The node whose key signs it.
     #[must_use]
     fn node(&self) -> &Name;
@@ -234,6 +238,10 @@ impl CeremonyKind {
 impl Account for Transcript {
     fn signed_bytes(&self) -> Vec<u8> {
         TRANSCRIPT.frame(&json::canonical(self))
+    }
+
+    fn manifest_hash(&self) -> ManifestHash {
+        self.manifest_hash
     }
 
     fn node(&self) -> &Name {

@@ -11,10 +11,11 @@ fn change(
     wraps: Vec<Wrap>,
     key: &SealingKey,
 ) -> Result<Change<()>, StateError> {
-    state.change_hsms(HsmChange {
+    state.succeed(Succession {
         manifest,
         wraps,
         key,
+        next_key: None,
         transcript: HOW,
     })
 }

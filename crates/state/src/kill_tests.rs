@@ -18,7 +18,7 @@ use kills::{Kills, kill_after};
 
 use crate::testing::{World, customer, now, signing_key};
 use crate::{
-    CustomerId, HsmChange, KeyState, KeyVersion, Registry, Revocation, StateDir, StateError,
+    CustomerId, KeyState, KeyVersion, Registry, Revocation, StateDir, StateError, Succession,
 };
 
 const CHILD_JOB: &str = "DTA_STATE_TEST_CHILD";
@@ -97,13 +97,14 @@ fn change_hsms(state: &mut StateDir, world: &World) {
         let current = state.chain().current().clone();
         let comes = current.hsm_keys.len() == 1;
         let (manifest, wraps) = world.changed(&current, comes.then_some("8a4b1c2d"));
-        let change = HsmChange {
+        let change = Succession {
             manifest,
             wraps,
             key: &key,
+            next_key: None,
             transcript: "{}",
         };
-        done(state.change_hsms(change).unwrap().generation);
+        done(state.succeed(change).unwrap().generation);
     }
 }
 

@@ -23,7 +23,6 @@ mod dir;
 mod error;
 mod escrow;
 mod files;
-mod hsms;
 mod in_place;
 mod khsm;
 #[cfg(test)]
@@ -37,10 +36,10 @@ mod pending;
 mod policy;
 mod recover;
 mod registry;
-mod reshare;
 mod revocation;
 mod rotate;
 mod seal;
+mod succession;
 #[cfg(test)]
 mod testing;
 
@@ -57,7 +56,6 @@ pub use customer::{
 pub use dir::{Genesis, StateDir};
 pub use error::{ChangeError, StateError};
 pub use escrow::{EscrowedSecret, open_escrow};
-pub use hsms::HsmChange;
 pub use khsm::{KHsm, OpenKHsmError, Wrap, open_k_hsm, seal_key, wrap_k_hsm};
 pub use locked::{LockMemoryError, try_locking};
 pub use names::{
@@ -68,6 +66,6 @@ pub use pending::PendingObject;
 pub use policy::{IpRange, Operation, PermitWindow, Policy, PolicyError, Rate, WebOrigin};
 pub use recover::{OpenedBackup, Recovery};
 pub use registry::Registry;
-pub use reshare::Reshare;
 pub use revocation::{PointMark, Revocation, RevocationChange, RevocationStep, Revocations};
 pub use seal::{SealContext, SealError, SealedSecret, SealingKey};
+pub use succession::Succession;

@@ -83,14 +83,14 @@ fn a_reshare_to_another_key_or_wrap_or_manifest_is_refused_and_nothing_changes()
     let generation = state.generation().unwrap();
     let (from, to) = (world.key(), world.key_of(&next));
     let mut attempt = |manifest, wraps, from: &SealingKey, to: &SealingKey| {
-        let reshare = Reshare {
+        let reshare = Succession {
             manifest,
             wraps,
-            from,
-            to,
+            key: from,
+            next_key: Some(to),
             transcript: "{}",
         };
-        state.reshare(reshare).unwrap_err().to_string()
+        state.succeed(reshare).unwrap_err().to_string()
     };
     let manifest = || next.manifest.clone();
     attempt(manifest(), next.wraps(), &to, &to);

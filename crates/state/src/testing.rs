@@ -203,11 +203,11 @@ impl World {
         state: &mut StateDir,
         next: &World,
     ) -> Result<Change<()>, StateError> {
-        state.reshare(Reshare {
+        state.succeed(Succession {
             manifest: next.manifest.clone(),
             wraps: next.wraps(),
-            from: &self.key(),
-            to: &self.key_of(next),
+            key: &self.key(),
+            next_key: Some(&self.key_of(next)),
             transcript: r#"{"how":"it was"}"#,
         })
     }

@@ -25,21 +25,15 @@ fuzz_target!(|bytes: &[u8]| {
         if let Err(error) = Envelope::from_armour(armoured.as_bytes()) {
             dta_fuzz::say(&error);
         }
-        match ChangeRequest::from_armour(armoured.as_bytes()) {
-            Ok(request) => {
-                let again = ChangeRequest::from_armour(request.to_armour().as_bytes());
-                let again = again.expect("what was written can be read");
-                assert_eq!(again.to_armour(), request.to_armour());
+        for kind in [Armoured::ChangeRequest, Armoured::HsmRequest] {
+            match ChangeRequest::read(kind, armoured.as_bytes()) {
+                Ok(request) => {
+                    let again = ChangeRequest::read(kind, request.write(kind).as_bytes());
+                    let again = again.expect("what was written can be read");
+                    assert_eq!(again.write(kind), request.write(kind));
+                }
+                Err(error) => dta_fuzz::say(&error),
             }
-            Err(error) => dta_fuzz::say(&error),
-        }
-        match ChangeRequest::from_hsm_armour(armoured.as_bytes()) {
-            Ok(request) => {
-                let again = ChangeRequest::from_hsm_armour(request.to_hsm_armour().as_bytes());
-                let again = again.expect("what was written can be read");
-                assert_eq!(again.to_hsm_armour(), request.to_hsm_armour());
-            }
-            Err(error) => dta_fuzz::say(&error),
         }
         match HsmAnswer::from_armour(armoured.as_bytes()) {
             Ok(answer) => {

@@ -5,7 +5,8 @@
 use std::fmt::Debug;
 use std::sync::LazyLock;
 
-use control::reshare::{Confirmation, SignedOneTimeKey, SignedProposal, Waiver, split_new_share};
+use control::change::SignedProposal;
+use control::reshare::{Confirmation, SignedOneTimeKey, Waiver, split_new_share};
 use libfuzzer_sys::fuzz_target;
 use quorum::ManifestChain;
 use serde::Serialize;

@@ -5,6 +5,7 @@ use serde_json::Value;
 
 use super::*;
 use crate::admin;
+use crate::several_hsms::started_hsm;
 
 /// What went to standard output, which must be one object on one line.
 #[track_caller]
@@ -103,4 +104,32 @@ fn json_is_no_consent_to_an_unlock_from_anywhere_nor_to_a_drill() {
         assert_eq!(ran.code, code, "{}", ran.stdout);
     }
     assert_eq!(the_object(&dta)["outcome"]["keys"], 0);
+}
+
+#[test]
+fn with_json_the_holders_who_sign_for_an_hsm_are_called_and_one_object_is_printed() {
+    let dta = Dta::unlocked("twin");
+    let second = started_hsm();
+    let (new, socket) = (
+        second.socket().display().to_string(),
+        dta.arg("operator.sock"),
+    );
+    let plan = dta.hsm_plan(&["--add", "--hsm-socket", &new]);
+    let mut arguments = vec!["hsm", "add", &plan, "--hsm-socket", &new];
+    arguments.extend(["--out", "hsm2", "--socket", &socket, "--json"]);
+    let mut terminal = dta.on_terminal_into_a_file(&arguments);
+    for number in [1, 2] {
+        terminal.answer("Key file:", &dta.key_name(number));
+        terminal.answer("Passphrase for", PASSPHRASE);
+        if number == 1 {
+            terminal.answer("Press Enter", "");
+        }
+    }
+    terminal
+        .expect("comes: HSM")
+        .expect("enough holders have signed");
+    let Ran { code, stdout, .. } = terminal.end();
+    assert_eq!(code, 0, "{stdout}");
+    assert_eq!(the_object(&dta)["files"].as_array().unwrap().len(), 3);
+    assert_eq!(dta.hsms().len(), 2);
 }

@@ -4,13 +4,15 @@
 use std::path::Path;
 
 use base::Result;
-use control::hsms::{Candidate, HsmAnswer, ReviewedChange, examine};
+use control::change::{Examined, examine};
+use control::hsms::HsmAnswer;
 use control::plan::{HsmPlan, PlannedChange};
 use control::reshare::ChangeRequest;
 use quorum::Version1;
 use serde_json::json;
 
 use super::command::{described, read_plan_of};
+use crate::change::driver::candidate;
 use crate::change::outputs::refuse_existing;
 use crate::cli::plan_file::PlanFile;
 use crate::cli::share_args::open_keys;
@@ -63,7 +65,7 @@ pub(super) fn review<'a>(
     request: &'a ChangeRequest,
     plan: &'a HsmPlan,
     seen: &'a Seen,
-) -> Result<(Recognised<'a>, ReviewedChange<'a>)> {
+) -> Result<(Recognised<'a>, Examined<'a, HsmPlan>)> {
     let recognised = recognise(Asked {
         session: &request.session,
         chain: &request.chain,
@@ -71,13 +73,7 @@ pub(super) fn review<'a>(
         now: screens::wall_clock(),
         seen,
     })?;
-    let reviewed = examine(Candidate {
-        proposal: &request.proposal,
-        session: &request.session,
-        chain: &request.chain,
-        plan,
-        approvals: &request.approvals,
-    })?;
+    let reviewed = examine(candidate(request, plan))?;
     Ok((recognised, reviewed))
 }
 
@@ -86,7 +82,7 @@ fn show(
     holder: &HolderSecrets,
     plan: &HsmPlan,
     recognised: &Recognised<'_>,
-    reviewed: &ReviewedChange<'_>,
+    reviewed: &Examined<'_, HsmPlan>,
 ) -> Result {
     let own = holder.public().sign_key;
     let mut roster = recognised.roster().iter();

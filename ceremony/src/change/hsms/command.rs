@@ -4,26 +4,27 @@
 use std::path::{Path, PathBuf};
 
 use base::{Error, Exit, Result};
-use control::hsms::{HsmAnswer, ReviewedChange};
-use control::operator::{HsmChangeReply, HsmListReply, HsmProgress, Op, StatusReport};
+use control::armour::Armoured;
+use control::change::Examined;
+use control::hsms::{HsmAnswer, HsmTranscript, SignedHsmTranscript};
+use control::operator::{HsmListReply, HsmProgress, Op};
 use control::plan::{HsmPlan, PlannedChange};
 use control::reshare::ChangeRequest;
-use quorum::Holder;
-use serde_json::json;
-use wire::ProblemType;
+use quorum::{Holder, ManifestChain};
 
-use super::outputs::{commit, finish, write_papers};
-use crate::change::modes::ModeArgs;
-use crate::change::reshare::{header, roster};
+use super::outputs::{commit, finish};
+use super::{HsmPapers, verify_hsms};
+use crate::change::board::{header, roster, spoke};
+use crate::change::driver::{self, Change, ModeArgs, Open, Operations};
+use crate::change::outputs::PaperKind;
 use crate::cli::copy_args::ForCopies;
 use crate::cli::hsm_check;
 use crate::cli::plan_file::PlanFile;
 use crate::cli::share_args::Given;
-use crate::cli::socket::{SocketArgs, problem_error};
-use crate::command::plan::{print_notices, read_approvals};
+use crate::cli::socket::SocketArgs;
+use crate::command::plan::read_approvals;
 use crate::terminal::{console, print_json, screens};
 use crate::unlock::answering::{Answering, Outbox};
-use crate::unlock::asking::{Asking, read_text, request_from, write_request_file};
 
 /// `dta hsm ...`
 #[derive(Debug, clap::Subcommand)]
@@ -154,51 +155,14 @@ pub fn run_hsm(command: HsmCommand) -> Result {
         HsmCommand::Remove(args) if args.finish => finish(&args.change),
         HsmCommand::Remove(args) => change(&args.change, PlannedChange::Remove),
         HsmCommand::Gone(args) => super::gone::run(&args),
-        HsmCommand::Abort(args) => abort(&args.common.socket, args.common.json),
+        HsmCommand::Abort(args) => {
+            driver::abort::<HsmChange<'_>>(&args.common.socket, args.common.json)
+        }
     }
 }
 
 fn change(args: &ChangeArgs, change: PlannedChange) -> Result {
-    let mode = &args.mode;
-    if let Some(request) = &mode.remote {
-        let request = ChangeRequest::from_hsm_armour(&read_text(request)?)?;
-        let holder = Answering {
-            seen: None,
-            plan: args.plan_file()?,
-            given: Given {
-                holder_keys: &args.holder_keys,
-                passphrase_files: &args.passphrase_files,
-                ..Given::default()
-            },
-            copies: ForCopies::default(),
-            waived: &[],
-            directory: Path::new("."),
-            outbox: Outbox {
-                file: args.answer.as_deref(),
-                json: args.json,
-            },
-        };
-        super::answer::run(&holder, change, request)
-    } else if let Some(answer) = &mode.submit {
-        submit(args, answer)
-    } else if mode.open {
-        open(args, change)
-    } else if mode.request {
-        write_request(args)
-    } else if mode.show {
-        show(args)
-    } else if mode.commit {
-        let request = request_of(&args.socket, &join(&args.socket)?)?;
-        commit(args, &request, &[])
-    } else if mode.papers {
-        write_papers(args)
-    } else if mode.abort {
-        abort(&args.socket, args.json)
-    } else if mode.hash {
-        super::plan::print_hash(&args.socket, args.json)
-    } else {
-        super::in_person::run(args, change)
-    }
+    driver::run(&HsmChange { args, change }, &args.mode)
 }
 
 /// The reviewed plan of this change, and its text.
@@ -225,16 +189,9 @@ impl ChangeArgs {
         })
     }
 
-    pub(crate) fn out(&self) -> Result<&Path> {
-        self.out.as_deref().ok_or_else(|| {
-            Error::new(Exit::Usage, "--out is needed")
-                .with_remedy(Some("name the directory for the papers"))
-        })
-    }
-
     /// Whether to ask at the terminal. With passphrase files, nothing is asked.
     pub(crate) fn asks(&self) -> bool {
-        self.passphrase_files.is_empty() && !self.json && console::can_ask()
+        self.passphrase_files.is_empty() && console::can_ask()
     }
 
     /// The operation that opens the change for this plan, with its valid approvals.
@@ -271,73 +228,116 @@ fn list(args: &ListArgs) -> Result {
     Ok(())
 }
 
-/// The open change, if any.
-pub(crate) fn find_open(socket: &SocketArgs) -> Result<Option<HsmChangeReply>> {
-    match socket.ask(Op::HsmGet {})? {
-        Ok(reply) => Ok(Some(reply)),
-        Err(problem) if problem.kind() == ProblemType::NotFound => Ok(None),
-        Err(problem) => Err(problem_error(problem)),
+/// `dta hsm add` or `dta hsm remove`.
+#[derive(Clone, Copy)]
+pub(super) struct HsmChange<'a> {
+    pub(super) args: &'a ChangeArgs,
+    change: PlannedChange,
+}
+
+impl HsmChange<'_> {
+    /// The approved plan, and its text.
+    pub(super) fn plan(&self) -> Result<(HsmPlan, String)> {
+        let file = PlanFile::approved(self.args.plan_file()?, &self.args.approvals)?;
+        read_plan_of(self.change, file, self.args.json)
     }
 }
 
-/// The open change. Fails if there is none.
-fn join(socket: &SocketArgs) -> Result<HsmChangeReply> {
-    find_open(socket)?.ok_or_else(|| {
-        Error::new(Exit::Refused, "no change of HSMs is open")
-            .with_remedy(Some("open one with `dta hsm add PLAN --open`"))
-    })
-}
+impl Change for HsmChange<'_> {
+    type Plan = HsmPlan;
+    type Progress = HsmProgress;
+    type Transcript = HsmTranscript;
 
-/// The open change as a request for holders, with its manifests verified.
-pub(crate) fn request_of(socket: &SocketArgs, reply: &HsmChangeReply) -> Result<ChangeRequest> {
-    let asking = Asking {
-        session: &reply.session,
-        proposal: &reply.proposal,
-        plan: &reply.plan,
-        approvals: &reply.approvals,
-        shares: &[],
+    const NAME: &'static str = "change of HSMs";
+    const ABORTED: &'static str = "The change was aborted; the HSMs are unchanged.";
+    const DONE: &'static str = "The change is done";
+    const REQUEST: Armoured = Armoured::HsmRequest;
+    const PAPERS: PaperKind = PaperKind::Hsms;
+    const OPERATIONS: Operations = Operations {
+        get: Op::HsmGet {},
+        commit: Op::HsmCommit {},
+        papers: Op::HsmPapers {},
+        abort: Op::HsmAbort {},
     };
-    request_from(socket, asking)
-}
 
-fn open(args: &ChangeArgs, change: PlannedChange) -> Result {
-    let (plan, text) = read_plan_of(
-        change,
-        PlanFile::approved(args.plan_file()?, &args.approvals)?,
-        args.json,
-    )?;
-    let op = args.opening(&plan, &text)?;
-    if !args.json {
-        print_notices(&plan.notices());
+    fn command(&self) -> String {
+        format!("dta hsm {}", self.change)
     }
-    let reply: HsmChangeReply = args.socket.call(op)?;
-    if args.json {
-        return print_json(&json!({ "session": reply.session, "proposal": reply.proposal }));
-    }
-    say_progress(&request_of(&args.socket, &reply)?, &reply.progress);
-    let how = format!(
-        "Remote holders: `dta hsm {change} --request --out FILE`. At this terminal: run the same command without --open."
-    );
-    screens::print_wrapped("", &how);
-    Ok(())
-}
 
-fn write_request(args: &ChangeArgs) -> Result {
-    let out = args.out()?;
-    let request = request_of(&args.socket, &join(&args.socket)?)?;
-    let until = request.session.session.expires;
-    write_request_file(out, (&request.to_hsm_armour(), until), args.json)
-}
-
-fn submit(args: &ChangeArgs, path: &Path) -> Result {
-    let answer = HsmAnswer::from_armour(&read_text(path)?)?;
-    let progress = give(&args.socket, &answer)?;
-    if args.json {
-        return print_json(&progress);
+    fn socket(&self) -> &SocketArgs {
+        &self.args.socket
     }
-    let request = request_of(&args.socket, &join(&args.socket)?)?;
-    say_progress(&request, &progress);
-    Ok(())
+
+    fn json(&self) -> bool {
+        self.args.json
+    }
+
+    fn out(&self) -> Result<&Path> {
+        self.args.out.as_deref().ok_or_else(|| {
+            Error::new(Exit::Usage, "--out is needed")
+                .with_remedy(Some("name the directory for the papers"))
+        })
+    }
+
+    fn opening(&self) -> Result<(Op, Vec<String>)> {
+        let (plan, text) = self.plan()?;
+        Ok((self.args.opening(&plan, &text)?, plan.notices()))
+    }
+
+    fn in_person(&self) -> Result {
+        super::in_person::run(self)
+    }
+
+    fn answer(&self, request: ChangeRequest) -> Result {
+        let args = self.args;
+        let holder = Answering {
+            seen: None,
+            plan: args.plan_file()?,
+            given: Given {
+                holder_keys: &args.holder_keys,
+                passphrase_files: &args.passphrase_files,
+                ..Given::default()
+            },
+            copies: ForCopies::default(),
+            waived: &[],
+            directory: Path::new("."),
+            outbox: Outbox {
+                file: args.answer.as_deref(),
+                json: args.json,
+            },
+        };
+        super::answer::run(&holder, self.change, request)
+    }
+
+    fn submit(&self, answer: &[u8]) -> Result<HsmProgress> {
+        give(self.socket(), &HsmAnswer::from_armour(answer)?)
+    }
+
+    fn show(request: &ChangeRequest, progress: &HsmProgress) {
+        say_progress(request, progress);
+    }
+
+    fn commit(&self, open: &Open<HsmProgress>) -> Result {
+        commit(self, &open.request, &[])
+    }
+
+    fn if_unsure(&self, _: &ChangeRequest, plan: &HsmPlan) -> String {
+        format!(
+            "start the authority and run `dta hsm list`: if it shows the HSMs that the plan asks for, the change is \
+             done, and `dta hsm {} --papers --out DIR` writes its papers; if not, nothing was changed",
+            plan.change
+        )
+    }
+
+    fn verify(transcript: &SignedHsmTranscript, chain: &ManifestChain, plan: &HsmPlan) -> Result {
+        verify_hsms(HsmPapers {
+            transcript,
+            chain,
+            plan,
+            verifier: None,
+        })?;
+        Ok(())
+    }
 }
 
 /// Hands a holder's signature to the authority.
@@ -348,24 +348,6 @@ pub(crate) fn give(socket: &SocketArgs, answer: &HsmAnswer) -> Result<HsmProgres
     })
 }
 
-fn show(args: &ChangeArgs) -> Result {
-    let reply = join(&args.socket)?;
-    if args.json {
-        return print_json(&reply.progress);
-    }
-    say_progress(&request_of(&args.socket, &reply)?, &reply.progress);
-    Ok(())
-}
-
-fn abort(socket: &SocketArgs, json: bool) -> Result {
-    let report: StatusReport = socket.call(Op::HsmAbort {})?;
-    if json {
-        return print_json(&report);
-    }
-    println!("The change was aborted; the HSMs are unchanged.");
-    Ok(())
-}
-
 /// Shows the open change, who has signed, and how many signatures are missing.
 pub(crate) fn say_progress(request: &ChangeRequest, progress: &HsmProgress) {
     for line in header(request, progress.session.left) {
@@ -373,12 +355,9 @@ pub(crate) fn say_progress(request: &ChangeRequest, progress: &HsmProgress) {
     }
     let set = &request.chain.current().unlock;
     println!("of the {} current holders:", set.threshold());
-    let word = |holder: &Holder| {
-        let mut signed = progress.signed.iter();
-        match signed.any(|word| word.index == holder.index.get()) {
-            true => "signed".to_owned(),
-            false => "-".to_owned(),
-        }
+    let word = |holder: &Holder| match spoke(&progress.signed, holder) {
+        true => "signed".to_owned(),
+        false => "-".to_owned(),
     };
     for line in roster(set, word) {
         println!("{line}");
@@ -390,7 +369,7 @@ pub(crate) fn say_progress(request: &ChangeRequest, progress: &HsmProgress) {
 }
 
 /// Describes the HSM and its keys before anybody signs, for comparison with the vendor's tool.
-pub(crate) fn described(reviewed: &ReviewedChange<'_>) -> Vec<String> {
+pub(crate) fn described(reviewed: &Examined<'_, HsmPlan>) -> Vec<String> {
     let change = reviewed.change();
     let what = match change.planned() {
         PlannedChange::Add => "comes",

@@ -6,69 +6,60 @@
 use std::path::{Path, PathBuf};
 
 use base::{Error, Exit, Result};
-use control::hsms::{HsmAnswer, check_plan};
-use control::operator::{HsmChangeReply, HsmProgress, Op, StatusReport};
-use control::plan::{HsmPlan, PlannedChange};
+use control::change::ChangePlan;
+use control::hsms::HsmAnswer;
+use control::operator::HsmProgress;
+use control::plan::HsmPlan;
 use control::reshare::ChangeRequest;
-use control::transcript::StepRecord;
-use quorum::{ManifestChain, Version1};
+use quorum::{HolderKey, ManifestChain, SetDescription, Version1};
 use serde_json::json;
 
-use super::HsmTableStep;
 use super::answer::review;
-use super::command::{ChangeArgs, described, find_open, give, request_of, say_progress};
+use super::command::{ChangeArgs, HsmChange, described, give, say_progress};
 use super::outputs::commit;
+use super::steps;
+use crate::change::board::StepPrinter;
+use crate::change::driver::{Change, Start, abandon};
 use crate::change::outputs::{PaperKind, make_directory};
-use crate::change::reshare::call_signers;
-use crate::cli::plan_file::PlanFile;
 use crate::cli::share_args::open_keys;
-use crate::cli::socket::{SocketArgs, manifest_chain};
+use crate::cli::socket::manifest_chain;
 use crate::command::plan::print_notices;
 use crate::keys::HolderSecrets;
-use crate::terminal::{print_json, screens};
+use crate::terminal::console::{self, Quiet};
+use crate::terminal::keyboard::{Keyboard, ask_for_key_that};
+use crate::terminal::{Needed, PrompterError, print_json};
 use crate::unlock::SeenFile;
 
-pub(super) fn run(args: &ChangeArgs, change: PlannedChange) -> Result {
-    let out = args.out()?;
-    let (plan, text) = super::command::read_plan_of(
-        change,
-        PlanFile::approved(args.plan_file()?, &args.approvals)?,
-        args.json,
-    )?;
-    let open = find_open(&args.socket)?;
-    let op = match &open {
-        Some(_) => None,
-        // Plan and approvals are read before anybody is asked for a passphrase.
-        None => Some(args.opening(&plan, &text)?),
-    };
+pub(super) fn run(change: &HsmChange<'_>) -> Result {
+    let (args, out) = (change.args, change.out()?);
+    let (plan, text) = change.plan()?;
+    let start = Start::find(change, &text, || args.opening(&plan, &text))?;
+    let is_new = start.progress().is_none();
     let chain = manifest_chain(&args.socket)?;
-    check_plan(&plan, chain.current())?;
+    plan.check_against(chain.current())?;
     PaperKind::Hsms.refuse_existing(out, &chain)?;
-    if !args.json {
+    // With `--json`, the screens appear only when prompting, separately from the result.
+    let shows = !args.json || args.asks();
+    if shows {
         print_notices(&plan.notices());
     }
-    let keys = gather(args, &chain, open.is_none())?;
+    let keys = gather(args, &chain, is_new)?;
     make_directory(out)?;
-    let (reply, fresh) = match (open, op) {
-        (Some(reply), _) => (reply, false),
-        (None, Some(op)) => (args.socket.call::<HsmChangeReply>(op)?, true),
-        (None, None) => unreachable!("an operation is made when nothing is open"),
+    let open = start.open(change, &text)?;
+    let mut ceremony = Ceremony {
+        change,
+        plan: &plan,
+        request: &open.request,
+        keys: &keys,
+        shows,
+        steps: StepPrinter::new(steps::sequence(&plan, keys.len()).len(), shows),
     };
-    let performed = request_of(&args.socket, &reply).and_then(|request| {
-        request.compare_plan(&text)?;
-        let mut ceremony = Ceremony {
-            args,
-            plan: &plan,
-            request: &request,
-            keys: &keys,
-            steps: 0,
-        };
-        ceremony.perform()
-    });
-    if fresh && performed.is_err() {
-        abandon(&args.socket);
-    }
-    performed
+    ceremony.perform().inspect_err(|_| {
+        // After a commit nothing is open.
+        if is_new && abandon::<HsmChange<'_>>(&args.socket) {
+            eprintln!("{}", HsmChange::ABORTED);
+        }
+    })
 }
 
 /// Opens all keys before contacting the authority, so a mistake costs nothing.
@@ -93,33 +84,55 @@ fn gather(
     Ok(keys)
 }
 
-/// Aborts an uncommitted change now instead of letting it expire. After a commit nothing is open.
-fn abandon(socket: &SocketArgs) {
-    if let Ok(Ok(_)) = socket.ask::<StatusReport>(Op::HsmAbort {}) {
-        eprintln!("The change was aborted; the HSMs are unchanged.");
+/// Calls M holders of the set in turn to sign. Each needs a key but no share.
+fn call_signers(set: &SetDescription) -> Result<Vec<(PathBuf, HolderSecrets)>, PrompterError> {
+    Needed::KEY_FILE.check()?;
+    let _quiet = Quiet::begin();
+    let need = usize::from(set.threshold().m());
+    let mut keys: Vec<(PathBuf, HolderSecrets)> = Vec::new();
+    let mut keyboard = Keyboard::default();
+    while keys.len() < need {
+        keyboard.call(&format!(
+            "Signature {} of the {need} needed. A current holder, please.",
+            keys.len() + 1
+        ))?;
+        let fits = |key: &HolderKey| {
+            let here = keys
+                .iter()
+                .any(|(_, other)| other.public().sign_key == *key);
+            !here && set.holder_by_key(key).is_some()
+        };
+        let brought = ask_for_key_that("Key file: ", fits, "that holder is not expected now")?;
+        if brought.is_some() {
+            keyboard.take();
+        }
+        keys.extend(brought);
     }
+    console::clear();
+    Ok(keys)
 }
 
 struct Ceremony<'a> {
-    args: &'a ChangeArgs,
+    change: &'a HsmChange<'a>,
     plan: &'a HsmPlan,
     request: &'a ChangeRequest,
     keys: &'a [(PathBuf, HolderSecrets)],
-    steps: u32,
+    shows: bool,
+    steps: StepPrinter,
 }
 
 impl Ceremony<'_> {
     fn perform(&mut self) -> Result {
-        self.done(&HsmTableStep::Plan);
+        self.steps.done(steps::opened(self.plan));
         let mut progress = None;
         for (path, holder) in self.keys {
             progress = Some(self.sign(path, holder, progress.is_none())?);
         }
         match progress {
             Some(progress) if progress.missing == 0 => {
-                self.done(&HsmTableStep::Commit);
+                self.steps.done(steps::commit());
                 let paths: Vec<&Path> = self.keys.iter().map(|(path, _)| path.as_path()).collect();
-                commit(self.args, self.request, &paths)
+                commit(self.change, self.request, &paths)
             }
             Some(progress) => self.leave_open(&progress),
             None => Err(
@@ -134,9 +147,9 @@ impl Ceremony<'_> {
         let memory = SeenFile::of(path, None);
         let seen = memory.load()?;
         let (recognised, reviewed) = review(self.request, self.plan, &seen)?;
-        if first && !self.args.json {
+        if first && self.shows {
             for line in described(&reviewed) {
-                println!("{line}");
+                console::say(&line);
             }
         }
         let signature = reviewed.sign(holder.signing_key())?;
@@ -146,33 +159,17 @@ impl Ceremony<'_> {
             session: self.request.session.session.session,
             signature,
         };
-        let progress = give(&self.args.socket, &answer)?;
-        let name = holder.name();
-        self.done(&HsmTableStep::Signature { name });
+        let progress = give(self.change.socket(), &answer)?;
+        self.steps.done(steps::signature(holder.name()));
         Ok(progress)
     }
 
     /// Leaves the change open for the holders who have yet to answer.
     fn leave_open(&self, progress: &HsmProgress) -> Result {
-        if self.args.json {
+        if self.change.json() {
             return print_json(&json!({ "progress": progress }));
         }
         say_progress(self.request, progress);
         Ok(())
-    }
-
-    fn done(&mut self, step: &HsmTableStep<'_>) {
-        self.steps += 1;
-        if self.args.json {
-            return;
-        }
-        let record = StepRecord {
-            number: self.steps,
-            step: step.name().to_owned(),
-            detail: step.line(self.plan),
-            time: screens::wall_clock(),
-        };
-        let total = HsmTableStep::count(self.keys.len());
-        screens::print_step(&record, u32::try_from(total).unwrap_or(u32::MAX));
     }
 }

@@ -13,5 +13,4 @@ mod tests;
 mod verify;
 
 pub use command::{HsmCommand, run_hsm};
-pub use steps::HsmTableStep;
 pub use verify::{HsmPapers, verify_hsms};

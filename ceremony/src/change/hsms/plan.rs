@@ -6,13 +6,11 @@ use base::{Error, Exit, Result};
 use control::plan::{HsmTemplate, PlannedChange, TokenChoice, hsm_template};
 use hsm::fitness::Fitness;
 use hsm::{HsmClient, Timeouts};
-use serde_json::json;
 
 use crate::cli::hsm_check;
 use crate::cli::socket::{SocketArgs, manifest_chain};
 use crate::command::plan::read_people;
 use crate::exits::hsm_error;
-use crate::terminal::print_json;
 
 /// Print a plan for adding or removing an HSM.
 ///
@@ -78,15 +76,5 @@ pub(super) fn run(args: &PlanArgs) -> Result {
         Error::new(Exit::Usage, error).with_remedy(remedy)
     })?;
     print!("{text}");
-    Ok(())
-}
-
-/// `--hash`: prints the hash of the current manifest, for a plan.
-pub(super) fn print_hash(socket: &SocketArgs, json: bool) -> Result {
-    let hash = manifest_chain(socket)?.current().hash();
-    if json {
-        return print_json(&json!({ "manifest_hash": hash }));
-    }
-    println!("{hash}");
     Ok(())
 }

@@ -1,11 +1,11 @@
-//! The script for an HSM change with everybody at one terminal. Its lines come from [`HsmTableStep`], as the command's
+//! The script for an HSM change with everybody at one terminal. Its lines come from [`steps`], as the command's
 //! output does.
 
-use control::hsms::{HsmChangeError, check_plan};
+use control::change::{ChangePlan, ExamineError};
 use control::plan::{HsmPlan, PlannedChange};
 use quorum::Manifest;
 
-use super::HsmTableStep;
+use super::steps;
 use crate::script::page::{Section, to_do};
 use crate::script::parts::{
     self, MANIFEST, TRANSCRIPT, approval_flags, approvers, numbered, whoever_comes,
@@ -16,9 +16,9 @@ impl Script {
     /// The script for the HSM change in `plan`. `in_force` is the D-TA's current manifest.
     ///
     /// # Errors
-    /// [`HsmChangeError`] when the plan is not for this D-TA in its current state.
-    pub fn of_hsm_change(plan: &HsmPlan, in_force: &Manifest) -> Result<Self, HsmChangeError> {
-        check_plan(plan, in_force)?;
+    /// [`ExamineError`] when the plan is not for this D-TA in its current state.
+    pub fn of_hsm_change(plan: &HsmPlan, in_force: &Manifest) -> Result<Self, ExamineError> {
+        plan.check_against(in_force)?;
         let title = match plan.change {
             PlannedChange::Add => "Script for adding an HSM",
             PlannedChange::Remove => "Script for removing an HSM",
@@ -124,10 +124,8 @@ fn steps(plan: &HsmPlan, in_force: &Manifest) -> Section {
              ...................."
         ))
     }));
-    let sequence = HsmTableStep::sequence(m);
-    entries.extend(numbered(
-        sequence.iter().map(|step| (None, step.line(plan))),
-    ));
+    let sequence = steps::sequence(plan, m);
+    entries.extend(numbered(sequence.into_iter().map(|step| (None, step.line))));
     Section {
         title: "The change: each line as the screen shows it",
         entries,

@@ -4,11 +4,16 @@ use std::time::Instant;
 
 use base::Hex;
 use control::approval::{Approved, SignedApproval};
+use control::armour::Armoured;
+use control::change::{
+    self, Candidate, ChangePlan, ExamineError, Proposal, SignedProposal, examine,
+};
 use control::holder::HolderPublic;
 use control::hsms::*;
 use control::plan::{HsmPlan, HsmTemplate, PlannedChange, TokenChoice, check_hsm, hsm_template};
-use control::reshare::{ChangeRequest, Proposal, SignedProposal, Steps};
+use control::reshare::ChangeRequest;
 use control::session::SignedSession;
+use control::steps::Steps;
 use control::transcript::{Account, TranscriptToken};
 use quorum::{
     CheckValue, HolderSignature, HsmKey, Manifest, ManifestChain, Name, NodeAlgorithm, NodeKey,
@@ -80,7 +85,7 @@ impl Room {
         }
     }
 
-    fn candidate(&self) -> Candidate<'_> {
+    fn candidate(&self) -> Candidate<'_, HsmPlan> {
         Candidate {
             proposal: &self.proposal,
             session: &self.session,
@@ -90,7 +95,7 @@ impl Room {
         }
     }
 
-    fn refusal(&self) -> HsmChangeError {
+    fn refusal(&self) -> ExamineError {
         let error = examine(self.candidate()).unwrap_err();
         assert!(error.remedy().is_some());
         error
@@ -123,25 +128,17 @@ impl Room {
             firmware: "1.0".to_owned(),
         };
         let word = &"...";
-        let mut minutes = Steps::default();
-        let mut steps = vec![
-            HsmStep::Plan,
-            HsmStep::Token { token: &token },
-            HsmStep::Keys {
-                key: word,
-                node: word,
-            },
-            HsmStep::Manifest {
-                hash: word,
-                predecessor: word,
-            },
+        let mut all = vec![
+            self.plan.checked(),
+            change::steps::token(&token),
+            steps::keys(&self.plan, word, word),
+            change::steps::manifest(word, word),
         ];
-        steps.extend(signers.iter().map(|holder| HsmStep::Signature {
-            name: holder.name(),
-        }));
-        steps.extend([HsmStep::Proof { node: word }, HsmStep::KHsm]);
-        for step in &steps {
-            step.note(&mut minutes, &self.plan, now());
+        all.extend(signers.iter().map(|holder| steps::signature(holder.name())));
+        all.extend([steps::proof(word), steps::k_hsm()]);
+        let mut taken = Steps::default();
+        for step in all {
+            taken.note(step, now());
         }
         let transcript = HsmTranscript::write(HsmRecord {
             plan: &self.plan,
@@ -150,7 +147,7 @@ impl Room {
             change: reviewed.change(),
             token: Some(&token),
             session: self.session.session.session,
-            minutes: &minutes,
+            steps: &taken,
             operator: 7,
             tool: "dta 0",
             node: &"node-1".parse().unwrap(),
@@ -199,13 +196,13 @@ fn one_hsm_more_or_less_is_signed_and_named() {
         let hsm = less.hsm_keys.remove(at);
         assert_eq!(node_on(current, &hsm.hsm).unwrap().node.as_str(), node);
         less.node_keys.retain(|key| key.node.as_str() != node);
-        let reviewed = compare(&less, &chain).unwrap();
-        assert!(matches!(reviewed.change(), HsmChange::Removed(key, _) if *key == hsm));
+        let change = change_between(&less, current).unwrap();
+        assert!(matches!(change, HsmChange::Removed(key, _) if *key == hsm));
     }
     let stranger = HolderSecrets::generate(&"eve".parse().unwrap()).unwrap();
     assert!(matches!(
         reviewed.sign(stranger.signing_key()),
-        Err(HsmChangeError::NotAHolder(_))
+        Err(ExamineError::NotAHolder(_))
     ));
 }
 
@@ -259,26 +256,29 @@ fn a_manifest_that_changes_anything_else_is_not_signed() {
 fn a_proposal_of_somebody_else_or_for_something_else_is_not_signed() {
     let mut room = Room::new(&[]);
     room.proposal.signature = Hex([1; 64]);
-    assert_eq!(room.refusal(), HsmChangeError::NotSigned);
+    assert_eq!(room.refusal(), ExamineError::NotSigned);
 
     let mut room = Room::new(&[]);
     let again = open_session_for(&room.dealt, Instant::now(), room.plan.change.purpose());
     room.session = again.document().clone();
-    assert_eq!(room.refusal(), HsmChangeError::OtherSession);
+    assert_eq!(room.refusal(), ExamineError::OtherSession);
 
     let mut room = Room::new(&[]);
     let removal = room.text.replace("\"add\"", "\"remove\"");
     let reviewed = std::mem::replace(&mut room.plan, check_hsm(&removal).unwrap());
-    assert_eq!(room.refusal(), HsmChangeError::NotThePlan("purpose"));
+    assert_eq!(room.refusal(), ExamineError::NotThePlan("purpose"));
     room.plan = check_hsm(&format!("{}\n", room.text)).unwrap();
-    assert_eq!(room.refusal(), HsmChangeError::NotThePlan("plan"));
+    assert_eq!(room.refusal(), ExamineError::NotThePlan("plan"));
     room.plan = reviewed;
     examine(room.candidate()).unwrap();
 
     let current = room.dealt.chain.current().hash();
     let (chain, _) = room.papers();
-    let error = check_plan(&room.plan, chain.current()).unwrap_err();
-    assert_eq!(error, HsmChangeError::OtherMoment(chain.current().hash()));
+    let error = room.plan.check_against(chain.current()).unwrap_err();
+    assert_eq!(
+        error,
+        ExamineError::OtherPredecessor(chain.current().hash())
+    );
     assert_ne!(current, chain.current().hash());
 }
 
@@ -300,9 +300,14 @@ fn without_the_approvals_that_the_plan_asks_for_nobody_signs() {
     let dealt = &room.dealt;
     let people = [&dealt.holders[0], &approvers[0]].map(|key| key.public().clone());
     let text = plan_text(dealt, &people);
-    let error = check_plan(&check_hsm(&text).unwrap(), dealt.chain.current()).unwrap_err();
+    let error = check_hsm(&text)
+        .unwrap()
+        .check_against(dealt.chain.current())
+        .unwrap_err();
     assert!(
-        error.to_string().contains("one person is in two rosters"),
+        error
+            .to_string()
+            .contains("is both an approver of this plan and a current holder"),
         "{error}"
     );
     let said = format!(
@@ -310,7 +315,10 @@ fn without_the_approvals_that_the_plan_asks_for_nobody_signs() {
         control::plan::HOLDERS_APPROVE
     );
     let text = text.replace("[approval]", &said);
-    check_plan(&check_hsm(&text).unwrap(), dealt.chain.current()).unwrap();
+    check_hsm(&text)
+        .unwrap()
+        .check_against(dealt.chain.current())
+        .unwrap();
 }
 
 #[test]
@@ -324,15 +332,19 @@ fn a_request_and_an_answer_survive_the_mail_and_nothing_else_is_taken_for_them()
         approvals: Vec::new(),
         shares: Vec::new(),
     };
-    let text = request.to_hsm_armour();
-    let read = ChangeRequest::from_hsm_armour(text.as_bytes()).unwrap();
+    let text = request.write(Armoured::HsmRequest);
+    let read = ChangeRequest::read(Armoured::HsmRequest, text.as_bytes()).unwrap();
     assert_eq!(read.proposal, room.proposal);
     read.compare_plan(&room.text).unwrap();
-    let error = ChangeRequest::from_armour(text.as_bytes()).unwrap_err();
+    let error = ChangeRequest::read(Armoured::ChangeRequest, text.as_bytes()).unwrap_err();
     assert!(error.remedy().is_some());
     let mut greedy = request.clone();
     greedy.shares.push("a share".to_owned());
-    let error = ChangeRequest::from_hsm_armour(greedy.to_hsm_armour().as_bytes()).unwrap_err();
+    let error = ChangeRequest::read(
+        Armoured::HsmRequest,
+        greedy.write(Armoured::HsmRequest).as_bytes(),
+    )
+    .unwrap_err();
     assert_eq!(
         error.to_string(),
         "the request has 1 shares for 0 new holders"

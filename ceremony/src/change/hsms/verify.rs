@@ -4,7 +4,7 @@
 //! node of the previous manifest signed the transcript.
 
 use audit::VerifierKey;
-use control::hsms::{HsmChange, HsmStep, HsmTranscript, SignedHsmTranscript, change_between};
+use control::hsms::{HsmChange, HsmTranscript, SignedHsmTranscript, change_between, steps};
 use control::plan::{HsmPlan, PlannedChange};
 use control::transcript::clock_note;
 use quorum::{Holder, ManifestChain, NodeKey};
@@ -53,7 +53,7 @@ pub fn verify_hsms(papers: HsmPapers<'_>) -> Result<Proven, Misfit> {
         &signers.map(named).collect::<Vec<_>>().join(", "),
     )?;
     let reached = transcript.token.is_some();
-    let expected = HsmStep::names(plan, reached, transcript.signed.len());
+    let expected = steps::names(plan, reached, transcript.signed.len());
     check_steps(&transcript.steps, &expected)?;
     check_verifier(papers.verifier, papers.chain.authority_id(), node)?;
     Ok(Proven(proven(&papers, node, hsm, approvals)))

@@ -14,7 +14,8 @@ use quorum::{Holder, SetDescription, SetKind};
 use serde_json::{Value, json};
 
 use super::new_share::{KEY_CAME_BEFORE, NewHolder, take_share};
-use super::{Candidate, Reviewed, examine};
+use super::{Reviewed, examine};
+use crate::change::driver::candidate;
 use crate::change::outputs::{make_directory, refuse_existing};
 use crate::cli::copy_args::{NewCopies, NewSlot};
 use crate::cli::plan_file::PlanFile;
@@ -54,13 +55,7 @@ pub(crate) fn run(args: &Answering<'_>, request: ChangeRequest) -> Result {
         Some(answerable) => *answerable.recognised(),
         None => reply.recognise(&seen)?,
     };
-    let reviewed = examine(Candidate {
-        proposal: &request.proposal,
-        session: &request.session,
-        chain: &request.chain,
-        plan: &plan,
-        approvals: &request.approvals,
-    })?;
+    let reviewed = examine(candidate(&request, &plan))?;
     let part = reply.part(&reviewed, answerable.is_some())?;
     reply.show(&recognised, &reviewed, &part)?;
     reply.ask()?;

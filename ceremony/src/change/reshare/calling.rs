@@ -7,16 +7,17 @@ use base::Result;
 use control::operator::ReshareProgress;
 use control::plan::Plan;
 use control::reshare::SetChange;
-use quorum::{Collector, Holder, HolderKey, ManifestChain, SetDescription};
+use quorum::{Collector, Holder, HolderKey, ManifestChain};
 
 use super::command::PeopleArgs;
 use super::people::{has_confirmed, of_set, refusal};
-use super::progress::spoke;
+use crate::change::board::spoke;
 use crate::cli::copy_args::{NewCopies, NewSlot};
 use crate::cli::share_args::Table;
 use crate::keys::HolderSecrets;
 use crate::keys::sharefile::OpenedShare;
-use crate::terminal::console::{self, Quiet, complain};
+use crate::terminal::console::{self, complain};
+use crate::terminal::keyboard::{Keyboard, ask_for_key_that};
 use crate::terminal::{Judgement, Needed, PrompterError, prompts, screens};
 
 /// The reshare that the holders present take part in.
@@ -49,29 +50,27 @@ impl Room<'_> {
             );
         }
         let mut table = Table::default();
-        let mut turns = Turns::default();
-        self.call_old((&mut table, &mut *copies), &mut turns)?;
-        self.call_new((&mut table, copies), &mut turns)?;
+        let mut keyboard = Keyboard::default();
+        self.call_old((&mut table, &mut *copies), &mut keyboard)?;
+        self.call_new((&mut table, copies), &mut keyboard)?;
         console::clear();
         Ok(table)
     }
 
     /// When the operator has named the keys, calls each holder of a new share in turn to choose its PINs.
     pub(super) fn call_for_pins(&self, table: &Table, copies: &mut NewCopies) -> Result {
-        let mut turns = Turns {
-            // The holder who typed the last passphrase is still at the terminal.
-            taken: table.keys.len() > 1,
-        };
+        // The holder who typed the last passphrase is still at the terminal.
+        let mut keyboard = Keyboard::taken_if(table.keys.len() > 1);
         for (_, key) in &table.keys {
             let slots = self.new_slots(key);
             if slots.iter().all(|slot| copies.has_pins(slot)) {
                 continue;
             }
-            turns.call(&format!("It is {}'s turn.", key.name()))?;
+            keyboard.call(&format!("It is {}'s turn.", key.name()))?;
             for slot in &slots {
                 copies.choose_pins(slot)?;
             }
-            turns.taken = true;
+            keyboard.take();
         }
         Ok(())
     }
@@ -87,14 +86,19 @@ impl Room<'_> {
         slots.filter(|slot| !confirmed(slot)).collect()
     }
 
-    fn call_old(&self, (table, copies): (&mut Table, &mut NewCopies), turns: &mut Turns) -> Result {
+    fn call_old(
+        &self,
+        (table, copies): (&mut Table, &mut NewCopies),
+        keyboard: &mut Keyboard,
+    ) -> Result {
         let set = &self.chain.current().unlock;
         let need = usize::from(set.threshold().m());
         let consented = self.before.map_or(&[][..], |before| &before.consented);
         let elsewhere = |holder: &Holder| spoke(consented, holder);
         let mut collector = Collector::new(self.chain);
         while consented.len() + table.shares.len() < need {
-            turns.next()?;
+            keyboard.free()?;
+            console::say("");
             self.say_changes();
             let turn = format!(
                 "Old share {} of the {need} needed. A current holder, please.",
@@ -111,7 +115,7 @@ impl Room<'_> {
                 None if self.before.is_some() => break,
                 None => continue,
             };
-            turns.taken = true;
+            keyboard.take();
             if let Some(share) = ask_share(&key, &mut collector)? {
                 for slot in self.new_slots(&key) {
                     copies.choose_pins(&slot)?;
@@ -123,7 +127,11 @@ impl Room<'_> {
         Ok(())
     }
 
-    fn call_new(&self, (table, copies): (&mut Table, &mut NewCopies), turns: &mut Turns) -> Result {
+    fn call_new(
+        &self,
+        (table, copies): (&mut Table, &mut NewCopies),
+        keyboard: &mut Keyboard,
+    ) -> Result {
         let mut waiting: VecDeque<_> = self.people.awaited(self.plan).collect();
         while let Some((kind, planned)) = waiting.pop_front() {
             let name = planned.name.as_str();
@@ -131,7 +139,7 @@ impl Room<'_> {
             if confirmed || table.has(&planned.sign_key) {
                 continue;
             }
-            turns.call(&format!(
+            keyboard.call(&format!(
                 "The next new {}share is for {name}. It is {name}'s turn.",
                 of_set(kind)
             ))?;
@@ -141,7 +149,7 @@ impl Room<'_> {
             }
             let brought = self.ask_key(|key| *key == planned.sign_key, &wrong)?;
             if let Some(brought) = brought {
-                turns.taken = true;
+                keyboard.take();
                 for slot in self.new_slots(&brought.1) {
                     copies.choose_pins(&slot)?;
                 }
@@ -160,77 +168,10 @@ impl Room<'_> {
         wrong: &str,
     ) -> Result<Option<(PathBuf, HolderSecrets)>, PrompterError> {
         match self.before {
-            None => ask_key("Key file: ", fits, wrong),
-            Some(_) => ask_key("Key file (Enter: not here): ", fits, wrong),
+            None => ask_for_key_that("Key file: ", fits, wrong),
+            Some(_) => ask_for_key_that("Key file (Enter: not here): ", fits, wrong),
         }
     }
-}
-
-/// Calls M holders of the set in turn to sign. Each needs a key but no share.
-pub(crate) fn call_signers(
-    set: &SetDescription,
-) -> Result<Vec<(PathBuf, HolderSecrets)>, PrompterError> {
-    Needed::KEY_FILE.check()?;
-    let _quiet = Quiet::begin();
-    let need = usize::from(set.threshold().m());
-    let mut keys: Vec<(PathBuf, HolderSecrets)> = Vec::new();
-    let mut turns = Turns::default();
-    while keys.len() < need {
-        turns.call(&format!(
-            "Signature {} of the {need} needed. A current holder, please.",
-            keys.len() + 1
-        ))?;
-        let fits = |key: &HolderKey| {
-            let here = keys
-                .iter()
-                .any(|(_, other)| other.public().sign_key == *key);
-            !here && set.holder_by_key(key).is_some()
-        };
-        let brought = ask_key("Key file: ", fits, "that holder is not expected now")?;
-        turns.taken = brought.is_some();
-        keys.extend(brought);
-    }
-    console::clear();
-    Ok(keys)
-}
-
-/// Whose turn it is at the keyboard.
-#[derive(Default)]
-pub(super) struct Turns {
-    /// A holder is at the keyboard and must leave before the next one comes.
-    pub(super) taken: bool,
-}
-
-impl Turns {
-    /// Calls the next holder once the previous one has left.
-    pub(super) fn call(&mut self, turn: &str) -> Result<(), PrompterError> {
-        self.next()?;
-        screens::print_wrapped("", turn);
-        Ok(())
-    }
-
-    /// Clears the screen once the previous holder has left.
-    fn next(&mut self) -> Result<(), PrompterError> {
-        if std::mem::take(&mut self.taken) {
-            screens::leave_the_keyboard()?;
-        }
-        console::say("");
-        Ok(())
-    }
-}
-
-fn ask_key(
-    prompt: &str,
-    fits: impl Fn(&HolderKey) -> bool,
-    wrong: &str,
-) -> Result<Option<(PathBuf, HolderSecrets)>, PrompterError> {
-    screens::ask_for_key(prompt, None, |key| match fits(&key.public().sign_key) {
-        true => Ok(()),
-        false => Err(PrompterError::NotAwaited {
-            have: key.name().clone(),
-            why: wrong.to_owned(),
-        }),
-    })
 }
 
 /// Asks for an old holder's share and checks it at once. `None` if it is unusable and another holder should come.

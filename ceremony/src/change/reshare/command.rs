@@ -3,22 +3,22 @@
 use std::path::{Path, PathBuf};
 
 use base::{Error, Exit, Result};
-use control::operator::{Op, ReshareReply, StatusReport};
-use control::reshare::{ChangeRequest, ReshareAnswer};
-use serde_json::json;
-use wire::ProblemType;
+use control::armour::Armoured;
+use control::operator::{Op, ReshareProgress};
+use control::plan::Plan;
+use control::reshare::{ChangeRequest, ReshareAnswer, ReshareTranscript, SignedReshareTranscript};
+use quorum::ManifestChain;
 
-use super::progress::{say_progress, show};
-use super::submit::Completion;
-use crate::change::modes::ModeArgs;
-use crate::change::outputs::make_directory;
+use super::progress::say_progress;
+use super::{ResharePapers, submit, verify_reshare};
+use crate::change::completion::Completion;
+use crate::change::driver::{self, Change, ModeArgs, Open, Operations};
+use crate::change::outputs::PaperKind;
 use crate::cli::copy_args::{ForCopy, Medium};
 use crate::cli::plan_file::PlanFile;
-use crate::cli::socket::{SocketArgs, manifest_chain, problem_error};
-use crate::command::plan::{print_notices, read_approvals};
-use crate::terminal::{print_json, screens};
+use crate::cli::socket::SocketArgs;
+use crate::command::plan::read_approvals;
 use crate::unlock::answering::{Answering, Outbox};
-use crate::unlock::asking::{Asking, read_text, request_from, write_request_file};
 
 /// Change the holders, M or N of a running, unlocked authority.
 ///
@@ -115,41 +115,7 @@ pub(crate) struct PeopleArgs {
 }
 
 pub(crate) fn run(args: ReshareArgs) -> Result {
-    let mode = &args.mode;
-    if let Some(request) = &mode.remote {
-        let request = ChangeRequest::from_armour(&read_text(request)?)?;
-        let holder = Answering {
-            seen: None,
-            plan: args.plan()?,
-            given: args.people.given(),
-            copies: args.people.for_copies(),
-            waived: &args.people.waived,
-            directory: args.out.as_deref().unwrap_or(Path::new(".")),
-            outbox: Outbox {
-                file: args.answer.as_deref(),
-                json: args.json,
-            },
-        };
-        super::answer::run(&holder, request)
-    } else if let Some(answer) = &mode.submit {
-        submit(&args, answer)
-    } else if mode.open {
-        open(&args)
-    } else if mode.request {
-        write_request(&args)
-    } else if mode.show {
-        show(&args)
-    } else if mode.commit {
-        commit(&args)
-    } else if mode.papers {
-        write_papers(&args)
-    } else if mode.abort {
-        abort(&args)
-    } else if mode.hash {
-        hash(&args)
-    } else {
-        super::in_person::run(&args)
-    }
+    driver::run(&args, &args.mode)
 }
 
 impl ReshareArgs {
@@ -160,145 +126,124 @@ impl ReshareArgs {
         })
     }
 
-    pub(crate) fn out(&self) -> Result<&Path> {
+    /// The operation that opens a reshare for this plan, with its valid approvals.
+    pub(super) fn operation(&self, plan: &Plan, text: &str, minutes: Option<u16>) -> Result<Op> {
+        Ok(Op::ReshareOpen {
+            plan: text.to_owned(),
+            approvals: read_approvals(&self.approvals, plan)?.approvals().to_vec(),
+            minutes,
+        })
+    }
+}
+
+impl Change for ReshareArgs {
+    type Plan = Plan;
+    type Progress = ReshareProgress;
+    type Transcript = ReshareTranscript;
+
+    const NAME: &str = "reshare";
+    const ABORTED: &str = "The reshare was aborted; the old set is still current.";
+    const DONE: &str = "The new set is current";
+    const REQUEST: Armoured = Armoured::ChangeRequest;
+    const PAPERS: PaperKind = PaperKind::Reshare;
+    const OPERATIONS: Operations = Operations {
+        get: Op::ReshareGet {},
+        commit: Op::ReshareCommit {},
+        papers: Op::ResharePapers {},
+        abort: Op::ReshareAbort {},
+    };
+
+    fn command(&self) -> String {
+        "dta ceremony reshare".to_owned()
+    }
+
+    fn socket(&self) -> &SocketArgs {
+        &self.socket
+    }
+
+    fn json(&self) -> bool {
+        self.json
+    }
+
+    fn out(&self) -> Result<&Path> {
         self.out.as_deref().ok_or_else(|| {
             Error::new(Exit::Usage, "--out is needed")
                 .with_remedy(Some("name the directory for the new shares and the papers"))
         })
     }
-}
 
-/// The operation that opens a reshare for the plan at `path`, with its valid approvals.
-pub(crate) fn opening(args: &ReshareArgs, path: &Path, minutes: Option<u16>) -> Result<Op> {
-    let file = PlanFile::approved(path, &args.approvals)?;
-    let plan = file.plan(args.json)?;
-    let approved = read_approvals(&args.approvals, &plan)?;
-    Ok(Op::ReshareOpen {
-        plan: file.text,
-        approvals: approved.approvals().to_vec(),
-        minutes,
-    })
-}
-
-/// The open reshare, if any.
-pub(crate) fn find_open(socket: &SocketArgs) -> Result<Option<ReshareReply>> {
-    match socket.ask(Op::ReshareGet {})? {
-        Ok(reply) => Ok(Some(reply)),
-        Err(problem) if problem.kind() == ProblemType::NotFound => Ok(None),
-        Err(problem) => Err(problem_error(problem)),
-    }
-}
-
-/// The open reshare. Fails if there is none.
-pub(crate) fn join(socket: &SocketArgs) -> Result<ReshareReply> {
-    find_open(socket)?.ok_or_else(|| {
-        Error::new(Exit::Refused, "no reshare is open").with_remedy(Some(
-            "open one with `dta ceremony reshare plan.toml --open`",
+    fn opening(&self) -> Result<(Op, Vec<String>)> {
+        let file = PlanFile::approved(self.plan()?, &self.approvals)?;
+        let plan = file.plan(self.json)?;
+        Ok((
+            self.operation(&plan, &file.text, self.minutes)?,
+            plan.notices(),
         ))
-    })
-}
-
-/// The open reshare as a request for holders, with its manifests verified.
-pub(crate) fn request_of(socket: &SocketArgs, reply: &ReshareReply) -> Result<ChangeRequest> {
-    let asking = Asking {
-        session: &reply.session,
-        proposal: &reply.proposal,
-        plan: &reply.plan,
-        approvals: &reply.approvals,
-        shares: &reply.shares,
-    };
-    request_from(socket, asking)
-}
-
-fn open(args: &ReshareArgs) -> Result {
-    let path = args.plan()?;
-    let op = opening(args, path, args.minutes)?;
-    if !args.json {
-        print_notices(&PlanFile::read(path)?.plan(false)?.notices());
     }
-    let reply: ReshareReply = args.socket.call(op)?;
-    if args.json {
-        return print_json(&json!({ "session": reply.session, "proposal": reply.proposal }));
-    }
-    let request = request_of(&args.socket, &reply)?;
-    say_progress(&request, &reply.progress);
-    screens::print_wrapped(
-        "",
-        "Remote holders: `dta ceremony reshare --request --out FILE`. At this terminal: run the same command without \
-         --open.",
-    );
-    Ok(())
-}
 
-fn write_request(args: &ReshareArgs) -> Result {
-    let out = args.out()?;
-    let reply = join(&args.socket)?;
-    let request = request_of(&args.socket, &reply)?;
-    let until = request.session.session.expires;
-    write_request_file(out, (&request.to_armour(), until), args.json)
-}
+    fn in_person(&self) -> Result {
+        super::in_person::run(self)
+    }
 
-fn submit(args: &ReshareArgs, path: &Path) -> Result {
-    let answer = ReshareAnswer::from_armour(&read_text(path)?)?;
-    let reply = join(&args.socket)?;
-    let request = request_of(&args.socket, &reply)?;
-    if answer.session != request.session.session.session {
-        let message = "this answer is not for the reshare that is open";
-        return Err(Error::new(Exit::Refused, message)
-            .with_remedy(Some("send the holder the request for the open reshare")));
+    fn answer(&self, request: ChangeRequest) -> Result {
+        let holder = Answering {
+            seen: None,
+            plan: self.plan()?,
+            given: self.people.given(),
+            copies: self.people.for_copies(),
+            waived: &self.people.waived,
+            directory: self.out.as_deref().unwrap_or(Path::new(".")),
+            outbox: Outbox {
+                file: self.answer.as_deref(),
+                json: self.json,
+            },
+        };
+        super::answer::run(&holder, request)
     }
-    let progress = super::submit::submit(&args.socket, &answer)?.unwrap_or(reply.progress);
-    if args.json {
-        return print_json(&progress);
-    }
-    say_progress(&request, &progress);
-    Ok(())
-}
 
-fn commit(args: &ReshareArgs) -> Result {
-    let out = args.out()?;
-    let reply = join(&args.socket)?;
-    let request = request_of(&args.socket, &reply)?;
-    let mut papers = Completion::new(&request, out)?;
-    make_directory(out)?;
-    // The authority refuses an incomplete reshare, and reports who is missing.
-    let shares = match &reply.progress.missing {
-        Some(_) => Vec::new(),
-        None => super::submit::keep_waived(out, &request, &reply.progress)?,
-    };
-    papers.commit(&args.socket)?;
-    papers.write()?;
-    papers.announce(args.json, &shares)
-}
+    fn submit(&self, answer: &[u8]) -> Result<ReshareProgress> {
+        let answer = ReshareAnswer::from_armour(answer)?;
+        let open = driver::join(self)?;
+        if answer.session != open.request.session.session.session {
+            let message = "this answer is not for the reshare that is open";
+            return Err(Error::new(Exit::Refused, message)
+                .with_remedy(Some("send the holder the request for the open reshare")));
+        }
+        Ok(submit::submit(&self.socket, &answer)?.unwrap_or(open.progress))
+    }
 
-fn write_papers(args: &ReshareArgs) -> Result {
-    let out = args.out()?;
-    let kept = args.socket.call(Op::ResharePapers {})?;
-    make_directory(out)?;
-    let files = super::submit::write_kept(out, kept)?;
-    if args.json {
-        return print_json(&json!({ "files": files }));
+    fn show(request: &ChangeRequest, progress: &ReshareProgress) {
+        say_progress(request, progress);
     }
-    for path in files {
-        println!("{}", path.display());
-    }
-    Ok(())
-}
 
-fn abort(args: &ReshareArgs) -> Result {
-    let report: StatusReport = args.socket.call(Op::ReshareAbort {})?;
-    if args.json {
-        return print_json(&report);
+    fn commit(&self, open: &Open<ReshareProgress>) -> Result {
+        let completion = Completion::prepare(self, &open.request)?;
+        // The authority refuses an incomplete reshare, and reports who is missing.
+        let mut files = match &open.progress.missing {
+            Some(_) => Vec::new(),
+            None => submit::keep_waived(self.out()?, &open.request, &open.progress)?,
+        };
+        let done = completion.commit()?;
+        files.extend(completion.write(&done)?);
+        submit::announce(&open.request, &done, &files, self.json)
     }
-    println!("The reshare was aborted; the old set is still current.");
-    Ok(())
-}
 
-fn hash(args: &ReshareArgs) -> Result {
-    let hash = manifest_chain(&args.socket)?.current().hash();
-    if args.json {
-        return print_json(&json!({ "manifest_hash": hash }));
+    fn if_unsure(&self, request: &ChangeRequest, _: &Plan) -> String {
+        let epoch = request.proposal.proposal.manifest.unlock.epoch();
+        format!(
+            "keep both the old and the new shares, and start the authority: if `dta status` shows epoch {epoch}, the \
+             reshare is done, the new shares unlock it, and `dta ceremony reshare --papers --out DIR` writes the \
+             papers; if not, nothing was changed"
+        )
     }
-    println!("{hash}");
-    Ok(())
+
+    fn verify(transcript: &SignedReshareTranscript, chain: &ManifestChain, plan: &Plan) -> Result {
+        verify_reshare(ResharePapers {
+            transcript,
+            chain,
+            plan,
+            verifier: None,
+        })?;
+        Ok(())
+    }
 }

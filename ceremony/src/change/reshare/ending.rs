@@ -4,11 +4,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use base::{Error, Exit};
-use control::operator::{Op, StatusReport};
 use control::reshare::ChangeRequest;
 use wire::{Problem, ProblemType};
 
-use super::command::find_open;
+use super::command::ReshareArgs;
+use crate::change::driver::{Change, abandon, find};
 use crate::cli::socket::{SocketArgs, manifest_chain};
 use crate::terminal::console::print_complaint;
 use crate::terminal::screens;
@@ -51,12 +51,9 @@ impl Failed<'_> {
         let gone = self.is_not_open(&error);
         let mut ended = gone;
         if self.opened == Opened::Here && !gone {
-            ended = matches!(
-                self.socket.ask::<StatusReport>(Op::ReshareAbort {}),
-                Ok(Ok(_))
-            );
+            ended = abandon::<ReshareArgs>(self.socket);
             if ended && !self.commit_was_asked {
-                eprintln!("The reshare was aborted; the old set is still current.");
+                eprintln!("{}", ReshareArgs::ABORTED);
             }
         }
         let in_force = self.in_force();
@@ -81,7 +78,7 @@ impl Failed<'_> {
         let late = |answer: &AnswerError| matches!(answer, AnswerError::Expired { .. });
         problem.is_some_and(|problem| problem.kind() == ProblemType::NotFound)
             || error.downcast_ref::<AnswerError>().is_some_and(late)
-                && matches!(find_open(self.socket), Ok(None))
+                && matches!(find::<ReshareArgs>(self.socket), Ok(None))
     }
 
     fn in_force(&self) -> InForce {

@@ -3,28 +3,27 @@
 //! If no reshare is open, this opens one and either commits or aborts it. If one is open, the holders present add their
 //! answers to the remote ones. It is committed once none is missing.
 
-use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
 use base::{Error, Exit, Result};
-use control::operator::{DestroyedKey, Op, ReshareProgress, ReshareReply, StatusReport};
+use control::change::ChangePlan;
+use control::operator::{DestroyedKey, Op, ReshareProgress};
 use control::plan::Plan;
-use control::reshare::{
-    ChangeRequest, Consent, ReshareAnswer, awaits_key, check_plan, check_waivable,
-};
+use control::reshare::{ChangeRequest, Consent, ReshareAnswer, awaits_key, check_waivable};
 use control::session::SessionPurpose;
-use control::transcript::StepRecord;
 use quorum::{Holder, HolderKey, SetKind};
 use serde_json::json;
 
-use super::calling::{Room, Turns};
-use super::command::{ReshareArgs, find_open, opening, request_of};
+use super::calling::Room;
+use super::command::ReshareArgs;
 use super::ending::{Failed, Opened};
 use super::new_share::{KEY_CAME_BEFORE, NewHolder, take_share};
 use super::people::has_confirmed;
 use super::progress::say_progress;
-use super::submit::{self, Completion};
-use super::{Candidate, Reviewed, TableStep, examine};
+use super::{Reviewed, examine, steps, submit};
+use crate::change::board::StepPrinter;
+use crate::change::completion::Completion;
+use crate::change::driver::{Change, Open, Start, candidate};
 use crate::change::outputs::{PaperKind, make_directory, remember};
 use crate::cli::copy_args::NewCopies;
 use crate::cli::plan_file::PlanFile;
@@ -34,6 +33,7 @@ use crate::command::plan::print_notices;
 use crate::keys::sharefile::OpenedShare;
 use crate::keys::{HolderSecrets, try_plugins};
 use crate::terminal::console::{self, Quiet};
+use crate::terminal::keyboard::Keyboard;
 use crate::terminal::{print_json, screens};
 use crate::unlock::{Question, SeenFile};
 
@@ -46,17 +46,11 @@ pub(super) fn run(args: &ReshareArgs) -> Result {
     let file = PlanFile::approved(path, &args.approvals)?;
     let plan = file.plan(args.json)?;
     let text = file.text;
-    let before = match find_open(&args.socket)? {
-        Some(reply) => Some(Open::read(args, reply, &text)?),
-        None => None,
-    };
-    let op = match &before {
-        Some(_) => None,
-        // Plan and approvals are read before anybody is asked for a passphrase.
-        None => Some(opening(args, path, args.minutes.or(Some(A_DAY)))?),
-    };
+    let opening = || args.operation(&plan, &text, args.minutes.or(Some(A_DAY)));
+    let start = Start::find(args, &text, opening)?;
+    let before = start.progress();
     let chain = manifest_chain(&args.socket)?;
-    check_plan(&plan, chain.current())?;
+    plan.check_against(chain.current())?;
     PaperKind::Reshare.refuse_existing(out, &chain)?;
     for name in &args.people.waived {
         check_waivable(&plan, name)?;
@@ -74,12 +68,12 @@ pub(super) fn run(args: &ReshareArgs) -> Result {
         people: &args.people,
         plan: &plan,
         chain: &chain,
-        before: before.as_ref().map(|open| &open.progress),
+        before,
     };
     let called = args.people.nobody_is_named() && asks;
     let table = if called {
         room.call_in(&mut copies).inspect_err(|_| {
-            let text = match &before {
+            let text = match before {
                 None => "Nothing was opened or changed: the old set is still current.",
                 Some(_) => {
                     "The reshare stays open. The old set remains current until the last step."
@@ -101,11 +95,11 @@ pub(super) fn run(args: &ReshareArgs) -> Result {
     }
     let directory = (!out.exists()).then_some(out);
     make_directory(out)?;
-    let (open, opened) = match (before, op) {
-        (Some(open), _) => (open, Opened::Before),
-        (None, Some(op)) => (Open::anew(args, op, &text)?, Opened::Here),
-        (None, None) => unreachable!("an operation is made when nothing is open"),
-    };
+    let opened = before.map_or(Opened::Here, |_| Opened::Before);
+    let open = start.open(args, &text)?;
+    // More old holders may be present than are needed.
+    let needed = usize::from(chain.current().unlock.threshold().m());
+    let total = steps::sequence(&plan, chain.current()).len() - needed + table.shares.len();
     let mut ceremony = Ceremony {
         args,
         plan: &plan,
@@ -113,14 +107,12 @@ pub(super) fn run(args: &ReshareArgs) -> Result {
         before: &open.progress,
         table: &table,
         copies: &copies,
-        turns: Turns {
-            taken: table.keys.len() > 1,
-        },
+        keyboard: Keyboard::taken_if(table.keys.len() > 1),
         out,
         opened,
         commit_was_asked: false,
         brought_keys: Vec::new(),
-        steps: 0,
+        steps: StepPrinter::new(total, args.shows()),
         files: Vec::new(),
     };
     ceremony.perform().map_err(|error| {
@@ -134,31 +126,6 @@ pub(super) fn run(args: &ReshareArgs) -> Result {
         };
         failed.end(error)
     })
-}
-
-/// The open reshare, as presented to the holders.
-struct Open {
-    request: ChangeRequest,
-    progress: ReshareProgress,
-}
-
-impl Open {
-    fn read(args: &ReshareArgs, reply: ReshareReply, text: &str) -> Result<Self> {
-        let request = request_of(&args.socket, &reply)?;
-        request.compare_plan(text)?;
-        Ok(Self {
-            request,
-            progress: reply.progress,
-        })
-    }
-
-    /// Opens a reshare, and aborts it at once if the reply cannot be read.
-    fn anew(args: &ReshareArgs, op: Op, text: &str) -> Result<Self> {
-        let reply: ReshareReply = args.socket.call(op)?;
-        Self::read(args, reply, text).inspect_err(|_| {
-            let _ = args.socket.ask::<StatusReport>(Op::ReshareAbort {});
-        })
-    }
 }
 
 impl ReshareArgs {
@@ -189,34 +156,26 @@ struct Ceremony<'a> {
     before: &'a ReshareProgress,
     table: &'a Table,
     copies: &'a NewCopies,
-    turns: Turns,
+    keyboard: Keyboard,
     out: &'a Path,
     opened: Opened,
     commit_was_asked: bool,
     /// The holders who have brought a one-time key at this terminal.
     brought_keys: Vec<HolderKey>,
-    steps: u32,
+    steps: StepPrinter,
     files: Vec<PathBuf>,
 }
 
 impl Ceremony<'_> {
     fn perform(&mut self) -> Result {
         let request = self.request;
-        let reviewed = examine(Candidate {
-            proposal: &request.proposal,
-            session: &request.session,
-            chain: &request.chain,
-            plan: self.plan,
-            approvals: &request.approvals,
-        })?;
+        let reviewed = examine(candidate(request, self.plan))?;
         self.say_how_long();
         let set = &reviewed.manifest().unlock;
-        self.done(&TableStep::Proposal {
-            set_id: &set.set_id(),
-            epoch: &set.epoch(),
-        });
+        self.steps
+            .done(steps::proposal(self.plan, set.set_id(), set.epoch()));
         for change in reviewed.changes() {
-            self.done(&TableStep::Change(change));
+            self.steps.done(steps::change(&change));
         }
         let mut progress = None;
         for (at, share) in &self.table.shares {
@@ -256,27 +215,23 @@ impl Ceremony<'_> {
     }
 
     fn commit(&mut self, progress: &ReshareProgress) -> Result {
-        let mut papers = Completion::new(self.request, self.out)?;
+        let completion = Completion::prepare(self.args, self.request)?;
         for path in submit::keep_waived(self.out, self.request, progress)? {
             if !self.files.contains(&path) {
                 self.files.push(path);
             }
         }
         self.commit_was_asked = true;
-        let done = papers.commit(&self.args.socket)?;
-        self.done(&TableStep::Commit);
-        let several = done.chain.current().hsm_keys.len() > 1;
-        for DestroyedKey { hsm, key } in &done.destroyed {
-            let hsm = several.then_some(hsm as &dyn Display);
-            self.done(&TableStep::Destroy { key, hsm });
+        let done = completion.commit()?;
+        self.steps.done(steps::commit());
+        for DestroyedKey { hsm, key } in &done.reply.destroyed {
+            self.steps
+                .done(steps::destroy(done.chain.current(), key, hsm));
         }
-        let chain = done.chain.clone();
-        papers.write()?;
-        remember(
-            self.table.keys.iter().map(|(path, _)| path.as_path()),
-            &chain,
-        )?;
-        papers.announce(self.args.json, &self.files)
+        let files = [self.files.clone(), completion.write(&done)?].concat();
+        let keys = self.table.keys.iter().map(|(path, _)| path.as_path());
+        remember(keys, &done.chain)?;
+        submit::announce(self.request, &done, &files, self.args.json)
     }
 
     /// Leaves the reshare open for the remote holders who have yet to answer.
@@ -317,9 +272,7 @@ impl Ceremony<'_> {
             signature: reviewed.sign(holder)?,
         });
         let progress = submit::submit(&self.args.socket, &answer)?;
-        self.done(&TableStep::Consent {
-            name: holder.name(),
-        });
+        self.steps.done(steps::consent(holder.name()));
         Ok(progress)
     }
 
@@ -349,7 +302,7 @@ impl Ceremony<'_> {
             } else {
                 ""
             };
-            self.turns.call(&format!("It is {name}'s turn.{plug}"))?;
+            self.keyboard.call(&format!("It is {name}'s turn.{plug}"))?;
         }
         if self.args.shows()
             && self
@@ -372,15 +325,14 @@ impl Ceremony<'_> {
             copies: self.copies,
         };
         let word = take_share(new, kind, sealed, &mut self.files)?;
-        self.turns.taken |= comes && self.table.keys.len() > 1;
+        if comes && self.table.keys.len() > 1 {
+            self.keyboard.take();
+        }
         let mut answer = self.answer();
         word.put(&mut answer);
         let progress = submit::submit(&self.args.socket, &answer)?;
-        self.done(&TableStep::Share {
-            set: kind,
-            index: holder.index,
-            name: &holder.name,
-        });
+        self.steps
+            .done(steps::share(self.plan, kind, holder.index, &holder.name));
         Ok(progress)
     }
 
@@ -399,7 +351,7 @@ impl Ceremony<'_> {
             submit::submit(socket, &answer)?;
             self.brought_keys.push(holder.sign_key);
         }
-        let request = request_of(socket, &socket.call(Op::ReshareGet {})?)?;
+        let request = Open::<ReshareProgress>::of(socket, socket.call(Op::ReshareGet {})?)?.request;
         let mut slots = request.sealed();
         let slot = slots.find(|(of, to, _)| *of == kind && *to == holder);
         Ok(slot.map_or("", |(_, _, sealed)| sealed).to_owned())
@@ -420,33 +372,13 @@ impl Ceremony<'_> {
             answer.waivers.push(waiver);
         }
         let progress = submit::submit(&self.args.socket, &answer)?;
-        self.done(&TableStep::Waiver {
-            index: absent.index,
-            name: &absent.name,
-            signers: self.table.shares.len(),
-        });
+        let signers = self.table.shares.len();
+        self.steps
+            .done(steps::waiver(absent.index, &absent.name, signers));
         Ok(progress)
     }
 
     fn answer(&self) -> ReshareAnswer {
         ReshareAnswer::to_session(self.request.session.session.session)
-    }
-
-    fn done(&mut self, step: &TableStep<'_>) {
-        self.steps += 1;
-        if !self.args.shows() {
-            return;
-        }
-        let planned = TableStep::sequence(self.plan, self.request.chain.current()).len();
-        let needed = usize::from(self.request.chain.current().unlock.threshold().m());
-        // More old holders may be present than are needed.
-        let total = planned - needed + self.table.shares.len();
-        let record = StepRecord {
-            number: self.steps,
-            step: step.name().to_owned(),
-            detail: step.line(self.plan),
-            time: screens::wall_clock(),
-        };
-        screens::print_step(&record, u32::try_from(total).unwrap_or(u32::MAX));
     }
 }

@@ -17,7 +17,7 @@ mod progress;
 mod remote_tests;
 mod review;
 mod script;
-mod steps;
+pub(crate) mod steps;
 mod submit;
 #[cfg(test)]
 pub(crate) mod testroom;
@@ -25,9 +25,6 @@ pub(crate) mod testroom;
 mod tests;
 mod verify;
 
-pub(super) use calling::call_signers;
 pub use one_time_key::open_new_share;
-pub(super) use progress::{header, roster};
-pub use review::{Candidate, NotMyShare, Reviewed, examine};
-pub use steps::TableStep;
+pub use review::{NotMyShare, Reviewed, examine};
 pub use verify::{ResharePapers, verify_reshare};

@@ -9,6 +9,7 @@
 use std::hash::{Hash, Hasher};
 use std::time::Duration;
 
+use control::change::SignedProposal;
 use control::reshare::machine::{Beginning, Slot};
 use control::reshare::*;
 use control::session::Envelope;

@@ -1,23 +1,12 @@
 //! Who has answered in an open reshare, and who is missing.
 
-use base::Result;
-use control::operator::{AcceptedShare, ReshareProgress};
+use control::operator::ReshareProgress;
 use control::reshare::{ChangeRequest, SetChange, dealt};
-use quorum::{Holder, SetDescription, SetKind};
+use quorum::{Holder, SetKind};
 
-use super::command::{ReshareArgs, join, request_of};
 use super::people::has_confirmed;
-use crate::terminal::{console, print_json, screens};
-
-/// `dta ceremony reshare --show`
-pub(super) fn show(args: &ReshareArgs) -> Result {
-    let reply = join(&args.socket)?;
-    if args.json {
-        return print_json(&reply.progress);
-    }
-    say_progress(&request_of(&args.socket, &reply)?, &reply.progress);
-    Ok(())
-}
+use crate::change::board::{header, roster, spoke};
+use crate::terminal::{console, screens};
 
 /// Shows what is open, each holder's answer, and what is missing.
 pub(super) fn say_progress(request: &ChangeRequest, progress: &ReshareProgress) {
@@ -79,32 +68,4 @@ fn board(request: &ChangeRequest, progress: &ReshareProgress) -> Vec<String> {
         }
     }
     lines
-}
-
-/// Describes the open change, with `left` seconds remaining.
-pub(crate) fn header(request: &ChangeRequest, left: u64) -> Vec<String> {
-    let session = &request.session.session;
-    vec![
-        format!("session   {}", session.session),
-        format!("authority {}", request.chain.current().authority),
-        format!("purpose   {}", session.purpose),
-        format!("plan      {}", request.proposal.proposal.plan),
-        format!(
-            "until     {} ({}:{:02} left)",
-            session.expires,
-            left / 60,
-            left % 60
-        ),
-    ]
-}
-
-/// One line per holder of a set, with their status.
-pub(crate) fn roster(set: &SetDescription, word: impl Fn(&Holder) -> String) -> Vec<String> {
-    let line = |holder: &Holder| format!("  {:<10} {}", word(holder), holder.name);
-    set.roster().iter().map(line).collect()
-}
-
-/// Whether this holder's answer is in the list.
-pub(super) fn spoke(list: &[AcceptedShare], holder: &Holder) -> bool {
-    list.iter().any(|share| share.index == holder.index.get())
 }

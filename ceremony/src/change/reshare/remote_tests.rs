@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used)]
 
 use control::armour::Armoured;
+use control::change::{Candidate, ExamineError};
 use control::reshare::*;
 use control::session::SessionPurpose;
 use proptest::prelude::*;
@@ -30,10 +31,10 @@ fn answer_of(room: &Room, number: u8) -> ReshareAnswer {
 #[test]
 fn holders_elsewhere_get_all_they_need_and_their_answers_finish_it() {
     let mut room = Room::new((2, 3), (2, 2));
-    let text = room.request().to_armour();
+    let text = room.request().write(Armoured::ChangeRequest);
     assert!(text.starts_with("-----BEGIN DTA RESHARE REQUEST-----\n"));
     assert!(text.lines().all(|line| line.len() <= 64));
-    let request = ChangeRequest::from_armour(text.as_bytes()).unwrap();
+    let request = ChangeRequest::read(Armoured::ChangeRequest, text.as_bytes()).unwrap();
     request.compare_plan(&room.text).unwrap();
     let reviewed = examine(Candidate {
         proposal: &request.proposal,
@@ -148,29 +149,39 @@ fn a_made_up_d_ta_with_the_real_roster_is_not_the_one_of_the_plan() {
 fn what_is_no_request_and_no_answer_is_refused_and_named() {
     let room = Room::new((1, 1), (1, 2));
     let request = room.request();
-    let error = ChangeRequest::from_armour(Armoured::ChangeRequest.write(b"{}").as_bytes());
+    let error = ChangeRequest::read(
+        Armoured::ChangeRequest,
+        Armoured::ChangeRequest.write(b"{}").as_bytes(),
+    );
     assert_eq!(
         error.unwrap_err().to_string(),
         "not a request for a reshare or an HSM change"
     );
-    let error = ChangeRequest::from_armour(answer_of(&room, 1).to_armour().as_bytes());
+    let error = ChangeRequest::read(
+        Armoured::ChangeRequest,
+        answer_of(&room, 1).to_armour().as_bytes(),
+    );
     assert_eq!(
         error.unwrap_err().to_string(),
         "this is a reshare answer, but a reshare request is expected"
     );
     let mut fewer = request.clone();
     fewer.shares.pop();
-    let error = ChangeRequest::from_armour(fewer.to_armour().as_bytes()).unwrap_err();
+    let error = ChangeRequest::read(
+        Armoured::ChangeRequest,
+        fewer.write(Armoured::ChangeRequest).as_bytes(),
+    )
+    .unwrap_err();
     assert_eq!(
         error.to_string(),
         "the request has 1 shares for 2 new holders"
     );
-    let whole = request.to_armour();
+    let whole = request.write(Armoured::ChangeRequest);
     let cut: String = whole
         .lines()
         .filter(|line| !line.starts_with("eyJ"))
         .fold(String::new(), |text, line| text + line + "\n");
-    let error = ChangeRequest::from_armour(cut.as_bytes()).unwrap_err();
+    let error = ChangeRequest::read(Armoured::ChangeRequest, cut.as_bytes()).unwrap_err();
     assert_eq!(
         error.to_string(),
         "the block was changed in transit: its checksum does not match"

@@ -2,138 +2,54 @@
 //! shares.
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
-use control::approval::{Approved, SignedApproval};
+use control::change::{self, Candidate, ExamineError, Examined};
 use control::confirmation::SetConfirmation;
 use control::holder::ShareRecipient;
-use control::plan::{Plan, PlanHash};
+use control::plan::Plan;
 use control::reshare::papers::slot_of;
 use control::reshare::{
-    CONFIRMATION, Confirmation, ExamineError, SetChange, SignedOneTimeKey, SignedProposal, WAIVER,
-    Waiver, check_plan, check_waivable, dealt, differs_from,
+    CONFIRMATION, Confirmation, SetChange, SignedOneTimeKey, WAIVER, Waiver, check_waivable, dealt,
 };
-use control::session::SignedSession;
-use quorum::{
-    Holder, HsmKey, Manifest, ManifestChain, ManifestSignature, NotAHolder, SetDescription,
-    SetKind, Version1,
-};
+use quorum::{Holder, Manifest, ManifestSignature, NotAHolder, SetDescription, SetKind, Version1};
 
 use super::one_time_key;
 use crate::keys::HolderSecrets;
 use crate::keys::sharefile::{OpenedShare, ShareFileError};
 
-/// What a holder was shown.
-#[derive(Clone, Copy, Debug)]
-pub struct Candidate<'a> {
-    /// The authority's proposal.
-    pub proposal: &'a SignedProposal,
-    /// The session that came with the proposal.
-    pub session: &'a SignedSession,
-    /// The current manifest chain, already verified.
-    pub chain: &'a ManifestChain,
-    /// The plan that was reviewed.
-    pub plan: &'a Plan,
-    /// The approvals of the plan that the authority received.
-    pub approvals: &'a [SignedApproval],
-}
-
-/// A proposal that matches the plan. Holders can sign no other kind.
+/// A reshare's proposal that matches the plan. Holders can sign for no other kind.
 #[derive(Debug)]
-pub struct Reviewed<'a> {
-    candidate: Candidate<'a>,
-}
+pub struct Reviewed<'a>(Examined<'a, Plan>);
 
 /// Checks a proposal against the chain and the plan.
 ///
 /// # Errors
 /// The first reason not to sign.
-pub fn examine(candidate: Candidate<'_>) -> Result<Reviewed<'_>, ExamineError> {
-    let Candidate {
-        proposal,
-        session,
-        chain,
-        plan,
-        approvals,
-    } = candidate;
-    let current = chain.current();
-    let signed = |key| proposal.is_signed_by(key);
-    let mut nodes = current.node_keys.iter();
-    if !nodes.any(|key| key.node == session.session.node && signed(key)) {
-        return Err(ExamineError::NotSigned);
-    }
-    if proposal.proposal.session.as_bytes() != session.session.hash().as_bytes() {
-        return Err(ExamineError::OtherSession);
-    }
-    if plan.hash != PlanHash(proposal.proposal.plan) {
-        return Err(ExamineError::NotThePlan("plan"));
-    }
-    check_plan(plan, current)?;
-    let numbered = approvals.iter().zip(1..);
-    let numbered = numbered.map(|(signed, number)| (format!("approval {number}"), signed.clone()));
-    Approved::check(plan, numbered.collect())?;
-    check_successor(&proposal.proposal.manifest, current)?;
-    if proposal.proposal.manifest.suites != Some(plan.suite_names()) {
-        return Err(ExamineError::NotThePlan("suites"));
-    }
-    if let Some(part) = differs_from(plan, &proposal.proposal.manifest, current) {
-        return Err(ExamineError::NotThePlan(part));
-    }
-    Ok(Reviewed { candidate })
-}
-
-fn check_successor(next: &Manifest, current: &Manifest) -> Result<(), ExamineError> {
-    let hsms = |manifest: &Manifest| -> Vec<_> {
-        let keys = manifest.hsm_keys.iter();
-        keys.map(|key| (key.hsm.clone(), key.token_label.clone(), key.seal.way()))
-            .collect()
-    };
-    let is_same = |(new, old): (&HsmKey, &HsmKey)| {
-        new.key_label == old.key_label || (!new.seal.is_aes_gcm() && new.seal == old.seal)
-    };
-    let reused = next.hsm_keys.iter().zip(&current.hsm_keys).any(is_same);
-    let faults = [
-        ("predecessor", next.predecessor != Some(current.hash())),
-        ("authority", next.authority != current.authority),
-        ("admin set", next.admin != current.admin),
-        ("authorisation", next.authorised_by.is_some()),
-        (
-            "epoch",
-            current.unlock.epoch().next() != Some(next.unlock.epoch()),
-        ),
-        ("set id", next.unlock.set_id() == current.unlock.set_id()),
-        ("HSMs", hsms(next) != hsms(current)),
-        ("seal key", reused),
-        ("node keys", next.node_keys != current.node_keys),
-        ("check value", next.check_value == current.check_value),
-    ];
-    match faults.iter().find(|(_, wrong)| *wrong) {
-        Some((what, _)) => Err(ExamineError::NoSuccessor(what)),
-        None => Ok(()),
-    }
+pub fn examine(candidate: Candidate<'_, Plan>) -> Result<Reviewed<'_>, ExamineError> {
+    change::examine(candidate).map(Reviewed)
 }
 
 impl<'a> Reviewed<'a> {
     /// The proposed manifest.
     #[must_use]
     pub fn manifest(&self) -> &'a Manifest {
-        &self.candidate.proposal.proposal.manifest
+        self.0.manifest()
     }
 
     /// How each dealt set would change.
     #[must_use]
     pub fn changes(&self) -> Vec<SetChange> {
-        SetChange::between(self.candidate.chain.current(), self.manifest())
+        SetChange::between(self.0.chain().current(), self.manifest())
     }
 
     /// Signs the proposed manifest as an old holder's consent.
     pub fn sign(&self, holder: &HolderSecrets) -> Result<ManifestSignature, ExamineError> {
-        let signers = &self.candidate.chain.current().unlock;
-        Ok(self.manifest().sign(signers, holder.signing_key())?)
+        self.0.sign(holder.signing_key())
     }
 
     /// The sets whose holders must confirm: the unlock set, and the domain set if a new one is dealt.
     #[must_use]
     pub fn dealt(&self) -> Vec<(SetKind, &'a SetDescription)> {
-        dealt(self.manifest(), self.candidate.chain.current())
+        dealt(self.manifest(), self.0.chain().current())
     }
 
     /// Makes and signs the key that a new holder with a plugin's key brings for their shares.
@@ -206,10 +122,7 @@ impl<'a> Reviewed<'a> {
         let planned = slot.recipient.as_str().parse::<ShareRecipient>();
         let needs_plugin = planned.is_ok_and(|recipient| recipient.plugin().is_some());
         let faults = [
-            (
-                "authority",
-                share.genesis != self.candidate.chain.authority_id(),
-            ),
+            ("authority", share.genesis != self.0.chain().authority_id()),
             ("set", share.set_id != set.set_id()),
             ("epoch", share.epoch != set.epoch()),
             ("threshold", share.threshold != set.threshold()),
@@ -234,8 +147,8 @@ impl<'a> Reviewed<'a> {
 
     /// Signs an old holder's waiver, so that the new holder `absent` need not confirm.
     pub fn waive(&self, holder: &HolderSecrets, absent: &Holder) -> Result<Waiver, ExamineError> {
-        check_waivable(self.candidate.plan, absent.name.as_str())?;
-        let signers = &self.candidate.chain.current().unlock;
+        check_waivable(self.0.plan(), absent.name.as_str())?;
+        let signers = &self.0.chain().current().unlock;
         let signer = signers
             .holder_by_key(&holder.public().sign_key)
             .ok_or(NotAHolder)?;

@@ -1,11 +1,11 @@
-//! The script for a reshare with everybody at one terminal. Its lines come from [`TableStep`], as the command's output
+//! The script for a reshare with everybody at one terminal. Its lines come from [`steps`], as the command's output
 //! does.
 
+use control::change::{ChangePlan, ExamineError};
 use control::plan::{Plan, PlannedHolder};
-use control::reshare::{ExamineError, check_plan};
 use quorum::{Manifest, SetKind};
 
-use super::TableStep;
+use super::steps;
 use crate::script::Script;
 use crate::script::page::{Entry, Section, to_do};
 use crate::script::parts::{
@@ -18,7 +18,7 @@ impl Script {
     /// # Errors
     /// [`ExamineError`] when the plan does not describe a successor of this manifest.
     pub fn of_reshare(plan: &Plan, in_force: &Manifest) -> Result<Self, ExamineError> {
-        check_plan(plan, in_force)?;
+        plan.check_against(in_force)?;
         let sections = sections(plan, in_force);
         Ok(Self::new("Reshare script", plan, sections))
     }
@@ -109,10 +109,8 @@ fn steps(plan: &Plan, in_force: &Manifest) -> Section {
                 .map(|holder| new_holder(holder, in_force)),
         );
     }
-    let sequence = TableStep::sequence(plan, in_force);
-    entries.extend(numbered(
-        sequence.iter().map(|step| (None, step.line(plan))),
-    ));
+    let sequence = steps::sequence(plan, in_force);
+    entries.extend(numbered(sequence.into_iter().map(|step| (None, step.line))));
     Section {
         title: "The reshare: each line as the screen shows it",
         entries,

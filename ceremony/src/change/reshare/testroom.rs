@@ -4,9 +4,12 @@
 use std::time::{Duration, Instant};
 
 use control::approval::Approved;
+use control::change::{self, Candidate, ChangePlan};
 use control::plan::{self, Plan, TemplateInput, TokenChoice};
+use control::reshare::steps;
 use control::reshare::*;
 use control::session::{Envelope, Opening, QuorumSession, SessionPurpose};
+use control::steps::Steps;
 use control::transcript::{Account, TranscriptToken};
 use getrandom::SysRng;
 use getrandom::rand_core::UnwrapErr;
@@ -105,7 +108,7 @@ impl Room {
         examine(self.candidate()).unwrap()
     }
 
-    pub(crate) fn candidate(&self) -> Candidate<'_> {
+    pub(crate) fn candidate(&self) -> Candidate<'_, Plan> {
         Candidate {
             proposal: self.reshare.proposal(),
             session: self.reshare.session().document(),
@@ -245,44 +248,24 @@ impl Room {
             firmware: "1.0".to_owned(),
         };
         let (word, manifest) = (&"...", self.reshare.manifest());
-        let mut minutes = Steps::default();
-        let mut steps = vec![
-            ReshareStep::Plan,
-            ReshareStep::Token { token: &token },
-            ReshareStep::Deal {
-                set_id: word,
-                epoch: word,
-            },
-            ReshareStep::SealKey {
-                way: Default::default(),
-                label: word,
-                serial: word,
-            },
-            ReshareStep::KHsm,
-            ReshareStep::Manifest {
-                hash: word,
-                predecessor: word,
-            },
+        let plan = &self.plan;
+        let mut all = vec![
+            plan.checked(),
+            change::steps::token(&token),
+            steps::deal(plan, word, word),
+            steps::seal_key(Default::default(), word, word),
+            steps::k_hsm(),
+            change::steps::manifest(word, word),
         ];
-        for waiver in &successor.waivers {
-            steps.push(ReshareStep::Waiver {
-                signer: &waiver.signer,
-                name: &waiver.holder,
-            });
-        }
-        for holder in &successor.consented {
-            steps.push(ReshareStep::Consent { name: &holder.name });
-        }
-        for confirmation in &successor.confirmations {
-            steps.push(ReshareStep::Share {
-                index: &confirmation.index,
-                name: &confirmation.holder,
-                key: None,
-            });
-        }
-        steps.push(ReshareStep::OpenSet);
-        for step in &steps {
-            minutes.note(step, &self.plan, now());
+        let (waivers, consented) = (successor.waivers.iter(), successor.consented.iter());
+        all.extend(waivers.map(|waiver| steps::waiver(waiver.signer, &waiver.holder)));
+        all.extend(consented.map(|holder| steps::consent(&holder.name)));
+        let confirmations = successor.confirmations.iter();
+        all.extend(confirmations.map(|word| steps::share(plan, word.index, &word.holder, None)));
+        all.push(steps::open_set(plan));
+        let mut taken = Steps::default();
+        for step in all {
+            taken.note(step, now());
         }
         let transcript = ReshareTranscript::write(ReshareRecord {
             plan: &self.plan,
@@ -290,7 +273,7 @@ impl Room {
             successor: &successor,
             session: self.reshare.session().document().session.session,
             tokens: &[token],
-            minutes: &minutes,
+            steps: &taken,
             tool: "dta 0",
             node: &manifest.node_keys[0].node,
         });

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use control::reshare::*;
+use control::change::{Candidate, ChangePlan, ExamineError};
 use proptest::prelude::*;
 
 use super::testroom::{Room, open_share, plan_for, plan_with_domain, propose};
@@ -170,7 +170,7 @@ fn an_expired_reshare_takes_no_share_any_more() {
 #[test]
 fn a_proposal_that_is_not_the_plan_or_not_of_this_authority_is_not_signed() {
     let room = Room::new((2, 3), (2, 3));
-    fn refused(candidate: Candidate<'_>) -> String {
+    fn refused(candidate: Candidate<'_, control::plan::Plan>) -> String {
         examine(candidate).unwrap_err().to_string()
     }
 
@@ -355,7 +355,7 @@ fn a_holder_in_force_approves_a_reshare_only_if_its_plan_says_so() {
     };
     let in_force = old.chain.current();
     // A departing holder would approve her own departure.
-    let error = check_plan(&with(""), in_force).unwrap_err();
+    let error = with("").check_against(in_force).unwrap_err();
     let name = old.holders[2].public().name.to_string();
     assert_eq!(error, ExamineError::HolderApproves(name));
     assert!(
@@ -365,5 +365,5 @@ fn a_holder_in_force_approves_a_reshare_only_if_its_plan_says_so() {
     );
     assert!(error.remedy().unwrap().contains("`holders_approve`"));
     let word = format!("holders_approve = {:?}", control::plan::HOLDERS_APPROVE);
-    check_plan(&with(&word), in_force).unwrap();
+    with(&word).check_against(in_force).unwrap();
 }

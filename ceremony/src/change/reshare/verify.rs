@@ -7,8 +7,8 @@
 use audit::VerifierKey;
 use control::plan::Plan;
 use control::reshare::{
-    ReshareStep, ReshareTranscript, SetChange, SignedReshareTranscript, check_waivable, dealt,
-    differs_from,
+    ReshareTranscript, SetChange, SignedReshareTranscript, check_waivable, dealt, differs_from,
+    steps,
 };
 use control::transcript::{CeremonyKind, clock_note};
 use quorum::{Holder, ManifestChain, NodeKey, SetDescription, SetKind};
@@ -346,7 +346,7 @@ fn check_domain(transcript: &ReshareTranscript, change: &Change<'_>) -> Result<(
 
 /// Checks the order of the steps: the preparation, the holders' answers in any order, then opening the new set.
 fn check_steps(transcript: &ReshareTranscript, plan: &Plan) -> Result<(), Misfit> {
-    let prepared = ReshareStep::prepared(plan, transcript.tokens.len());
+    let prepared = steps::prepared(plan, transcript.tokens.len());
     let mut words: Vec<&str> = Vec::new();
     words.extend(transcript.consented.iter().map(|_| "consent"));
     words.extend(transcript.confirmations.iter().map(|_| "share"));

@@ -1,7 +1,158 @@
-//! Changes of the manifest, and the seal keys that they leave to be destroyed.
+//! Changes of the manifest: a reshare, or an HSM more or less. At most one is open.
+//!
+//! Both go the same way. `order` checks the plan and its approvals. The kind of change prepares a proposal and collects
+//! the holders' answers. `commit` switches to the signed manifest in one transaction, and logs it. `retire` destroys the
+//! seal keys that are left over.
 
-pub(crate) mod hsms;
+mod commit;
+mod hsms;
+mod order;
 pub(crate) mod owed;
 pub(crate) mod plan_book;
-pub(crate) mod reshare;
+mod reshare;
 mod retire;
+
+use std::time::Instant;
+
+use audit::{Event, Roots};
+use control::apart::ApartError;
+use control::change::ChangePlan;
+use control::operator::SessionReport;
+use control::session::QuorumSession;
+use control::transcript::{Account, CeremonyKind, Signed};
+use quorum::Manifest;
+use state::StateDir;
+use wire::{Problem, ProblemType};
+
+use self::hsms::Changing;
+use self::reshare::Resharing;
+use crate::controller::{Controller, ControllerState};
+use crate::hsm::token::with_remedy;
+
+pub(crate) use self::commit::event_of_transcript;
+
+/// What tells the two kinds of change apart, where they go the same way.
+trait Kind {
+    type Plan: ChangePlan;
+    type Transcript: Account;
+
+    /// Its name in the process log.
+    const NAME: &str;
+    /// The ceremonies that its transcripts name.
+    const CEREMONIES: &[CeremonyKind];
+    /// What holds after a commit has failed.
+    const UNCHANGED: &str;
+    /// Why there are no papers.
+    const NEVER: &str;
+    /// The problem type for a plan that gives one person two roles.
+    const TWO_ROLES: ProblemType;
+
+    /// Checks the plan against the admin sets, which the manifests do not list.
+    fn keep_apart(plan: &Self::Plan, state: &StateDir) -> Result<(), ApartError>;
+
+    /// Whether such a change leads from one manifest to the other.
+    fn leads(before: &Manifest, after: &Manifest) -> bool;
+
+    /// The log's entry for the change that made `manifest`.
+    fn event(
+        transcript: &Signed<Self::Transcript>,
+        manifest: &Manifest,
+        generation: u64,
+        roots: Roots,
+    ) -> Event;
+}
+
+/// A change that is waiting for its holders. It exists only while the authority is unlocked.
+pub(crate) enum OpenChange {
+    Reshare(Box<Resharing>),
+    Hsms(Box<Changing>),
+}
+
+impl OpenChange {
+    /// Whether the change has expired.
+    pub(crate) fn expire(&mut self) -> bool {
+        match self {
+            Self::Reshare(resharing) => resharing.expire(),
+            Self::Hsms(changing) => changing.expire(),
+        }
+    }
+}
+
+impl Controller {
+    /// Aborts the open change, if there is one. The keys that were made for it are destroyed now or later.
+    pub(crate) fn abort_change(&self, controller: &mut ControllerState, reason: &str) {
+        let log = |event| {
+            if let Err(error) = self.shared.log.append_blocking(event) {
+                tracing::error!(%error, "could not write the end of the change to the audit log");
+            }
+        };
+        let reason = reason.to_owned();
+        match controller.change.take() {
+            None => {}
+            Some(OpenChange::Reshare(resharing)) => {
+                let session = resharing.id();
+                // Wipe the new shares first, so that a hanging log cannot keep them in memory.
+                drop(resharing);
+                tracing::info!(reason, "ended the reshare; the old set is still in force");
+                log(Event::ReshareClosed { session, reason });
+                self.retire_keys(controller);
+            }
+            Some(OpenChange::Hsms(changing)) => {
+                let session = changing.id();
+                log(Event::HsmChangeClosed { session, reason });
+                // Never destroy a key that the next start may find in the manifest.
+                match controller.state.settle() {
+                    Ok(()) => changing.take_back(),
+                    Err(doubt) => {
+                        tracing::warn!(%doubt, "left the new keys on an HSM that may have been added");
+                    }
+                }
+            }
+        }
+    }
+}
+
+impl ControllerState {
+    fn refuse_open_change(&self) -> Result<(), Problem> {
+        let (detail, remedy) = match self.change {
+            None => return Ok(()),
+            Some(OpenChange::Reshare(_)) => (
+                "a reshare is already open",
+                "see `dta ceremony reshare --show`, or end it with `dta ceremony reshare --abort`",
+            ),
+            Some(OpenChange::Hsms(_)) => (
+                "a change of HSMs is already open",
+                "finish it, or end it with `dta hsm abort`",
+            ),
+        };
+        Err(conflict(detail, Some(remedy)))
+    }
+
+    /// Fails unless disk and memory are known to hold the same manifest. Until then, no key may be destroyed: the next
+    /// start may find it in force.
+    fn settle_manifest(&mut self) -> Result<(), Problem> {
+        let settled = self.state.settle();
+        settled.map_err(|doubt| conflict(&doubt, doubt.remedy()))
+    }
+}
+
+fn conflict(detail: impl ToString, remedy: Option<&str>) -> Problem {
+    with_remedy(
+        Problem::new(ProblemType::Conflict, detail.to_string()),
+        remedy,
+    )
+}
+
+fn internal(error: impl ToString) -> Problem {
+    Problem::new(ProblemType::Internal, error.to_string())
+}
+
+fn session_report(session: &QuorumSession) -> SessionReport {
+    let document = &session.document().session;
+    let left = session.deadline().saturating_duration_since(Instant::now());
+    SessionReport {
+        id: document.session.to_string(),
+        expires: document.expires.unix_seconds(),
+        left: left.as_secs(),
+    }
+}

@@ -12,13 +12,13 @@ use control::operator::DestroyedKey;
 use hsm::HsmError;
 use quorum::{AuthorityId, HsmKey, ManifestChain, Name};
 use state::{PendingObject, SEAL_KEY_PREFIX};
-use wire::{Problem, ProblemType};
+use wire::Problem;
 
 use super::owed::SUPERSEDED;
 use crate::controller::{Controller, ControllerState, RETIRE_PAUSE};
 use crate::hsm::node::ThisNode;
 use crate::hsm::other_hsms::{Member, OtherHsms};
-use crate::hsm::token::{Token, TokenError, with_remedy};
+use crate::hsm::token::{Token, TokenError};
 
 /// The result of destroying obsolete keys.
 #[derive(Default)]
@@ -36,13 +36,9 @@ impl Controller {
     pub(crate) fn retire_keys(&self, controller: &mut ControllerState) -> Retired {
         let mut retired = Retired::default();
         controller.retire_again = None;
-        match controller.state.settle() {
+        match controller.settle_manifest() {
             Ok(()) => self.retire_each(controller, &mut retired),
-            // Never destroy the key of an epoch that the next start may find on the disk.
-            Err(doubt) => {
-                let problem = Problem::new(ProblemType::Conflict, doubt.to_string());
-                retired.left.push(with_remedy(problem, doubt.remedy()));
-            }
+            Err(problem) => retired.left.push(problem),
         }
         if !retired.left.is_empty() || !retired.left_on_removed.is_empty() {
             controller.retire_again = Some(Instant::now() + RETIRE_PAUSE);

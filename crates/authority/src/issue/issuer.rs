@@ -76,7 +76,11 @@ pub(crate) struct Identification {
 pub(crate) struct Setup {
     pub(crate) names: Names,
     pub(crate) identification: Identification,
-    /// Makes the changes that customers ask for. It shares the vault, log and ledger with the issuer.
+    pub(crate) vault: Arc<Vault>,
+    pub(crate) log: Arc<Log>,
+    pub(crate) ledger: Arc<Ledger>,
+    pub(crate) status: Arc<StatusSource>,
+    /// Makes the changes that customers ask for: revocations and their lifting.
     pub(crate) controller: Arc<Controller>,
 }
 
@@ -370,19 +374,19 @@ impl Issuer {
     }
 
     pub(crate) fn vault(&self) -> &Vault {
-        &self.setup.controller.shared.vault
+        &self.setup.vault
     }
 
     pub(crate) fn log(&self) -> &Log {
-        &self.setup.controller.shared.log
+        &self.setup.log
     }
 
     pub(crate) fn ledger(&self) -> &Ledger {
-        &self.setup.controller.shared.ledger
+        &self.setup.ledger
     }
 
     pub(crate) fn status(&self) -> &StatusSource {
-        &self.setup.controller.shared.status
+        &self.setup.status
     }
 
     fn admit(&self, call: Call, head: &Parts) -> Result<(), Problem> {

@@ -1,4 +1,4 @@
-//! Changes to customers and their signing keys.
+//! Changes to customers, their signing keys and their policies.
 //!
 //! A change is first made durable in the state directory, then logged, then answered. A grant takes effect after it is
 //! logged. A restriction takes effect before, so the log shows nothing issued after a suspension or a revocation. If
@@ -11,6 +11,7 @@ use control::operator::{
     Answer, CustomerListReply, CustomerReport, DayReport, Op, SigningKeyReport, malformed,
 };
 use quorum::{Manifest, ManifestChain, Name, Timestamp};
+use sha2::{Digest, Sha256};
 use state::{
     Change, ChangeError, Customer, CustomerId, CustomerStatus, KeyId, MasterKey, NewCustomer,
     NewMasterKey, NewSigningKey, Policy, Registry, SigningKey,
@@ -24,7 +25,7 @@ use crate::controller::{Controller, ControllerState, now};
 use crate::hsm::token::with_remedy;
 use crate::issue::ledger::Counts;
 use crate::problems::{problem, state_problem};
-use crate::unlock::keyring::{describe_roles, describe_status, report_master};
+use crate::unlock::keyring::{describe_roles, describe_status, describe_suite, report_master};
 
 /// Who changed what, for the log.
 pub(crate) struct Author {
@@ -354,6 +355,45 @@ impl Controller {
             issued: Vec::new(),
             customer_toml: here.customer_toml(masters().filter(|key| key.is_served())),
         }
+    }
+
+    /// Replaces a customer's policy. Restrictions take effect before the change is logged, grants after.
+    pub(crate) fn set_policy(
+        &self,
+        controller: &mut ControllerState,
+        author: &Author,
+        policy: Policy,
+    ) -> Result<Answer, Problem> {
+        let before = self.shared.vault.with(|keyring| {
+            let unknown = || ChangeError::UnknownCustomer {
+                id: author.customer.clone(),
+            };
+            let customer = keyring.registry().customer(&author.customer);
+            let customer = customer.ok_or_else(|| problem(unknown()))?;
+            Ok::<_, Problem>(customer.policy.clone())
+        })??;
+        for suite in &policy.suites {
+            if !before.allows_suite(*suite) {
+                allowed(controller.state.chain().current(), describe_suite(*suite))?;
+            }
+        }
+        let key = &controller.phase.unlocked()?.key;
+        let change = controller
+            .state
+            .set_policy(key, &author.customer, policy.clone())
+            .map_err(problem)?;
+        let canonical = base::json::canonical(&policy);
+        let event = Event::PolicyChanged {
+            change: author.change(&change),
+            policy: Hex(Sha256::digest(canonical).into()),
+            before: Some(serde_json::json!(before)),
+            after: Some(serde_json::json!(policy)),
+        };
+        let narrow = before.meet(&policy);
+        let narrowed = change.registry.with_policy(&author.customer, narrow);
+        self.restrict(controller, narrowed, event)?;
+        self.serve(change.registry, None)?;
+        self.show(controller, &author.customer)
     }
 }
 

@@ -19,7 +19,7 @@ use wire::keys::VerifyingKey;
 use wire::{Problem, ProblemType};
 
 use super::customers::{Author, new_key};
-use crate::controller::{Controller, ControllerState, now, numbered};
+use crate::controller::{Controller, ControllerState, now};
 use crate::hsm::token::with_remedy;
 use crate::problems::problem;
 
@@ -136,9 +136,8 @@ impl Controller {
                 remedy,
             ));
         }
-        let given = numbered(&approval.approvals);
         let paper = Paper::new(&plan, text.as_bytes());
-        let approved = Approved::check(&paper, given).map_err(|error| {
+        let approved = Approved::check_numbered(&paper, &approval.approvals).map_err(|error| {
             let remedy = "have approvers run `dta ceremony approve ORDER --of PLAN`, then pass each file with --approval";
             refused(error.to_string().replacen("the plan", "the order", 1), remedy)
         })?;

@@ -28,8 +28,7 @@ use wire::{Problem, ProblemType};
 use self::keyring::{Keyring, ResponseKey};
 use self::phase::{Phase, Unlocked};
 use self::shares::{Collecting, opening_problem, set_of, verdict_problem};
-use crate::change::hsms::hsm_changed_before;
-use crate::change::reshare::reshared_before;
+use crate::change::event_of_transcript;
 use crate::controller::{Controller, ControllerState};
 use crate::hsm::token::{Token, TokenError, with_remedy};
 use crate::problems::state_problem;
@@ -224,8 +223,7 @@ fn recovered(state: &StateDir, unlogged: Unlogged) -> Result<Vec<Event>, StateEr
         } else {
             Roots::default()
         };
-        reshared_before(&kept, chain, generation, roots)
-            .or_else(|| hsm_changed_before(&kept, chain, generation, roots))
+        event_of_transcript(&kept, chain, generation, roots)
     };
     let mut events: Vec<Event> = (unlogged.first..=unlogged.last).filter_map(told).collect();
     if told(unlogged.last).is_none() {

@@ -2,29 +2,25 @@
 //!
 //! Nobody presents a share: the sets, k_hsm and all sealed data stay the same. The running authority opens a session
 //! for the change and proposes the manifest. Its node key signs both. A holder's tool signs the manifest only if the
-//! sole change is the HSM named in the approved [`HsmPlan`], with its node ([`examine`]).
+//! sole change is the HSM named in the approved [`HsmPlan`], with its node.
 //!
-//! Holders who cannot reach the authority get a request as in a reshare ([`ChangeRequest::from_hsm_armour`]) and send
+//! Holders who cannot reach the authority get a request as in a reshare ([`ChangeRequest`]) and send
 //! back an [`HsmAnswer`]. The node key signs an [`HsmTranscript`] of the change.
 //!
-//! [`ChangeRequest::from_hsm_armour`]: crate::reshare::ChangeRequest::from_hsm_armour
+//! [`ChangeRequest`]: crate::reshare::ChangeRequest
 
 mod remote;
-mod steps;
+pub mod steps;
 mod transcript;
 
-use quorum::{
-    AuthorityId, HolderSigningKey, HsmKey, Manifest, ManifestChain, ManifestHash,
-    ManifestSignature, Name, NodeKey, NotAHolder,
-};
+use quorum::{AuthorityId, HsmKey, Manifest, Name, NodeKey};
 
-use crate::approval::{Approved, NotApproved, SignedApproval};
-use crate::plan::{HsmPlan, PlanHash, PlannedChange, TokenChoice};
-use crate::reshare::{HOLDER_APPROVES_REMEDY, SignedProposal};
-use crate::session::SignedSession;
+use crate::change::{ChangePlan, ExamineError, Examined};
+use crate::plan::{HsmPlan, Mistakes, PlannedChange, TokenChoice, check_hsm};
+use crate::session::SessionPurpose;
+use crate::steps::Step;
 
 pub use self::remote::{HsmAnswer, HsmAnswerFault};
-pub use self::steps::HsmStep;
 pub use self::transcript::{HSM_TRANSCRIPT, HsmRecord, HsmTranscript, SignedHsmTranscript};
 
 /// The name of the node on an added HSM, which is also the label of its key. The name identifies the D-TA, because
@@ -130,148 +126,61 @@ impl HsmChange<'_> {
     }
 }
 
-/// What a holder was shown.
-#[derive(Clone, Copy, Debug)]
-pub struct Candidate<'a> {
-    /// The authority's proposal.
-    pub proposal: &'a SignedProposal,
-    /// The session that came with the proposal.
-    pub session: &'a SignedSession,
-    /// The current manifest chain, already verified.
-    pub chain: &'a ManifestChain,
-    /// The plan that was reviewed.
-    pub plan: &'a HsmPlan,
-    /// The approvals of the plan that the authority received.
-    pub approvals: &'a [SignedApproval],
-}
+impl ChangePlan for HsmPlan {
+    fn read(text: &str) -> Result<Self, Mistakes> {
+        check_hsm(text)
+    }
 
-/// Why a holder's tool refuses to sign an HSM change.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum HsmChangeError {
-    #[error("the proposed manifest follows {0}, which is not the current manifest")]
-    OtherPredecessor(String),
-    #[error("the proposed manifest is not signed by a node of this authority")]
-    NotSigned,
-    #[error("the proposal belongs to a different session")]
-    OtherSession,
-    #[error("the proposal does not match the plan: {0} differs")]
-    NotThePlan(&'static str),
-    #[error("the plan does not succeed the current manifest, {0}")]
-    OtherMoment(ManifestHash),
-    /// An approver is also a holder, and the plan does not allow that.
-    #[error("approver {0} also holds a share, so one person is in two rosters")]
-    HolderApproves(String),
-    /// The plan requires approvals that the authority did not receive.
-    #[error(transparent)]
-    NotApproved(#[from] NotApproved),
-    #[error("the proposed manifest changes more than one HSM and its node: {0} differs")]
-    More(&'static str),
-    #[error("cannot sign the manifest")]
-    NotAHolder(#[from] NotAHolder),
-}
+    fn purpose(&self) -> SessionPurpose {
+        self.change.purpose()
+    }
 
-impl HsmChangeError {
-    #[must_use]
-    pub fn remedy(&self) -> Option<&'static str> {
-        match self {
-            Self::NotAHolder(_) => Some("use the key of a holder in the current set"),
-            Self::OtherMoment(_) => {
-                Some("set `succeeds` in the plan to the hash of the current manifest")
-            }
-            Self::HolderApproves(_) => Some(HOLDER_APPROVES_REMEDY),
-            Self::NotApproved(_) => Some("do not sign; this plan is not approved yet"),
-            _ => Some("do not sign; tell the operator and the other holders"),
+    fn check_against(&self, current: &Manifest) -> Result<(), ExamineError> {
+        if self.authority != current.authority {
+            return Err(ExamineError::NotThePlan("authority"));
+        }
+        if self.succeeds != current.hash() {
+            return Err(ExamineError::OtherPredecessor(current.hash()));
+        }
+        let holders = current.sets().flat_map(|(_, set)| set.roster());
+        match self.approver_among(holders.map(|holder| holder.sign_key)) {
+            None => Ok(()),
+            Some(both) => Err(ExamineError::HolderApproves(both.to_owned())),
         }
     }
-}
 
-/// A proposed manifest that changes one HSM and nothing else.
-#[derive(Clone, Copy, Debug)]
-pub struct ReviewedChange<'a> {
-    next: &'a Manifest,
-    chain: &'a ManifestChain,
-    change: HsmChange<'a>,
-}
+    fn check_successor(&self, next: &Manifest, current: &Manifest) -> Result<(), ExamineError> {
+        let differs = change_between(next, current)?.differs_from(self);
+        differs.map_or(Ok(()), |part| Err(ExamineError::NotThePlan(part)))
+    }
 
-/// Checks a proposal against the chain and the plan.
-///
-/// # Errors
-/// The first reason not to sign.
-pub fn examine(candidate: Candidate<'_>) -> Result<ReviewedChange<'_>, HsmChangeError> {
-    let Candidate {
-        proposal,
-        session,
-        chain,
-        plan,
-        approvals,
-    } = candidate;
-    let mut nodes = chain.current().node_keys.iter();
-    if !nodes.any(|key| key.node == session.session.node && proposal.is_signed_by(key)) {
-        return Err(HsmChangeError::NotSigned);
-    }
-    if proposal.proposal.session.as_bytes() != session.session.hash().as_bytes() {
-        return Err(HsmChangeError::OtherSession);
-    }
-    if session.session.purpose != plan.change.purpose() {
-        return Err(HsmChangeError::NotThePlan("purpose"));
-    }
-    if plan.hash != PlanHash(proposal.proposal.plan) {
-        return Err(HsmChangeError::NotThePlan("plan"));
-    }
-    check_plan(plan, chain.current())?;
-    let numbered = approvals.iter().zip(1..);
-    let numbered = numbered.map(|(signed, number)| (format!("approval {number}"), signed.clone()));
-    Approved::check(plan, numbered.collect())?;
-    let reviewed = compare(&proposal.proposal.manifest, chain)?;
-    match reviewed.change.differs_from(plan) {
-        None => Ok(reviewed),
-        Some(part) => Err(HsmChangeError::NotThePlan(part)),
+    fn checked(&self) -> Step {
+        let line = format!(
+            "plan for {} checked: {} HSM {}, sha256 {}",
+            self.authority, self.change, self.token.serial, self.hash
+        );
+        Step::new("plan", line)
     }
 }
 
-/// Checks that a plan is for this D-TA in its current state. A holder may be an approver only if the plan allows it.
-///
-/// # Errors
-/// [`HsmChangeError::NotThePlan`] for another D-TA, [`HsmChangeError::OtherMoment`],
-/// [`HsmChangeError::HolderApproves`].
-pub fn check_plan(plan: &HsmPlan, current: &Manifest) -> Result<(), HsmChangeError> {
-    if plan.authority != current.authority {
-        return Err(HsmChangeError::NotThePlan("authority"));
+impl<'a> Examined<'a, HsmPlan> {
+    /// The HSM that comes or goes.
+    #[must_use]
+    pub fn change(&self) -> HsmChange<'a> {
+        difference(self.manifest(), self.chain().current()).expect("it was examined")
     }
-    if plan.succeeds != current.hash() {
-        return Err(HsmChangeError::OtherMoment(current.hash()));
-    }
-    let holders = current.sets().flat_map(|(_, set)| set.roster());
-    match plan.approver_among(holders.map(|holder| holder.sign_key)) {
-        None => Ok(()),
-        Some(both) => Err(HsmChangeError::HolderApproves(both.to_owned())),
-    }
-}
-
-/// Checks that a manifest follows the current one, and only adds or removes one HSM and its node.
-pub fn compare<'a>(
-    next: &'a Manifest,
-    chain: &'a ManifestChain,
-) -> Result<ReviewedChange<'a>, HsmChangeError> {
-    let change = change_between(next, chain.current())?;
-    Ok(ReviewedChange {
-        next,
-        chain,
-        change,
-    })
 }
 
 /// The one difference between a manifest and the one before it.
 pub fn change_between<'m>(
     next: &'m Manifest,
     current: &'m Manifest,
-) -> Result<HsmChange<'m>, HsmChangeError> {
+) -> Result<HsmChange<'m>, ExamineError> {
     if next.predecessor != Some(current.hash()) {
         let predecessor = next
             .predecessor
             .map_or("nothing".to_owned(), |h| h.to_string());
-        return Err(HsmChangeError::OtherPredecessor(predecessor));
+        return Err(ExamineError::Follows(predecessor));
     }
     let differs = [
         ("authority", next.authority != current.authority),
@@ -283,9 +192,9 @@ pub fn change_between<'m>(
         ("suites", next.suites != current.suites),
     ];
     if let Some((what, _)) = differs.iter().find(|(_, wrong)| *wrong) {
-        return Err(HsmChangeError::More(what));
+        return Err(ExamineError::More(what));
     }
-    difference(next, current).ok_or(HsmChangeError::More("list of HSMs"))
+    difference(next, current).ok_or(ExamineError::More("list of HSMs"))
 }
 
 /// Finds the one HSM and node that only one of the manifests lists.
@@ -317,17 +226,4 @@ fn only_more<'m, T: PartialEq>(longer: &'m [T], shorter: &[T]) -> Option<&'m T> 
         .position(|(a, b)| a != b)
         .unwrap_or(shorter.len());
     (longer[at + 1..] == shorter[at..]).then_some(&longer[at])
-}
-
-impl<'a> ReviewedChange<'a> {
-    #[must_use]
-    pub fn change(&self) -> HsmChange<'a> {
-        self.change
-    }
-
-    /// Signs the proposed manifest as a holder.
-    pub fn sign(&self, key: &HolderSigningKey) -> Result<ManifestSignature, HsmChangeError> {
-        let signers = &self.chain.current().unlock;
-        Ok(self.next.sign(signers, key)?)
-    }
 }

@@ -16,8 +16,9 @@ use serde::{Deserialize, Serialize};
 use super::HsmChange;
 use crate::approval::{Approved, SignedApproval};
 use crate::plan::HsmPlan;
-use crate::reshare::{Consenting, Steps};
+use crate::reshare::Consenting;
 use crate::session::SessionId;
+use crate::steps::Steps;
 use crate::transcript::{Account, CeremonyKind, Signed, StepRecord, TranscriptToken};
 
 /// The domain separator for the node key's signature on this transcript.
@@ -76,7 +77,7 @@ pub struct HsmRecord<'a> {
     /// The session for this change.
     pub session: SessionId,
     /// Every step.
-    pub minutes: &'a Steps,
+    pub steps: &'a Steps,
     /// The operator who requested the change.
     pub operator: u32,
     pub tool: &'a str,
@@ -117,7 +118,7 @@ impl HsmTranscript {
             token: record.token.cloned(),
             signed: signers.map(Consenting::from).collect(),
             operator: record.operator,
-            steps: record.minutes.steps().to_vec(),
+            steps: record.steps.records().to_vec(),
             node: record.node.clone(),
         }
     }
@@ -126,6 +127,10 @@ impl HsmTranscript {
 impl Account for HsmTranscript {
     fn signed_bytes(&self) -> Vec<u8> {
         HSM_TRANSCRIPT.frame(&json::canonical(self))
+    }
+
+    fn manifest_hash(&self) -> ManifestHash {
+        self.manifest_hash
     }
 
     fn node(&self) -> &Name {

@@ -1,13 +1,9 @@
 //! Replies about a change of HSMs.
 
-use quorum::SignedManifest;
 use serde::{Deserialize, Serialize};
 
-use super::{AcceptedShare, DestroyedKey, SessionReport};
-use crate::approval::SignedApproval;
-use crate::hsms::SignedHsmTranscript;
-use crate::reshare::SignedProposal;
-use crate::session::SignedSession;
+use super::{AcceptedShare, ChangeDone, ChangeReply, DestroyedKey, Papers, SessionReport};
+use crate::hsms::HsmTranscript;
 
 /// The reply to `hsm-gone`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,16 +40,12 @@ pub struct HsmReport {
     pub in_use: bool,
 }
 
-/// The open change of HSMs, with everything that a holder's tool needs to check it.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct HsmChangeReply {
-    pub session: SignedSession,
-    pub proposal: SignedProposal,
-    pub plan: String,
-    /// The valid approvals.
-    pub approvals: Vec<SignedApproval>,
-    pub progress: HsmProgress,
-}
+/// The reply to `hsm-open` and `hsm-get`.
+pub type HsmChangeReply = ChangeReply<HsmProgress>;
+/// The reply to `hsm-commit`.
+pub type HsmDone = ChangeDone<HsmTranscript>;
+/// The reply to `hsm-papers`.
+pub type HsmPapersReply = Papers<HsmTranscript>;
 
 /// The progress of a change of HSMs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -75,29 +67,6 @@ impl HsmProgress {
             more => Some(format!("{more} more current holders must sign")),
         }
     }
-}
-
-/// The papers of a change of HSMs.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct HsmPapersReply {
-    /// The signed manifests, genesis first.
-    pub chain: Vec<SignedManifest>,
-    /// The content of `authority.vkey`: the keys of all nodes.
-    pub verifier_key: String,
-    pub transcript: SignedHsmTranscript,
-}
-
-/// The reply to `hsm-commit`.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct HsmDone {
-    /// The change's papers. The new manifest is the last in the chain.
-    #[serde(flatten)]
-    pub papers: HsmPapersReply,
-    /// The seal keys destroyed on a removed HSM, each verified to be gone.
-    pub destroyed: Vec<DestroyedKey>,
-    /// Why a final step, such as destroying those keys, is not done yet.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub unfinished: Option<String>,
 }
 
 /// The reply to `hsm-finish`.

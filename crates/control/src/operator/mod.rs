@@ -5,6 +5,7 @@
 //! operation, an unknown member, or a member of another operation.
 
 mod backup;
+mod change;
 mod customer;
 mod hindrance;
 mod hsm;
@@ -24,6 +25,7 @@ use crate::session::Envelope;
 pub use backup::{
     BackupReply, DrillLoaded, DrillOutcome, DrillProgress, DrillReply, DrillStatus, PIECE,
 };
+pub use change::{ChangeDone, ChangeReply, DestroyedKey, ManifestChainReply, Papers};
 pub use customer::{
     CustomerListReply, CustomerReport, DayReport, MasterKeyReport, MasterKeyState, SigningKeyReport,
 };
@@ -33,10 +35,7 @@ pub use hsm::{
     HsmReport,
 };
 pub use op::{Op, OrderApproval};
-pub use reshare::{
-    DestroyedKey, ManifestChainReply, ReshareDone, ResharePapersReply, ReshareProgress,
-    ReshareReply, WaiverReport,
-};
+pub use reshare::{ReshareDone, ResharePapersReply, ReshareProgress, ReshareReply, WaiverReport};
 pub use status::{
     AcceptedShare, AuditReport, AuditState, AuthorityState, ClockReply, HsmState, OpenDrill,
     OwedKey, SessionReply, SessionReport, SetReport, ShareReply, StatusReport,

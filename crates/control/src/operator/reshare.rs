@@ -1,27 +1,16 @@
-//! Replies about a reshare and the manifest chain.
+//! Replies about a reshare.
 
-use quorum::SignedManifest;
 use serde::{Deserialize, Serialize};
 
-use super::{AcceptedShare, SessionReport};
-use crate::approval::SignedApproval;
-use crate::reshare::{SignedProposal, SignedReshareTranscript};
-use crate::session::SignedSession;
+use super::{AcceptedShare, ChangeDone, ChangeReply, Papers, SessionReport};
+use crate::reshare::ReshareTranscript;
 
 /// The reply to `reshare-open` and `reshare-get`.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct ReshareReply {
-    /// The signed session document, with the purpose `reshare`.
-    pub session: SignedSession,
-    pub proposal: SignedProposal,
-    /// The new shares, each sealed to its holder, in index order. The unlock set's come first, then those of any new
-    /// domain set. An entry is empty while it waits for a one-time key.
-    pub shares: Vec<String>,
-    pub plan: String,
-    pub approvals: Vec<SignedApproval>,
-    /// Who has answered, and what is missing.
-    pub progress: ReshareProgress,
-}
+pub type ReshareReply = ChangeReply<ReshareProgress>;
+/// The reply to `reshare-commit`. From now on, only the new set can unlock.
+pub type ReshareDone = ChangeDone<ReshareTranscript>;
+/// The reply to `reshare-papers`.
+pub type ResharePapersReply = Papers<ReshareTranscript>;
 
 /// The reply to any operation that advances a reshare.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -54,42 +43,4 @@ pub struct WaiverReport {
     pub holder: String,
     /// The old holder's index.
     pub signer: u8,
-}
-
-/// A seal key that was destroyed. A second query confirmed that the HSM has no key with that label.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct DestroyedKey {
-    /// The serial number of the HSM.
-    pub hsm: String,
-    /// The label of the key.
-    pub key: String,
-}
-
-/// The reply to `reshare-commit`. From now on, only the new set can unlock.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct ReshareDone {
-    /// The signed manifests, genesis first, the new one last.
-    pub chain: Vec<SignedManifest>,
-    /// The seal keys that were destroyed, each verified to be gone.
-    pub destroyed: Vec<DestroyedKey>,
-    /// Why an old seal key is not destroyed yet. The authority keeps retrying.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub unfinished: Option<String>,
-    pub transcript: SignedReshareTranscript,
-}
-
-/// The reply to `reshare-papers`.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct ResharePapersReply {
-    /// The signed manifests, genesis first.
-    pub chain: Vec<SignedManifest>,
-    /// The signed transcript of the last reshare.
-    pub transcript: SignedReshareTranscript,
-}
-
-/// The reply to `manifest-chain`.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct ManifestChainReply {
-    /// The signed manifests, genesis first.
-    pub chain: Vec<SignedManifest>,
 }

@@ -1,18 +1,17 @@
 //! Starts a reshare: deals a fresh unlock set, and a domain set if the plan has one, and writes the manifest that
 //! describes them.
 
-use base::Hex;
 use quorum::{
     AuthorityId, CheckValue, Commitments, DomainPublicKey, DomainSet, Epoch, HsmKey, Manifest,
-    ManifestChain, NodeSignature, QuorumSecret, SetDescription, SetError, SetId, SetKind, Share,
-    ShareValue, Timestamp, Version1, split,
+    ManifestChain, QuorumSecret, SetDescription, SetError, SetId, SetKind, Share, ShareValue,
+    Timestamp, Version1, split,
 };
 use rand_core::CryptoRng;
 
 use super::error::ReshareError;
 use super::machine::{Beginning, Reshare, Slot};
-use super::papers::{Proposal, SignedProposal};
 use crate::approval::Approved;
+use crate::change::SignedProposal;
 use crate::plan::{Plan, PlannedHolder, SetPlan};
 use crate::session::QuorumSession;
 
@@ -95,7 +94,7 @@ impl<'a> Dealing<'a> {
         self,
         facts: Facts,
         session: QuorumSession,
-        mut sign: impl FnMut(&[u8]) -> Result<[u8; 64], E>,
+        sign: impl FnMut(&[u8]) -> Result<[u8; 64], E>,
     ) -> Result<Result<Reshare, E>, ReshareError> {
         let current = self.chain.current();
         let (plan, authority) = (self.plan, self.chain.authority_id());
@@ -125,36 +124,16 @@ impl<'a> Dealing<'a> {
         if let Some((split, _)) = self.domain {
             shares.extend(split.address(SetKind::Domain, authority, self.epoch));
         }
-        let node = session.document().session.node.clone();
-        let mut signed = || {
-            let signature = sign(&manifest.signed_bytes())?;
-            let proposal = Proposal {
-                v: Version1,
-                session: Hex(*session.hash().as_bytes()),
-                plan: Hex(*plan.hash.as_bytes()),
-                manifest: manifest.clone(),
+        let (proposal, node_signature) =
+            match SignedProposal::sign(manifest, plan.hash, &session, sign) {
+                Ok(signed) => signed,
+                Err(error) => return Ok(Err(error)),
             };
-            let word = Hex(sign(&proposal.signed_bytes())?);
-            Ok((
-                signature,
-                SignedProposal {
-                    proposal,
-                    signature: word,
-                },
-            ))
-        };
-        let (signature, proposal) = match signed() {
-            Ok(signed) => signed,
-            Err(error) => return Ok(Err(error)),
-        };
         Ok(Ok(Reshare::begin(Beginning {
             session,
             chain: self.chain.clone(),
             proposal,
-            node_signature: NodeSignature {
-                node,
-                signature: quorum::HolderSignature::from_bytes(signature),
-            },
+            node_signature,
             shares,
         })))
     }

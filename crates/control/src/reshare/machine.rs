@@ -18,8 +18,9 @@ use quorum::{
 use zeroize::Zeroizing;
 
 use super::error::{Missing, NotWaivable, ReshareError};
-use super::papers::{Confirmation, SignedProposal, Waiver, dealt};
+use super::papers::{Confirmation, Waiver, dealt};
 use super::sealed::{self, OneTimeKey, SignedOneTimeKey};
+use crate::change::SignedProposal;
 use crate::confirmation::SetConfirmation;
 use crate::plan::PlannedHolder;
 use crate::session::{Envelope, QuorumSession, Refused};

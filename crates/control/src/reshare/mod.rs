@@ -1,9 +1,9 @@
 //! Reshare: gives an existing D-TA new holders. The customers' secrets stay, and everything that protects them is
 //! replaced.
 //!
-//! 1. The running, unlocked authority deals a new set. Its node key signs a [`SignedProposal`], bound to an unlock
+//! 1. The running, unlocked authority deals a new set. Its node key signs a [proposal](crate::change::Proposal), bound to an unlock
 //!    session with the purpose `reshare`.
-//! 2. M old holders [`examine`] the proposal and sign the successor manifest. They prove that they still have their
+//! 2. M old holders examine the proposal and sign the successor manifest. They prove that they still have their
 //!    shares by sealing them to the session.
 //! 3. Each new holder opens their share, checks it against the manifest's commitments and signs a [`Confirmation`]. For
 //!    one who cannot come, M old holders sign a [`Waiver`]. One whose key needs an age plugin first brings a
@@ -14,7 +14,7 @@
 //! it. Otherwise the domain set stays.
 //!
 //! Holders who cannot reach the authority get an armoured [`ChangeRequest`] and send back a [`ReshareAnswer`].
-//! [`Steps`] record the steps and who took part. The node key signs them as a [`ReshareTranscript`].
+//! The [`steps`] record who took part. The node key signs them as a [`ReshareTranscript`].
 //!
 //! This module does no I/O. The authority decides what to commit, and in which order to create and destroy keys.
 
@@ -26,29 +26,23 @@ pub mod papers;
 mod remote;
 mod rules;
 mod sealed;
-mod steps;
+pub mod steps;
 mod transcript;
 
 pub use change::{SetChange, Size};
 pub use dealing::{Dealing, Facts};
 pub use error::{Missing, NotWaivable, ReshareError};
 pub use machine::{Reshare, Successor, Taken};
-pub use papers::{
-    CONFIRMATION, Confirmation, PROPOSAL, Proposal, SignedProposal, WAIVER, Waiver, dealt,
-};
+pub use papers::{CONFIRMATION, Confirmation, WAIVER, Waiver, dealt};
 pub use remote::{
     AnswerFault, ChangeRequest, Consent, LONGEST_RESHARE_ANSWER, OtherPlan, RequestFault,
     ReshareAnswer,
 };
-pub use rules::{
-    ExamineError, HOLDER_APPROVES_REMEDY, check_plan, check_waivable, differs_from,
-    holder_who_approves,
-};
+pub use rules::{check_waivable, differs_from, holder_who_approves};
 pub use sealed::{
     CannotSeal, LONGEST_SEALED_KEY, ONE_TIME_KEY, OneTimeKey, SignedOneTimeKey, awaits_key,
     split_new_share,
 };
-pub use steps::{ReshareStep, Steps};
 pub use transcript::{
     Consenting, RESHARE_TRANSCRIPT, ReshareRecord, ReshareTranscript, SignedReshareTranscript,
 };

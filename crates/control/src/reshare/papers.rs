@@ -1,67 +1,22 @@
-//! The documents signed in a reshare besides the manifest: the proposal, confirmations and waivers. All are canonical
-//! JSON.
+//! The documents signed in a reshare besides the manifest: confirmations and waivers. Both are canonical JSON.
 //!
 //! ```text
-//! proposal      {"proposal":{"manifest":{...},"plan":"64 hex","session":"64 hex","v":1},"signature":"128 hex"}
-//!               signed by the node key over "dta reshare proposal v1\n" || canonical JSON of `proposal`; `session` is the
-//!               session hash, `plan` SHA-256 of the plan file, `manifest` the successor without signatures
 //! confirmation  {"holder":NAME,"index":1..16,"manifest":"64 hex","signature":"128 hex","v":1}
 //!               signed by the new holder over "dta reshare confirmation v1\n" || manifest hash (32) || index (1)
 //! waiver        {"holder":NAME,"index":1..16,"manifest":"64 hex","signature":"128 hex","signer":1..16,"v":1}
 //!               signed by old holder `signer` over "dta reshare waiver v1\n" || manifest hash (32) || index (1)
 //! ```
 
-use base::{Hex, json};
 use quorum::{
-    HolderKey, HolderSignature, Manifest, ManifestHash, Name, NodeKey, Purpose, SetDescription,
-    SetKind, ShareIndex, Version1,
+    HolderKey, HolderSignature, Manifest, ManifestHash, Name, Purpose, SetDescription, SetKind,
+    ShareIndex, Version1,
 };
 use serde::{Deserialize, Serialize};
 
-/// The domain separator for the node key's signature on a proposal.
-pub const PROPOSAL: Purpose = Purpose::new("dta reshare proposal v1");
 /// The domain separator for a new holder's signature on a confirmation.
 pub const CONFIRMATION: Purpose = Purpose::new("dta reshare confirmation v1");
 /// The domain separator for an old holder's signature on a waiver.
 pub const WAIVER: Purpose = Purpose::new("dta reshare waiver v1");
-
-/// What an authority proposes to its holders.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Proposal {
-    pub v: Version1,
-    /// The hash of the reshare's session.
-    pub session: Hex<32>,
-    /// SHA-256 of the plan file.
-    pub plan: Hex<32>,
-    /// The proposed manifest.
-    pub manifest: Manifest,
-}
-
-impl Proposal {
-    /// What the node key signs: the [`PROPOSAL`] line and the canonical JSON.
-    #[must_use]
-    pub fn signed_bytes(&self) -> Vec<u8> {
-        PROPOSAL.frame(&json::canonical(self))
-    }
-}
-
-/// A proposal signed by the node key.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct SignedProposal {
-    pub proposal: Proposal,
-    /// Ed25519, or ECDSA P-256 as `r || s`: 64 bytes.
-    pub signature: Hex<64>,
-}
-
-impl SignedProposal {
-    #[must_use]
-    pub fn is_signed_by(&self, node: &NodeKey) -> bool {
-        node.verify(&self.proposal.signed_bytes(), self.signature.as_bytes())
-            .is_ok()
-    }
-}
 
 /// A new holder's statement that they opened and checked their new share.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -16,10 +16,11 @@ use quorum::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::papers::{Confirmation, SignedProposal, Waiver, dealt};
+use super::papers::{Confirmation, Waiver, dealt};
 use super::sealed::SignedOneTimeKey;
 use crate::approval::SignedApproval;
 use crate::armour::{ArmourError, Armoured};
+use crate::change::SignedProposal;
 use crate::confirmation::SetConfirmation;
 use crate::session::{Envelope, SessionId, SignedSession};
 
@@ -100,19 +101,9 @@ impl OtherPlan {
 }
 
 impl ChangeRequest {
-    /// The request as text that can be sent over any channel.
+    /// The request as text that can be sent over any channel. `kind` tells a reshare from a change of HSMs.
     #[must_use]
-    pub fn to_armour(&self) -> String {
-        self.write(Armoured::ChangeRequest)
-    }
-
-    /// The same for an HSM change request.
-    #[must_use]
-    pub fn to_hsm_armour(&self) -> String {
-        self.write(Armoured::HsmRequest)
-    }
-
-    fn write(&self, kind: Armoured) -> String {
+    pub fn write(&self, kind: Armoured) -> String {
         let fields = RequestFields {
             v: Version1,
             session: self.session.clone(),
@@ -126,16 +117,7 @@ impl ChangeRequest {
     }
 
     /// Extracts a request from a text and verifies its manifest chain.
-    pub fn from_armour(text: &[u8]) -> Result<Self, RequestFault> {
-        Self::read(Armoured::ChangeRequest, text)
-    }
-
-    /// The same for an HSM change request.
-    pub fn from_hsm_armour(text: &[u8]) -> Result<Self, RequestFault> {
-        Self::read(Armoured::HsmRequest, text)
-    }
-
-    fn read(kind: Armoured, text: &[u8]) -> Result<Self, RequestFault> {
+    pub fn read(kind: Armoured, text: &[u8]) -> Result<Self, RequestFault> {
         let document = kind.read(text)?;
         let fields: RequestFields = serde_json::from_slice(&document)?;
         let request = Self {

@@ -1,96 +1,98 @@
 //! Whether a plan and its manifest may follow the current manifest. Authority, holders and verifier apply the same rules.
 
 use base::seal::SealWay;
-use quorum::{Holder, HsmKey, Manifest, NotAHolder, SetDescription, SetKind};
+use quorum::{Holder, HsmKey, Manifest, SetDescription, SetKind};
 
 use super::error::NotWaivable;
-use crate::approval::NotApproved;
+use crate::change::{ChangePlan, ExamineError};
 use crate::holder::HolderName;
-use crate::plan::{HoldsTwo, Plan, SetPlan};
+use crate::plan::{self, Mistakes, Plan, SetPlan};
+use crate::session::SessionPurpose;
+use crate::steps::Step;
 
-/// Why a holder's tool refuses to sign a proposal.
-#[derive(Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum ExamineError {
-    /// Not signed by a node of the current manifest.
-    #[error("the proposal is not signed by a node of this authority")]
-    NotSigned,
-    #[error("the proposal belongs to a different session")]
-    OtherSession,
-    /// The plan requires approvals that the authority did not receive.
-    #[error(transparent)]
-    NotApproved(#[from] NotApproved),
-    #[error("the proposal does not match the plan: {0} differs")]
-    NotThePlan(&'static str),
-    #[error("the plan deals an admin set, which has its own chain and is not part of a reshare")]
-    AdminSet,
-    #[error("{0} is both an approver of this plan and a current holder")]
-    HolderApproves(String),
-    #[error(transparent)]
-    HoldsTwo(#[from] HoldsTwo),
-    #[error("the plan does not succeed the current manifest, {0}")]
-    OtherPredecessor(quorum::ManifestHash),
-    #[error("the proposed manifest cannot follow the current one: {0} differs")]
-    NoSuccessor(&'static str),
-    #[error("cannot sign the manifest")]
-    NotAHolder(#[from] NotAHolder),
-    #[error(transparent)]
-    NotWaivable(#[from] NotWaivable),
-}
+impl ChangePlan for Plan {
+    fn read(text: &str) -> Result<Self, Mistakes> {
+        plan::check(text)
+    }
 
-impl ExamineError {
-    #[must_use]
-    pub fn remedy(&self) -> Option<&'static str> {
-        match self {
-            Self::OtherPredecessor(_) => {
-                Some("set `succeeds` in the plan to the hash of the current manifest")
-            }
-            Self::HolderApproves(_) => Some(HOLDER_APPROVES_REMEDY),
-            Self::HoldsTwo(error) => Some(error.remedy()),
-            Self::AdminSet => Some(
-                "remove [admin] from the plan; use `dta ceremony admin` to renew the admin set",
-            ),
-            Self::NotApproved(_) => Some("do not sign; this plan is not approved yet"),
-            Self::NotAHolder(_) => Some("use the key of a holder in the current set"),
-            Self::NotWaivable(error) => error.remedy(),
-            _ => Some("do not sign; tell the operator and the other holders"),
+    fn purpose(&self) -> SessionPurpose {
+        SessionPurpose::Reshare
+    }
+
+    fn check_against(&self, in_force: &Manifest) -> Result<(), ExamineError> {
+        if self.authority != in_force.authority {
+            return Err(ExamineError::NotThePlan("authority"));
+        }
+        // Each HSM keeps its sealing method. A plan may omit it, but must not name a different one.
+        let differs = |key: &HsmKey| {
+            key.hsm.as_str() == self.token.serial && key.seal.way() != self.token.seal
+        };
+        if self.token.seal != SealWay::AesGcm && in_force.hsm_keys.iter().any(differs) {
+            return Err(ExamineError::NotThePlan("sealing method"));
+        }
+        if self.admin.is_some() {
+            return Err(ExamineError::AdminSet);
+        }
+        let current = in_force.hash();
+        if self.succeeds != Some(current) {
+            return Err(ExamineError::OtherPredecessor(current));
+        }
+        if let Some(both) = holder_who_approves(self, in_force) {
+            return Err(ExamineError::HolderApproves(both.to_owned()));
+        }
+        // A newly dealt domain set was checked when the plan was read. One that stays is not in the plan, so check it here.
+        match (&self.domain, in_force.set(SetKind::Domain)) {
+            (None, Some(kept)) => Ok(self.check_apart(SetKind::Unlock, (SetKind::Domain, kept))?),
+            _ => Ok(()),
         }
     }
+
+    fn check_successor(&self, next: &Manifest, current: &Manifest) -> Result<(), ExamineError> {
+        check_next_epoch(next, current)?;
+        if next.suites != Some(self.suite_names()) {
+            return Err(ExamineError::NotThePlan("suites"));
+        }
+        differs_from(self, next, current).map_or(Ok(()), |part| Err(ExamineError::NotThePlan(part)))
+    }
+
+    fn checked(&self) -> Step {
+        let (authority, threshold) = (&self.authority, self.unlock.threshold);
+        let line = format!(
+            "plan for {authority} checked: {threshold}, sha256 {}",
+            self.hash
+        );
+        Step::new("plan", line)
+    }
 }
 
-/// The remedy when an approver is also a holder.
-pub const HOLDER_APPROVES_REMEDY: &str =
-    "choose another approver, or allow holders to approve with `holders_approve` in [approval]";
-
-/// Checks that a plan is for this D-TA in its current state. Current holders may approve it only if the plan says so.
-///
-/// # Errors
-/// [`ExamineError::NotThePlan`] for another D-TA, [`ExamineError::AdminSet`], [`ExamineError::OtherPredecessor`],
-/// [`ExamineError::HolderApproves`], [`ExamineError::HoldsTwo`].
-pub fn check_plan(plan: &Plan, in_force: &Manifest) -> Result<(), ExamineError> {
-    if plan.authority != in_force.authority {
-        return Err(ExamineError::NotThePlan("authority"));
-    }
-    // Each HSM keeps its sealing method. A plan may omit it, but must not name a different one.
-    let differs =
-        |key: &HsmKey| key.hsm.as_str() == plan.token.serial && key.seal.way() != plan.token.seal;
-    if plan.token.seal != SealWay::AesGcm && in_force.hsm_keys.iter().any(differs) {
-        return Err(ExamineError::NotThePlan("sealing method"));
-    }
-    if plan.admin.is_some() {
-        return Err(ExamineError::AdminSet);
-    }
-    let current = in_force.hash();
-    if plan.succeeds != Some(current) {
-        return Err(ExamineError::OtherPredecessor(current));
-    }
-    if let Some(both) = holder_who_approves(plan, in_force) {
-        return Err(ExamineError::HolderApproves(both.to_owned()));
-    }
-    // A newly dealt domain set was checked when the plan was read. One that stays is not in the plan, so check it here.
-    match (&plan.domain, in_force.set(SetKind::Domain)) {
-        (None, Some(kept)) => Ok(plan.check_apart(SetKind::Unlock, (SetKind::Domain, kept))?),
-        _ => Ok(()),
+fn check_next_epoch(next: &Manifest, current: &Manifest) -> Result<(), ExamineError> {
+    let hsms = |manifest: &Manifest| -> Vec<_> {
+        let keys = manifest.hsm_keys.iter();
+        keys.map(|key| (key.hsm.clone(), key.token_label.clone(), key.seal.way()))
+            .collect()
+    };
+    let is_same = |(new, old): (&HsmKey, &HsmKey)| {
+        new.key_label == old.key_label || (!new.seal.is_aes_gcm() && new.seal == old.seal)
+    };
+    let reused = next.hsm_keys.iter().zip(&current.hsm_keys).any(is_same);
+    let faults = [
+        ("predecessor", next.predecessor != Some(current.hash())),
+        ("authority", next.authority != current.authority),
+        ("admin set", next.admin != current.admin),
+        ("authorisation", next.authorised_by.is_some()),
+        (
+            "epoch",
+            current.unlock.epoch().next() != Some(next.unlock.epoch()),
+        ),
+        ("set id", next.unlock.set_id() == current.unlock.set_id()),
+        ("HSMs", hsms(next) != hsms(current)),
+        ("seal key", reused),
+        ("node keys", next.node_keys != current.node_keys),
+        ("check value", next.check_value == current.check_value),
+    ];
+    match faults.iter().find(|(_, wrong)| *wrong) {
+        Some((what, _)) => Err(ExamineError::NoSuccessor(what)),
+        None => Ok(()),
     }
 }
 

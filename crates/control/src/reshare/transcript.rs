@@ -17,11 +17,11 @@ use serde::{Deserialize, Serialize};
 use super::change::SetChange;
 use super::machine::Successor;
 use super::papers::{Confirmation, Waiver};
-use super::steps::Steps;
 use crate::approval::{Approved, SignedApproval};
 use crate::confirmation::SetConfirmation;
 use crate::plan::Plan;
 use crate::session::SessionId;
+use crate::steps::Steps;
 use crate::transcript::{Account, CeremonyKind, Signed, StepRecord, TranscriptToken};
 
 /// The domain separator for the node key's signature on a reshare transcript.
@@ -44,6 +44,15 @@ impl From<&Holder> for Consenting {
             index: holder.index,
             name: holder.name.clone(),
             sign_key: holder.sign_key,
+        }
+    }
+}
+
+impl From<&Consenting> for audit::Participant {
+    fn from(holder: &Consenting) -> Self {
+        Self {
+            index: holder.index.get(),
+            holder: holder.name.to_string(),
         }
     }
 }
@@ -107,7 +116,7 @@ pub struct ReshareRecord<'a> {
     /// The tokens, in the order of the manifest.
     pub tokens: &'a [TranscriptToken],
     /// Every step.
-    pub minutes: &'a Steps,
+    pub steps: &'a Steps,
     pub tool: &'a str,
     /// The node that signs.
     pub node: &'a Name,
@@ -160,7 +169,7 @@ impl ReshareTranscript {
             domain_confirmations: successor.domain_confirmations.clone(),
             waivers: successor.waivers.clone(),
             left_behind,
-            steps: record.minutes.steps().to_vec(),
+            steps: record.steps.records().to_vec(),
             node: record.node.clone(),
         }
     }
@@ -169,6 +178,10 @@ impl ReshareTranscript {
 impl Account for ReshareTranscript {
     fn signed_bytes(&self) -> Vec<u8> {
         RESHARE_TRANSCRIPT.frame(&json::canonical(self))
+    }
+
+    fn manifest_hash(&self) -> ManifestHash {
+        self.manifest_hash
     }
 
     fn node(&self) -> &Name {

@@ -3,22 +3,21 @@
 
 use std::path::Path;
 
-use base::Hex;
-use control::hsms::{HsmRecord, HsmStep, HsmTranscript, SignedHsmTranscript, compare};
+use control::hsms::{HsmRecord, HsmTranscript, change_between, steps};
+use control::logbook::verifier_of_all;
 use control::operator::{HsmDone, HsmFinished, HsmPapersReply};
-use control::reshare::Steps;
-use control::transcript::{Account, CeremonyKind};
+use control::steps::Steps;
 use hsm::HsmClient;
-use quorum::{Manifest, SignedManifest};
-use state::{HsmChange, SealContext, Wrap, open_k_hsm, wrap_k_hsm};
+use state::{SealContext, Wrap, open_k_hsm, wrap_k_hsm};
 use wire::{Problem, ProblemType};
 
-use super::prepare::nothing_else_is_open;
-use super::{Changing, changed, hsm, open, refusal};
+use super::{Changing, hsm, open};
+use crate::TOOL;
+use crate::change::commit::{Committed, Ready};
 use crate::change::retire::Retired;
+use crate::change::{OpenChange, conflict, internal};
 use crate::controller::{Controller, ControllerState, now};
-use crate::hsm::token::{k_hsm_problem, with_remedy};
-use crate::registry::customers::roots;
+use crate::hsm::token::k_hsm_problem;
 
 impl Controller {
     /// Switches to the manifest that M holders signed. A failure before the transaction changes nothing, and the change
@@ -28,90 +27,52 @@ impl Controller {
         if let Some(missing) = open(controller)?.progress().missing_in_words() {
             return Err(Problem::new(ProblemType::Conflict, missing));
         }
-        let changing = open(controller)?;
-        let mut minutes = changing.minutes.clone();
-        let changing = controller
-            .changing
-            .as_deref()
-            .expect("it was open a line before");
-        let wraps = self.wraps_after(controller, changing, &mut minutes)?;
-        let signed = changing.signed();
-        let transcript = self.close_hsm_transcript(controller, changing, &signed, &minutes)?;
-        let kept = String::from_utf8(transcript.to_bytes()).expect("JSON is UTF-8");
-        let key = &controller.phase.unlocked()?.key;
-        tracing::info!("hsm: committing");
-        let change = controller.state.change_hsms(HsmChange {
-            manifest: signed,
-            wraps,
-            key,
-            transcript: kept.trim_end(),
-        });
-        let change = change.map_err(|error| {
-            let told =
-                |detail, remedy| with_remedy(Problem::new(ProblemType::Conflict, detail), remedy);
-            match controller.state.settle() {
-                Ok(()) => told(format!("{error}; the HSMs are unchanged"), error.remedy()),
-                Err(doubt) => told(format!("{error}; {doubt}"), doubt.remedy()),
-            }
-        })?;
-        tracing::info!("hsm: committed");
-        let changing = controller.changing.take().expect("it was open until here");
-        let chain = controller.state.chain().clone();
-        self.shared.status.go_over(chain.clone());
-        let event = changed(&transcript, change.generation, roots(change.roots));
-        controller.unlogged = vec![event].into();
-        let logged = self.log_rest(controller);
-        let vault = &self.shared.vault;
-        if let Ok(changed) = vault.change(|keyring| keyring.replace_registry(change.registry)) {
-            changed.map_err(|error| Problem::new(ProblemType::Internal, error.to_string()))?;
-        }
+        let Some(OpenChange::Hsms(changing)) = &controller.change else {
+            unreachable!("it was open a line before");
+        };
+        let (comes, socket) = (changing.comes(), changing.socket.clone());
+        let mut taken = changing.order.steps.clone();
+        let ready = Ready::<Changing> {
+            manifest: changing.signed(),
+            wraps: self.wraps_after(controller, changing, &mut taken)?,
+            next_key: None,
+            transcript: self.hsm_transcript(controller, changing, &taken)?,
+        };
+        let Committed { papers, logged } = self.commit_change(controller, ready)?;
+        let chain = controller.state.chain();
         let anchored = logged.and_then(|()| {
-            let compared = self.shared.token.compare(&chain).map(drop);
+            let compared = self.shared.token.compare(chain).map(drop);
             compared.map_err(|error| error.problem())?;
             self.shared.checkpointer.cover()
         });
         let mut retired = Retired::default();
         let unfinished = match anchored {
             Err(problem) => Some(problem.detail().to_owned()),
-            Ok(()) if changing.comes() => None,
+            Ok(()) if comes => None,
             Ok(()) => {
-                let socket = changing.socket.as_deref();
-                let hsms = self.shared.other_hsms.with(socket);
-                self.retire_removed(&hsms, &chain, &mut retired);
+                let hsms = self.shared.other_hsms.with(socket.as_deref());
+                self.retire_removed(&hsms, chain, &mut retired);
                 still_owed(&retired)
             }
         };
         tracing::info!("hsm: done");
         Ok(HsmDone {
-            papers: self.papers_of(controller, transcript),
+            papers: self.with_verifier_key(controller, papers),
             destroyed: retired.destroyed,
             unfinished,
         })
     }
 
-    /// Returns the papers of the last change again, in case the process ended before it could answer.
-    pub(super) fn hsm_papers(
+    /// Adds the log's keys to the papers, because the nodes have changed.
+    pub(super) fn with_verifier_key(
         &self,
         controller: &ControllerState,
-    ) -> Result<HsmPapersReply, Problem> {
-        let kinds = [CeremonyKind::HsmAdd, CeremonyKind::HsmRemove];
-        let kept = controller.last_transcript(&kinds)?.ok_or_else(|| {
-            let changed = |before: &Manifest, after: &Manifest| before.unlock == after.unlock;
-            controller.no_transcript(changed, "this D-TA's HSMs have never been changed")
-        })?;
-        Ok(self.papers_of(controller, kept))
-    }
-
-    fn papers_of(
-        &self,
-        controller: &ControllerState,
-        transcript: SignedHsmTranscript,
+        papers: HsmPapersReply,
     ) -> HsmPapersReply {
-        let chain = controller.state.chain();
+        let keys = verifier_of_all(controller.state.chain(), &self.shared.node);
         HsmPapersReply {
-            verifier_key: control::logbook::verifier_of_all(chain, &self.shared.node).to_file(),
-            chain: chain.manifests().to_vec(),
-            transcript,
+            verifier_key: Some(keys.to_file()),
+            ..papers
         }
     }
 
@@ -120,7 +81,7 @@ impl Controller {
         &self,
         controller: &ControllerState,
         changing: &Changing,
-        minutes: &mut Steps,
+        taken: &mut Steps,
     ) -> Result<Vec<Wrap>, Problem> {
         let wraps = controller.state.wraps().iter();
         let reached = changing.reached.as_ref().filter(|_| changing.comes());
@@ -131,8 +92,7 @@ impl Controller {
                 .collect());
         };
         prove_to_be(client, changing)?;
-        let node = &changing.node.node;
-        HsmStep::Proof { node }.note(minutes, &changing.plan, now()?);
+        taken.note(steps::proof(&changing.node.node), now()?);
         let chain = controller.state.chain();
         let (current, context) = (chain.current(), SealContext::of(chain));
         let token = &self.shared.token;
@@ -150,41 +110,33 @@ impl Controller {
         tracing::info!("hsm: the half of the lock is wrapped");
         // Test the wrap by opening it, as every unlock through the new HSM will.
         opened(client, &another)?;
-        HsmStep::KHsm.note(minutes, &changing.plan, now()?);
+        taken.note(steps::k_hsm(), now()?);
         Ok(wraps.cloned().chain([another]).collect())
     }
 
-    /// Records every step and every signer in the transcript, before the change takes effect.
-    fn close_hsm_transcript(
+    fn hsm_transcript(
         &self,
         controller: &ControllerState,
         changing: &Changing,
-        signed: &SignedManifest,
-        minutes: &Steps,
-    ) -> Result<SignedHsmTranscript, Problem> {
+        steps: &Steps,
+    ) -> Result<HsmTranscript, Problem> {
         let before = controller.state.chain();
-        let reviewed = compare(&signed.manifest, before).map_err(|error| refusal(&error))?;
+        let change = change_between(changing.manifest(), before.current());
+        let change = change.map_err(|error| conflict(&error, error.remedy()))?;
         let mut chain = before.clone();
-        chain
-            .append(signed.clone())
-            .map_err(|error| Problem::new(ProblemType::Internal, error.to_string()))?;
-        let transcript = HsmTranscript::write(HsmRecord {
-            plan: &changing.plan,
-            approved: &changing.approved,
+        chain.append(changing.signed()).map_err(internal)?;
+        Ok(HsmTranscript::write(HsmRecord {
+            plan: &changing.order.plan,
+            approved: &changing.order.approved,
             chain: &chain,
-            change: reviewed.change(),
+            change,
             token: changing.reached.as_ref().map(|(_, token)| token),
             session: changing.session.document().session.session,
-            minutes,
+            steps,
             operator: changing.operator,
-            tool: concat!("dta ", env!("CARGO_PKG_VERSION")),
+            tool: TOOL,
             node: &self.shared.node.node,
-        });
-        let signature = Hex(self.sign_as_node(&transcript.signed_bytes())?);
-        Ok(SignedHsmTranscript {
-            transcript,
-            signature,
-        })
+        }))
     }
 
     /// Destroys the owed keys on removed HSMs now, without waiting for the next tick. `socket` leads to one of them.
@@ -194,11 +146,8 @@ impl Controller {
         socket: Option<&Path>,
     ) -> Result<HsmFinished, Problem> {
         // An HSM that is being added back has new keys with the same labels as the owed ones.
-        nothing_else_is_open(controller)?;
-        controller.state.settle().map_err(|doubt| {
-            let problem = Problem::new(ProblemType::Conflict, doubt.to_string());
-            with_remedy(problem, doubt.remedy())
-        })?;
+        controller.refuse_open_change()?;
+        controller.settle_manifest()?;
         let chain = controller.state.chain();
         let compared = self.shared.token.compare(chain);
         compared.map_err(|error| error.problem())?;
@@ -231,9 +180,8 @@ fn prove_to_be(client: &HsmClient, changing: &Changing) -> Result<(), Problem> {
         return Ok(());
     }
     let detail = "the HSM on that socket is not the one that the holders signed for";
-    let problem = Problem::new(ProblemType::Conflict, detail);
-    Err(with_remedy(
-        problem,
+    Err(conflict(
+        detail,
         Some("run `dta hsm abort`, then start again with the right socket"),
     ))
 }

@@ -13,7 +13,7 @@ use audit::Event;
 use control::operator::HsmGoneReply;
 use wire::{Problem, ProblemType};
 
-use super::prepare::nothing_else_is_open;
+use crate::change::conflict;
 use crate::change::retire::Retired;
 use crate::controller::{Controller, ControllerState};
 use crate::hsm::other_hsms::Member;
@@ -37,15 +37,11 @@ impl Controller {
             let detail = format!("HSM {serial} belongs to this D-TA");
             let remedy =
                 "remove it with `dta hsm remove` first; the HSM need not be reachable for that";
-            let problem = Problem::new(ProblemType::Conflict, detail);
-            return Err(with_remedy(problem, Some(remedy)));
+            return Err(conflict(detail, Some(remedy)));
         }
         // An HSM added back within the same epoch gets a seal key with the owed key's label.
-        nothing_else_is_open(controller)?;
-        controller.state.settle().map_err(|doubt| {
-            let problem = Problem::new(ProblemType::Conflict, doubt.to_string());
-            with_remedy(problem, doubt.remedy())
-        })?;
+        controller.refuse_open_change()?;
+        controller.settle_manifest()?;
         let chain = controller.state.chain();
         if self.owed_on(serial).is_empty() {
             let detail = format!("no seal key on HSM {serial} is waiting to be destroyed");

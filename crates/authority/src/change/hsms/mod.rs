@@ -28,34 +28,34 @@ use std::time::Instant;
 
 use audit::{Event, HsmEvent, Participant, Roots};
 use base::Hex;
-use control::approval::Approved;
-use control::hsms::{HsmChangeError, HsmStep, HsmTranscript, SignedHsmTranscript, node_on};
+use control::apart::{ApartError, keep_from_approvers};
+use control::change::SignedProposal;
+use control::hsms::{HsmTranscript, SignedHsmTranscript, node_on, steps};
 use control::operator::{
-    AcceptedShare, Answer, HsmChangeReply, HsmListReply, HsmProgress, HsmReport, Op, SessionReport,
+    AcceptedShare, Answer, HsmChangeReply, HsmListReply, HsmProgress, HsmReport, Op,
 };
 use control::plan::{HsmPlan, PlannedChange};
-use control::reshare::{Consenting, SignedProposal, Steps};
 use control::session::QuorumSession;
 use control::transcript::{CeremonyKind, TranscriptToken};
 use hsm::{HsmClient, HsmError};
 use quorum::{
-    HsmKey, Manifest, ManifestChain, ManifestSignature, Name, NodeKey, NodeSignature, Purpose,
-    ShareIndex, SignedManifest,
+    HsmKey, Manifest, ManifestSignature, Name, NodeKey, NodeSignature, Purpose, ShareIndex,
+    SignedManifest,
 };
+use state::StateDir;
 use wire::{Problem, ProblemType};
 
-use crate::controller::{Controller, ControllerState, now};
+use super::order::Order;
+use super::{Kind, OpenChange, session_report};
+use crate::controller::{Controller, ControllerState};
 use crate::hsm::token::{TokenError, with_remedy};
 
 /// A change of HSMs that is waiting for its holders.
 pub(crate) struct Changing {
+    order: Order<HsmPlan>,
     session: QuorumSession,
     proposal: SignedProposal,
     node_signature: NodeSignature,
-    plan: HsmPlan,
-    /// The text of the plan, for holders who answer remotely.
-    text: String,
-    approved: Approved,
     signatures: BTreeMap<ShareIndex, ManifestSignature>,
     /// The HSM being added or removed, and its node.
     hsm: HsmKey,
@@ -63,13 +63,12 @@ pub(crate) struct Changing {
     /// A client for the HSM and its token's description, if it is reachable.
     reached: Option<(HsmClient, TranscriptToken)>,
     socket: Option<PathBuf>,
-    minutes: Steps,
     operator: u32,
 }
 
 impl Changing {
     /// Whether the change has expired.
-    pub(crate) fn expire(&mut self) -> bool {
+    pub(super) fn expire(&mut self) -> bool {
         self.session.expire(Instant::now())
     }
 
@@ -77,15 +76,15 @@ impl Changing {
     fn opened(&self) -> Event {
         Event::HsmChangeOpened {
             session: self.id(),
-            change: self.plan.change.to_string(),
+            change: self.order.plan.change.to_string(),
             hsm: self.hsm.hsm.to_string(),
-            plan: Hex(*self.plan.hash.as_bytes()),
+            plan: Hex(*self.order.plan.hash.as_bytes()),
             manifest: Hex(*self.manifest().hash().as_bytes()),
             operator: self.operator,
         }
     }
 
-    fn id(&self) -> String {
+    pub(super) fn id(&self) -> String {
         self.session.document().session.session.to_string()
     }
 
@@ -94,7 +93,7 @@ impl Changing {
     }
 
     fn comes(&self) -> bool {
-        self.plan.change == PlannedChange::Add
+        self.order.plan.change == PlannedChange::Add
     }
 
     fn signed(&self) -> SignedManifest {
@@ -112,26 +111,16 @@ impl Changing {
             .signatures
             .values()
             .map(|signature| AcceptedShare::new(signature.index, &signature.name));
-        let left = self.session.deadline();
         HsmProgress {
             missing: m.saturating_sub(have),
             signed: signed.collect(),
-            session: SessionReport {
-                id: self.id(),
-                expires: self.session.document().session.expires.unix_seconds(),
-                left: left.saturating_duration_since(Instant::now()).as_secs(),
-            },
+            session: session_report(&self.session),
         }
     }
 
     fn describe(&self) -> HsmChangeReply {
-        HsmChangeReply {
-            session: self.session.document().clone(),
-            proposal: self.proposal.clone(),
-            plan: self.text.clone(),
-            approvals: self.approved.approvals().to_vec(),
-            progress: self.progress(),
-        }
+        self.order
+            .reply(&self.session, &self.proposal, self.progress())
     }
 
     /// Verifies a holder's signature over the proposed manifest. Returns `None` if that holder has already signed.
@@ -167,17 +156,14 @@ impl Changing {
 
     /// Accepts a signature that has been verified and logged.
     fn take(&mut self, signature: ManifestSignature) -> Result<(), Problem> {
-        let step = HsmStep::Signature {
-            name: &signature.name,
-        };
-        step.note(&mut self.minutes, &self.plan, now()?);
+        self.order.note(steps::signature(&signature.name))?;
         tracing::info!(holder = %signature.name, "hsm: a holder has signed");
         self.signatures.insert(signature.index, signature);
         Ok(())
     }
 
     /// Destroys the keys made on an HSM that is not added after all.
-    fn take_back(self) {
+    pub(super) fn take_back(self) {
         let Some((client, _)) = self.reached.as_ref().filter(|_| self.comes()) else {
             return;
         };
@@ -204,7 +190,10 @@ impl Controller {
     ) -> Result<Answer, Problem> {
         match op {
             Op::HsmList {} => return self.list_hsms(controller).map(Answer::from),
-            Op::HsmPapers {} => return self.hsm_papers(controller).map(Answer::from),
+            Op::HsmPapers {} => {
+                let papers = controller.last_papers::<Changing>()?;
+                return Ok(self.with_verifier_key(controller, papers).into());
+            }
             Op::HsmFinish { socket } => {
                 let finished = self.finish_removal(controller, socket.as_deref().map(Path::new));
                 return finished.map(Answer::from);
@@ -224,20 +213,15 @@ impl Controller {
                 socket,
                 minutes,
             } => {
-                let order = prepare::Order {
-                    text: &plan,
-                    approvals: &approvals,
-                    socket: socket.as_deref(),
-                    lifetime: self.lifetime(minutes)?,
-                    operator: uid,
-                };
-                let changing = self.prepare_change(controller, order)?;
+                let order = self.check_order::<Changing>(controller, plan, &approvals, minutes)?;
+                let changing =
+                    self.prepare_change(controller, order, socket.map(PathBuf::from), uid)?;
                 let reply = changing.describe();
                 if let Err(problem) = self.log(changing.opened()) {
                     changing.take_back();
                     return Err(problem);
                 }
-                controller.changing = Some(Box::new(changing));
+                controller.change = Some(OpenChange::Hsms(Box::new(changing)));
                 tracing::info!("hsm: opened");
                 Ok(reply.into())
             }
@@ -258,29 +242,8 @@ impl Controller {
             Op::HsmCommit {} => self.commit_hsms(controller).map(Answer::from),
             _ => {
                 open(controller)?;
-                self.undo_change(controller, "operator");
+                self.abort_change(controller, "operator");
                 Ok(self.shared.status.report().into())
-            }
-        }
-    }
-
-    /// Aborts the open change, if there is one.
-    pub(crate) fn undo_change(&self, controller: &mut ControllerState, reason: &str) {
-        let Some(changing) = controller.changing.take() else {
-            return;
-        };
-        let event = Event::HsmChangeClosed {
-            session: changing.id(),
-            reason: reason.to_owned(),
-        };
-        if let Err(error) = self.shared.log.append_blocking(event) {
-            tracing::error!(%error, "could not write the end of the change of HSMs to the audit log");
-        }
-        // Never destroy a key that the next start may find in the manifest.
-        match controller.state.settle() {
-            Ok(()) => changing.take_back(),
-            Err(doubt) => {
-                tracing::warn!(%doubt, "left the new keys on an HSM that may have been added");
             }
         }
     }
@@ -305,64 +268,59 @@ impl Controller {
 }
 
 fn open(controller: &mut ControllerState) -> Result<&mut Changing, Problem> {
-    controller.changing.as_deref_mut().ok_or_else(|| {
-        let problem = Problem::new(ProblemType::NotFound, "no change of HSMs is open");
-        with_remedy(problem, Some("open one with `dta hsm add` or `remove`"))
-    })
+    if let Some(OpenChange::Hsms(changing)) = &mut controller.change {
+        return Ok(changing);
+    }
+    let problem = Problem::new(ProblemType::NotFound, "no change of HSMs is open");
+    Err(with_remedy(
+        problem,
+        Some("open one with `dta hsm add` or `remove`"),
+    ))
 }
 
 fn hsm(error: HsmError) -> Problem {
     TokenError::Hsm(error).problem()
 }
 
-fn refusal(error: &HsmChangeError) -> Problem {
-    let kind = match error {
-        HsmChangeError::NotApproved(_) | HsmChangeError::HolderApproves(_) => {
-            ProblemType::NotPermitted
-        }
-        _ => ProblemType::Conflict,
-    };
-    with_remedy(Problem::new(kind, error.to_string()), error.remedy())
-}
+impl Kind for Changing {
+    type Plan = HsmPlan;
+    type Transcript = HsmTranscript;
 
-/// The event for a finished change, built from its transcript.
-fn changed(signed: &SignedHsmTranscript, generation: u64, roots: Roots) -> Event {
-    let told: &HsmTranscript = &signed.transcript;
-    let participant = |holder: &Consenting| Participant {
-        index: holder.index.get(),
-        holder: holder.name.to_string(),
-    };
-    let event = HsmEvent {
-        hsm: told.hsm.hsm.to_string(),
-        key: told.hsm.key_label.to_string(),
-        node: told.hsm_node.node.to_string(),
-        manifest: Hex(*told.manifest_hash.as_bytes()),
-        signed: told.signed.iter().map(participant).collect(),
-        transcript: Some(signed.hash()),
-        generation,
-        roots,
-        operator: told.operator,
-    };
-    match told.ceremony {
-        CeremonyKind::HsmRemove => Event::HsmRemoved(event),
-        _ => Event::HsmAdded(event),
+    const NAME: &str = "hsm";
+    const CEREMONIES: &[CeremonyKind] = &[CeremonyKind::HsmAdd, CeremonyKind::HsmRemove];
+    const UNCHANGED: &str = "the HSMs are unchanged";
+    const NEVER: &str = "this D-TA's HSMs have never been changed";
+    const TWO_ROLES: ProblemType = ProblemType::NotPermitted;
+
+    fn keep_apart(plan: &HsmPlan, state: &StateDir) -> Result<(), ApartError> {
+        keep_from_approvers(plan.approval.as_ref(), state)
     }
-}
 
-/// Rebuilds the result of a change after a crash. `kept` is the transcript of the change that made this generation.
-/// `None` unless it matches this manifest and a node of the previous manifest signed it.
-pub(crate) fn hsm_changed_before(
-    kept: &str,
-    chain: &ManifestChain,
-    generation: u64,
-    roots: Roots,
-) -> Option<Event> {
-    let signed = SignedHsmTranscript::parse(kept.as_bytes()).ok()?;
-    let [.., before, last] = chain.manifests() else {
-        return None;
-    };
-    let mut nodes = before.manifest.node_keys.iter();
-    let true_to_it = signed.transcript.manifest_hash == last.manifest.hash()
-        && nodes.any(|node| signed.is_signed_by(node));
-    true_to_it.then(|| changed(&signed, generation, roots))
+    fn leads(before: &Manifest, after: &Manifest) -> bool {
+        before.unlock == after.unlock
+    }
+
+    fn event(
+        signed: &SignedHsmTranscript,
+        manifest: &Manifest,
+        generation: u64,
+        roots: Roots,
+    ) -> Event {
+        let told = &signed.transcript;
+        let event = HsmEvent {
+            hsm: told.hsm.hsm.to_string(),
+            key: told.hsm.key_label.to_string(),
+            node: told.hsm_node.node.to_string(),
+            manifest: Hex(*manifest.hash().as_bytes()),
+            signed: told.signed.iter().map(Participant::from).collect(),
+            transcript: Some(signed.hash()),
+            generation,
+            roots,
+            operator: told.operator,
+        };
+        match told.ceremony {
+            CeremonyKind::HsmRemove => Event::HsmRemoved(event),
+            _ => Event::HsmAdded(event),
+        }
+    }
 }

@@ -1,58 +1,33 @@
-//! Starts a change of HSMs: checks the plan and approvals, makes keys on a new token, writes the manifest, and opens
+//! Starts a change of HSMs: makes keys on a new token, writes the manifest, and opens
 //! the session for signing it.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
-use base::Hex;
-use control::apart::keep_from_approvers;
-use control::approval::{Approved, SignedApproval};
-use control::hsms::{HsmStep, check_plan, node_name, node_on};
-use control::plan::{HsmPlan, PlannedChange, check_hsm};
-use control::reshare::{Proposal, SignedProposal, Steps};
-use control::session::QuorumSession;
+use control::change::{self, SignedProposal};
+use control::hsms::{node_name, node_on, steps};
+use control::plan::{HsmPlan, PlannedChange};
 use control::transcript::TranscriptToken;
 use hsm::fitness::Fitness;
 use hsm::{HsmClient, HsmError, NodeKeyAlg, SealKey, Timeouts};
-use quorum::{
-    HolderSignature, HsmKey, Manifest, ManifestChain, Name, NodeAlgorithm, NodeKey, NodeSignature,
-    Version1,
-};
+use quorum::{HsmKey, Manifest, ManifestChain, Name, NodeAlgorithm, NodeKey};
 use state::{AnchorError, AnchorObject, SealContext, seal_key_label};
 use wire::{Problem, ProblemType};
 
-use super::{Changing, destroy_new_keys, hsm, refusal};
-use crate::change::reshare::describe;
+use super::{Changing, destroy_new_keys, hsm};
+use crate::change::conflict;
+use crate::change::order::{Order, describe};
 use crate::change::retire::Retired;
-use crate::controller::{Controller, ControllerState, now, numbered};
+use crate::controller::{Controller, ControllerState, now};
 use crate::hsm::token::with_remedy;
-use crate::unlock::shares::opening_problem;
 
-/// The operator's request.
-pub(super) struct Order<'a> {
-    /// The text of the plan.
-    pub(super) text: &'a str,
-    pub(super) approvals: &'a [SignedApproval],
-    /// The socket of the HSM being added or removed.
-    pub(super) socket: Option<&'a str>,
-    /// How long the holders have to answer.
-    pub(super) lifetime: Duration,
-    pub(super) operator: u32,
-}
-
-/// What is checked before any key is made: the plan, the approvals, and the HSM behind the socket.
+/// A checked order, and the HSM that it is about.
 struct Checked {
-    plan: HsmPlan,
-    approved: Approved,
+    order: Order<HsmPlan>,
+    socket: Option<PathBuf>,
+    /// A client for the socket, and its token's description.
     reached: Option<(HsmClient, TranscriptToken)>,
-    minutes: Steps,
-}
-
-impl Checked {
-    fn note(&mut self, step: HsmStep<'_>) -> Result<(), Problem> {
-        step.note(&mut self.minutes, &self.plan, now()?);
-        Ok(())
-    }
+    operator: u32,
 }
 
 impl Controller {
@@ -60,23 +35,22 @@ impl Controller {
     pub(super) fn prepare_change(
         &self,
         controller: &mut ControllerState,
-        order: Order<'_>,
+        mut order: Order<HsmPlan>,
+        socket: Option<PathBuf>,
+        operator: u32,
     ) -> Result<Changing, Problem> {
-        nothing_else_is_open(controller)?;
-        // Settle an uncertain earlier commit first, or a live key might be mistaken for a leftover.
-        controller.state.settle().map_err(|doubt| {
-            let problem = Problem::new(ProblemType::Conflict, doubt.to_string());
-            with_remedy(problem, doubt.remedy())
-        })?;
-        let checked = check_order(controller.state.chain(), &order)?;
-        let approval = checked.plan.approval.as_ref();
-        keep_from_approvers(approval, &controller.state).map_err(|error| {
-            let problem = Problem::new(ProblemType::NotPermitted, error.to_string());
-            with_remedy(problem, error.remedy())
-        })?;
-        match checked.plan.change {
-            PlannedChange::Add => self.prepare_another(controller, checked, &order),
-            PlannedChange::Remove => self.prepare_less(controller, checked, &order),
+        // Otherwise a live key might be mistaken for a leftover.
+        controller.settle_manifest()?;
+        let reached = socket.as_deref().map(|socket| reach(socket, &mut order));
+        let checked = Checked {
+            reached: reached.transpose()?,
+            order,
+            socket,
+            operator,
+        };
+        match checked.order.plan.change {
+            PlannedChange::Add => self.prepare_another(controller, checked),
+            PlannedChange::Remove => self.prepare_less(controller, checked),
         }
     }
 
@@ -85,7 +59,6 @@ impl Controller {
         &self,
         controller: &ControllerState,
         mut checked: Checked,
-        order: &Order<'_>,
     ) -> Result<Changing, Problem> {
         let chain = controller.state.chain();
         let (current, context) = (chain.current(), SealContext::of(chain));
@@ -102,10 +75,7 @@ impl Controller {
         if current.hsm_keys.iter().any(|key| key.hsm == serial) {
             let detail = format!("HSM {serial} already belongs to this D-TA");
             let remedy = "name another HSM; if its serial number is all zeros, assign one with `token_serial` in its hsm.toml";
-            return Err(with_remedy(
-                Problem::new(ProblemType::Conflict, detail),
-                Some(remedy),
-            ));
+            return Err(conflict(detail, Some(remedy)));
         }
         let node = node_name(&chain.authority_id(), &serial).ok_or_else(|| {
             let detail = format!("the serial number {serial} is too long for a node's name");
@@ -116,11 +86,11 @@ impl Controller {
         // Check this before destroying or writing anything on the token.
         refuse_foreign_anchor(&client, chain, &found)?;
         let info = client.token_info().map_err(hsm)?;
-        let way = Fitness::of(&client, &info, Some(checked.plan.token.seal))
+        let way = Fitness::of(&client, &info, Some(checked.order.plan.token.seal))
             .verdict()
             .map_err(hsm)?;
         // Destroy and log its owed keys first: the HSM proves its identity with the node key that is destroyed below.
-        let hsms = self.shared.other_hsms.with(order.socket.map(Path::new));
+        let hsms = self.shared.other_hsms.with(checked.socket.as_deref());
         let mut retired = Retired::default();
         self.retire_removed(&hsms, chain, &mut retired);
         self.refuse_unpaid(&serial, &client, &retired)?;
@@ -143,19 +113,12 @@ impl Controller {
                 .put_data_if_kept(&anchor, &AnchorObject::of(chain).encode())
                 .map_err(hsm)?;
             tracing::info!("hsm: the new keys are made");
-            checked.note(HsmStep::Keys {
-                key: &key.key_label,
-                node: &node,
-            })?;
+            let step = steps::keys(&checked.order.plan, &key.key_label, &node);
+            checked.order.note(step)?;
             let mut manifest = succeeding(current)?;
             manifest.hsm_keys.push(key.clone());
             manifest.node_keys.push(node_key.clone());
-            self.propose(
-                controller,
-                checked,
-                (manifest, key.clone(), node_key),
-                order,
-            )
+            self.propose(controller, checked, (manifest, key.clone(), node_key))
         };
         made().inspect_err(|_| destroy_new_keys(&client, &key_label, &node))
     }
@@ -183,8 +146,7 @@ impl Controller {
             let detail =
                 format!("seal key {label} on HSM {serial} has not been destroyed yet: {why}");
             let remedy = "fix that, destroy the key with `dta hsm remove --finish --hsm-socket SOCKET`, then add the HSM";
-            let problem = Problem::new(ProblemType::Conflict, detail);
-            return Err(with_remedy(problem, Some(remedy)));
+            return Err(conflict(detail, Some(remedy)));
         }
         Ok(())
     }
@@ -193,13 +155,12 @@ impl Controller {
         &self,
         controller: &ControllerState,
         checked: Checked,
-        order: &Order<'_>,
     ) -> Result<Changing, Problem> {
         let chain = controller.state.chain();
         let current = chain.current();
         let own = self.shared.token.compare(chain);
         let own = own.map_err(|error| error.problem())?;
-        let serial = &checked.plan.token.serial;
+        let serial = &checked.order.plan.token.serial;
         let mut keys = current.hsm_keys.iter();
         let key = keys.find(|key| key.hsm.as_str() == serial).ok_or_else(|| {
             let problem = Problem::new(ProblemType::NotFound, format!("there is no HSM {serial}"));
@@ -208,20 +169,14 @@ impl Controller {
         if key == own {
             let detail = format!("HSM {serial} is the one in use");
             let remedy = "start the D-TA with another HSM first";
-            let problem = Problem::new(ProblemType::Conflict, detail);
-            return Err(with_remedy(problem, Some(remedy)));
+            return Err(conflict(detail, Some(remedy)));
         }
         let node = node_on(current, &key.hsm)
             .ok_or_else(|| Problem::new(ProblemType::Internal, "no node belongs to this HSM"))?;
         let mut manifest = succeeding(current)?;
         manifest.hsm_keys.retain(|other| other != key);
         manifest.node_keys.retain(|other| other != node);
-        self.propose(
-            controller,
-            checked,
-            (manifest, key.clone(), node.clone()),
-            order,
-        )
+        self.propose(controller, checked, (manifest, key.clone(), node.clone()))
     }
 
     /// Builds the request to the holders, signed by the node key.
@@ -230,101 +185,46 @@ impl Controller {
         controller: &ControllerState,
         mut checked: Checked,
         (manifest, hsm, node): (Manifest, HsmKey, NodeKey),
-        order: &Order<'_>,
     ) -> Result<Changing, Problem> {
-        let purpose = checked.plan.change.purpose();
-        let opening = self.opening(controller, purpose, order.lifetime)?;
-        let token = &self.shared.token;
-        let session =
-            QuorumSession::open(opening, |bytes| token.sign(bytes)).map_err(opening_problem)?;
-        checked.note(HsmStep::Manifest {
-            hash: &manifest.hash(),
-            predecessor: &controller.state.chain().current().hash(),
-        })?;
-        let signature = self.sign_as_node(&manifest.signed_bytes())?;
-        let proposal = Proposal {
-            v: Version1,
-            session: Hex(*session.hash().as_bytes()),
-            plan: Hex(*checked.plan.hash.as_bytes()),
-            manifest,
-        };
-        let word = self.sign_as_node(&proposal.signed_bytes())?;
+        let order = &mut checked.order;
+        let session = self.session_for(controller, order)?;
+        let current = controller.state.chain().current().hash();
+        order.note(change::steps::manifest(manifest.hash(), current))?;
+        let sign = |bytes: &[u8]| self.sign_as_node(bytes);
+        let (proposal, node_signature) =
+            SignedProposal::sign(manifest, order.plan.hash, &session, sign)?;
         Ok(Changing {
-            node_signature: NodeSignature {
-                node: self.shared.node.node.clone(),
-                signature: HolderSignature::from_bytes(signature),
-            },
-            proposal: SignedProposal {
-                proposal,
-                signature: Hex(word),
-            },
+            order: checked.order,
             session,
-            plan: checked.plan,
-            text: order.text.to_owned(),
-            approved: checked.approved,
-            signatures: std::collections::BTreeMap::new(),
+            proposal,
+            node_signature,
+            signatures: BTreeMap::new(),
             hsm,
             node,
             reached: checked.reached,
-            socket: order.socket.map(PathBuf::from),
-            minutes: checked.minutes,
-            operator: order.operator,
+            socket: checked.socket,
+            operator: checked.operator,
         })
     }
 }
 
-pub(super) fn nothing_else_is_open(controller: &ControllerState) -> Result<(), Problem> {
-    let open = if controller.resharing.is_some() {
-        "a reshare is open, and only one change to the manifest can be open at a time"
-    } else if controller.changing.is_some() {
-        "a change of HSMs is already open"
-    } else {
-        return Ok(());
-    };
-    let remedy = "finish it, or end it with `dta hsm abort` or `dta ceremony reshare --abort`";
-    Err(with_remedy(
-        Problem::new(ProblemType::Conflict, open),
-        Some(remedy),
-    ))
-}
-
-/// The plan must be valid, match this D-TA's current state, have the approvals it requires, and name the HSM behind the
-/// socket.
-fn check_order(chain: &ManifestChain, order: &Order<'_>) -> Result<Checked, Problem> {
-    let plan = check_hsm(order.text)
-        .map_err(|mistakes| Problem::new(ProblemType::Malformed, mistakes.to_string()))?;
-    check_plan(&plan, chain.current()).map_err(|error| refusal(&error))?;
-    let approvals = numbered(order.approvals);
-    let approved = Approved::check(&plan, approvals).map_err(|error| refusal(&error.into()))?;
-    let mut checked = Checked {
-        plan,
-        approved,
-        reached: None,
-        minutes: Steps::default(),
-    };
-    checked.note(HsmStep::Plan)?;
-    if checked.plan.approval.is_some() {
-        let names = checked.approved.names_for(&checked.plan);
-        let names = names.map_err(|error| refusal(&error.into()))?;
-        checked.note(HsmStep::Approvals { names: &names })?;
+/// Connects to the HSM behind `socket`, which must be the one that the plan names.
+fn reach(
+    socket: &Path,
+    order: &mut Order<HsmPlan>,
+) -> Result<(HsmClient, TranscriptToken), Problem> {
+    let client = HsmClient::new(socket, Timeouts::default());
+    let (found, planned) = (describe(&client)?, &order.plan.token);
+    if found.serial != planned.serial || found.label != planned.label {
+        let detail = format!(
+            "that socket leads to HSM {}, token {}, but the plan names {}, token {}",
+            found.serial, found.label, planned.serial, planned.label
+        );
+        let remedy = "name the socket of the right `dta hsm`, or correct the plan";
+        return Err(conflict(detail, Some(remedy)));
     }
-    if let Some(socket) = order.socket {
-        let client = HsmClient::new(Path::new(socket), Timeouts::default());
-        let found = describe(client.token_info().map_err(hsm)?);
-        let planned = &checked.plan.token;
-        if found.serial != planned.serial || found.label != planned.label {
-            let detail = format!(
-                "that socket leads to HSM {}, token {}, but the plan names {}, token {}",
-                found.serial, found.label, planned.serial, planned.label
-            );
-            let problem = Problem::new(ProblemType::Conflict, detail);
-            let remedy = "name the socket of the right `dta hsm`, or correct the plan";
-            return Err(with_remedy(problem, Some(remedy)));
-        }
-        checked.note(HsmStep::Token { token: &found })?;
-        checked.reached = Some((client, found));
-    }
-    Ok(checked)
+    order.note(change::steps::token(&found))?;
+    Ok((client, found))
 }
 
 /// An anchor on the new token must belong to this D-TA and be no newer than the disk. An earlier attempt or membership
@@ -347,7 +247,7 @@ fn refuse_foreign_anchor(
             token.serial, token.label
         );
         let remedy = error.remedy();
-        with_remedy(Problem::new(ProblemType::Conflict, detail), remedy)
+        conflict(detail, remedy)
     })
 }
 

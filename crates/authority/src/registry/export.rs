@@ -1,18 +1,18 @@
-//! `dta backup`: returns the whole state as one file over the operator socket.
-//!
-//! The authority logs the backup before returning it, and never writes the file itself.
+//! What an operator may take away over the socket: a backup, and the log key. Each is logged before it leaves, and the
+//! authority never writes it to a file itself.
 
 use audit::Event;
 use base::Hex;
 use base::time::unix_seconds;
 use control::operator::BackupReply;
 use state::backup::{Backup, BackupFacts, MakeBackupError};
+use wire::api::{AuthorityIdHex, RecipientHex};
+use wire::sealed::{ReplyContext, SealedReply};
 use wire::{Problem, ProblemType};
 
+use crate::TOOL;
 use crate::controller::{Controller, ControllerState, now};
 use crate::hsm::token::{TokenError, with_remedy};
-
-const TOOL: &str = concat!("dta ", env!("CARGO_PKG_VERSION"));
 
 impl Controller {
     /// Makes a backup for the user `uid`. Only while unlocked, so that unverified state is never backed up.
@@ -44,6 +44,24 @@ impl Controller {
         })?;
         self.shared.status.note_backup(Some(unix_seconds()));
         reply(&backup)
+    }
+
+    /// Exports the log key to the user `uid`. It decrypts nothing, but lets an auditor test identities against the log.
+    /// It is sealed to the requesting command, so no socket buffer on either side holds it in the clear.
+    pub(crate) fn export_log_key(
+        &self,
+        controller: &mut ControllerState,
+        uid: u32,
+        recipient: &RecipientHex,
+    ) -> Result<SealedReply, Problem> {
+        controller.phase.unlocked()?;
+        self.settle(controller)?;
+        let authority = controller.state.chain().authority_id();
+        let context = ReplyContext::of_log_key(AuthorityIdHex::from_bytes(*authority.as_bytes()));
+        let key = self.shared.vault.with(|open| open.log_key.to_bytes())?;
+        let sealed = SealedReply::seal(recipient, &context, key.as_slice())?;
+        self.log(Event::LogKeyExported { operator: uid })?;
+        Ok(sealed)
     }
 }
 

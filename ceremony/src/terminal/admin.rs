@@ -9,8 +9,8 @@ use quorum::Timestamp;
 use super::bring::{Asked, Brought, Judgement};
 use super::console::{self, Quiet};
 use super::error::{AskError, PrompterError};
+use super::keyboard::Keyboard;
 use super::needed::Needed;
-use super::next_holder::NextHolder;
 use super::on_paper::OnPaper;
 use super::prompter::{CopyName, Prompter, Seat};
 use super::{prompts, screens};
@@ -22,9 +22,7 @@ use crate::keys::pin::SharePin;
 /// A prompter that prompts the admin holders at the terminal.
 #[derive(Debug)]
 pub struct AdminTerminal {
-    next: NextHolder,
-    /// The holder now at the keyboard.
-    there: Option<HolderName>,
+    keyboard: Keyboard,
     papers: OnPaper,
     _quiet: Quiet,
 }
@@ -37,20 +35,10 @@ impl AdminTerminal {
     pub fn begin(papers: OnPaper) -> Result<Self, PrompterError> {
         Needed::ADMIN_SHARE.check()?;
         Ok(Self {
-            next: NextHolder::default(),
-            there: None,
+            keyboard: Keyboard::default(),
             papers,
             _quiet: Quiet::begin(),
         })
-    }
-
-    /// Calls this holder to the terminal. Anyone else there leaves first.
-    fn seat(&mut self, name: &HolderName) -> Result<(), PrompterError> {
-        if self.there.as_ref().is_some_and(|there| there != name) {
-            screens::leave_the_keyboard()?;
-        }
-        self.there = Some(name.clone());
-        Ok(())
     }
 }
 
@@ -66,10 +54,7 @@ impl Prompter for AdminTerminal {
     fn bring(&mut self, asked: Asked<'_>) -> Result<Option<Brought>, AskError> {
         let (set_id, number) = (asked.set.set_id(), asked.set.epoch());
         let set = format!("Admin set {set_id}, number {number}");
-        let brought = self.next.bring(&set, asked)?;
-        let key = brought.as_ref().map(|brought| &brought.key);
-        self.there = key.map(|key| key.name().clone());
-        Ok(brought)
+        self.keyboard.bring(&set, asked)
     }
 
     fn judged(&mut self, judgement: &Judgement, _: &HolderName) {
@@ -82,16 +67,16 @@ impl Prompter for AdminTerminal {
     }
 
     fn call_if_here(&mut self, seat: Seat<'_>) -> Result<Option<HolderSecrets>, PrompterError> {
-        self.seat(&seat.holder.name)?;
+        self.keyboard.seat(&seat.holder.name)?;
         let key = ask_for_key(seat)?;
         if key.is_none() {
-            self.there = None;
+            self.keyboard.stays_empty();
         }
         Ok(key)
     }
 
     fn pin(&mut self, seat: Seat<'_>, copy: u8) -> Result<Option<SharePin>, PrompterError> {
-        self.seat(&seat.holder.name)?;
+        self.keyboard.seat(&seat.holder.name)?;
         let name = seat.holder.name.as_str();
         if copy == 1 {
             console::say("");

@@ -1,0 +1,59 @@
+//! The parts of a change's screens that both kinds share.
+
+use control::operator::AcceptedShare;
+use control::reshare::ChangeRequest;
+use control::steps::{Step, Steps};
+use quorum::{Holder, SetDescription};
+
+use crate::terminal::screens;
+
+/// Numbers the steps at a terminal.
+pub(super) struct StepPrinter {
+    steps: Steps,
+    total: u32,
+    is_shown: bool,
+}
+
+impl StepPrinter {
+    pub(super) fn new(total: usize, is_shown: bool) -> Self {
+        Self {
+            steps: Steps::default(),
+            total: u32::try_from(total).unwrap_or(u32::MAX),
+            is_shown,
+        }
+    }
+
+    pub(super) fn done(&mut self, step: Step) {
+        if self.is_shown {
+            screens::print_step(self.steps.note(step, screens::wall_clock()), self.total);
+        }
+    }
+}
+
+/// Describes the open change, with `left` seconds remaining.
+pub(super) fn header(request: &ChangeRequest, left: u64) -> Vec<String> {
+    let session = &request.session.session;
+    vec![
+        format!("session   {}", session.session),
+        format!("authority {}", request.chain.current().authority),
+        format!("purpose   {}", session.purpose),
+        format!("plan      {}", request.proposal.proposal.plan),
+        format!(
+            "until     {} ({}:{:02} left)",
+            session.expires,
+            left / 60,
+            left % 60
+        ),
+    ]
+}
+
+/// One line per holder of a set, with their status.
+pub(super) fn roster(set: &SetDescription, word: impl Fn(&Holder) -> String) -> Vec<String> {
+    let line = |holder: &Holder| format!("  {:<10} {}", word(holder), holder.name);
+    set.roster().iter().map(line).collect()
+}
+
+/// Whether this holder's answer is in the list.
+pub(super) fn spoke(list: &[AcceptedShare], holder: &Holder) -> bool {
+    list.iter().any(|share| share.index == holder.index.get())
+}

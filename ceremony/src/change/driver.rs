@@ -1,0 +1,303 @@
+//! The commands that a reshare and a change of HSMs share: open it, send the request, take answers, show who is missing,
+//! commit or abort, and write the papers.
+
+use std::path::{Path, PathBuf};
+
+use base::{Error, Exit, Result};
+use control::armour::Armoured;
+use control::change::{Candidate, ChangePlan};
+use control::operator::{ChangeReply, Op, Papers, StatusReport};
+use control::reshare::ChangeRequest;
+use control::transcript::{Account, Signed};
+use quorum::ManifestChain;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::json;
+use wire::ProblemType;
+
+use super::outputs::{self, PaperKind, make_directory};
+use crate::cli::socket::{SocketArgs, manifest_chain, problem_error, verify_chain};
+use crate::command::plan::print_notices;
+use crate::terminal::{print_json, screens};
+use crate::unlock::asking::{read_text, write_request_file};
+
+/// One kind of change, with its command line.
+pub(super) trait Change {
+    type Plan: ChangePlan;
+    type Progress: Serialize + DeserializeOwned;
+    type Transcript: Account;
+
+    const NAME: &str;
+    const ABORTED: &str;
+    /// What holds once it is committed.
+    const DONE: &str;
+    const REQUEST: Armoured;
+    const PAPERS: PaperKind;
+    const OPERATIONS: Operations;
+
+    /// The command without its flags, for remedies.
+    fn command(&self) -> String;
+    fn socket(&self) -> &SocketArgs;
+    fn json(&self) -> bool;
+    fn out(&self) -> Result<&Path>;
+
+    /// Reads the plan and its approvals. Returns the operation that opens the change, and the plan's notices.
+    fn opening(&self) -> Result<(Op, Vec<String>)>;
+    /// Runs the whole change, or the rest of it, with the holders at this terminal.
+    fn in_person(&self) -> Result;
+    /// Answers a request as a remote holder.
+    fn answer(&self, request: ChangeRequest) -> Result;
+    /// Hands a remote holder's answer to the authority.
+    fn submit(&self, answer: &[u8]) -> Result<Self::Progress>;
+    /// Shows who has answered, and what is missing.
+    fn show(request: &ChangeRequest, progress: &Self::Progress);
+    /// Has the authority commit, and writes the papers.
+    fn commit(&self, open: &Open<Self::Progress>) -> Result;
+    /// How to find out whether a commit without a reply took effect.
+    fn if_unsure(&self, request: &ChangeRequest, plan: &Self::Plan) -> String;
+    fn verify(
+        transcript: &Signed<Self::Transcript>,
+        chain: &ManifestChain,
+        plan: &Self::Plan,
+    ) -> Result;
+}
+
+/// The operations of the operator socket that each kind of change has its own of.
+pub(super) struct Operations {
+    pub(super) get: Op,
+    pub(super) commit: Op,
+    pub(super) papers: Op,
+    pub(super) abort: Op,
+}
+
+/// The step to run. Without any of these flags, all steps run at one terminal.
+#[derive(Debug, clap::Args)]
+#[group(multiple = false)]
+pub(crate) struct ModeArgs {
+    /// Open the change for remote holders.
+    #[arg(long)]
+    open: bool,
+    /// Write the open change as a public request for remote holders.
+    #[arg(long, requires = "out")]
+    request: bool,
+    /// Answer the request in this file (`-`: standard input) with your own key, on any machine.
+    #[arg(long, value_name = "FILE", hide = true)]
+    remote: Option<PathBuf>,
+    /// Submit a remote holder's answer to the authority (`-`: standard input).
+    #[arg(long, value_name = "FILE")]
+    submit: Option<PathBuf>,
+    /// Show who has answered and who is missing.
+    #[arg(long)]
+    show: bool,
+    /// Commit the change, once nobody is missing.
+    #[arg(long, requires = "out")]
+    commit: bool,
+    /// Write the papers of the last change again.
+    #[arg(long, requires = "out")]
+    papers: bool,
+    /// Abort the open change.
+    #[arg(long)]
+    abort: bool,
+    /// Print the hash of the current manifest, for the plan.
+    #[arg(long)]
+    hash: bool,
+}
+
+pub(super) fn run<C: Change>(change: &C, mode: &ModeArgs) -> Result {
+    let (socket, json) = (change.socket(), change.json());
+    if let Some(file) = &mode.remote {
+        change.answer(ChangeRequest::read(C::REQUEST, &read_text(file)?)?)
+    } else if let Some(file) = &mode.submit {
+        let progress = change.submit(&read_text(file)?)?;
+        match json {
+            true => print_json(&progress),
+            false => show(change, &join(change)?.request, &progress),
+        }
+    } else if mode.open {
+        open(change)
+    } else if mode.request {
+        let (out, request) = (change.out()?, join(change)?.request);
+        let until = request.session.session.expires;
+        write_request_file(out, (&request.write(C::REQUEST), until), json)
+    } else if mode.show {
+        let open = join(change)?;
+        show(change, &open.request, &open.progress)
+    } else if mode.commit {
+        change.commit(&join(change)?)
+    } else if mode.papers {
+        write_papers(change)
+    } else if mode.abort {
+        abort::<C>(socket, json)
+    } else if mode.hash {
+        print_hash(socket, json)
+    } else {
+        change.in_person()
+    }
+}
+
+/// The open change, as its holders see it.
+pub(super) struct Open<Progress> {
+    pub(super) request: ChangeRequest,
+    pub(super) progress: Progress,
+}
+
+impl<Progress> Open<Progress> {
+    /// Adds the authority's verified manifests to its reply.
+    pub(super) fn of(socket: &SocketArgs, reply: ChangeReply<Progress>) -> Result<Self> {
+        let request = ChangeRequest {
+            session: reply.session,
+            proposal: reply.proposal,
+            chain: manifest_chain(socket)?,
+            plan: reply.plan,
+            approvals: reply.approvals,
+            shares: reply.shares,
+        };
+        Ok(Self {
+            request,
+            progress: reply.progress,
+        })
+    }
+}
+
+/// The open change of this kind, if any.
+pub(super) fn find<C: Change>(socket: &SocketArgs) -> Result<Option<Open<C::Progress>>> {
+    match socket.ask(C::OPERATIONS.get)? {
+        Ok(reply) => Open::of(socket, reply).map(Some),
+        Err(problem) if problem.kind() == ProblemType::NotFound => Ok(None),
+        Err(problem) => Err(problem_error(problem)),
+    }
+}
+
+/// The open change. Fails if there is none.
+pub(super) fn join<C: Change>(change: &C) -> Result<Open<C::Progress>> {
+    find::<C>(change.socket())?.ok_or_else(|| {
+        let remedy = format!("open one with `{} plan.toml --open`", change.command());
+        Error::new(Exit::Refused, format!("no {} is open", C::NAME)).with_remedy(Some(remedy))
+    })
+}
+
+/// Where the holders at a terminal begin.
+pub(super) enum Start<Progress> {
+    /// The change is open for remote holders.
+    Joined(Box<Open<Progress>>),
+    /// This operation will open it, once everybody has come.
+    Anew(Box<Op>),
+}
+
+impl<Progress: DeserializeOwned> Start<Progress> {
+    /// Joins the open change, which must have the plan `text`. Otherwise reads the approvals, before anybody is asked for
+    /// a passphrase.
+    pub(super) fn find<C: Change<Progress = Progress>>(
+        change: &C,
+        text: &str,
+        opening: impl FnOnce() -> Result<Op>,
+    ) -> Result<Self> {
+        let Some(open) = find::<C>(change.socket())? else {
+            return Ok(Self::Anew(Box::new(opening()?)));
+        };
+        open.request.compare_plan(text)?;
+        Ok(Self::Joined(Box::new(open)))
+    }
+
+    /// The answers so far, if the change is open.
+    pub(super) fn progress(&self) -> Option<&Progress> {
+        match self {
+            Self::Joined(open) => Some(&open.progress),
+            Self::Anew(_) => None,
+        }
+    }
+
+    /// Opens the change unless it is open. Aborts it at once if the reply cannot be read.
+    pub(super) fn open<C: Change>(self, change: &C, text: &str) -> Result<Open<Progress>> {
+        let socket = change.socket();
+        let reply = match self {
+            Self::Joined(open) => return Ok(*open),
+            Self::Anew(op) => socket.call(*op)?,
+        };
+        let open = Open::of(socket, reply).and_then(|open| {
+            open.request.compare_plan(text)?;
+            Ok(open)
+        });
+        open.inspect_err(|_| {
+            abandon::<C>(socket);
+        })
+    }
+}
+
+/// Aborts a change now instead of letting it expire. Returns whether one was open.
+pub(super) fn abandon<C: Change>(socket: &SocketArgs) -> bool {
+    matches!(socket.ask::<StatusReport>(C::OPERATIONS.abort), Ok(Ok(_)))
+}
+
+/// What a holder's tool examines: the request, against the plan that the holder reviewed.
+pub(super) fn candidate<'a, P>(request: &'a ChangeRequest, plan: &'a P) -> Candidate<'a, P> {
+    Candidate {
+        proposal: &request.proposal,
+        session: &request.session,
+        chain: &request.chain,
+        plan,
+        approvals: &request.approvals,
+    }
+}
+
+fn open<C: Change>(change: &C) -> Result {
+    let (op, notices) = change.opening()?;
+    if !change.json() {
+        print_notices(&notices);
+    }
+    let reply: ChangeReply<C::Progress> = change.socket().call(op)?;
+    if change.json() {
+        return print_json(&json!({ "session": reply.session, "proposal": reply.proposal }));
+    }
+    let open = Open::of(change.socket(), reply)?;
+    C::show(&open.request, &open.progress);
+    let how = format!(
+        "Remote holders: `{} --request --out FILE`. At this terminal: run the same command without --open.",
+        change.command()
+    );
+    screens::print_wrapped("", &how);
+    Ok(())
+}
+
+fn show<C: Change>(change: &C, request: &ChangeRequest, progress: &C::Progress) -> Result {
+    if change.json() {
+        return print_json(progress);
+    }
+    C::show(request, progress);
+    Ok(())
+}
+
+/// Writes the papers that the authority kept.
+fn write_papers<C: Change>(change: &C) -> Result {
+    let out = change.out()?;
+    let kept: Papers<C::Transcript> = change.socket().call(C::OPERATIONS.papers)?;
+    let chain = verify_chain(kept.chain.clone())?;
+    make_directory(out)?;
+    let files = outputs::write(out, &chain, &kept)?;
+    if change.json() {
+        return print_json(&json!({ "files": files }));
+    }
+    for path in files {
+        println!("{}", path.display());
+    }
+    Ok(())
+}
+
+pub(super) fn abort<C: Change>(socket: &SocketArgs, json: bool) -> Result {
+    let report: StatusReport = socket.call(C::OPERATIONS.abort)?;
+    if json {
+        return print_json(&report);
+    }
+    println!("{}", C::ABORTED);
+    Ok(())
+}
+
+/// Prints the hash of the current manifest, for a plan.
+fn print_hash(socket: &SocketArgs, json: bool) -> Result {
+    let hash = manifest_chain(socket)?.current().hash();
+    if json {
+        return print_json(&json!({ "manifest_hash": hash }));
+    }
+    println!("{hash}");
+    Ok(())
+}

@@ -1,0 +1,124 @@
+//! A founding, a recovery or a drill at the terminal: holders take turns to name a key file and enter its passphrase.
+//!
+//! Each question is repeated until it is answered. The screen is cleared between holders. Throughout the ceremony, only
+//! non-secret answers are echoed.
+
+use std::path::PathBuf;
+
+use control::holder::HolderName;
+use control::transcript::StepRecord;
+use quorum::Timestamp;
+
+use super::bring::{Asked, Brought, Judgement};
+use super::console::{self, Quiet, complain};
+use super::error::{AskError, PrompterError};
+use super::keyboard::Keyboard;
+use super::needed::Needed;
+use super::on_paper::read_back;
+use super::prompter::{Prompter, Seat};
+use super::{prompts, screens};
+use crate::keys::HolderSecrets;
+use crate::keys::hand_over::{Medium, Printed};
+use crate::keys::paper::Page;
+use crate::keys::pin::SharePin;
+
+/// Tells a holder what to do with their share.
+const TAKE_IT: &str = "Copy it onto your own medium, or take the printout. Check with `dta holder inspect` that your \
+ copy opens. Only then have it deleted here.";
+
+/// A prompter that prompts the holders at the terminal.
+#[derive(Debug)]
+pub struct Terminal {
+    pub(super) keyboard: Keyboard,
+    _quiet: Quiet,
+}
+
+impl Terminal {
+    /// Takes over the terminal for the ceremony.
+    ///
+    /// # Errors
+    /// When there is no terminal, or prompts are not allowed.
+    pub fn begin() -> Result<Self, PrompterError> {
+        Needed::KEY_FILE.check()?;
+        Ok(Self {
+            keyboard: Keyboard::default(),
+            _quiet: Quiet::begin(),
+        })
+    }
+}
+
+impl Prompter for Terminal {
+    fn now(&self) -> Timestamp {
+        screens::wall_clock()
+    }
+
+    fn report(&mut self, step: &StepRecord, total: u32) {
+        screens::print_step(step, total);
+    }
+
+    fn call(&mut self, seat: Seat<'_>) -> Result<HolderSecrets, PrompterError> {
+        self.keyboard.free()?;
+        screens::print_turn(seat);
+        screens::offer_later();
+        let file = format!("{}.holder", seat.holder.name);
+        let opened = screens::ask_for_key(&format!("Key file [{file}]: "), Some(&file), |key| {
+            seat.check(key)
+        })?;
+        let (_, key) = opened.ok_or(PrompterError::Later)?;
+        self.keyboard.take();
+        Ok(key)
+    }
+
+    fn pin(&mut self, seat: Seat<'_>, copy: u8) -> Result<Option<SharePin>, PrompterError> {
+        prompts::choose_pin(copy, seat.holder.name.as_str())
+    }
+
+    fn medium(&mut self, seat: Seat<'_>, copy: u8) -> Result<Medium, PrompterError> {
+        if seat.holder.recipient.is_hardware() {
+            // A share that only a hardware key opens cannot go on paper.
+            return Ok(Medium::File);
+        }
+
+        loop {
+            let prompt = format!("Copy {copy}: a file, or on paper? [file]: ");
+            let answer = console::ask(&prompt, Needed::KEY_FILE)?;
+            match answer.to_ascii_lowercase().as_str() {
+                "" | "f" | "file" => return Ok(Medium::File),
+                "p" | "paper" => return Ok(Medium::Paper),
+                _ => {
+                    let error = PrompterError::NoMedium(answer);
+
+                    complain(&error, error.remedy());
+                }
+            }
+        }
+    }
+
+    fn read_page(&mut self, _: Seat<'_>, printed: Printed<'_>) -> Result<Page, PrompterError> {
+        screens::print_page(printed.files);
+        screens::offer_later();
+        read_back(printed.page, true)
+    }
+
+    fn thank(&mut self, seat: Seat<'_>, files: &[PathBuf]) {
+        console::say("");
+        let text = format!(
+            "Thank you, {}. Your share is on this machine; nobody else can open it:",
+            seat.holder.name
+        );
+        screens::print_wrapped("", &text);
+        for path in files {
+            console::say(&format!("  {}", path.display()));
+        }
+        screens::print_wrapped("", TAKE_IT);
+    }
+
+    fn bring(&mut self, asked: Asked<'_>) -> Result<Option<Brought>, AskError> {
+        self.keyboard
+            .bring(&format!("The {} set", asked.kind), asked)
+    }
+
+    fn judged(&mut self, judgement: &Judgement, _: &HolderName) {
+        screens::print_judgement(judgement);
+    }
+}
