@@ -2,8 +2,9 @@
 
 use std::path::Path;
 
+use base::config::field_names;
 use serde::de::DeserializeOwned;
-use service::config::{field_names, parse};
+use service::config::parse;
 
 /// Checks that the sample has every key of `T`, and is valid with and without its commented-out defaults.
 #[track_caller]

@@ -7,6 +7,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use base::User;
+use base::config::Mistake;
 use serde::Deserialize;
 
 use crate::error::HsmError;
@@ -14,14 +15,6 @@ use crate::pin::PinSource;
 use crate::types::{LastTry, plain_name};
 
 const LABEL_BYTES: usize = 32;
-const KEYS: [&str; 6] = [
-    "module",
-    "token_label",
-    "token_serial",
-    "pin_file",
-    "socket",
-    "allow_users",
-];
 
 /// The configuration of one `dta hsm` process.
 #[derive(Debug, Clone)]
@@ -72,11 +65,7 @@ impl Config {
 
     /// Parses a configuration, resolving relative paths against `directory`.
     fn parse(text: &str, directory: &Path) -> Result<Self, Problem> {
-        let table: toml::Table = toml::from_str(text).map_err(Problem::syntax)?;
-        if let Some(unknown) = table.keys().find(|key| !KEYS.contains(&key.as_str())) {
-            return Err(Problem::unknown(unknown));
-        }
-        let raw: Raw = toml::from_str(text).map_err(Problem::syntax)?;
+        let raw: Raw = base::config::parse(text)?;
         // Tools truncate a label at 32 bytes, even in the middle of a character.
         let label = raw.token_label.trim_end();
         let fits = label.char_indices().all(|(at, _)| at < LABEL_BYTES);
@@ -142,23 +131,21 @@ impl Config {
 
 struct Problem(String);
 
-impl Problem {
-    fn syntax(error: toml::de::Error) -> Self {
-        Self(error.to_string().trim_end().replace('\n', "\n  "))
-    }
-
-    fn unknown(key: &str) -> Self {
-        let nearest = KEYS
-            .iter()
-            .map(|known| (strsim::levenshtein(key, known), known))
-            .min();
-        let known = match nearest {
-            Some((changes, known)) if changes <= known.len() / 2 => {
-                format!("the nearest known key is `{known}`")
+impl From<Mistake> for Problem {
+    fn from(mistake: Mistake) -> Self {
+        Self(match mistake {
+            Mistake::UnknownKey {
+                key,
+                meant: Some(meant),
+                ..
+            } => {
+                format!("unknown key `{key}`; the nearest known key is `{meant}`")
             }
-            _ => format!("the known keys are {}", KEYS.join(", ")),
-        };
-        Self(format!("unknown key `{key}`; {known}"))
+            Mistake::UnknownKey { key, known, .. } => {
+                format!("unknown key `{key}`; the known keys are {known}")
+            }
+            Mistake::Invalid(message) => message.replace('\n', "\n  "),
+        })
     }
 }
 

@@ -19,7 +19,6 @@
 use std::ffi::OsString;
 use std::fs;
 use std::io::Write;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 
@@ -383,9 +382,8 @@ fn initialise(conf: &Path, label: &str, (pin, so_pin): (&str, &str)) -> Result<(
 }
 
 fn write_private(path: &Path, text: &str) -> Result<(), HsmError> {
-    let mut options = fs::OpenOptions::new();
-    let file = options.write(true).create_new(true).mode(0o600).open(path);
-    file.and_then(|mut file| file.write_all(text.as_bytes()))
+    base::files::raw::create_private(path)
+        .and_then(|mut file| file.write_all(text.as_bytes()))
         .map_err(|e| io_error(path, &e))
 }
 

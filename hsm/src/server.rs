@@ -91,14 +91,12 @@ pub fn run(config: &Config, shutdown: &Shutdown) -> Result<(), HsmError> {
             break;
         }
         accept(&listener, &connections);
-        if let Err(error) = listener.renew(config) {
+        if let Err(error) = listener::renew(&mut listener) {
             tracing::error!(%error, "the socket was removed and cannot be recreated");
         }
     }
     supervisor::tell("STOPPING=1");
     tracing::info!("dta hsm is stopping");
-    // Somebody else may have removed the socket file already.
-    let _ = fs::remove_file(&config.socket);
     drop(listener);
     if !connections.drain(DRAIN_WITHIN) {
         tracing::warn!("requests were still in progress when dta hsm stopped");

@@ -1,13 +1,12 @@
 //! `dta audit export`: writes only the entries that the node key signed to a new file, for other tools.
 
-use std::io::{self, BufWriter, Write};
-use std::path::{Path, PathBuf};
+use std::io::{BufWriter, Write};
+use std::path::PathBuf;
 
 use audit::{Entry, Outcome};
-use base::{Error, Exit, Result};
-use ceremony::cli::new_file::refuse_existing;
+use base::Result;
+use base::files::{self, Draft, Privacy};
 use serde_json::{Map, Value, json};
-use tempfile::NamedTempFile;
 
 use super::filter::FilterArgs;
 use super::out::{as_text, print_json, say};
@@ -51,12 +50,13 @@ const COLUMNS: [&str; 12] = [
 
 /// Writes the selected entries. The file appears only after everything has been verified.
 pub(super) fn export(args: ExportArgs) -> Result {
-    refuse_existing(&args.out)?;
+    files::refuse_existing(&args.out)?;
     let key = input::verifier_key(&args.vkey)?;
     input::log_and_shards(&args.what.log, &args.what.shard)?;
     let filter = args.what.filter()?;
-    let failed = |error: io::Error| not_written(&args.out, error);
-    let mut out = BufWriter::new(draft(&args.out).map_err(failed)?);
+    let draft = Draft::of(&args.out, Privacy::Secret)?;
+    let failed = |error| draft.not_written(error);
+    let mut out = BufWriter::new(draft.file());
     let mut entries = signed_entries(&args.what.log, &key, &args.what.shard, &args.seen)?;
     if args.format == Format::Csv {
         let head = csv::line(COLUMNS);
@@ -77,12 +77,9 @@ pub(super) fn export(args: ExportArgs) -> Result {
     }
     bar.clear();
     let read = Read::of(&entries)?;
-    let file = out
-        .into_inner()
+    out.into_inner()
         .map_err(|error| failed(error.into_error()))?;
-    file.as_file().sync_all().map_err(failed)?;
-    file.persist_noclobber(&args.out)
-        .map_err(|error| failed(error.error))?;
+    draft.create()?;
     if args.json {
         return print_json(&read.to_json(json!({
             "out": as_text(&args.out), "exported": exported,
@@ -95,24 +92,6 @@ pub(super) fn export(args: ExportArgs) -> Result {
     );
     read.print();
     Ok(())
-}
-
-/// A temporary file next to `out`, mode 0600. It is deleted unless the export finishes.
-fn draft(out: &Path) -> io::Result<NamedTempFile> {
-    match out.parent() {
-        Some(parent) if !parent.as_os_str().is_empty() => NamedTempFile::new_in(parent),
-        _ => NamedTempFile::new_in("."),
-    }
-}
-
-fn not_written(path: &Path, error: io::Error) -> Error {
-    let exit = match error.kind() {
-        io::ErrorKind::AlreadyExists => Exit::Conflict,
-        _ => Exit::Failed,
-    };
-    Error::new(exit, format!("cannot write {}: {error}", path.display())).with_remedy(Some(
-        "pass --out with a new file in a directory that has free space",
-    ))
 }
 
 fn row(entry: &Entry<'_>) -> String {

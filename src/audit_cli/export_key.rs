@@ -5,7 +5,6 @@ use std::path::PathBuf;
 use audit::{LogKey, LogKeyFile, MAX_LOG_KEY_FILE, Origin};
 use base::files::{self, Privacy};
 use base::{Error, Exit, Result};
-use ceremony::cli::new_file::refuse_existing;
 use ceremony::cli::socket::SocketArgs;
 use ceremony::terminal::{Needed, console};
 use control::operator::{ManifestChainReply, Op};
@@ -40,7 +39,7 @@ pub(crate) struct ExportKeyArgs {
 
 /// Asks for confirmation, fetches the key and writes it. The authority logs the export.
 pub(super) fn export_key(args: ExportKeyArgs) -> Result {
-    refuse_existing(&args.out)?;
+    files::refuse_existing(&args.out)?;
     let reply: ManifestChainReply = args.socket.call(Op::ManifestChain {})?;
     let chain = chain(reply)?;
     let name = chain.current().authority.to_string();

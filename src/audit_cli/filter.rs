@@ -15,7 +15,7 @@ pub(super) struct FilterArgs {
     #[arg(long, value_name = "DIR")]
     pub(super) shard: Vec<PathBuf>,
     /// Only this event, such as client-share (repeatable).
-    #[arg(long, value_name = "NAME", value_parser = Event::NAMES, hide_possible_values = true)]
+    #[arg(long, value_name = "NAME", value_parser = Event::NAMES.to_vec(), hide_possible_values = true)]
     event: Vec<String>,
     /// Only entries for this customer.
     #[arg(long, value_name = "NAME")]

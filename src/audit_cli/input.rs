@@ -5,6 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use audit::{Checkpoint, MAX_PROOF_BYTES, ReadCheckpointError, VerifierKey};
+use base::files::raw::read_regular;
 use base::text::{self, Text};
 use base::{Error, Exit, Result, files};
 
@@ -51,7 +52,7 @@ impl Kind {
 
     /// Reads a text file of this kind.
     pub(super) fn read(&self, path: &Path) -> Result<String> {
-        let bytes = audit::read_regular(path, self.limit).map_err(|error| match error.kind() {
+        let bytes = read_regular(path, self.limit).map_err(|error| match error.kind() {
             io::ErrorKind::InvalidInput | io::ErrorKind::FileTooLarge => self.refuse(path, error),
             _ => unreadable(path, &error),
         })?;
@@ -117,7 +118,7 @@ pub(super) fn log_and_shards(directory: &Path, shards: &[PathBuf]) -> Result {
 /// Reads a saved checkpoint for comparison. If it is not from this log, the error does not blame the log.
 pub(super) fn kept_checkpoint(path: &Path, key: &VerifierKey) -> Result<Checkpoint> {
     let saved_anew = || {
-        let text = text::decode(&audit::read_regular(path, PROOF.limit).ok()?).ok()?;
+        let text = text::decode(&read_regular(path, PROOF.limit).ok()?).ok()?;
         Checkpoint::open(&text::signed_note(&text), key).ok()
     };
     Checkpoint::read(path, key).or_else(|error| saved_anew().ok_or(error)).map_err(|error| match error {

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use audit::{Checkpoint, TreeHead, VerifierKey};
+use base::files::raw::read_regular;
 use base::{Error, Exit, Hash, Result};
 use ceremony::unlock::Seen;
 use quorum::AuthorityId;
@@ -28,7 +29,7 @@ pub(super) fn read_one(path: &Path, key: &VerifierKey) -> Result<Checkpoint> {
 
 /// A note starts with its origin, a holder's record with a brace. Read errors are reported later.
 fn is_memory(path: &Path) -> bool {
-    audit::read_regular(path, LONGEST_MEMORY).is_ok_and(|bytes| bytes.starts_with(b"{"))
+    read_regular(path, LONGEST_MEMORY).is_ok_and(|bytes| bytes.starts_with(b"{"))
 }
 
 /// Reads a `NAME.holder.seen` file, which its holder wrote and trusts.

@@ -14,7 +14,6 @@ use audit::{
 };
 use base::files::{self, Privacy};
 use base::{Error, Exit, Result};
-use ceremony::cli::new_file::refuse_existing;
 use serde_json::json;
 use service::owner::GiveBack;
 
@@ -122,7 +121,7 @@ fn new_key(args: NewKeyArgs) -> Result {
 }
 
 fn cosign(args: CosignArgs) -> Result {
-    refuse_existing(&args.out)?;
+    files::refuse_existing(&args.out)?;
     let key = input::verifier_key(&args.vkey)?;
     if let Some(log) = &args.source.log {
         input::log(log)?;

@@ -3,8 +3,8 @@
 
 use std::path::PathBuf;
 
+use base::files;
 use base::{Error, Exit, Result};
-use ceremony::cli::new_file::refuse_existing;
 use client::mpin_id::MpinId;
 use mpin::{Identity, IdentityPoint, Token};
 
@@ -40,7 +40,7 @@ pub(crate) struct EnrollArgs {
 
 /// Enrols a device. Checks the file name and the PIN before it contacts any D-TA.
 pub(super) fn run(args: EnrollArgs) -> Result {
-    refuse_existing(&args.device)?;
+    files::refuse_existing(&args.device)?;
     if let Some(invitation) = &args.invitation {
         return super::service::enrol(
             invitation,

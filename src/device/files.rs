@@ -6,8 +6,8 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use base::files::{self, Privacy};
 use base::{Error, Exit, Result};
-use ceremony::cli::new_file::{Access, write_new};
 use mpin::{DecodeError, Identity, ServerShare, Suite, Token, UnknownSuite};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
@@ -57,7 +57,7 @@ impl DeviceFile {
         };
         let text = serde_json::to_vec(&stored).map(Zeroizing::new);
         let text = text.map_err(|error| Error::new(Exit::Failed, error))?;
-        write_new(path, &text, Access::Private)
+        Ok(files::create(path, &text, Privacy::Secret)?)
     }
 
     pub fn read(path: &Path) -> Result<Self, FileError> {

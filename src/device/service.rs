@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING as P256, EcdsaKeyPair, KeyPair};
 use base::error::failed;
+use base::files::Privacy;
 use base::hpke::PrivateKey;
 use base::{Error, Exit, Hex, Result, files};
-use ceremony::cli::new_file::{Access, write_new};
 use login::api::{
     Accepted, Begin, Begun, Code, DeviceName, Enrol, Finish, Invited, Purpose, signed_text,
 };
@@ -87,10 +87,10 @@ pub(super) fn enrol(
         key: Secret(hex::encode(key.to_pkcs8v1().map_err(failed)?)),
         token: Secret(hex::encode(token.to_compressed())),
     };
-    write_new(
+    base::files::create(
         out,
         &Zeroizing::new(serde_json::to_vec(&stored).map_err(failed)?),
-        Access::Private,
+        Privacy::Secret,
     )?;
     portal.prove(&stored, &pin, None)?;
     println!(

@@ -7,8 +7,8 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 
 use base::error::failed;
+use base::files::{self, Draft, Privacy};
 use base::{Error, Exit, Result};
-use ceremony::cli::new_file::{Access, sync_directory, write_new};
 use login::Secret;
 use login::id_tokens::{Algorithm, IdTokenKey};
 use login::settings::App;
@@ -129,10 +129,10 @@ pub(crate) fn run_app(AppCommand { common, command }: AppCommand) -> Result {
             common.print(&json!({ "removed": id }), |_| println!("removed {id}"))
         }
         Command::NewKey { out, es256 } => {
-            write_new(
+            files::create(
                 &out,
                 IdTokenKey::generate(algorithm(es256)).as_bytes(),
-                Access::Private,
+                Privacy::Secret,
             )?;
             common.print(&json!({ "file": out }), |_| {
                 println!("wrote {}", out.display())
@@ -232,21 +232,21 @@ fn edit(
         new.decor_mut().set_prefix(format!("{end}\n"));
         document.set_trailing("");
     }
-    replace(&path, &document.to_string()).map_err(cannot)?;
+    replace(&path, &document.to_string())?;
     Ok(config)
 }
 
-fn replace(path: &Path, text: &str) -> std::io::Result<()> {
-    let (old, mut new) = (
-        path.metadata()?,
-        tempfile::NamedTempFile::new_in(path.with_file_name(""))?,
-    );
-    new.write_all(text.as_bytes())?;
-    fchown(&new, Some(old.uid()), Some(old.gid()))?;
-    new.as_file().set_permissions(old.permissions())?;
-    new.as_file().sync_all()?;
-    new.persist(path)?;
-    sync_directory(path)
+/// Replaces the file's text, and keeps its owner and mode.
+fn replace(path: &Path, text: &str) -> Result {
+    let draft = Draft::of(path, Privacy::Secret)?;
+    let fill = |mut new: &File| {
+        let old = path.metadata()?;
+        new.write_all(text.as_bytes())?;
+        fchown(new, Some(old.uid()), Some(old.gid()))?;
+        new.set_permissions(old.permissions())
+    };
+    fill(draft.file()).map_err(|error| draft.not_written(error))?;
+    Ok(draft.replace()?)
 }
 
 fn announce(common: &Common, config: &Config, id: &str, secret: Option<&Secret>) -> Result {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use base::Result;
 use base::error::failed;
+use base::html::escape;
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use http::header::SET_COOKIE;
 use http::request::Parts;
@@ -115,7 +116,7 @@ impl Example {
                 403,
                 &format!(
                     "<h1>Not logged in</h1>\n<p>{}</p>",
-                    escaped(&error.to_string())
+                    escape(&error.to_string())
                 ),
             )
         })
@@ -178,12 +179,12 @@ impl Example {
             ("post_logout_redirect_uri", &self.address),
         ]);
         let [name, account, logout] =
-            [&claims.preferred_username, &account, logout.as_str()].map(escaped);
+            [&claims.preferred_username, &account, logout.as_str()].map(escape);
         let dtas = String::from_iter(
             claims
                 .dtas
                 .iter()
-                .map(|name| format!("<li>D-TA {}</li>\n", escaped(name))),
+                .map(|name| format!("<li>D-TA {}</li>\n", escape(name))),
         );
         Ok(page(
             200,
@@ -235,10 +236,4 @@ fn page(status: u16, content: &str) -> Reply {
             .into(),
         None,
     )
-}
-
-fn escaped(text: &str) -> String {
-    text.replace('&', "&amp;")
-        .replace('<', "&lt;")
-        .replace('"', "&quot;")
 }

@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use base::error::failed;
+use base::files::{Draft, Privacy};
 use base::{Error, Exit, Result, files};
-use ceremony::cli::new_file::{Access, fill_new};
 use login::ids::Epoch;
 use login::settings::Origin;
 use login::users::Person;
@@ -302,9 +302,11 @@ pub(crate) fn run_user(UserCommand { common, command }: UserCommand) -> Result {
         }
         Command::Backup { out } => {
             let config = common.config()?;
-            fill_new(&out, Access::Private, |file| {
-                ask_into(&config, &Order::Backup, file)
-            })?;
+            base::files::refuse_existing(&out)?;
+            let draft = Draft::of(&out, Privacy::Secret)?;
+            ask_into(&config, &Order::Backup, &mut draft.file())?
+                .map_err(|error| draft.not_written(error))?;
+            draft.create()?;
             common.print(&json!({ "file": out }), |_| {
                 println!("wrote {}", out.display())
             })

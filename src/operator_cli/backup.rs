@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 use base::files::{self, Privacy};
 use base::{Error, Exit, Result};
 use ceremony::cli::backup::{read_backup, refused};
-use ceremony::cli::new_file::refuse_existing;
 use ceremony::cli::socket::SocketArgs;
 use ceremony::terminal::{print_json, screens};
 use ceremony::words;
@@ -69,7 +68,7 @@ pub(crate) fn run_backup(args: BackupArgs) -> Result {
 }
 
 fn make(args: &BackupArgs, out: &Path) -> Result {
-    refuse_existing(out)?;
+    files::refuse_existing(out)?;
     let reply: BackupReply = args.socket.call(Op::Backup {})?;
     let line =
         |value: &Value| canonical_json(value).map_err(|error| Error::new(Exit::Failed, error));

@@ -1,7 +1,7 @@
 //! `dta request new-identity`, and the two ways to name an identity.
 
+use base::files::{self, Privacy};
 use base::{Error, Exit, Result};
-use ceremony::cli::new_file::{Access, write_new};
 use ceremony::terminal::print_json;
 use client::mpin_id::MpinId;
 use wire::api::IdentityHex;
@@ -25,7 +25,7 @@ pub(super) fn run(args: &NewIdentityArgs) -> Result {
     let hex = hex::encode(mpin_id.as_str());
     let identity = mpin_id.identity();
     if let Some(path) = &args.out {
-        write_new(path, format!("{hex}\n").as_bytes(), Access::Private)?;
+        files::create(path, format!("{hex}\n").as_bytes(), Privacy::Secret)?;
     }
     if args.json {
         return print_json(&serde_json::json!({ "identity": identity, "mpin_id": hex }));

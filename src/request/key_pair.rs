@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
+use base::files::{self, Privacy};
 use base::{Error, Exit, Result};
-use ceremony::cli::new_file::{Access, refuse_existing, write_new};
 use ceremony::terminal::print_json;
 use wire::keys::{Algorithm, SigningKey};
 
@@ -27,17 +27,17 @@ pub(super) fn run(args: &NewKeyArgs) -> Result {
         let error = "--out names the private key; it must not end in .pub";
         return Err(Error::new(Exit::Usage, error).with_remedy(Some("--out acme.key")));
     }
-    refuse_existing(&args.out)?;
-    refuse_existing(&public_path)?;
+    files::refuse_existing(&args.out)?;
+    files::refuse_existing(&public_path)?;
     let failed = |error: wire::keys::KeyError| {
         let remedy = error.remedy();
         Error::new(Exit::Failed, error).with_remedy(remedy)
     };
     let key = SigningKey::generate(args.algorithm).map_err(failed)?;
     let private = key.to_pem().map_err(failed)?;
-    write_new(&args.out, private.as_bytes(), Access::Private)?;
+    files::create(&args.out, private.as_bytes(), Privacy::Secret)?;
     let public = key.verifying_key().to_pem();
-    write_new(&public_path, public.as_bytes(), Access::Public).inspect_err(|_| {
+    files::create(&public_path, public.as_bytes(), Privacy::Public).inspect_err(|_| {
         // Half a key pair is useless. The private key was just created, so nobody depends on it.
         let _ = std::fs::remove_file(&args.out);
     })?;

@@ -1,7 +1,7 @@
 //! Printing and writing what was issued.
 
 use base::Result;
-use ceremony::cli::new_file::{Access, refuse_existing, write_new};
+use base::files::{self, Privacy};
 use zeroize::Zeroizing;
 
 use super::Form;
@@ -19,7 +19,7 @@ pub(super) struct Shown {
 /// Refuses an existing output file before any D-TA is contacted.
 pub(super) fn check(form: &Form) -> Result {
     match &form.out {
-        Some(path) => refuse_existing(path),
+        Some(path) => Ok(files::refuse_existing(path)?),
         None => Ok(()),
     }
 }
@@ -28,7 +28,7 @@ pub(super) fn check(form: &Form) -> Result {
 pub(super) fn show(form: &Form, shown: &Shown) -> Result {
     let bare = if form.json { &shown.json } else { &shown.raw };
     if let Some(path) = &form.out {
-        write_new(path, bare.as_bytes(), Access::Private)?;
+        files::create(path, bare.as_bytes(), Privacy::Secret)?;
         println!("written: {}", path.display());
     } else if form.json || form.raw {
         print!("{}", bare.as_str());

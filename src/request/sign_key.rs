@@ -2,9 +2,9 @@
 
 use std::path::PathBuf;
 
+use base::files::{self, Privacy};
 use base::{Error, Exit, Result};
 use ceremony::cli::key_order::date;
-use ceremony::cli::new_file::{Access, refuse_existing, write_new};
 use ceremony::terminal::print_json;
 use client::Config;
 use wire::key_order::SignedKeyOrder;
@@ -71,10 +71,10 @@ pub(super) fn run(args: &SignKeyArgs) -> Result {
         return Err(Error::new(Exit::Usage, error).with_remedy(Some("check --dta")));
     }
     for (_, path, _) in &orders {
-        refuse_existing(path)?;
+        files::refuse_existing(path)?;
     }
     for (_, path, signed) in &orders {
-        write_new(path, signed.to_text().as_bytes(), Access::Public)?;
+        files::create(path, signed.to_text().as_bytes(), Privacy::Public)?;
     }
     if args.json {
         let each = orders.iter().map(|(dta, path, signed)| {

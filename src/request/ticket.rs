@@ -2,9 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
+use base::files::{self, Privacy};
 use base::time::unix_seconds;
 use base::{Error, Exit, Result};
-use ceremony::cli::new_file::{Access, refuse_existing, write_new};
 use ceremony::terminal::print_json;
 use client::{TicketOrder, Tickets};
 use wire::api::{MAX_DAYS, PermitDate, RecipientHex};
@@ -33,7 +33,7 @@ pub(super) fn new_device_key(args: &NewDeviceKeyArgs) -> Result {
     let mut text = Zeroizing::new(String::with_capacity(65));
     text.push_str(&Zeroizing::new(hex::encode(*key.to_bytes())));
     text.push('\n');
-    write_new(&args.out, text.as_bytes(), Access::Private)?;
+    files::create(&args.out, text.as_bytes(), Privacy::Secret)?;
     let recipient = key.public();
     if args.json {
         return print_json(&serde_json::json!({ "file": args.out, "recipient": recipient }));
@@ -73,7 +73,7 @@ pub(crate) struct TicketArgs {
 
 pub(super) fn ticket(args: &TicketArgs) -> Result {
     if let Some(path) = &args.out {
-        refuse_existing(path)?;
+        files::refuse_existing(path)?;
     }
     let order = TicketOrder {
         grant: grant(args)?,
@@ -97,7 +97,7 @@ pub(super) fn ticket(args: &TicketArgs) -> Result {
         .collect();
     match &args.out {
         Some(path) => {
-            write_new(path, lines.as_bytes(), Access::Private)?;
+            files::create(path, lines.as_bytes(), Privacy::Secret)?;
             println!("written: {}", path.display());
         }
         None => print!("{lines}"),

@@ -202,7 +202,7 @@ fn what_was_signed_is_exported_whole_and_nothing_else_is() {
     assert!(
         !left
             .iter()
-            .any(|name| name.to_string_lossy().starts_with(".tmp")),
+            .any(|name| name.to_string_lossy().starts_with(".dta-")),
         "{left:?}"
     );
 }

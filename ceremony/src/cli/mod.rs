@@ -8,7 +8,6 @@ pub(crate) mod deal_args;
 pub(crate) mod hsm_check;
 pub mod installed;
 pub mod key_order;
-pub mod new_file;
 pub mod plan_file;
 pub(crate) mod share_args;
 pub mod socket;

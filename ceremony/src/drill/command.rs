@@ -16,7 +16,6 @@ use control::session::{Envelope, SessionPurpose, SessionRequest, SignedSession};
 use serde_json::json;
 
 use crate::cli::backup::read_backup;
-use crate::cli::new_file::refuse_existing;
 use crate::cli::share_args::{Given, Table};
 use crate::cli::socket::{SocketArgs, share_refused};
 use crate::drill;
@@ -354,7 +353,7 @@ fn answer_elsewhere(args: &DrillArgs, path: &Path) -> Result {
         .out
         .as_deref()
         .ok_or_else(|| Error::new(Exit::Usage, "--out must name a new file for the answer"))?;
-    refuse_existing(out)?;
+    files::refuse_existing(out)?;
     let request = asking::read_request(path)?;
     let table = args.gather()?;
     let [(at, share)] = table.shares.as_slice() else {

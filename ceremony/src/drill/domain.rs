@@ -11,7 +11,6 @@ use state::backup::Backup;
 use super::DomainDrill;
 use super::command::{DrillArgs, counted, give_text, say};
 use crate::cli::backup::read_backup;
-use crate::cli::new_file::refuse_existing;
 use crate::drill;
 use crate::keys::HolderSecrets;
 use crate::terminal::{Judgement, Needed, Terminal, console, print_json, screens};
@@ -19,7 +18,7 @@ use crate::terminal::{Judgement, Needed, Terminal, console, print_json, screens}
 /// The drill of the domain set, offline.
 pub(super) fn run(args: &DrillArgs) -> Result {
     if let Some(out) = &args.out {
-        refuse_existing(out)?;
+        files::refuse_existing(out)?;
     }
     let path = args
         .backup

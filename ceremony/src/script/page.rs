@@ -2,6 +2,8 @@
 
 use std::fmt::Write as _;
 
+use base::html::escape_lines;
+
 use super::Script;
 
 const COLUMNS: usize = 78;
@@ -82,7 +84,7 @@ impl Script {
     pub fn to_html(&self) -> String {
         let mut body = format!(
             "<h1>{}</h1>\n<p class=\"hash\">{}<br>{}<br>{}</p>\n",
-            escaped(&self.title),
+            escape_lines(&self.title),
             self.hash_of,
             self.hash,
             self.hash_words.join("<br>")
@@ -91,7 +93,7 @@ impl Script {
             write!(
                 body,
                 "<section>\n<h2>{number}. {}</h2>\n<table>\n",
-                escaped(section.title)
+                escape_lines(section.title)
             )
             .expect(INTO_A_STRING);
             for entry in &section.entries {
@@ -102,7 +104,7 @@ impl Script {
         format!(
             "<!DOCTYPE html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n<title>{}</title>\n<style>\n{STYLE}</style>\n</head>\n\
              <body>\n{body}</body>\n</html>\n",
-            escaped(&self.title)
+            escape_lines(&self.title)
         )
     }
 }
@@ -147,17 +149,17 @@ impl Entry {
         let boxed = |head: &str, class: &str, text: &str| {
             format!(
                 "<tr><td class=\"head\">{}</td><td class=\"{class}\">{}</td><td class=\"box\">initials</td></tr>\n",
-                escaped(head),
-                escaped(text)
+                escape_lines(head),
+                escape_lines(text)
             )
         };
         match self {
-            Self::Say(text) => format!("<tr><td colspan=\"3\">{}</td></tr>\n", escaped(text)),
+            Self::Say(text) => format!("<tr><td colspan=\"3\">{}</td></tr>\n", escape_lines(text)),
             Self::Tick { head, text } => boxed(head, "do", text),
             Self::Screen { head, text } => boxed(head, "screen", text),
             Self::Line(label) => format!(
                 "<tr><td colspan=\"2\">{}</td><td class=\"box\"></td></tr>\n",
-                escaped(label)
+                escape_lines(label)
             ),
         }
     }
@@ -184,13 +186,4 @@ fn wrapped(text: &str, width: usize) -> Vec<String> {
         }
     }
     lines
-}
-
-/// Escapes text for use between tags and in quoted attributes.
-fn escaped(text: &str) -> String {
-    text.replace('&', "&amp;")
-        .replace('<', "&lt;")
-        .replace('>', "&gt;")
-        .replace('"', "&quot;")
-        .replace('\'', "&#39;")
 }

@@ -9,6 +9,7 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
+use base::files::raw;
 use serde::Serialize;
 
 use crate::copy::copy_shard;
@@ -142,7 +143,7 @@ fn put(shard: &Shard, to: &Path) -> Result<(PathBuf, bool), ArchiveError> {
     let publish = || {
         File::open(&draft)?.sync_all()?;
         fs::rename(&draft, &place)?;
-        files::sync_parent(&place)
+        raw::sync_parent(&place)
     };
     publish().map_err(ArchiveError::io(&place))?;
     Ok((place, false))
@@ -154,7 +155,7 @@ fn sync_copy(place: &Path) -> io::Result<()> {
         File::open(place.join(name))?.sync_all()?;
     }
     File::open(place)?.sync_all()?;
-    files::sync_parent(place)
+    raw::sync_parent(place)
 }
 
 /// What is already at the destination of a shard's copy.
@@ -168,7 +169,7 @@ enum Found {
 fn compare(shard: &Shard, place: &Path) -> io::Result<Found> {
     for name in [JOURNAL, CHECKPOINT] {
         let (own, other) = (shard.directory.join(name), place.join(name));
-        let other = match files::open_regular(&other) {
+        let other = match raw::open_regular(&other) {
             Ok(other) => other,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Found::Other),
             Err(error) => return Err(error),

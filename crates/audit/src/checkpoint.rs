@@ -3,11 +3,12 @@
 use std::io;
 use std::path::Path;
 
+use base::files::raw;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 
 use crate::note::{MAX_NOTE_BYTES, NoteError};
-use crate::{Hash, Origin, TreeHead, VerifierKey, files};
+use crate::{Hash, Origin, TreeHead, VerifierKey};
 
 /// A tree head signed by the log's key, with its signed note.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,7 +40,7 @@ impl Checkpoint {
     /// # Errors
     /// When the file does not exist, or does not hold a checkpoint of this key's log.
     pub fn read(path: &Path, key: &VerifierKey) -> Result<Self, ReadCheckpointError> {
-        let note = files::read_regular(path, MAX_NOTE_BYTES as u64)?;
+        let note = raw::read_regular(path, MAX_NOTE_BYTES as u64)?;
         let note =
             std::str::from_utf8(&note).map_err(|_| CheckpointFault::from(NoteError::Form))?;
         Ok(Self::open(note, key)?)

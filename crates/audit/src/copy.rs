@@ -1,9 +1,11 @@
 //! Copies a log that is not in use, to rebuild a state directory.
 
-use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::fs::{self, DirBuilder, File};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
+
+use base::files::raw;
 
 use crate::checkpoint::Checkpoint;
 use crate::files::{self, CHECKPOINT, JOURNAL};
@@ -104,19 +106,13 @@ fn copy_file(from: &Path, to: &Path) -> Result<(), OpenError> {
 }
 
 fn copy_bytes(from: &Path, to: &Path) -> Result<File, OpenError> {
-    let mut source = files::open_regular(from).map_err(|error| match error.kind() {
+    let mut source = raw::open_regular(from).map_err(|error| match error.kind() {
         io::ErrorKind::NotFound => OpenError::Missing {
             path: from.to_owned(),
         },
         _ => OpenError::io(from)(error),
     })?;
-    let mut options = OpenOptions::new();
-    let mut target = options
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(to)
-        .map_err(OpenError::io(to))?;
+    let mut target = raw::create_private(to).map_err(OpenError::io(to))?;
     io::copy(&mut source, &mut target).map_err(OpenError::io(to))?;
     Ok(target)
 }

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use strum::{IntoStaticStr, VariantNames};
 
 pub use crate::event_parts::{
     CustomerChange, DestroyedKey, GoneKey, HsmEvent, Participant, RefusedRequest, Request, Roots,
@@ -19,8 +20,9 @@ use crate::{Hash, Hex, IdentityTag, Timestamp};
 
 /// One event. `event` in the entry is the variant's name in kebab case: `ClientShare` is
 /// `client-share`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, IntoStaticStr, VariantNames)]
 #[serde(tag = "event", rename_all = "kebab-case")]
+#[strum(serialize_all = "kebab-case")]
 pub enum Event {
     /// A ceremony created this D-TA and its log.
     CeremonyInit {
@@ -655,6 +657,14 @@ pub(crate) enum Class {
 }
 
 impl Event {
+    /// The names of all events, in the order of their definition.
+    pub const NAMES: &[&str] = Self::VARIANTS;
+
+    /// The event's name in its entry.
+    pub fn name(&self) -> &'static str {
+        self.into()
+    }
+
     /// How the log treats this event during a clock fault or on a full disk.
     pub(crate) fn class(&self) -> Class {
         match self {
@@ -676,5 +686,21 @@ impl Event {
             | Self::ClockFault { .. } => Class::Reserved,
             _ => Class::Ordinary,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn the_list_of_names_is_that_of_all_events() {
+        let said = serde_json::from_str::<Event>(r#"{"event":"none"}"#).unwrap_err();
+        let said = said.to_string();
+        let (_, expected) = said.split_once("expected one of ").unwrap();
+        let (expected, _) = expected.rsplit_once('`').unwrap();
+        let names: Vec<_> = expected.trim_matches('`').split("`, `").collect();
+        assert_eq!(names, Event::NAMES);
     }
 }

@@ -1,9 +1,11 @@
 //! The log's files other than the journal: checkpoint, its copy in the anchor directory, reserve.
 
-use std::fs::{self, File, Metadata, OpenOptions};
+use std::fs::{self, File, Metadata};
 use std::io::{self, BufReader, Read, Write};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+
+use base::files::raw::{self, Owner};
 
 use crate::note::MAX_NOTE_BYTES;
 use crate::{Checkpoint, CheckpointError, Origin};
@@ -22,51 +24,14 @@ pub(crate) fn anchor_path(directory: &Path, origin: &Origin) -> PathBuf {
     directory.join(format!("{}.checkpoint", origin.as_str().replace('/', "-")))
 }
 
-/// Replaces a file atomically, with mode 0600: write, fsync, rename, fsync the directory. An anchor directory may be
-/// shared, so anything at the temporary path is removed, never opened.
+/// Replaces a file atomically and durably. The draft's ending `.new` is part of the log's format.
 pub(crate) fn write_atomically(path: &Path, content: &[u8]) -> io::Result<()> {
-    let (draft, file) = write_draft(path, content)?;
-    file.sync_all()?;
-    fs::rename(&draft, path)?;
-    sync_parent(path)
+    raw::rewrite(path, content, Owner::OfDirectory)
 }
 
 /// Writes a file that can be regenerated. After a power cut it may be old, new or damaged.
 pub(crate) fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
-    let (draft, _) = write_draft(path, content)?;
-    fs::rename(&draft, path)
-}
-
-fn write_draft(path: &Path, content: &[u8]) -> io::Result<(PathBuf, File)> {
-    let mut name = path.file_name().unwrap_or_default().to_owned();
-    name.push(".new");
-    let draft = path.with_file_name(name);
-    match fs::remove_file(&draft) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        _ => {}
-    }
-    let mut file = OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(&draft)?;
-    file.write_all(content)?;
-    // A ceremony may run as root, and the service must read the file afterwards.
-    if rustix::process::geteuid().is_root()
-        && let Ok(directory) = fs::metadata(path.with_file_name("."))
-        && directory.uid() != 0
-    {
-        std::os::unix::fs::fchown(&file, Some(directory.uid()), Some(directory.gid()))?;
-    }
-    Ok((draft, file))
-}
-
-/// Makes the directory entry of a file durable.
-pub(crate) fn sync_parent(path: &Path) -> io::Result<()> {
-    match path.parent() {
-        Some(parent) if !parent.as_os_str().is_empty() => File::open(parent)?.sync_all(),
-        _ => File::open(".")?.sync_all(),
-    }
+    raw::rewrite_unsynced(path, content, Owner::OfDirectory)
 }
 
 /// Makes an untrusted path safe to print. On a terminal, some characters could rewrite the message.
@@ -84,42 +49,9 @@ pub(crate) fn shown(path: &Path) -> String {
     path.display().to_string().chars().map(shown).collect()
 }
 
-/// Opens a regular file for reading and refuses anything else. A log from somebody else could contain a pipe, which
-/// would block the reader.
-pub(crate) fn open_regular(path: &Path) -> io::Result<File> {
-    let at_once = rustix::fs::OFlags::NONBLOCK.bits().cast_signed();
-    let file = OpenOptions::new()
-        .read(true)
-        .custom_flags(at_once)
-        .open(path)?;
-    let found = file.metadata()?;
-    let other = match (found.is_file(), found.is_dir()) {
-        (true, _) => return Ok(file),
-        (_, true) => "it is a directory, expected a file",
-        _ => "it is a pipe or a device, expected a file",
-    };
-    Err(io::Error::new(io::ErrorKind::InvalidInput, other))
-}
-
-/// Reads a whole regular file of at most `limit` bytes. See `open_regular`.
-///
-/// # Errors
-/// When reading fails, or the file is not regular or is too long.
-pub fn read_regular(path: &Path, limit: u64) -> io::Result<Vec<u8>> {
-    let file = open_regular(path)?;
-    let length = file.metadata()?.len();
-    let mut bytes = Vec::with_capacity(usize::try_from(length.min(limit)).unwrap_or_default() + 1);
-    file.take(limit + 1).read_to_end(&mut bytes)?;
-    if bytes.len() as u64 > limit {
-        let said = format!("it has more than {limit} bytes");
-        return Err(io::Error::new(io::ErrorKind::FileTooLarge, said));
-    }
-    Ok(bytes)
-}
-
 /// Reads a small text file, or returns `None` if it does not exist.
 pub(crate) fn read_if_there(path: &Path) -> io::Result<Option<String>> {
-    match read_regular(path, MAX_NOTE_BYTES as u64) {
+    match raw::read_regular(path, MAX_NOTE_BYTES as u64) {
         Ok(bytes) => String::from_utf8(bytes)
             .map(Some)
             .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error.utf8_error())),
@@ -130,7 +62,10 @@ pub(crate) fn read_if_there(path: &Path) -> io::Result<Option<String>> {
 
 /// Whether one file is a prefix of another.
 pub(crate) fn is_beginning(part: File, whole: &Path) -> io::Result<bool> {
-    let (mut part, mut whole) = (BufReader::new(part), BufReader::new(open_regular(whole)?));
+    let (mut part, mut whole) = (
+        BufReader::new(part),
+        BufReader::new(raw::open_regular(whole)?),
+    );
     let (mut one, mut other) = (vec![0; 1 << 16], vec![0; 1 << 16]);
     loop {
         let count = part.read(&mut one)?;
@@ -155,15 +90,8 @@ pub(crate) fn fill_reserve(path: &Path, bytes: u64) -> io::Result<()> {
         return Ok(());
     }
     // Recreate the file, so as not to follow a link that somebody planted.
-    match fs::remove_file(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        _ => {}
-    }
-    let mut file = OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(path)?;
+    raw::remove_if_there(path)?;
+    let mut file = raw::create_private(path)?;
     io::copy(&mut io::Read::take(io::repeat(0), bytes), &mut file)?;
     file.flush()?;
     file.sync_all()

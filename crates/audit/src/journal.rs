@@ -5,10 +5,11 @@ use std::io::{self, Read, Seek};
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
+use base::files::raw;
 use rustix::fs::{FallocateFlags, FlockOperation};
 use rustix::io::Errno;
 
-use crate::files::{self, JOURNAL, RESCUED};
+use crate::files::{JOURNAL, RESCUED};
 use crate::lock::lock_journal;
 use crate::reader::{JournalReader, Step};
 use crate::tree::Tree;
@@ -120,7 +121,7 @@ impl Journal {
         io::copy(&mut (&self.file).take(self.length), &mut copy)?;
         copy.sync_all()?;
         fs::rename(draft, path)?;
-        files::sync_parent(path)
+        raw::sync_parent(path)
     }
 
     /// Switches to the file now at the journal's path, if it has exactly the entries of `tree`.
@@ -158,7 +159,7 @@ impl Journal {
             return Err("it contains different entries".into());
         }
         file.sync_all()?;
-        files::sync_parent(&self.path)?;
+        raw::sync_parent(&self.path)?;
         self.identity = identity(&file.metadata()?);
         if let Some(copy) = copy {
             self.file = copy.keep();

@@ -10,6 +10,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use base::files::raw;
 use serde::{Deserialize, Serialize};
 
 use crate::files;
@@ -147,7 +148,7 @@ impl Log {
         log.wait_for_tiles(TILES_WAIT);
         drop(log);
         for path in &paths {
-            match fs::remove_file(path).and_then(|()| files::sync_parent(path)) {
+            match fs::remove_file(path).and_then(|()| raw::sync_parent(path)) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => {
                     return Err(OpenError::io(path)(error));
                 }

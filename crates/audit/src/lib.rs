@@ -26,7 +26,6 @@ mod entries;
 mod entry;
 mod error;
 mod event;
-mod event_names;
 mod event_parts;
 mod files;
 mod filter;
@@ -82,7 +81,6 @@ pub use event::{
     CustomerChange, DestroyedKey, Event, GoneKey, HsmEvent, Participant, RefusedRequest, Request,
     Roots, Set, SignedRequest,
 };
-pub use files::read_regular;
 pub use filter::{Filter, Outcome, UnknownOutcome, holders};
 pub use frame::{FrameFault, HeaderFault};
 pub use generation::LoggedRegistry;

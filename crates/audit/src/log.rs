@@ -23,6 +23,7 @@ use std::sync::{Arc, Mutex, TryLockError, mpsc};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use base::files::raw;
 use base::sync::lock;
 use tokio::sync::oneshot;
 
@@ -664,7 +665,7 @@ impl Log {
         }
         let journal = self.directory.join(JOURNAL);
         let renamed = fs::rename(self.directory.join(DRAFT), &journal);
-        let durable = renamed.and_then(|()| files::sync_parent(&journal));
+        let durable = renamed.and_then(|()| raw::sync_parent(&journal));
         let outcome = durable.map(|()| next);
         let failed = outcome
             .as_ref()
@@ -760,8 +761,8 @@ impl Closing {
             fs::hard_link(&self.path, draft.join(JOURNAL))?;
             files::write_atomically(&draft.join(CHECKPOINT), checkpoint.note().as_bytes())?;
             fs::rename(&draft, &place)?;
-            files::sync_parent(&place)?;
-            files::sync_parent(folder)
+            raw::sync_parent(&place)?;
+            raw::sync_parent(folder)
         };
         put().map_err(RotateError::io(&place))?;
         Ok(place)

@@ -13,6 +13,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
+use base::files::raw;
+
 use crate::carried::Carried;
 use crate::clock_watch::ClockWatch;
 use crate::earlier::{earlier_heads, visit_earlier};
@@ -104,7 +106,7 @@ impl Log {
             .map_err(OpenError::io(&checkpoint))?;
         let header = frame::file_header(key.origin().as_str(), &Tree::default());
         files::write_atomically(&journal, &header).map_err(OpenError::io(&journal))?;
-        files::sync_parent(directory).map_err(OpenError::io(directory))?;
+        raw::sync_parent(directory).map_err(OpenError::io(directory))?;
         Self::open(directory, key, options).map(|(log, _)| log)
     }
 

@@ -8,6 +8,8 @@ use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
+use base::files::raw;
+
 use crate::checkpoint::unchecked_head;
 use crate::files::{self, JOURNAL};
 use crate::reader::{Block, JournalReader, ReadError, Step};
@@ -39,7 +41,7 @@ impl Shard {
     pub(crate) fn open(directory: &Path) -> Result<Self, PathError> {
         let path = directory.join(JOURNAL);
         let failed = |error: ReadError| (path.clone(), error);
-        let mut file = files::open_regular(&path).map_err(|error| failed(error.into()))?;
+        let mut file = raw::open_regular(&path).map_err(|error| failed(error.into()))?;
         let mut head = Vec::new();
         (&mut file)
             .take(frame::MAX_FILE_HEADER as u64)
@@ -63,7 +65,7 @@ impl Shard {
     fn is_part_of(&self, other: &Self) -> Result<(), PathError> {
         let path = self.path();
         let failed = |error: io::Error| (path.clone(), error.into());
-        let part = files::open_regular(&path).map_err(failed)?;
+        let part = raw::open_regular(&path).map_err(failed)?;
         match files::is_beginning(part, &other.path()).map_err(failed)? {
             true => Ok(()),
             false => Err((path, ReadError::OtherShard { than: other.path() })),

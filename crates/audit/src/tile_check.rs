@@ -5,8 +5,10 @@ use std::io;
 use std::iter;
 use std::path::{Path, PathBuf};
 
+use base::files::raw;
+
+use crate::TileError;
 use crate::tile::{Content, MAX_TILE_BYTES, TILES, Tile, WIDTH};
-use crate::{TileError, files};
 
 /// How many times to look for a tile. In a growing log, one file can replace another during the search.
 pub(crate) const LOOKS: usize = 3;
@@ -199,7 +201,7 @@ impl TileCheck {
     /// Returns whether the file exists. Fails if it does not match the known content.
     fn compare_file(&mut self, tile: Tile, known: &Known<'_>) -> Result<bool, TileError> {
         let path = self.directory.join(tile.path());
-        match files::read_regular(&path, MAX_TILE_BYTES) {
+        match raw::read_regular(&path, MAX_TILE_BYTES) {
             Ok(found) if known.fits(&found, tile.width) => {
                 self.tiles.checked += 1;
                 Ok(true)

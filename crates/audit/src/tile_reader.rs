@@ -7,6 +7,8 @@ use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
+use base::files::raw;
+
 use crate::files;
 use crate::tile::{Content, MAX_TILE_BYTES, Tile, WIDTH};
 use crate::tile_check::{LOOKS, widths};
@@ -206,7 +208,7 @@ impl TileReader {
     /// Reads exactly this tile's file, or returns `None` if it does not exist.
     fn read(&self, tile: Tile) -> Result<Option<File>, TileError> {
         let path = self.directory.join(tile.path());
-        match files::read_regular(&path, MAX_TILE_BYTES) {
+        match raw::read_regular(&path, MAX_TILE_BYTES) {
             Ok(bytes) => Ok(Some(File {
                 width: tile.width,
                 path,

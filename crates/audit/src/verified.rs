@@ -6,6 +6,8 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+use base::files::raw;
+
 use crate::files::CHECKPOINT;
 use crate::note::MAX_NOTE_BYTES;
 use crate::pipeline::Leaf;
@@ -15,7 +17,7 @@ use crate::story::{Place, Story};
 use crate::tile_check::{TileCheck, Tiles};
 use crate::tile_reader::TileReader;
 use crate::tree::Tree;
-use crate::{Checkpoint, TileError, TreeHead, VerifierKey, VerifyError, files};
+use crate::{Checkpoint, TileError, TreeHead, VerifierKey, VerifyError};
 
 /// A journal that is read from its first entry.
 pub(crate) struct Start {
@@ -67,7 +69,7 @@ impl Start {
             return Ok(());
         };
         let found =
-            files::read_regular(path, MAX_NOTE_BYTES as u64).map_err(VerifyError::io(path))?;
+            raw::read_regular(path, MAX_NOTE_BYTES as u64).map_err(VerifyError::io(path))?;
         match note.is_none_or(|note| note.as_bytes() == found) {
             true => Ok(()),
             false => Err(VerifyError::Closing { path: path.clone() }),

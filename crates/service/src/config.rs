@@ -1,16 +1,15 @@
-//! Reads a role's TOML file. Refuses unknown keys and suggests the nearest known one.
+//! Reads a role's TOML file. Also holds the types of values that several roles use.
 //!
-//! The known keys come from the role's struct through serde, so there is no second list to maintain. A configuration
-//! file holds paths to secrets, never the secrets.
+//! A configuration file holds paths to secrets, never the secrets.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use base::config::Mistake;
 use base::{Error, Exit};
 use serde::Deserialize;
-use serde::de::value::Error as NoValue;
-use serde::de::{DeserializeOwned, Deserializer, Error as _, Visitor};
+use serde::de::DeserializeOwned;
 use thiserror::Error;
 
 /// Open files other than public connections: listeners, the link, scrapes, certificates.
@@ -212,81 +211,18 @@ impl From<ConfigError> for Error {
 }
 
 pub fn parse<T: DeserializeOwned>(text: &str, path: &Path) -> Result<T, ConfigError> {
-    let invalid = |error: toml::de::Error| ConfigError::Invalid {
-        path: path.to_owned(),
-        message: error.to_string().trim_end().to_owned(),
-    };
-    let table: toml::Table = toml::from_str(text).map_err(invalid)?;
-    let known = field_names::<T>();
-    if let Some(key) = table.keys().find(|key| !known.contains(&key.as_str())) {
-        return Err(ConfigError::UnknownKey {
-            path: path.to_owned(),
-            key: key.clone(),
-            nearest: nearest(key, known).map(str::to_owned),
-            known: known.join(", "),
-        });
-    }
-    toml::from_str(text).map_err(|error| match unknown_within(error.message()) {
-        Some((key, known)) => ConfigError::UnknownKey {
-            path: path.to_owned(),
-            nearest: nearest(&key, &known).map(str::to_owned),
-            key,
-            known: known.join(", "),
-        },
-        None => invalid(error),
+    base::config::parse(text).map_err(|mistake| {
+        let path = path.to_owned();
+        match mistake {
+            Mistake::UnknownKey { key, meant, known } => ConfigError::UnknownKey {
+                path,
+                key,
+                nearest: meant,
+                known,
+            },
+            Mistake::Invalid(message) => ConfigError::Invalid { path, message },
+        }
     })
-}
-
-/// Extracts an unknown nested key or name, and the expected ones, from serde's error message.
-fn unknown_within(message: &str) -> Option<(String, Vec<&str>)> {
-    let rest = message
-        .strip_prefix("unknown field `")
-        .or_else(|| message.strip_prefix("unknown variant `"))?;
-    let (key, rest) = rest.split_once('`')?;
-    let known: Vec<_> = rest.split('`').skip(1).step_by(2).collect();
-    (!known.is_empty()).then(|| (key.to_owned(), known))
-}
-
-/// The field names of `T`, as reported by its derived `Deserialize`.
-pub fn field_names<T: DeserializeOwned>() -> &'static [&'static str] {
-    let mut names: &'static [&'static str] = &[];
-    // Deserialising fails on purpose: we only want the field names.
-    let _ = T::deserialize(FieldNames(&mut names));
-    names
-}
-
-struct FieldNames<'a>(&'a mut &'static [&'static str]);
-
-impl<'de> Deserializer<'de> for FieldNames<'_> {
-    type Error = NoValue;
-
-    fn deserialize_any<V: Visitor<'de>>(self, _visitor: V) -> Result<V::Value, NoValue> {
-        Err(NoValue::custom("only field names are asked for"))
-    }
-
-    fn deserialize_struct<V: Visitor<'de>>(
-        self,
-        _name: &'static str,
-        fields: &'static [&'static str],
-        _visitor: V,
-    ) -> Result<V::Value, NoValue> {
-        *self.0 = fields;
-        Err(NoValue::custom("only field names are asked for"))
-    }
-
-    serde::forward_to_deserialize_any! {
-        bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf option
-        unit unit_struct newtype_struct seq tuple tuple_struct map enum identifier ignored_any
-    }
-}
-
-/// The known name closest to a mistyped one, if any is close enough.
-fn nearest<'a>(typed: &str, known: &[&'a str]) -> Option<&'a str> {
-    let near = known
-        .iter()
-        .map(|name| (strsim::levenshtein(typed, name), *name))
-        .min()?;
-    (near.0 <= typed.len().max(near.1.len()) / 2).then_some(near.1)
 }
 
 #[cfg(test)]

@@ -1,17 +1,11 @@
 //! Keeps root from leaving files that the service's user cannot open.
 
 use std::io::{self, Write};
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use base::files::raw::other_owner;
 use base::{Error, Exit, Result};
-
-/// The user and group of `directory`, if this process is root and another user owns the directory.
-fn other_owner(directory: &Path) -> Option<(u32, u32)> {
-    let found = std::fs::metadata(directory).ok()?;
-    (rustix::process::geteuid().is_root() && found.uid() != 0).then(|| (found.uid(), found.gid()))
-}
 
 /// Refuses to run as root in another user's directory. For commands that do not need root.
 pub fn refuse_root_in(directory: &Path) -> Result {

@@ -5,6 +5,7 @@ use std::io::{self, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 
+use base::files::raw;
 use rustix::fs::{FlockOperation, OFlags};
 
 use crate::error::StateError;
@@ -17,10 +18,7 @@ const LOCK: &str = "state.lock";
 /// Creates a private directory durably. An existing directory must already be private.
 pub(crate) fn make_directory(path: &Path) -> Result<(), StateError> {
     match DirBuilder::new().mode(0o700).create(path) {
-        Ok(()) => match path.parent() {
-            Some(parent) if parent != Path::new("") => sync(parent),
-            _ => sync(Path::new(".")),
-        },
+        Ok(()) => sync(raw::directory(path)),
         Err(e) if e.kind() == io::ErrorKind::AlreadyExists => check_private(path),
         Err(e) => Err(io_error("make", path)(e)),
     }
@@ -67,12 +65,7 @@ pub(crate) fn lock(path: &Path) -> Result<Lock, StateError> {
 pub(crate) fn remove_unfinished(path: &Path) -> Result<(), StateError> {
     for name in [UNFINISHED.to_owned(), format!("{UNFINISHED}-journal")] {
         let file = path.join(name);
-        match fs::remove_file(&file) {
-            Err(e) if e.kind() != io::ErrorKind::NotFound => {
-                return Err(io_error("remove the unfinished", &file)(e));
-            }
-            _ => {}
-        }
+        raw::remove_if_there(&file).map_err(io_error("remove the unfinished", &file))?;
     }
     Ok(())
 }
@@ -114,9 +107,7 @@ pub(crate) fn exists(path: &Path) -> Result<bool, StateError> {
 
 /// Makes a file, or the names in a directory, durable.
 pub(crate) fn sync(path: &Path) -> Result<(), StateError> {
-    File::open(path)
-        .and_then(|file| file.sync_all())
-        .map_err(io_error("sync", path))
+    raw::sync(path).map_err(io_error("sync", path))
 }
 
 /// Converts an I/O error.

@@ -6,6 +6,8 @@
 
 use std::fmt::Write as _;
 
+use base::html::escape;
+
 use crate::problem::ProblemType;
 
 /// The help text for a problem type.
@@ -306,12 +308,12 @@ pub fn html(kind: ProblemType) -> String {
         "<!doctype html>\n<html lang=\"en\">\n<meta charset=\"utf-8\">\n<title>{name}</title>\n<h1>{heading}</h1>\n\
          <p>{sentence}</p>\n<p>{means}</p>\n<h2>What to do</h2>\n<ul>\n",
         name = kind.name(),
-        heading = escaped(&heading(kind)),
-        sentence = escaped(&sentence(kind)),
-        means = escaped(about.means),
+        heading = escape(&heading(kind)),
+        sentence = escape(&sentence(kind)),
+        means = escape(about.means),
     );
     for fix in about.fixes {
-        let _ = writeln!(page, "<li>{}</li>", escaped(fix));
+        let _ = writeln!(page, "<li>{}</li>", escape(fix));
     }
     page.push_str("</ul>\n");
     if !about.members.is_empty() {
@@ -320,7 +322,7 @@ pub fn html(kind: ProblemType) -> String {
             let _ = writeln!(
                 page,
                 "<dt><code>{name}</code></dt><dd>{}</dd>",
-                escaped(holds)
+                escape(holds)
             );
         }
         page.push_str("</dl>\n");
@@ -382,12 +384,6 @@ fn sentence(kind: ProblemType) -> String {
         "denied: fix the cause before you retry"
     };
     format!("HTTP status {}, {told}.", kind.status())
-}
-
-fn escaped(text: &str) -> String {
-    text.replace('&', "&amp;")
-        .replace('<', "&lt;")
-        .replace('>', "&gt;")
 }
 
 #[cfg(test)]

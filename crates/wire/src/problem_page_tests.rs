@@ -31,11 +31,11 @@ fn every_page_says_what_happened_and_what_to_do_in_every_form() {
             text.contains(about.means) && guide.contains(about.means),
             "{kind}"
         );
-        assert!(html.contains(&escaped(about.means)), "{kind}");
+        assert!(html.contains(&escape(about.means)), "{kind}");
         for fix in about.fixes {
             assert!(fix.ends_with('.'), "{kind}: {fix}");
             assert!(text.contains(fix) && guide.contains(fix), "{kind}");
-            assert!(html.contains(&escaped(fix)), "{kind}");
+            assert!(html.contains(&escape(fix)), "{kind}");
         }
         for (name, holds) in about.members {
             assert!(text.contains(&format!("{name}: {holds}")), "{kind}");

@@ -2,8 +2,9 @@
 
 use std::fmt::Write;
 
+use base::html::escape;
+
 use super::facts::sum;
-use super::html::escape;
 
 /// One part of the bars.
 pub(super) struct Series {

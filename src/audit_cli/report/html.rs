@@ -1,32 +1,9 @@
-//! Text and tables of the page. All text from the log reaches the page through this module, which escapes it.
+//! Text and tables of the page. A table escapes its cells, because they come from the log.
 
 use std::fmt::Write;
 
 use audit::Timestamp;
-
-/// Escapes text for an element or attribute, so that it cannot act as markup or control the display.
-pub(super) fn escape(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    for c in text.chars() {
-        match c {
-            '&' => out.push_str("&amp;"),
-            '<' => out.push_str("&lt;"),
-            '>' => out.push_str("&gt;"),
-            '"' => out.push_str("&quot;"),
-            '\'' => out.push_str("&#39;"),
-            // Characters that XML forbids or that change the text direction.
-            c if c.is_control() => out.push('\u{fffd}'),
-            '\u{200e}'
-            | '\u{200f}'
-            | '\u{202a}'..='\u{202e}'
-            | '\u{2066}'..='\u{2069}'
-            | '\u{fffe}'
-            | '\u{ffff}' => out.push('\u{fffd}'),
-            c => out.push(c),
-        }
-    }
-    out
-}
+use base::html::escape;
 
 /// Formats a time for people, in UTC: `2026-11-20 18:48:00`.
 pub(super) fn moment(time: Timestamp) -> String {
@@ -77,16 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_text_becomes_markup_or_turns_the_page_around() {
-        assert_eq!(
-            escape("<script>alert('x & \"y\"')</script>"),
-            "&lt;script&gt;alert(&#39;x &amp; &quot;y&quot;&#39;)&lt;/script&gt;"
-        );
-        assert_eq!(
-            escape("a\u{0}b\u{1b}c\u{202e}d"),
-            "a\u{fffd}b\u{fffd}c\u{fffd}d"
-        );
-        assert_eq!(escape("Zürich"), "Zürich");
+    fn no_cell_becomes_markup() {
         let rows = vec![vec!["<b>".to_owned(), "12".to_owned()]];
         let written = table(&["a", "b"], &rows, "none");
         assert!(

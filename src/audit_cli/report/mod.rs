@@ -18,7 +18,6 @@ use audit::{
 };
 use base::files::{self, Privacy};
 use base::{Error, Exit, Result};
-use ceremony::cli::new_file::refuse_existing;
 use serde_json::json;
 
 use self::facts::{Facts, Period};
@@ -65,7 +64,7 @@ pub(crate) struct ReportArgs {
 /// Verifies the log and writes the page. If verification fails, it still writes the page, and both the page and the
 /// exit code report the failure.
 pub(super) fn report(args: ReportArgs) -> Result {
-    refuse_existing(&args.out)?;
+    files::refuse_existing(&args.out)?;
     let period = Period::new(args.from, args.to).ok_or_else(|| {
         Error::new(Exit::Usage, "a report must cover 1 to 366 days").with_remedy(Some(
             "pass the first day to --from and the last day to --to",

@@ -3,11 +3,12 @@
 use std::fmt::Write;
 
 use audit::Timestamp;
+use base::html::escape;
 
 use super::anomalies::RULES;
 use super::chart::{PATTERNS, Series, bars};
 use super::facts::{Days, Facts, Issued, Rows, sum};
-use super::html::{escape, moment, section, table};
+use super::html::{moment, section, table};
 use super::place::Place;
 use crate::version::VERSION;
 

@@ -10,8 +10,8 @@ mod part;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use base::files;
 use base::{Error, Exit, Result};
-use ceremony::cli::new_file::refuse_existing;
 use ceremony::terminal::console;
 use client::{Chunk, Client, ClientError, DayRange, Issued};
 use indicatif::{ProgressBar, ProgressStyle};
@@ -39,7 +39,7 @@ pub(super) struct Order<'a> {
 /// Fetches all permits that are still missing.
 pub(super) fn fetch(order: &Order<'_>) -> Result {
     if !(order.replace && Head::of_file(order.out).is_some()) {
-        refuse_existing(order.out)?;
+        files::refuse_existing(order.out)?;
     }
     let identities = read_list(order.list)?;
     let client = order.target.client()?;

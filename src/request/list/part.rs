@@ -15,8 +15,8 @@ use std::io::{Read as _, Seek as _, SeekFrom, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
+use base::files::raw::sync_parent;
 use base::{Error, Exit, Result};
-use ceremony::cli::new_file::sync_directory;
 use client::{Issued, Revoked};
 use rustix::fs::FlockOperation;
 use serde::{Deserialize, Serialize};
@@ -161,7 +161,7 @@ impl Part {
         };
         if whole.length == 0 {
             part.append(&line_of(head))?;
-            sync_directory(path).map_err(failed)?;
+            sync_parent(path).map_err(failed)?;
         }
         Ok(part)
     }
@@ -247,11 +247,11 @@ impl Part {
     pub(super) fn finish(self, out: &Path) -> Result {
         if self.replace {
             return std::fs::rename(&self.path, out)
-                .and_then(|()| sync_directory(out))
+                .and_then(|()| sync_parent(out))
                 .map_err(|error| failed(out, &error));
         }
         let linked = std::fs::hard_link(&self.path, out)
-            .and_then(|()| sync_directory(out))
+            .and_then(|()| sync_parent(out))
             .and_then(|()| std::fs::remove_file(&self.path));
         linked.map_err(|error| match error.kind() {
             std::io::ErrorKind::AlreadyExists => {

@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use super::*;
 use crate::admin;
-use crate::several_hsms::started_hsm;
+use crate::reshare_two_hsms::started_hsm;
 
 /// What went to standard output, which must be one object on one line.
 #[track_caller]

@@ -2,6 +2,7 @@
 
 use std::fmt::Write as _;
 
+use base::html::escape_lines;
 use qrcode::render::{svg, unicode};
 use qrcode::{EcLevel, QrCode};
 use quorum::ShareHeader;
@@ -48,9 +49,9 @@ pub fn html(header: &ShareHeader, page: &Page) -> Result<String, PaperError> {
          pre {{ font: 10pt/1.5 monospace; }}\n\
          @page {{ margin: 15mm; }}\n</style>\n</head>\n<body>\n<h1>Share on paper</h1>\n<pre>{}</pre>\n<pre>{}</pre>\n\
          <pre>{}</pre>\n<svg{qr}\n</body>\n</html>\n",
-        escaped(&facts(header, page)),
-        escaped(WHAT_TO_DO),
-        escaped(&numbered_lines(page)),
+        escape_lines(&facts(header, page)),
+        escape_lines(WHAT_TO_DO),
+        escape_lines(&numbered_lines(page)),
     ))
 }
 
@@ -82,10 +83,4 @@ fn numbered_lines(page: &Page) -> String {
 fn qr(page: &Page) -> Result<QrCode, PaperError> {
     QrCode::with_error_correction_level(page.qr_text(), EcLevel::M)
         .map_err(|_| PaperError::CannotMake("too much data for a QR code"))
-}
-
-fn escaped(text: &str) -> String {
-    text.replace('&', "&amp;")
-        .replace('<', "&lt;")
-        .replace('>', "&gt;")
 }

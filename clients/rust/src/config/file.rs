@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use base::config::{field_names, nearest, unknown_key};
 use mpin::Commitment;
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use wire::api::CommitmentHex;
 use wire::keys::VerifyingKey;
 
@@ -149,59 +151,28 @@ fn p256(pem: &str) -> Result<VerifyingKey, String> {
     }
 }
 
-/// The known keys of each table: the fields of `File`, `DtaTable` and `KeyTable`.
-const TOP: [&str; 7] = [
-    "key_file",
-    "timeout_seconds",
-    "attempts",
-    "deadline_seconds",
-    "seen_dir",
-    "dta",
-    "together",
-];
-const DTA: [&str; 9] = [
-    "name",
-    "url",
-    "ca_file",
-    "authority",
-    "customer",
-    "node_key",
-    "node_key_p256",
-    "more_node_keys",
-    "keys",
-];
-const KEY: [&str; 2] = ["suite", "commitment"];
-
+/// Refuses an unknown key, and names it with its tables.
 pub(super) fn check_names(table: &toml::Table) -> Result<(), ConfigError> {
-    check_table(table, "", &TOP)?;
+    check_table::<File>(table, "")?;
     let dtas = table.get("dta").and_then(toml::Value::as_array);
     for dta in dtas.into_iter().flatten().filter_map(toml::Value::as_table) {
-        check_table(dta, "dta.", &DTA)?;
+        check_table::<DtaTable>(dta, "dta.")?;
         let keys = dta.get("keys").and_then(toml::Value::as_table);
         for (version, key) in keys.into_iter().flatten() {
             if let Some(key) = key.as_table() {
-                check_table(key, &format!("dta.keys.{version}."), &KEY)?;
+                check_table::<KeyTable>(key, &format!("dta.keys.{version}."))?;
             }
         }
     }
     Ok(())
 }
 
-fn check_table(
-    table: &toml::Table,
-    place: &str,
-    known: &[&'static str],
-) -> Result<(), ConfigError> {
-    match table.keys().find(|key| !known.contains(&key.as_str())) {
+fn check_table<T: DeserializeOwned>(table: &toml::Table, place: &str) -> Result<(), ConfigError> {
+    match unknown_key::<T>(table) {
         None => Ok(()),
-        Some(key) => {
-            let nearest = known
-                .iter()
-                .min_by_key(|name| strsim::levenshtein(key, name));
-            Err(ConfigError::UnknownKey {
-                key: format!("{place}{key}"),
-                nearest: nearest.expect("every table has known names"),
-            })
-        }
+        Some(key) => Err(ConfigError::UnknownKey {
+            key: format!("{place}{key}"),
+            nearest: nearest(key, field_names::<T>()).expect("every table has known names"),
+        }),
     }
 }

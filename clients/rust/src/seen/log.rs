@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use audit::{Checkpoint, CheckpointFault, Origin, TreeHead, VerifierKey};
+use base::files::{self, Privacy};
 use wire::keys::VerifyingKey;
 
 use super::file::{self, Locked};
@@ -168,7 +169,7 @@ impl SeenLog {
         };
         // Save the refused checkpoint as evidence. Report the conflict even if saving fails.
         let refused = self.path.with_extension("refused-checkpoint");
-        let _ = file::write_new(&refused, checkpoint.note());
+        let _ = files::create(&refused, checkpoint.note().as_bytes(), Privacy::Secret);
         Err(error)
     }
 

@@ -105,7 +105,7 @@ fn pinned() -> Vec<Map<String, Value>> {
 #[test]
 fn the_documented_events_are_those_of_the_code() {
     let documented: BTreeSet<_> = documented().into_keys().collect();
-    let known: BTreeSet<_> = Event::NAMES.map(str::to_owned).into();
+    let known: BTreeSet<_> = Event::NAMES.iter().map(|&name| name.to_owned()).collect();
     assert_eq!(documented, known);
 }
 
@@ -138,7 +138,8 @@ fn every_event_is_pinned_with_just_the_fields_that_are_documented() {
         );
     }
     let unpinned: Vec<_> = Event::NAMES
-        .into_iter()
+        .iter()
+        .copied()
         .filter(|name| !seen.contains_key(*name))
         .collect();
     assert!(unpinned.is_empty(), "no vector: {unpinned:?}");

@@ -4,13 +4,16 @@
 //! if that name is still free. Then the directory is synced. A crash leaves the whole file or none. This module does
 //! not interpret the contents, and never writes through an existing name.
 
+pub mod raw;
+
 use std::fs::{DirBuilder, File, Permissions};
-use std::io::{self, Read, Write};
+use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use zeroize::Zeroizing;
 
+use self::raw::directory;
 use crate::text::{self, NotText, Text};
 
 /// Who may read a file once it is written.
@@ -78,7 +81,7 @@ impl FileError {
                 Some("choose another name or directory; nothing is ever overwritten")
             }
             Self::Exposed { .. } => Some("run chmod 600 on the file"),
-            Self::Io { source, .. } => match source.kind() {
+            Self::Io { verb, source, .. } => match source.kind() {
                 io::ErrorKind::NotFound => {
                     Some("check the path: the file or directory does not exist")
                 }
@@ -88,6 +91,7 @@ impl FileError {
                 io::ErrorKind::StorageFull => {
                     Some("free some disk space, then run this command again")
                 }
+                _ if *verb == "write" => Some("check the directory and its free space"),
                 _ => None,
             },
             Self::TooLong { .. } | Self::NotText { .. } => {
@@ -108,21 +112,23 @@ impl FileError {
 /// Writes `contents` to the new file `path`. The file is durable on return.
 ///
 /// # Errors
-/// [`FileError::Exists`] when the name is taken, [`FileError::Io`] otherwise; nothing is left behind in either case.
+/// [`FileError::Exists`] when the name is taken, [`FileError::Io`] otherwise. Nothing half written is left behind.
 pub fn create(path: &Path, contents: &[u8], privacy: Privacy) -> Result<(), FileError> {
-    let staged = stage(path, contents, privacy)?;
-    staged
-        .persist_noclobber(path)
-        .map_err(|failed| match failed.error.kind() {
-            io::ErrorKind::AlreadyExists => FileError::Exists(path.to_owned()),
-            _ => FileError::io("write", path)(failed.error),
-        })?;
-    sync_directory(path)
+    refuse_existing(path)?;
+    Draft::holding(path, contents, privacy)?.create()
+}
+
+/// Refuses a name that is taken, even by a broken link. Call it before the work whose result goes there.
+pub fn refuse_existing(path: &Path) -> Result<(), FileError> {
+    match path.symlink_metadata() {
+        Ok(_) => Err(FileError::Exists(path.to_owned())),
+        Err(_) => Ok(()),
+    }
 }
 
 /// Checks that [`create`] could write a file of this length. Call it before a step that cannot be undone.
 pub fn try_out(path: &Path, length: usize) -> Result<(), FileError> {
-    stage(path, &vec![0; length], Privacy::Secret).map(drop)
+    Draft::holding(path, &vec![0; length], Privacy::Secret)?.sync()
 }
 
 /// Creates the directory `path` and any missing parents, for the owner only. Its name is durable on return, even if it
@@ -146,11 +152,72 @@ pub fn make_directories(path: &Path) -> Result<(), FileError> {
 /// # Errors
 /// [`FileError::Io`]. The old contents remain.
 pub fn replace(path: &Path, contents: &[u8], privacy: Privacy) -> Result<(), FileError> {
-    let staged = stage(path, contents, privacy)?;
-    staged
-        .persist(path)
-        .map_err(|failed| FileError::io("write", path)(failed.error))?;
-    sync_directory(path)
+    Draft::holding(path, contents, privacy)?.replace()
+}
+
+/// A file under a temporary name, for contents that come in parts. It is deleted unless it gets its final name.
+#[derive(Debug)]
+pub struct Draft {
+    staged: tempfile::NamedTempFile,
+    path: PathBuf,
+}
+
+impl Draft {
+    /// An empty draft of `path`, in the same directory.
+    pub fn of(path: &Path, privacy: Privacy) -> Result<Self, FileError> {
+        let staged = tempfile::Builder::new()
+            .prefix(".dta-")
+            .permissions(Permissions::from_mode(privacy.mode()))
+            .tempfile_in(directory(path))
+            .map_err(FileError::io("write", path))?;
+        let path = path.to_owned();
+        Ok(Self { staged, path })
+    }
+
+    fn holding(path: &Path, contents: &[u8], privacy: Privacy) -> Result<Self, FileError> {
+        let draft = Self::of(path, privacy)?;
+        let written = draft.file().write_all(contents);
+        written.map_err(|error| draft.not_written(error))?;
+        Ok(draft)
+    }
+
+    pub fn file(&self) -> &File {
+        self.staged.as_file()
+    }
+
+    /// The error for a failed write to [`file`](Self::file).
+    pub fn not_written(&self, error: io::Error) -> FileError {
+        FileError::io("write", &self.path)(error)
+    }
+
+    /// Finishes like [`create`].
+    pub fn create(self) -> Result<(), FileError> {
+        self.sync()?;
+        let Self { staged, path } = self;
+        staged
+            .persist_noclobber(&path)
+            .map_err(|failed| match failed.error.kind() {
+                io::ErrorKind::AlreadyExists => FileError::Exists(path.clone()),
+                _ => FileError::io("write", &path)(failed.error),
+            })?;
+        sync_directory(&path)
+    }
+
+    /// Finishes like [`replace`].
+    pub fn replace(self) -> Result<(), FileError> {
+        self.sync()?;
+        let Self { staged, path } = self;
+        staged
+            .persist(&path)
+            .map_err(|failed| FileError::io("write", &path)(failed.error))?;
+        sync_directory(&path)
+    }
+
+    fn sync(&self) -> Result<(), FileError> {
+        self.file()
+            .sync_all()
+            .map_err(|error| self.not_written(error))
+    }
 }
 
 /// Reads at most `limit` bytes; a longer file is refused.
@@ -219,49 +286,19 @@ pub fn forget_cached(path: &Path) {
 fn read_from(file: &File, path: &Path, limit: u64) -> Result<Zeroizing<Vec<u8>>, FileError> {
     // Allocate the full size at once: a growing vector leaves copies of the secret behind.
     let mut bytes = Zeroizing::new(Vec::with_capacity(usize::try_from(limit).unwrap_or(0) + 1));
-    file.take(limit + 1)
-        .read_to_end(&mut bytes)
-        .map_err(FileError::io("read", path))?;
-    if bytes.len() as u64 > limit {
-        return Err(FileError::TooLong {
+    match raw::read_within(file, limit, &mut bytes) {
+        Ok(()) => Ok(bytes),
+        Err(error) if error.kind() == io::ErrorKind::FileTooLarge => Err(FileError::TooLong {
             path: path.to_owned(),
             limit,
-        });
+        }),
+        Err(error) => Err(FileError::io("read", path)(error)),
     }
-    Ok(bytes)
-}
-
-fn stage(
-    path: &Path,
-    contents: &[u8],
-    privacy: Privacy,
-) -> Result<tempfile::NamedTempFile, FileError> {
-    let failed = FileError::io("write", path);
-    let write = || {
-        let mut staged = tempfile::Builder::new()
-            .prefix(".dta-")
-            .permissions(Permissions::from_mode(privacy.mode()))
-            .tempfile_in(directory(path))?;
-        staged.write_all(contents)?;
-        staged.as_file().sync_all()?;
-        Ok(staged)
-    };
-    write().map_err(failed)
 }
 
 /// Makes the name `path` durable by syncing its parent directory.
 pub fn sync_directory(path: &Path) -> Result<(), FileError> {
-    let directory = directory(path);
-    File::open(directory)
-        .and_then(|opened| opened.sync_all())
-        .map_err(FileError::io("write", directory))
-}
-
-fn directory(path: &Path) -> &Path {
-    match path.parent() {
-        Some(parent) if !parent.as_os_str().is_empty() => parent,
-        _ => Path::new("."),
-    }
+    raw::sync_parent(path).map_err(FileError::io("write", directory(path)))
 }
 
 #[cfg(test)]
@@ -287,6 +324,19 @@ mod tests {
             1,
             "no temporary file is left"
         );
+    }
+
+    #[test]
+    fn a_draft_leaves_a_file_that_appeared_meanwhile_and_leaves_nothing_itself() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("x");
+        let drafts = [(); 2].map(|()| Draft::holding(&path, b"late", Privacy::Secret).unwrap());
+        create(&path, b"first", Privacy::Secret).unwrap();
+        let [finished, dropped] = drafts;
+        assert!(matches!(finished.create(), Err(FileError::Exists(_))));
+        drop(dropped);
+        assert_eq!(std::fs::read(&path).unwrap(), b"first");
+        assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 1);
     }
 
     #[test]

@@ -1,0 +1,105 @@
+//! Parses a configuration in TOML. Refuses unknown keys and suggests the nearest known one.
+//!
+//! The known keys come from the struct through serde, so there is no second list to maintain.
+
+use serde::de::value::Error as NoValue;
+use serde::de::{DeserializeOwned, Deserializer, Error as _, Visitor};
+
+/// Why a text is not a configuration. The caller words it, and names the file.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Mistake {
+    UnknownKey {
+        key: String,
+        /// The nearest known key, if it is near enough for a typo.
+        meant: Option<String>,
+        /// All known keys, with commas between them.
+        known: String,
+    },
+    /// Not TOML, a key missing, or a value of the wrong type. The message shows the line.
+    Invalid(String),
+}
+
+impl Mistake {
+    fn unknown(key: &str, known: &[&str]) -> Self {
+        let is_typo = |name: &&str| strsim::levenshtein(key, name) <= key.len().max(name.len()) / 2;
+        Self::UnknownKey {
+            key: key.to_owned(),
+            meant: nearest(key, known).filter(is_typo).map(str::to_owned),
+            known: known.join(", "),
+        }
+    }
+}
+
+/// Parses `text` as the struct `T`. A nested struct refuses unknown keys only if it has `deny_unknown_fields`.
+pub fn parse<T: DeserializeOwned>(text: &str) -> Result<T, Mistake> {
+    let invalid =
+        |error: toml::de::Error| Mistake::Invalid(error.to_string().trim_end().to_owned());
+    let table = toml::from_str(text).map_err(invalid)?;
+    if let Some(key) = unknown_key::<T>(&table) {
+        return Err(Mistake::unknown(key, field_names::<T>()));
+    }
+    toml::from_str(text).map_err(|error| match unknown_within(error.message()) {
+        Some((key, known)) => Mistake::unknown(key, &known),
+        None => invalid(error),
+    })
+}
+
+/// The first key of `table` that is not a field of `T`.
+pub fn unknown_key<T: DeserializeOwned>(table: &toml::Table) -> Option<&str> {
+    let known = field_names::<T>();
+    table
+        .keys()
+        .map(String::as_str)
+        .find(|key| !known.contains(key))
+}
+
+/// The known name that differs least from `typed`, however much that is.
+pub fn nearest<'a>(typed: &str, known: &[&'a str]) -> Option<&'a str> {
+    known
+        .iter()
+        .copied()
+        .min_by_key(|&name| (strsim::levenshtein(typed, name), name))
+}
+
+/// Extracts an unknown nested key or name, and the expected ones, from serde's error message.
+fn unknown_within(message: &str) -> Option<(&str, Vec<&str>)> {
+    let rest = message
+        .strip_prefix("unknown field `")
+        .or_else(|| message.strip_prefix("unknown variant `"))?;
+    let (key, rest) = rest.split_once('`')?;
+    let known: Vec<_> = rest.split('`').skip(1).step_by(2).collect();
+    (!known.is_empty()).then_some((key, known))
+}
+
+/// The field names of `T`, as reported by its derived `Deserialize`.
+pub fn field_names<T: DeserializeOwned>() -> &'static [&'static str] {
+    let mut names: &'static [&'static str] = &[];
+    // Deserialising fails on purpose: we only want the field names.
+    let _ = T::deserialize(FieldNames(&mut names));
+    names
+}
+
+struct FieldNames<'a>(&'a mut &'static [&'static str]);
+
+impl<'de> Deserializer<'de> for FieldNames<'_> {
+    type Error = NoValue;
+
+    fn deserialize_any<V: Visitor<'de>>(self, _visitor: V) -> Result<V::Value, NoValue> {
+        Err(NoValue::custom("only field names are asked for"))
+    }
+
+    fn deserialize_struct<V: Visitor<'de>>(
+        self,
+        _name: &'static str,
+        fields: &'static [&'static str],
+        _visitor: V,
+    ) -> Result<V::Value, NoValue> {
+        *self.0 = fields;
+        Err(NoValue::custom("only field names are asked for"))
+    }
+
+    serde::forward_to_deserialize_any! {
+        bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf option
+        unit unit_struct newtype_struct seq tuple tuple_struct map enum identifier ignored_any
+    }
+}

@@ -1,0 +1,142 @@
+//! The steps of reading and writing a file, with the system's own errors. For code that has an error type of its own.
+
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, Read, Write};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
+use std::path::{Path, PathBuf};
+
+/// Who owns a file that root writes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Owner {
+    Writer,
+    /// The owner of the directory. A ceremony may run as root, and the service must read the file afterwards.
+    OfDirectory,
+}
+
+/// Replaces a file atomically and durably, with mode 0600, by way of the draft `NAME.new`.
+///
+/// The draft's name is fixed, so the next write removes what a crash left. In return, the caller must make sure that
+/// only one process writes at a time. Otherwise use [`replace`](super::replace).
+pub fn rewrite(path: &Path, contents: &[u8], owner: Owner) -> io::Result<()> {
+    let (draft, file) = write_draft(path, contents, owner)?;
+    file.sync_all()?;
+    fs::rename(draft, path)?;
+    sync_parent(path)
+}
+
+/// Like [`rewrite`], for a file that can be regenerated. After a power cut it may be old, new or damaged.
+pub fn rewrite_unsynced(path: &Path, contents: &[u8], owner: Owner) -> io::Result<()> {
+    let (draft, _) = write_draft(path, contents, owner)?;
+    fs::rename(draft, path)
+}
+
+fn write_draft(path: &Path, contents: &[u8], owner: Owner) -> io::Result<(PathBuf, File)> {
+    let draft = path.with_added_extension("new");
+    // The directory may be shared, so anything at the draft's path is removed, never opened.
+    remove_if_there(&draft)?;
+    let mut file = create_private(&draft)?;
+    file.write_all(contents)?;
+    if owner == Owner::OfDirectory
+        && let Some((user, group)) = other_owner(directory(path))
+    {
+        fchown(&file, Some(user), Some(group))?;
+    }
+    Ok((draft, file))
+}
+
+/// Creates an empty file with mode 0600. Fails if the name is taken, even by a link.
+pub fn create_private(path: &Path) -> io::Result<File> {
+    OpenOptions::new()
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(path)
+}
+
+pub fn remove_if_there(path: &Path) -> io::Result<()> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        outcome => outcome,
+    }
+}
+
+/// Makes a file, or the names in a directory, durable.
+pub fn sync(path: &Path) -> io::Result<()> {
+    File::open(path)?.sync_all()
+}
+
+/// Makes the name `path` durable.
+pub fn sync_parent(path: &Path) -> io::Result<()> {
+    sync(directory(path))
+}
+
+/// The directory that holds `path`: `.` for a bare name.
+pub fn directory(path: &Path) -> &Path {
+    match path.parent() {
+        Some(parent) if !parent.as_os_str().is_empty() => parent,
+        _ => Path::new("."),
+    }
+}
+
+/// The user and group of `directory`, if this process is root and another user owns the directory.
+pub fn other_owner(directory: &Path) -> Option<(u32, u32)> {
+    if !rustix::process::geteuid().is_root() {
+        return None;
+    }
+    let found = fs::metadata(directory).ok()?;
+    (found.uid() != 0).then(|| (found.uid(), found.gid()))
+}
+
+/// Opens a regular file for reading and refuses anything else. A directory from somebody else could contain a pipe,
+/// which would block the reader.
+pub fn open_regular(path: &Path) -> io::Result<File> {
+    let at_once = rustix::fs::OFlags::NONBLOCK.bits().cast_signed();
+    let file = OpenOptions::new()
+        .read(true)
+        .custom_flags(at_once)
+        .open(path)?;
+    let found = file.metadata()?;
+    let other = match (found.is_file(), found.is_dir()) {
+        (true, _) => return Ok(file),
+        (_, true) => "it is a directory, expected a file",
+        _ => "it is a pipe or a device, expected a file",
+    };
+    Err(io::Error::new(io::ErrorKind::InvalidInput, other))
+}
+
+/// Reads a whole regular file of at most `limit` bytes. See [`open_regular`].
+pub fn read_regular(path: &Path, limit: u64) -> io::Result<Vec<u8>> {
+    let file = open_regular(path)?;
+    let length = file.metadata()?.len();
+    let mut bytes = Vec::with_capacity(usize::try_from(length.min(limit)).unwrap_or_default() + 1);
+    read_within(&file, limit, &mut bytes)?;
+    Ok(bytes)
+}
+
+/// Reads the file into `bytes`. More than `limit` bytes are [`io::ErrorKind::FileTooLarge`].
+pub(super) fn read_within(file: &File, limit: u64, bytes: &mut Vec<u8>) -> io::Result<()> {
+    if file.take(limit + 1).read_to_end(bytes)? as u64 > limit {
+        let said = format!("it has more than {limit} bytes");
+        return Err(io::Error::new(io::ErrorKind::FileTooLarge, said));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_link_in_the_place_of_the_draft_is_removed_and_not_followed() {
+        let dir = tempfile::tempdir().unwrap();
+        let [path, draft, other] = ["a.b", "a.b.new", "other"].map(|name| dir.path().join(name));
+        fs::write(&other, "precious").unwrap();
+        std::os::unix::fs::symlink(&other, &draft).unwrap();
+        rewrite(&path, b"new", Owner::Writer).unwrap();
+        assert_eq!(read_regular(&path, 3).unwrap(), b"new");
+        assert_eq!(fs::metadata(&path).unwrap().mode() & 0o777, 0o600);
+        assert_eq!(fs::read(&other).unwrap(), b"precious");
+        assert!(draft.symlink_metadata().is_err());
+    }
+}
